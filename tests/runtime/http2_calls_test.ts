@@ -95,6 +95,27 @@ test("unary() takes messages of 4 and 16 MiB in both directions", async () => {
     }));
 });
 
+test("[CFG-005] a peer may send 4 MiB before it has to wait for the client, on a stream and in all", async () => {
+  const peer = await startPeer();
+  try {
+    await withTransport({}, async (transport) => {
+      const call = transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), within());
+      await until(() => peer.connections.length === 1, "the connection");
+      const connection = peer.connections[0] ?? assert.fail();
+      connection.reply((await connection.next(FRAME.HEADERS)).streamId);
+      await call;
+      // SETTINGS_INITIAL_WINDOW_SIZE is number 4; a connection begins with 65,535 bytes (RFC 9113 6.9.2).
+      const { payload: settings } = await connection.next(FRAME.SETTINGS);
+      assert.ok(Buffer.from(settings).includes(Uint8Array.of(0, 4, ...uint32(4 * MIB))));
+      await until(() => connection.frames.some(({ type }) => type === FRAME.WINDOW_UPDATE), "more room");
+      const { streamId, payload } = await connection.next(FRAME.WINDOW_UPDATE);
+      assert.deepEqual([streamId, ...payload], [0, ...uint32(4 * MIB - 65_535)]);
+    });
+  } finally {
+    await peer.close();
+  }
+});
+
 test("64 concurrent calls of 2 MiB pass on one connection (maxSessionMemory)", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {

@@ -146,7 +146,7 @@ class DialAttempt implements Dialing {
     const scheme = material === undefined ? "http" : "https";
     const link = this.#plan.link(`${scheme}://${this.#plan.address}`, {
       createConnection: () => socket,
-      settings: { enablePush: false, initialWindowSize: STREAM_WINDOW_BYTES },
+      settings: { enablePush: false, initialWindowSize: WINDOW_BYTES },
       maxSessionMemory: SESSION_MEMORY_MB,
       // Otherwise a `grpc-message` that begins or ends with a space, as some of PD do, is dropped unseen.
       strictFieldWhitespaceValidation: false,
@@ -157,6 +157,7 @@ class DialAttempt implements Dialing {
       h2.on("close", () => this.#broken(undefined, target, material));
       h2.once("remoteSettings", () => {
         if (this.#stage !== "settings") return;
+        if (!h2.destroyed) h2.setLocalWindowSize(WINDOW_BYTES);
         this.#stage = "connected";
         this.#listener.connected({ h2, link, socket });
       });
@@ -228,11 +229,11 @@ function closedByPeer(): ConnectionLost {
 }
 
 /**
- * Receive window of one stream. By settings only: `setLocalWindowSize()` breaks the flow control
- * of Bun for messages of a few MiB. The window of the connection stays at 64 KiB, which the
- * runtimes refill as they read; on loopback larger ones were not faster.
+ * What a peer may send before it hears from us, on one stream and on the whole connection. The 64 KiB that HTTP/2
+ * begins with are 30 MB a second at most where a round trip takes 2 ms. The two have to be equal: Bun takes
+ * that of the connection for that of its streams, and never makes room on a smaller one.
  */
-const STREAM_WINDOW_BYTES = 1 << 20;
+const WINDOW_BYTES = 4 << 20;
 
 /** Memory of a session in MB. The default of 10 resets streams with ENHANCE_YOUR_CALM under load. */
 const SESSION_MEMORY_MB = 4096;

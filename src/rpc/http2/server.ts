@@ -176,7 +176,7 @@ export function addressOf({ address, port, family }: AddressInfo): string {
   return String(family).endsWith("6") ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
-/** By settings only: `setLocalWindowSize()` breaks the flow control of Bun. */
+/** That of the connection stays as it is, which is enough on one machine. */
 const STREAM_WINDOW_BYTES = 1 << 20;
 
 /** In MB; the default of 10 resets streams with ENHANCE_YOUR_CALM under load. */
