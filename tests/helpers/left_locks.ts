@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { connect } from "../../mod.ts";
-import { fault, type Playground } from "../../src/playground/mod.ts";
-import { GRPC } from "../../src/rpc/grpc_status.ts";
+import type { Playground } from "../../src/playground/mod.ts";
 
 /** Commits a transaction whose second key stays locked, because its client vanishes. */
 export async function leaveLock(
@@ -11,9 +10,17 @@ export async function leaveLock(
 ): Promise<void> {
   // In one region both would be committed by one request.
   await cluster.split(second);
-  const rule = cluster.faults.add({ method: "KvCommit", skip: 1 }, fault.grpcStatus(GRPC.INTERNAL));
-  const client = await connect(cluster, { mode: "txn" });
+  let isCommitted = false;
+  // Not by a fault of the cluster: a request that is on its way when the fault ends would be carried out.
+  const client = await connect(cluster, {
+    mode: "txn",
+    interceptors: [async (call, next) => {
+      if (isCommitted) throw new Error("The client has vanished");
+      const reply = await next(call);
+      isCommitted ||= call.method === "KvCommit";
+      return reply;
+    }],
+  });
   await client.transaction((txn) => [first, second].forEach((key) => txn.put(key, "1")), { commit: "2pc" });
   await client.close();
-  rule.remove();
 }

@@ -20,6 +20,7 @@ import { GRPC } from "../../src/rpc/grpc_status.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 import { hasKind } from "../helpers/error_kind.ts";
+import { leaveLock } from "../helpers/left_locks.ts";
 
 const NOW = { waitMs: 0 };
 
@@ -132,13 +133,7 @@ test("[TXN-183] [T-34] the locks of a shared key are listed together, also at th
 
 test("[TXN-168] [TXN-183] gc() decides half-committed transactions as their primaries say", async () => {
   await withCluster(async (client, cluster) => {
-    await client.pd.split(["m"]);
-    // The secondary stays locked, and nobody comes by.
-    const rule = cluster.faults.add({ method: "KvCommit", skip: 1 }, fault.grpcStatus(GRPC.INTERNAL));
-    const other = await connect(cluster, { mode: "txn" });
-    await other.transaction((txn) => ["a", "z"].forEach((key) => txn.put(key, "1")), { commit: "2pc" });
-    await other.close();
-    rule.remove();
+    await leaveLock(cluster, ["a", "z"]);
     const { locks } = await client.gc(await client.pd.timestamp(), NOW);
     assert.equal(locks, 1);
     assert.equal(await read(await client.snapshot(), "z"), "1");
