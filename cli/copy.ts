@@ -42,7 +42,12 @@ export function copy(line: CommandLine): ClientWork {
       const range = toRange(rangeOf(line) ?? {});
       const bounds = [range.start, range.end].map((key) => showBytes(key, "escaped")).join('" to "');
       const [from, into] = [placeOf(source), placeOf(target)];
-      if (from === into) throw new InputError("both addresses are of the same data: nothing is copied");
+      if (from === into) {
+        throw new InputError(
+          `both addresses are of the same data, cluster ${from}: nothing is copied ` +
+            "(of two playgrounds, start one with --cluster-id 2)",
+        );
+      }
       const what = `"${bounds}" from cluster ${from} to ${into}`;
       return await new Copy({ line, source, target, range, what, keepMs, print }).run();
     } finally {

@@ -25,6 +25,7 @@ Data lives in memory only and is gone when the process ends.
   --mode MODE            raw or txn: how a v1 cluster encodes region bounds (default: as what is used first)
   --keyspace NAME        a keyspace besides DEFAULT; may be repeated (v2 only)
   --split KEY            a key at which a region begins; may be repeated
+  --cluster-id N         tells it from other playgrounds, which all have the same id otherwise
   --seed N               makes chance repeatable
   --tls-cert FILE        PEM certificate of the ports, needs --tls-key
   --tls-key FILE         PEM key of the certificate
@@ -43,6 +44,7 @@ const OPTIONS = {
   "mode": { type: "string" },
   "keyspace": { type: "string", multiple: true },
   "split": { type: "string", multiple: true },
+  "cluster-id": { type: "string" },
   "seed": { type: "string" },
   "tls-cert": { type: "string" },
   "tls-key": { type: "string" },
@@ -81,6 +83,13 @@ function whole(
     throw new UsageError(`--${name} is ${value}, wanted 0 to 65535`);
   }
   return value;
+}
+
+function clusterIdOf({ "cluster-id": text }: Values): bigint | undefined {
+  if (text === undefined) return undefined;
+  const id = /^\d+$/.test(text) ? BigInt(text) : 0n;
+  if (id > 0n && id < 2n ** 64n) return id;
+  throw new UsageError(`--cluster-id is "${text}", wanted a whole number from 1 to 2^64 - 1`);
 }
 
 function oneOf<T extends string>(
@@ -132,6 +141,7 @@ async function optionsOf(values: Values): Promise<PlaygroundOptions> {
     mode: oneOf("mode", values.mode, ["raw", "txn"] as const),
     keyspaces: values.keyspace,
     splitKeys: values.split,
+    clusterId: clusterIdOf(values),
     seed: whole(values, "seed"),
     crashAction: "restart",
     onCrash: ({ storeId, method, reason }) =>

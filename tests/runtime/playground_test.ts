@@ -8,6 +8,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { PD } from "../../gen/pdpb_pb.ts";
 import { Tikv } from "../../gen/tikvpb_pb.ts";
+import { connect } from "../../mod.ts";
 import { Pd } from "../../src/pd/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
@@ -139,6 +140,23 @@ test("the command prints where it listens, and stops cleanly on SIGTERM and SIGI
     ) {
       assert.equal(stdout.includes(part), true, `${part} is missing in:\n${stdout}`);
     }
+  }
+});
+
+test("the command gives its cluster the id that is asked for, and refuses what is none", async () => {
+  let asked: Promise<bigint> | undefined;
+  await command(["--pd-port", "0", "--cluster-id", "18446744073709551615"], (seen, kill) => {
+    const address = /pd-1 +(\S+)/.exec(seen)?.[1];
+    if (asked !== undefined || address === undefined || !seen.includes("Ctrl-C")) return;
+    asked = (async () => {
+      await using client = await connect(address);
+      return client.clusterId;
+    })().finally(() => kill("SIGTERM"));
+  });
+  assert.equal(await asked, 2n ** 64n - 1n);
+  for (const id of ["0", "two", "18446744073709551616"]) {
+    const { code, stderr } = await command(["--pd-port", "0", "--cluster-id", id]);
+    assert.deepEqual([code, stderr.includes(`--cluster-id is "${id}"`)], [2, true]);
   }
 });
 
