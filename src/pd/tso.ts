@@ -4,6 +4,7 @@ import type { Timer } from "../async/clock.ts";
 import { type BackoffKind, nextWaitMs } from "../async/backoff.ts";
 import { Deadline } from "../async/deadline.ts";
 import type { Operation } from "../async/operation.ts";
+import { SharedDeadlines } from "../async/shared_deadlines.ts";
 import { type InLine, WaitingLine } from "../async/waiting_line.ts";
 import { TikvError } from "../errors.ts";
 import { attributesOfServer } from "../observe/tracer.ts";
@@ -54,6 +55,7 @@ export class Tso {
   readonly #maxBatches: number;
   readonly #stopListening: () => void;
   readonly #times: TimestampTimes;
+  readonly #deadlines: SharedDeadlines;
   readonly #waiting = new WaitingLine<Waiter>();
   /** Those under way, in the order in which they are answered. */
   #batches: Batch[] = [];
@@ -82,6 +84,7 @@ export class Tso {
     this.#link = link;
     this.#source = source;
     this.#times = new TimestampTimes(link.observe, link.environment.clock);
+    this.#deadlines = new SharedDeadlines(link.environment.clock, WHAT);
     this.#batchWaitMs = options.batchWaitMs;
     const wantsFew = options.batchWaitMs > 0 || link.options.timestampsThroughFollowers;
     this.#maxBatches = wantsFew ? 1 : options.parallelRequests;
@@ -124,7 +127,7 @@ export class Tso {
         isAsked: false,
         lastError: undefined,
       };
-      waiter.stop = deadline.onOver(WHAT, (reason) => {
+      waiter.stop = this.#deadlines.onOver(deadline, (reason) => {
         settle(waiter);
         if (!waiter.isAsked) this.#waiting.noteDone();
         reject(deadline.isAborted ? reason : deadline.timeoutError(WHAT, waiter.lastError));

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock, Timer } from "../../async/clock.ts";
+import type { Clock, Timer } from "./clock.ts";
 
 /**
  * One timer for the earliest of many deadlines. Most calls are answered long before theirs, so a

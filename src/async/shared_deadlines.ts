@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { onAborted } from "./abort_listeners.ts";
+import type { Clock } from "./clock.ts";
+import type { Deadline } from "./deadline.ts";
+import { DeadlineWatch } from "./deadline_watch.ts";
+import { WaitingLine } from "./waiting_line.ts";
+
+interface Wait {
+  readonly deadline: Deadline;
+  readonly end: (reason: unknown) => void;
+  isDone: boolean;
+}
+
+/** The deadlines of many short waits for one thing, with one timer for all of them. */
+export class SharedDeadlines {
+  readonly #what: string;
+  readonly #watch: DeadlineWatch;
+  readonly #waits = new WaitingLine<Wait>();
+
+  /** `what` is what cannot be done when a deadline passes. */
+  constructor(clock: Clock, what: string) {
+    this.#what = what;
+    this.#watch = new DeadlineWatch(clock, (now) => this.#expire(now));
+  }
+
+  /** As {@linkcode Deadline.onOver}, for a deadline that is not over yet. */
+  onOver(deadline: Deadline, callback: (reason: unknown) => void): () => void {
+    const { signal } = deadline;
+    const stop = (): void => {
+      if (wait.isDone) return;
+      wait.isDone = true;
+      stopListening?.();
+      this.#waits.noteDone();
+      if (this.#waits.size === 0) this.#watch.stop();
+    };
+    const end = (reason: unknown): void => {
+      stop();
+      callback(reason);
+    };
+    const wait: Wait = { deadline, end, isDone: false };
+    const stopListening = signal && onAborted(signal, () => end(signal.reason));
+    this.#waits.add(wait);
+    this.#watch.watch(deadline.at);
+    return stop;
+  }
+
+  /** Ends what is due, and returns the earliest deadline that is left. */
+  #expire(now: number): number {
+    let earliest = Infinity;
+    for (const { deadline, end } of this.#waits) {
+      if (deadline.at <= now) end(deadline.timeoutError(this.#what));
+      else earliest = Math.min(earliest, deadline.at);
+    }
+    return earliest;
+  }
+}

@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Deadline } from "../../../src/async/deadline.ts";
+import { SharedDeadlines } from "../../../src/async/shared_deadlines.ts";
+import { kindOf } from "../../../src/errors.ts";
+import { ManualClock } from "../../../src/testing/mod.ts";
+
+test("waits that share a timer end each at its own time, unless they were stopped", async () => {
+  const clock = new ManualClock(0);
+  const deadlines = new SharedDeadlines(clock, "wait");
+  const ends: unknown[] = [];
+  const wait = (ms: number): () => void =>
+    deadlines.onOver(Deadline.after(clock, ms), (reason) => ends.push([ms, clock.now(), kindOf(reason)]));
+  for (const ms of [30, 10, Infinity, 20, 10]) wait(ms);
+  wait(5)();
+  assert.equal(clock.pendingTimers, 1);
+  await clock.advance(1_000);
+  assert.deepEqual(ends, [10, 10, 20, 30].map((ms) => [ms, ms, "timeout"]));
+  assert.equal(clock.pendingTimers, 0);
+});
+
+test("a wait that shares a timer ends once with its signal, and the last one takes the timer away", () => {
+  const clock = new ManualClock(0);
+  const deadlines = new SharedDeadlines(clock, "wait");
+  const [first, second] = [new AbortController(), new AbortController()];
+  const reasons: unknown[] = [];
+  const wait = ({ signal }: AbortController): () => void =>
+    deadlines.onOver(Deadline.after(clock, 10, signal), (reason) => reasons.push(reason));
+  const [stopFirst, stopSecond] = [wait(first), wait(second)];
+  first.abort("first");
+  stopFirst();
+  assert.equal(clock.pendingTimers, 1);
+  stopSecond();
+  second.abort("second");
+  assert.deepEqual([reasons, clock.pendingTimers], [["first"], 0]);
+});
