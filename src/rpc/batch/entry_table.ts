@@ -37,7 +37,7 @@ export class EntryTable {
     for (let at = (hole + 1) & mask;; at = (at + 1) & mask) {
       const entry = slots[at];
       if (entry === undefined) break;
-      if (((at - entry.id) & mask) < ((at - hole) & mask)) continue;
+      if (((at - homeOf(entry.id, mask)) & mask) < ((at - hole) & mask)) continue;
       slots[hole] = entry;
       hole = at;
     }
@@ -55,11 +55,11 @@ export class EntryTable {
     this.#size = 0;
   }
 
-  /** Where a command is, or would be. Ids count up, so that most are in the first place. */
+  /** Where a command is, or would be. */
   #slotOf(id: number): number {
     const slots = this.#slots;
     const mask = slots.length - 1;
-    let at = id & mask;
+    let at = homeOf(id, mask);
     for (let entry = slots[at]; entry !== undefined && entry.id !== id; entry = slots[at]) {
       at = (at + 1) & mask;
     }
@@ -76,6 +76,14 @@ export class EntryTable {
       before[at] = undefined;
     }
   }
+}
+
+/**
+ * Where a command is looked for first. Ids count up: side by side they would be one row without a gap, and each that
+ * is deleted would look at all behind it. Steps of the golden ratio spread them evenly.
+ */
+function homeOf(id: number, mask: number): number {
+  return Math.imul(id, 0x9e3779b9) >>> Math.clz32(mask);
 }
 
 function emptySlots(count: number): (Entry | undefined)[] {

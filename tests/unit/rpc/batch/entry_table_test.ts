@@ -39,3 +39,22 @@ test("the table of commands has what a map would have, however ids collide", () 
     assert.deepEqual([table.size, table.values()], [0, []]);
   }
 });
+
+test("an answer looks at few commands, however many wait, also when a stream has every other id", () => {
+  for (const [count, stride] of [[200, 1], [2_000, 1], [20_000, 1], [2_000, 2], [2_000, 4]] as const) {
+    const table = new EntryTable();
+    const ids = Array.from({ length: count }, (_, index) => 1 + index * stride);
+    let looks = 0;
+    for (const id of ids) {
+      table.add({
+        get id(): number {
+          looks++;
+          return id;
+        },
+      } as Entry);
+    }
+    looks = 0;
+    for (const id of ids) assert.ok(table.delete(id));
+    assert.ok(looks < 5 * count, `${looks / count} for each of ${count}`);
+  }
+});
