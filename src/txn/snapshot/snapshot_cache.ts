@@ -3,6 +3,7 @@
 import type { Pace } from "../../async/pace.ts";
 import { copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "../../bytes/concat.ts";
 import { KeyMap, type ReadonlyKeyMap, setNew } from "../../bytes/key_map.ts";
+import { type KnownRead, PackedReads } from "./packed_reads.ts";
 
 /** A value with the timestamp from which on it is visible. */
 export interface Versioned {
@@ -11,13 +12,7 @@ export interface Versioned {
   readonly commitTs: bigint;
 }
 
-/** What is known of a key; without a value it does not exist. */
-interface CachedRead {
-  readonly value: Uint8Array | undefined;
-  readonly commitTs: bigint;
-}
-
-interface CachedEntry extends CachedRead {
+interface CachedEntry extends KnownRead {
   readonly size: number;
 }
 
@@ -29,6 +24,8 @@ export class SnapshotCache {
   readonly #limitBytes: number;
   readonly #entries = new KeyMap<CachedEntry>();
   #sizeBytes = 0;
+  /** A first batch, until the cache is used again: most snapshots are not. */
+  #packed: PackedReads | undefined;
   /** Where the next small copies go. */
   #block = EMPTY;
   #blockAt = 0;
@@ -43,7 +40,8 @@ export class SnapshotCache {
   }
 
   /** What is known of a key; with `needsCommitTs` only if that includes its timestamp. */
-  get(key: Uint8Array, needsCommitTs: boolean): CachedRead | undefined {
+  get(key: Uint8Array, needsCommitTs: boolean): KnownRead | undefined {
+    this.#unpack();
     const found = this.#entries.get(key);
     if (found === undefined || found.value === undefined) return found;
     if (needsCommitTs && found.commitTs === 0n) return undefined;
@@ -56,7 +54,7 @@ export class SnapshotCache {
     this.#set(key, read, key.length + (read?.value.length ?? 0));
   }
 
-  /** Keeps what was read of keys; of more than there is room for the last. */
+  /** Keeps what was read of keys that differ; of more than there is room for the last. */
   async setAll(
     keys: readonly Uint8Array[],
     reads: ReadonlyKeyMap<Versioned | undefined>,
@@ -70,6 +68,12 @@ export class SnapshotCache {
       sizeBytes += sizeOfRead(key, read?.value);
       if (pace.isOver()) await pace.next();
     }
+    if (this.#sizeBytes === 0 && sizeBytes <= Math.min(MAX_PACKED_BYTES, this.#limitBytes / 4)) {
+      const packed = this.#packed = new PackedReads(sizeBytes - keys.length * OVERHEAD_BYTES);
+      keys.forEach((key, index) => packed.add(key, found[index]));
+      this.#sizeBytes = sizeBytes;
+      return;
+    }
     let left = keys.length;
     for (const key of keys) {
       const read = found[keys.length - left];
@@ -82,7 +86,15 @@ export class SnapshotCache {
 
   clear(): void {
     this.#entries.clear();
+    this.#packed = undefined;
     this.#sizeBytes = 0;
+  }
+
+  #unpack(): void {
+    this.#packed?.forEach((key, { value, commitTs }) => {
+      setNew(this.#entries, key, { value, commitTs, size: sizeOfRead(key, value) });
+    });
+    this.#packed = undefined;
   }
 
   /** `comingBytes` are the bytes of this one and of those that follow at once. */
@@ -90,6 +102,7 @@ export class SnapshotCache {
     const size = sizeOfRead(key, read?.value);
     // A single one must not push all others out.
     if (size > this.#limitBytes / 4) return;
+    this.#unpack();
     this.#remove(key);
     if (this.#sizeBytes + size > this.#limitBytes) this.#makeRoom(size);
     const value = read === undefined ? undefined : this.#copy(read.value, comingBytes);
@@ -143,4 +156,6 @@ const OVERHEAD_BYTES = 256;
 const BLOCK_BYTES = 4 * 1024;
 /** A larger one is worth memory of its own. */
 const MAX_SHARED_BYTES = 512;
+/** One read that is left of such a batch keeps all of it. */
+const MAX_PACKED_BYTES = 64 * 1024;
 const EMPTY = new Uint8Array(0);

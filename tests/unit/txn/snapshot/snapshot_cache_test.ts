@@ -2,7 +2,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SnapshotCache } from "../../../../src/txn/snapshot/snapshot_cache.ts";
+import { Pace } from "../../../../src/async/pace.ts";
+import { KeyMap } from "../../../../src/bytes/key_map.ts";
+import { ManualClock, SeededRandom } from "../../../../src/testing/mod.ts";
+import { SnapshotCache, type Versioned } from "../../../../src/txn/snapshot/snapshot_cache.ts";
 import { bytes, text } from "../../../helpers/fake_store.ts";
 import { SnapshotWorld } from "../../../helpers/snapshot_world.ts";
 
@@ -101,4 +104,34 @@ test("[TXN-144] [T-47] scans, the latest moment and a cache of 0 bytes keep noth
   assert.deepEqual(await requests(() => one.batchGet(["a", "b", "c"]), () => one.batchGet(["c", "b"])), {
     KvBatchGet: 1,
   });
+});
+
+test("[TXN-144] a batch is kept as its reads would be one by one, whatever comes after it", async () => {
+  const pace = new Pace(new ManualClock());
+  const names = ["", "a", "b", "cc", "ddd"];
+  for (let seed = 1; seed <= 200; seed++) {
+    const random = new SeededRandom(seed);
+    const [cache, model] = [new SnapshotCache(100_000), new SnapshotCache(100_000)];
+    for (let step = 0; step < 4; step++) {
+      const reads = new KeyMap<Versioned | undefined>();
+      for (const name of names.filter(() => random.int(2) === 0)) {
+        const value = new Uint8Array(random.pick([0, 1, 100, 9_000])).fill(1 + step);
+        reads.set(name, random.int(3) === 0 ? undefined : { value, commitTs: BigInt(random.int(3)) });
+      }
+      if (random.int(3) > 0) await cache.setAll([...reads.keys()], reads, pace);
+      else for (const [key, read] of reads) cache.set(key, read);
+      for (const [key, read] of reads) {
+        model.set(key, read);
+        // They are the caller's.
+        key.fill(0);
+        read?.value.fill(0);
+      }
+      assert.equal(cache.sizeBytes, model.sizeBytes, `seed ${seed}`);
+      if (random.int(4) === 0) { for (const one of [cache, model]) one.clear(); }
+      if (random.int(2) === 0) continue;
+      const known = (one: SnapshotCache): unknown =>
+        names.map((name) => one.get(bytes(name), step % 2 === 0));
+      assert.deepEqual(known(cache), known(model), `seed ${seed}`);
+    }
+  }
 });

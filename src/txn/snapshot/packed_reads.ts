@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/** What is known of a key; without a value it does not exist. */
+export interface KnownRead {
+  readonly value: Uint8Array | undefined;
+  readonly commitTs: bigint;
+}
+
+/** Copies of some reads in one piece of memory. They can be gone through, and not looked up. */
+export class PackedReads {
+  readonly #bytes: Uint8Array;
+  readonly #ends: { readonly key: number; readonly value: number | undefined; readonly commitTs: bigint }[] =
+    [];
+  #at = 0;
+
+  /** `sizeBytes` are those of all keys and values that are to come. */
+  constructor(sizeBytes: number) {
+    this.#bytes = new Uint8Array(sizeBytes);
+  }
+
+  add(key: Uint8Array, read: KnownRead | undefined): void {
+    this.#ends.push({
+      key: this.#append(key),
+      value: read?.value === undefined ? undefined : this.#append(read.value),
+      commitTs: read?.commitTs ?? 0n,
+    });
+  }
+
+  /** In their order, as views of that memory. */
+  forEach(take: (key: Uint8Array, read: KnownRead) => void): void {
+    const bytes = this.#bytes;
+    let at = 0;
+    for (const { key, value, commitTs } of this.#ends) {
+      take(bytes.subarray(at, key), {
+        value: value === undefined ? undefined : bytes.subarray(key, value),
+        commitTs,
+      });
+      at = value ?? key;
+    }
+  }
+
+  /** Returns where they end. */
+  #append(bytes: Uint8Array): number {
+    this.#bytes.set(bytes, this.#at);
+    return this.#at += bytes.length;
+  }
+}
