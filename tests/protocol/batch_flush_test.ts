@@ -19,6 +19,19 @@ test("[RPC-014] commands of one turn go out in one message, those of the next in
   assert.equal(store.streams.length, 1);
 });
 
+test("callers that come back some promises apart stay in one message", async () => {
+  const store = new ScriptedStore({ answers: true });
+  await Promise.all(
+    range(8).map(async (caller) => {
+      for (let round = 0; round < 3; round++) {
+        await store.get(caller);
+        for (let step = 0; step < caller; step++) await undefined;
+      }
+    }),
+  );
+  assert.deepEqual(sizes(store.stream(0).batches), [8, 8, 8]);
+});
+
 test("[RPC-014] no message has more commands than the limit, and ids are never given twice", async () => {
   const store = new ScriptedStore({ answers: true, settings: { maxBatchSize: 10 } });
   await Promise.all(range(25).map((key) => store.get(key)));

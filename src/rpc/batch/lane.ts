@@ -233,11 +233,20 @@ export class BatchLanes implements EntryOwner, StreamOwner {
   #flushSoon(): void {
     if (this.#isFlushing) return;
     this.#isFlushing = true;
-    queueMicrotask(this.#flush);
+    void this.#gatherAndFlush();
   }
 
-  readonly #flush = (): void => {
+  /**
+   * Callers that were answered together come back with their next commands some promises apart, if they do different
+   * things. A batch that left with the first of them would fall apart a little more each time round.
+   */
+  async #gatherAndFlush(): Promise<void> {
+    for (let step = 0; step < GATHER_STEPS; step++) await undefined;
     this.#isFlushing = false;
+    this.#flush();
+  }
+
+  #flush(): void {
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
       const stream = this.#pickStream();
       if (stream === undefined) return;
@@ -248,7 +257,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
       stream.send(batch, this.#writer);
       this.#owner.onBatch(batch.length, this.#queue.length);
     }
-  };
+  }
 
   #countInFlight(): number {
     let inFlight = 0;
@@ -357,6 +366,9 @@ function isUnexplained({ origin, code }: WireStatus): boolean {
 
 /** A command of this priority or more is sent although the store has as many as it may have. */
 export const URGENT = 10;
+
+/** Microtasks for which a batch waits for more commands: about a microsecond, and no turn of the loop. */
+const GATHER_STEPS = 16;
 
 /** Commands under way above which a lane leaves the next ones to another: eight full batches. */
 const FULL_LANE = 1024;
