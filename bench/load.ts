@@ -3,6 +3,7 @@
 // each with one call at a time, for some seconds. `bench/go/load.go` is its twin.
 
 import process from "node:process";
+import { GCProfiler } from "node:v8";
 
 /** One result; the same fields as the lines of the Go program. */
 export interface Result {
@@ -18,6 +19,8 @@ export interface Result {
   /** User and system time of the whole process, per operation. */
   readonly cpuUsPerOp: number;
   readonly rssMb: number;
+  /** What the garbage collector takes of the processor time; absent where there is none. */
+  readonly gcShare?: number | undefined;
 }
 
 /** What is measured. */
@@ -83,11 +86,14 @@ export function runtimeName(): string {
 /** Warms up, then measures a phase. */
 export async function measure(client: string, call: Call, phase: Phase): Promise<Result> {
   await runPhase(call, { ...phase, seconds: phase.seconds * WARM_UP });
+  const profiler = new GCProfiler();
+  profiler.start();
   const cpuBefore = process.cpuUsage();
   const start = performance.now();
   const { operations, samples } = await runPhase(call, phase);
   const seconds = (performance.now() - start) / 1000;
   const cpu = process.cpuUsage(cpuBefore);
+  const gcShare = gcTimeOf(profiler) / (cpu.user + cpu.system);
   samples.sort((a, b) => a - b);
   return {
     client,
@@ -101,7 +107,15 @@ export async function measure(client: string, call: Call, phase: Phase): Promise
     p99Us: quantile(samples, 0.99),
     cpuUsPerOp: (cpu.user + cpu.system) / operations,
     rssMb: process.memoryUsage().rss / 2 ** 20,
+    gcShare,
   };
+}
+
+/** Stops watching the garbage collector, and returns the microseconds of its pauses. */
+function gcTimeOf(profiler: GCProfiler): number {
+  const cost = profiler.stop().statistics.reduce((sum, { cost }) => sum + cost, 0);
+  // Deno tells nanoseconds.
+  return runtimeName() === "deno" ? cost / 1000 : cost;
 }
 
 interface Counted {
@@ -116,13 +130,13 @@ async function runPhase(call: Call, { callers, seconds, rate }: Phase): Promise<
   let isOver = false;
   const timer = setTimeout(() => isOver = true, seconds * 1000);
   const intervalMs = rate === 0 ? 0 : callers * 1000 / rate;
+  const alarms = new Alarms();
   const caller = async (first: number): Promise<void> => {
     let calls = 0;
     let dueAt = performance.now() + intervalMs * Math.random();
     for (; !isOver; calls++) {
       if (intervalMs > 0) {
-        const waitMs = dueAt - performance.now();
-        if (waitMs > 0) await new Promise((resolve) => setTimeout(resolve, waitMs));
+        if (dueAt > performance.now()) await alarms.at(dueAt);
         // From when it was due: a client that is late makes the next ones late as well. Timers may be early.
         const from = Math.min(dueAt, performance.now());
         await call(first + calls);
@@ -146,6 +160,23 @@ async function runPhase(call: Call, { callers, seconds, rate }: Phase): Promise<
     clearTimeout(timer);
   }
   return { operations, samples };
+}
+
+/** One timer for all who wait for the same millisecond: one for each call would cost more than the call. */
+class Alarms {
+  readonly #byMs = new Map<number, Promise<void>>();
+
+  at(dueAt: number): Promise<void> {
+    const ms = Math.ceil(dueAt);
+    const alarm = this.#byMs.get(ms) ?? new Promise<void>((resolve) =>
+      setTimeout(() => {
+        this.#byMs.delete(ms);
+        resolve();
+      }, Math.max(0, ms - performance.now()))
+    );
+    this.#byMs.set(ms, alarm);
+    return alarm;
+  }
 }
 
 function quantile(sorted: readonly number[], q: number): number {

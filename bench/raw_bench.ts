@@ -48,6 +48,10 @@ async function publicClient(pd: string, transport: ConnectOptions["transport"]):
       return raw.batchGet(keys.slice(from, from + BATCH_GET_KEYS));
     },
     scan: (turn) => raw.scan({ start: key(turn) }, { limit: SCAN_ROWS }).toArray(),
+    firstGet: async (turn) => {
+      await using fresh = await connect(pd, { transport });
+      await fresh.raw.get(key(turn));
+    },
   };
   return {
     async call(operation): Promise<Call> {

@@ -10,13 +10,14 @@ import { BenchProcess, startServer } from "./bench_process.ts";
 import type { Phase, Result } from "./load.ts";
 import { runBuffers } from "./buffer_run.ts";
 import { runPipelined } from "./pipelined_run.ts";
-import { table } from "./table.ts";
+import { briefTable, type Figure, FIGURES, table } from "./table.ts";
 import { runTurns } from "./turns_run.ts";
 
 const USAGE = `Usage: deno task bench [options]
 
 What is measured (default: raw calls next to client-go):
   --quick              only "get" at 256 callers
+  --goals              the eight loads that have a goal, raw and transactional
   --full               every operation at every number of callers
   --txn                snapshots and transactions
   --mixes              the mixes of YCSB, A to F
@@ -25,25 +26,32 @@ What is measured (default: raw calls next to client-go):
   --turns              how long large calls hold up a timer beside them
 
   --runtimes LIST      of deno, bun and node (default: all)
-  --operations LIST    such as get,scan
+  --operations LIST    such as get,scan; firstGet is a new client with its first read
   --callers LIST       such as 16,256
   --rounds N           (default: 3)
   --rate N             calls a second of all callers together (default: as many as they can)
   --half-load          as many calls a second as half of what client-go can do, for all clients
   --value-bytes N      (default: 100)
+  --delay-ms N         what a round trip to the stub takes besides, as over a network (default: 0)
   --keys N             of --pipelined (default: 1000000)
   --seconds N          of each round (default: 0.5)
   --warm-up N          seconds before the first round of each operation (default: 1)
   --against FOLDER     another version of the sources, measured in the same rounds as "before"
   --no-rust            leaves the official Rust client out, whose first build takes minutes
+  --peer PROGRAM       one more client: it gets the address of PD, and reads and writes lines as rust/ does
   --playground         measures against the embedded cluster instead of the stub
   --pd HOST:PORT       measures against a cluster that runs already
+  --brief LIST         a small table for each of these figures: ${Object.keys(FIGURES).join(", ")}
   --json               prints every round as a line`;
 
 const { values: options } = parseArgs({
   args: Deno.args,
   options: {
     quick: { type: "boolean", default: false },
+    goals: { type: "boolean", default: false },
+    "delay-ms": { type: "string", default: "0" },
+    peer: { type: "string", multiple: true, default: [] },
+    brief: { type: "string" },
     full: { type: "boolean", default: false },
     txn: { type: "boolean", default: false },
     mixes: { type: "boolean", default: false },
@@ -74,6 +82,12 @@ if (options.help) {
   Deno.exit(0);
 }
 
+const figures = options.brief?.split(",").map((name): Figure => {
+  if (Object.hasOwn(FIGURES, name)) return FIGURES[name as keyof typeof FIGURES];
+  console.error(`Cannot show "${name}": expected some of ${Object.keys(FIGURES).join(", ")}`);
+  return Deno.exit(2);
+});
+
 const ALL_CALLERS = [1, 16, 256, 2048] as const;
 const ALL_OPERATIONS = ["get", "put", "batchGet", "scan"] as const;
 
@@ -86,10 +100,17 @@ const TXN_OPERATIONS = [
   ...["1pc", "async", "2pc", "pessimistic"].flatMap((path) => [`txn1-${path}`, `txn10-${path}`]),
 ] as const;
 
+const GOALS = [
+  ...ALL_OPERATIONS.map((operation) => ({ operation, callers: 256 })),
+  ...["snapshotBatchGet", "snapshotScan", "txn1-1pc", "txn1-pessimistic"]
+    .map((operation) => ({ operation, callers: 64 })),
+] as const;
+
 /** All callers for `get`, 256 for the rest; `--quick` is the line that the goal is set for. */
 function phases(): Phase[] {
   const seconds = Number(options.seconds);
   const rate = Number(options.rate);
+  if (options.goals) return GOALS.map((goal) => ({ ...goal, seconds, rate }));
   const all = options.txn ? TXN_OPERATIONS : options.mixes ? MIXES : ALL_OPERATIONS;
   const operations = options.operations?.split(",") ?? (options.quick ? ["get"] : [...all]);
   const chosen = options.callers?.split(",").map(Number);
@@ -110,15 +131,15 @@ async function startClients(go: string, pd: string): Promise<BenchProcess[]> {
   const clients = [
     new BenchProcess("client-go", go, ["load", "--operation", "-", "--pd", pd], { GOMAXPROCS: "1" }),
   ];
-  // It sends commands alone, and those of transactions the stub answers in batches only.
-  const hasRust = !options.quick && !options["no-rust"] && !(options.txn && isStub);
+  const hasRust = !options.quick && !options["no-rust"];
   const rust = hasRust ? await rustProgram("bench/rust", "tikv-bench") : undefined;
   if (rust?.state === "built") clients.push(new BenchProcess("tikv-client rust", rust.path, [pd]));
+  for (const peer of options.peer) clients.push(new BenchProcess(peer, peer, [pd]));
   for (const runtime of options.runtimes.split(",") as RuntimeName[]) {
     const binary = await runtimeBinary(runtime);
     const flags = RUN_FLAGS[runtime] ?? ["--no-warnings"];
     // The ceiling knows the region of the stub only.
-    for (const kind of isStub ? ["public", "bare"] : ["public"]) {
+    for (const kind of isStub && figures === undefined ? ["public", "bare"] : ["public"]) {
       const args = [...flags, "bench/raw_bench.ts", "--client", kind, "--pd", pd];
       clients.push(new BenchProcess(`${kind} ${runtime}`, binary, args));
       if (options.against === undefined || kind === "bare") continue;
@@ -151,7 +172,7 @@ const server = options.pd !== undefined
   ? undefined
   : options.playground
   ? await startServer(Deno.execPath(), ["run", "-A", "--no-check", "bench/playground_server.ts"])
-  : await startServer(go.path, ["serve"]);
+  : await startServer(go.path, ["serve", "--delay", `${options["delay-ms"]}ms`]);
 const pd = server?.address ?? options.pd ?? "";
 if (options.turns) {
   try {
@@ -191,4 +212,4 @@ try {
   await server?.close();
 }
 if (options.json) { for (const result of results) console.log(JSON.stringify(result)); }
-else console.log(table(results));
+else console.log(figures?.map((figure) => briefTable(results, figure)).join("\n\n") ?? table(results));

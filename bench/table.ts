@@ -5,6 +5,41 @@ import type { Result } from "./load.ts";
 
 const REFERENCE = "client-go";
 
+/** What a brief table can show; a ratio is one to the first client, whose own figure is given. */
+export const FIGURES = {
+  cpu: { title: "CPU µs", isRatio: true, of: (result) => result.cpuUsPerOp },
+  ops: { title: "ops/s", isRatio: true, of: (result) => result.opsPerSecond },
+  p50: { title: "p50 µs", isRatio: false, of: (result) => result.p50Us },
+  p99: { title: "p99 µs", isRatio: false, of: (result) => result.p99Us },
+  rss: { title: "RSS MB", isRatio: false, of: (result) => result.rssMb },
+  gc: { title: "collector %", isRatio: false, of: (result) => 100 * (result.gcShare ?? 0) },
+} as const satisfies Record<string, Figure>;
+
+/** One thing that is measured. */
+export interface Figure {
+  readonly title: string;
+  readonly isRatio: boolean;
+  readonly of: (result: Result) => number;
+}
+
+/** One figure: a row for each operation, a column for each client. */
+export function briefTable(results: readonly Result[], { title, isRatio, of }: Figure): string {
+  const phases = grouped(results, ({ operation, callers }) => `${operation}, ${callers}`);
+  const rows = Array.from(phases, ([phase, ofPhase]) => {
+    const figures = Array.from(grouped(ofPhase, clientOf).values(), (rounds) => median(rounds.map(of)));
+    const cell = (figure: number, column: number): string =>
+      isRatio && column > 0
+        ? `× ${(figure / (figures[0] ?? NaN)).toFixed(2)}`
+        : Math.round(figure).toLocaleString("en-US");
+    return [phase, ...figures.map(cell)];
+  });
+  return aligned([[title, ...new Set(results.map(clientOf))], ...rows]);
+}
+
+function clientOf({ client, runtime }: Result): string {
+  return `${client} ${runtime}`;
+}
+
 /** One table over all results, in the order in which they were measured. */
 export function table(results: readonly Result[]): string {
   const rows = [[
@@ -18,9 +53,10 @@ export function table(results: readonly Result[]): string {
     "p50 µs",
     "p99 µs",
     "RSS MB",
+    "collector %",
   ]];
   for (const [phase, ofPhase] of grouped(results, (result) => `${result.operation} ${result.callers}`)) {
-    const byClient = grouped(ofPhase, (result) => `${result.client} ${result.runtime}`);
+    const byClient = grouped(ofPhase, clientOf);
     const reference = ofPhase.filter((result) => result.client === REFERENCE);
     const [operation = "", callers = ""] = phase.split(" ");
     for (const [client, rounds] of byClient) {
@@ -42,6 +78,7 @@ function columns(rounds: readonly Result[], reference: readonly Result[]): strin
     Math.round(median(rounds.map((round) => round.p50Us))).toString(),
     Math.round(median(rounds.map((round) => round.p99Us))).toString(),
     Math.round(median(rounds.map((round) => round.rssMb))).toString(),
+    Math.round(median(rounds.map(FIGURES.gc.of))).toString(),
   ];
 }
 

@@ -10,6 +10,7 @@ import (
 	"math/rand"
 	"os"
 	"runtime"
+	"runtime/metrics"
 	"slices"
 	"strings"
 	"sync"
@@ -43,6 +44,7 @@ type result struct {
 	P99Us        float64 `json:"p99Us"`
 	CPUUsPerOp   float64 `json:"cpuUsPerOp"`
 	RSSMb        float64 `json:"rssMb"`
+	GCShare      float64 `json:"gcShare"`
 }
 
 // phase is what is measured. A rate of 0 stands for as many calls as the callers can make.
@@ -94,7 +96,7 @@ func measure(client *subject, keys [][]byte, one phase) result {
 	warmUp.seconds /= 4
 	runPhase(call, warmUp)
 	runtime.GC()
-	cpuBefore, start := cpuTime(), time.Now()
+	cpuBefore, gcBefore, start := cpuTime(), gcSeconds(), time.Now()
 	count, samples := runPhase(call, one)
 	elapsed, cpu := time.Since(start), cpuTime()-cpuBefore
 	slices.Sort(samples)
@@ -103,6 +105,7 @@ func measure(client *subject, keys [][]byte, one phase) result {
 		Operations: count, Seconds: elapsed.Seconds(), OpsPerSecond: float64(count) / elapsed.Seconds(),
 		P50Us: quantile(samples, 0.5), P99Us: quantile(samples, 0.99),
 		CPUUsPerOp: float64(cpu.Nanoseconds()) / 1e3 / float64(count), RSSMb: rssMb(),
+		GCShare: (gcSeconds() - gcBefore) / cpu.Seconds(),
 	}
 }
 
@@ -123,6 +126,17 @@ func (s *subject) close() {
 }
 
 func caller(s *subject, keys [][]byte, operation string) (func(turn int) error, error) {
+	if operation == "firstGet" {
+		return func(turn int) error {
+			fresh := &subject{pd: s.pd}
+			defer fresh.close()
+			get, err := caller(fresh, keys, "get")
+			if err != nil {
+				return err
+			}
+			return get(turn)
+		}, nil
+	}
 	if strings.HasPrefix(operation, "txn") || strings.HasPrefix(operation, "snapshot") {
 		if s.txn == nil {
 			client, err := txnkv.NewClient([]string{s.pd})
@@ -266,6 +280,13 @@ func cpuTime() time.Duration {
 	var usage syscall.Rusage
 	check(syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+// What the garbage collector has taken of it.
+func gcSeconds() float64 {
+	samples := []metrics.Sample{{Name: "/cpu/classes/gc/total:cpu-seconds"}}
+	metrics.Read(samples)
+	return samples[0].Value.Float64()
 }
 
 func rssMb() float64 {

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/keepalive"
 )
 
 const (
@@ -34,13 +35,19 @@ const (
 func serve(arguments []string) {
 	flags := flag.NewFlagSet("serve", flag.ExitOnError)
 	address := flags.String("address", "127.0.0.1:0", "where to listen; port 0 picks a free one")
+	delay := flags.Duration("delay", 0, "what a round trip takes besides, such as 2ms")
 	check(flags.Parse(arguments))
 
 	listener, err := net.Listen("tcp", *address)
 	check(err)
 	bound := listener.Addr().String()
+	if *delay > 0 {
+		listener = farListener{listener, *delay}
+	}
 	server := grpc.NewServer(
 		grpc.InitialWindowSize(16<<20), grpc.InitialConnWindowSize(16<<20), grpc.MaxRecvMsgSize(64<<20),
+		// Clients ping while others have their turn, for which gRPC-Go would send them away.
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 	)
 	pdpb.RegisterPDServer(server, &placementDriver{address: bound})
 	tikvpb.RegisterTikvServer(server, &store{})
@@ -161,4 +168,9 @@ func (p *placementDriver) ScanRegions(context.Context, *pdpb.ScanRegionsRequest)
 
 func (p *placementDriver) BatchScanRegions(context.Context, *pdpb.BatchScanRegionsRequest) (*pdpb.BatchScanRegionsResponse, error) {
 	return &pdpb.BatchScanRegionsResponse{Header: p.header(), Regions: []*pdpb.Region{{Region: p.region(), Leader: leader()}}}, nil
+}
+
+// Nothing was ever collected.
+func (p *placementDriver) GetGCSafePoint(context.Context, *pdpb.GetGCSafePointRequest) (*pdpb.GetGCSafePointResponse, error) {
+	return &pdpb.GetGCSafePointResponse{Header: p.header()}, nil
 }

@@ -78,6 +78,10 @@ func benchKey(i int) []byte { return fmt.Appendf(nil, "bench-key-%013d", i) }
 type store struct{ tikvpb.UnimplementedTikvServer }
 
 func (s *store) BatchCommands(stream tikvpb.Tikv_BatchCommandsServer) error {
+	// Some clients wait for the headers before they send their first batch.
+	if err := stream.SendHeader(nil); err != nil {
+		return err
+	}
 	for {
 		request, err := stream.Recv()
 		if err != nil {
@@ -237,4 +241,22 @@ func (s *store) KvPrewrite(_ context.Context, request *kvrpcpb.PrewriteRequest) 
 
 func (s *store) KvFlush(context.Context, *kvrpcpb.FlushRequest) (*kvrpcpb.FlushResponse, error) {
 	return &kvrpcpb.FlushResponse{}, nil
+}
+
+// The official Rust client sends every command alone.
+
+func (s *store) KvGet(context.Context, *kvrpcpb.GetRequest) (*kvrpcpb.GetResponse, error) {
+	return gotTxnValue.GetGet(), nil
+}
+
+func (s *store) KvScan(_ context.Context, request *kvrpcpb.ScanRequest) (*kvrpcpb.ScanResponse, error) {
+	return &kvrpcpb.ScanResponse{Pairs: rows[:min(int(request.Limit), maxScanRows)]}, nil
+}
+
+func (s *store) KvCommit(context.Context, *kvrpcpb.CommitRequest) (*kvrpcpb.CommitResponse, error) {
+	return didCommit.GetCommit(), nil
+}
+
+func (s *store) KvPessimisticLock(_ context.Context, request *kvrpcpb.PessimisticLockRequest) (*kvrpcpb.PessimisticLockResponse, error) {
+	return lock(request), nil
 }

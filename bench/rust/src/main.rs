@@ -16,6 +16,7 @@ const SCAN_ROWS: u32 = 100;
 const LATENCY_SAMPLING: usize = 8;
 
 struct Clients {
+    pd: String,
     raw: RawClient,
     txn: TransactionClient,
     /// What snapshots read.
@@ -28,6 +29,7 @@ impl Clients {
     async fn connect(pd: &str) -> Result<Self> {
         let txn = TransactionClient::new(vec![pd]).await?;
         Ok(Self {
+            pd: pd.to_owned(),
             raw: RawClient::new(vec![pd]).await?,
             ts: txn.current_timestamp().await?,
             txn,
@@ -60,6 +62,7 @@ impl Clients {
         let read_only = || TransactionOptions::new_optimistic().drop_check(tikv_client::CheckLevel::None);
         match operation {
             "get" => drop(self.raw.get(key).await?),
+            "firstGet" => drop(RawClient::new(vec![&self.pd]).await?.get(key).await?),
             "put" => self.raw.put(key, self.value.clone()).await?,
             "batchGet" => drop(self.raw.batch_get(self.some(turn, BATCH_GET_KEYS)).await?),
             "scan" => drop(self.raw.scan(from_key(), SCAN_ROWS).await?),
@@ -165,8 +168,8 @@ async fn run_phase(clients: &Rc<Clients>, phase: &Phase, seconds: f64) -> (usize
     (total.get(), sorted)
 }
 
-/// User and system time of the process in microseconds, and its memory in MiB at the most.
-fn usage() -> (f64, f64) {
+/// User and system time of the process in microseconds.
+fn cpu_micros() -> f64 {
     // SAFETY: a zeroed `rusage` is valid, and the call only writes into it.
     let usage = unsafe {
         let mut usage: libc::rusage = std::mem::zeroed();
@@ -174,7 +177,14 @@ fn usage() -> (f64, f64) {
         usage
     };
     let micros = |time: libc::timeval| time.tv_sec as f64 * 1e6 + time.tv_usec as f64;
-    (micros(usage.ru_utime) + micros(usage.ru_stime), usage.ru_maxrss as f64 / 1024.0)
+    micros(usage.ru_utime) + micros(usage.ru_stime)
+}
+
+/// Its memory in MiB, where Linux tells it. The peak of `rusage` would be that of the program that started it.
+fn rss_mb() -> Option<f64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    Some(line.split_whitespace().next()?.parse::<f64>().ok()? / 1024.0)
 }
 
 async fn serve(pd: String) -> Result<()> {
@@ -189,10 +199,10 @@ async fn serve(pd: String) -> Result<()> {
             rate: words.next().map_or(0.0, |word| word.parse().expect("a rate")),
         };
         run_phase(&clients, &phase, phase.seconds / 4.0).await;
-        let (before, start) = (usage().0, Instant::now());
+        let (before, start) = (cpu_micros(), Instant::now());
         let (count, sorted) = run_phase(&clients, &phase, phase.seconds).await;
         let elapsed = start.elapsed().as_secs_f64();
-        let (after, rss) = usage();
+        let (after, rss) = (cpu_micros(), rss_mb().unwrap_or(0.0));
         let Phase { operation, callers, .. } = &phase;
         let quantile = |q: f64| sorted.get((q * sorted.len().saturating_sub(1) as f64) as usize).unwrap_or(&0.0);
         println!(
