@@ -106,7 +106,7 @@ test("[CFG-005] a peer may send 4 MiB before it has to wait for the client, on a
       await call;
       // SETTINGS_INITIAL_WINDOW_SIZE is number 4; a connection begins with 65,535 bytes (RFC 9113 6.9.2).
       const { payload: settings } = await connection.next(FRAME.SETTINGS);
-      assert.ok(Buffer.from(settings).includes(Uint8Array.of(0, 4, ...uint32(4 * MIB))));
+      assert.ok(Buffer.from(settings).includes(Buffer.from([0, 4, ...uint32(4 * MIB)])));
       await until(() => connection.frames.some(({ type }) => type === FRAME.WINDOW_UPDATE), "more room");
       const { streamId, payload } = await connection.next(FRAME.WINDOW_UPDATE);
       assert.deepEqual([streamId, ...payload], [0, ...uint32(4 * MIB - 65_535)]);
