@@ -288,8 +288,8 @@ export const OWN: readonly KnownBug[] = [
     from: "e6ccc8f",
     changes: [{
       file: "cli/copy.ts",
-      text: "if (from === into) throw",
-      by: 'if (from === into && !from.includes("keyspace")) throw',
+      text: "if (from === into) {",
+      by: 'if (from === into && !from.includes("keyspace")) {',
     }],
     caughtBy: { file: "tests/runtime/command_line_changes_test.ts", filter: "keyspaces apart" },
   },

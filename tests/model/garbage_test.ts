@@ -25,7 +25,8 @@ const EACH = 100;
 test("[TXN-168] [TXN-183] [TXN-184] garbage: collection changes no transaction, and nothing that is held", async () => {
   const tally = new Tally();
   const seen = { collections: 0, locks: 0, held: 0 };
-  const isGate = await forEachSeed(6, (seed) =>
+  // A collection meets a lock in one of four seeds at most.
+  const isGate = await forEachSeed(24, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
       await open(sim, history);
