@@ -49,8 +49,8 @@ async function publicClient(pd: string, transport: ConnectOptions["transport"]):
     },
     scan: (turn) => raw.scan({ start: key(turn) }, { limit: SCAN_ROWS }).toArray(),
     firstGet: async (turn) => {
-      await using fresh = await connect(pd, { transport });
-      await fresh.raw.get(key(turn));
+      const fresh = await connect(pd, { transport });
+      await fresh.raw.get(key(turn)).finally(() => fresh.close());
     },
   };
   return {

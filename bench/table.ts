@@ -67,17 +67,17 @@ export function table(results: readonly Result[]): string {
 }
 
 function columns(rounds: readonly Result[], reference: readonly Result[]): string[] {
-  const cpu = rounds.map((round) => round.cpuUsPerOp);
+  const cpu = rounds.map(FIGURES.cpu.of);
   const ratio = (pick: (result: Result) => number): string =>
     reference.length === 0 ? "" : (median(rounds.map(pick)) / median(reference.map(pick))).toFixed(2);
   return [
     `${short(median(cpu))} (${short(Math.min(...cpu))}–${short(Math.max(...cpu))})`,
-    ratio((round) => round.cpuUsPerOp),
-    Math.round(median(rounds.map((round) => round.opsPerSecond))).toLocaleString("en-US"),
-    ratio((round) => round.opsPerSecond),
-    Math.round(median(rounds.map((round) => round.p50Us))).toString(),
-    Math.round(median(rounds.map((round) => round.p99Us))).toString(),
-    Math.round(median(rounds.map((round) => round.rssMb))).toString(),
+    ratio(FIGURES.cpu.of),
+    Math.round(median(rounds.map(FIGURES.ops.of))).toLocaleString("en-US"),
+    ratio(FIGURES.ops.of),
+    Math.round(median(rounds.map(FIGURES.p50.of))).toString(),
+    Math.round(median(rounds.map(FIGURES.p99.of))).toString(),
+    Math.round(median(rounds.map(FIGURES.rss.of))).toString(),
     Math.round(median(rounds.map(FIGURES.gc.of))).toString(),
   ];
 }

@@ -72,6 +72,8 @@ func constantRows() []*kvrpcpb.KvPair {
 	return all
 }
 
+func firstRows(limit uint32) []*kvrpcpb.KvPair { return rows[:min(int(limit), maxScanRows)] }
+
 // 23 bytes, as in the figures that the goal was set with.
 func benchKey(i int) []byte { return fmt.Appendf(nil, "bench-key-%013d", i) }
 
@@ -136,7 +138,7 @@ func answerTxn(command *tikvpb.BatchCommandsRequest_Request) (*tikvpb.BatchComma
 			Cmd: &tikvpb.BatchCommandsResponse_Response_BatchGet{BatchGet: &kvrpcpb.BatchGetResponse{Pairs: pairs}},
 		}, nil
 	case *tikvpb.BatchCommandsRequest_Request_Scan:
-		pairs := rows[:min(int(body.Scan.Limit), maxScanRows)]
+		pairs := firstRows(body.Scan.Limit)
 		return &tikvpb.BatchCommandsResponse_Response{
 			Cmd: &tikvpb.BatchCommandsResponse_Response_Scan{Scan: &kvrpcpb.ScanResponse{Pairs: pairs}},
 		}, nil
@@ -192,7 +194,7 @@ func prewrite(request *kvrpcpb.PrewriteRequest) *kvrpcpb.PrewriteResponse {
 }
 
 func scan(request *kvrpcpb.RawScanRequest) *kvrpcpb.RawScanResponse {
-	return &kvrpcpb.RawScanResponse{Kvs: rows[:min(int(request.Limit), maxScanRows)]}
+	return &kvrpcpb.RawScanResponse{Kvs: firstRows(request.Limit)}
 }
 
 // Every key exists.
@@ -250,7 +252,7 @@ func (s *store) KvGet(context.Context, *kvrpcpb.GetRequest) (*kvrpcpb.GetRespons
 }
 
 func (s *store) KvScan(_ context.Context, request *kvrpcpb.ScanRequest) (*kvrpcpb.ScanResponse, error) {
-	return &kvrpcpb.ScanResponse{Pairs: rows[:min(int(request.Limit), maxScanRows)]}, nil
+	return &kvrpcpb.ScanResponse{Pairs: firstRows(request.Limit)}, nil
 }
 
 func (s *store) KvCommit(context.Context, *kvrpcpb.CommitRequest) (*kvrpcpb.CommitResponse, error) {
