@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+// Group commit for hot keys. Transactions of one process that write the same key would conflict and retry; here they
+// wait in call order, and all that are waiting commit in one transaction.
+
+import { copyOf, TikvError, type UndeterminedError, type WriteFate } from "../errors.ts";
+import type { Transaction } from "./transaction/api.ts";
+import type { TransactionOptions } from "./transactions.ts";
+
+/** The part of a client that a {@linkcode WriteQueue} uses. */
+export interface WriteQueueClient {
+  transaction<T>(body: (txn: Transaction) => Promise<T> | T, options?: TransactionOptions): Promise<T>;
+}
+
+/** How writes of type `W` are applied, each with a result of type `R`. */
+export interface WriteQueueOptions<W, R> {
+  /**
+   * Applies the writes in order and returns one result per write. It runs again after a conflict. If it throws, the
+   * batch is split until only the offending write fails.
+   */
+  readonly apply: (txn: Transaction, writes: readonly W[]) => Promise<readonly R[]> | readonly R[];
+  /** Approximate size of a write, which bounds the size of a batch. */
+  readonly bytesOf?: ((write: W) => number) | undefined;
+  /** Whether a result means that the write changed nothing. Such a write is never reported as undetermined. */
+  readonly isNoOp?: ((result: R) => boolean) | undefined;
+  readonly transaction?: TransactionOptions | undefined;
+}
+
+interface Pending<W, R> {
+  readonly sequence: number;
+  readonly keys: readonly string[];
+  readonly write: W;
+  readonly result: PromiseWithResolvers<R>;
+  /** The next write of each of its keys. */
+  readonly successors: Set<Pending<W, R>>;
+  /** The number of unfinished writes that have it as a successor. */
+  blockers: number;
+  outage?: Outage | undefined;
+}
+
+/** A batch timed out. Writes up to `lastSequence` that are queued behind it have waited for just as long. */
+interface Outage {
+  readonly error: TikvError;
+  readonly lastSequence: number;
+}
+
+/** Orders and merges writes that share a key. Writes without a common key run concurrently. */
+export class WriteQueue<W, R> {
+  readonly #client: WriteQueueClient;
+  readonly #options: WriteQueueOptions<W, R>;
+  /** The last unfinished write of each key. */
+  readonly #tails = new Map<string, Pending<W, R>>();
+  #sequence = 0;
+
+  constructor(client: WriteQueueClient, options: WriteQueueOptions<W, R>) {
+    this.#client = client;
+    this.#options = options;
+  }
+
+  /**
+   * Commits a write after all earlier writes that share one of its keys. An undetermined commit is resolved: the write
+   * is applied exactly once, or rejects with `undetermined` if the cluster cannot report the outcome.
+   */
+  submit(keys: readonly string[], write: W): Promise<R> {
+    const pending: Pending<W, R> = {
+      sequence: ++this.#sequence,
+      keys,
+      write,
+      result: Promise.withResolvers(),
+      successors: new Set(),
+      blockers: 0,
+    };
+    for (const key of keys) {
+      const tail = this.#tails.get(key);
+      this.#tails.set(key, pending);
+      if (tail === undefined || tail === pending || tail.successors.has(pending)) continue;
+      tail.successors.add(pending);
+      pending.blockers++;
+    }
+    if (pending.blockers === 0) void this.#run(pending);
+    return pending.result.promise;
+  }
+
+  /** The keys that have unfinished writes. */
+  keys(): Iterable<string> {
+    return this.#tails.keys();
+  }
+
+  /** Resolves when the writes submitted so far for these keys (default: all) have finished. Never rejects. */
+  async settled(keys: Iterable<string> = this.keys()): Promise<void> {
+    await Promise.allSettled(Array.from(keys, (key) => this.#tails.get(key)?.result.promise));
+  }
+
+  async #run(first: Pending<W, R>): Promise<void> {
+    const batch = first.outage === undefined ? this.#batchFrom(first) : [first];
+    const outage = await this.#settle(batch, first.outage);
+    const members = new Set(batch);
+    for (const pending of batch) {
+      for (const key of pending.keys) if (this.#tails.get(key) === pending) this.#tails.delete(key);
+    }
+    const ready: Pending<W, R>[] = [];
+    for (const next of batch.flatMap(({ successors }) => [...successors])) {
+      if (members.has(next)) continue;
+      if (outage !== undefined && next.sequence <= outage.lastSequence) next.outage = outage;
+      if (--next.blockers === 0) ready.push(next);
+    }
+    for (const next of ready) void this.#run(next);
+  }
+
+  /** A write joins the batch once everything that it waits for is in the batch. */
+  #batchFrom(first: Pending<W, R>): Pending<W, R>[] {
+    const { bytesOf = () => 0 } = this.#options;
+    const batch = [first];
+    const blockersLeft = new Map<Pending<W, R>, number>();
+    let bytes = bytesOf(first.write);
+    for (const member of batch) {
+      for (const next of member.successors) {
+        const left = (blockersLeft.get(next) ?? next.blockers) - 1;
+        blockersLeft.set(next, left);
+        if (left > 0 || batch.length >= MAX_BATCH_WRITES || bytes >= MAX_BATCH_BYTES) continue;
+        batch.push(next);
+        bytes += bytesOf(next.write);
+      }
+    }
+    return batch.sort((a, b) => a.sequence - b.sequence);
+  }
+
+  /** Settles the promise of every write in the batch. */
+  async #settle(batch: readonly Pending<W, R>[], outage?: Outage): Promise<Outage | undefined> {
+    if (outage !== undefined) {
+      for (const { result } of batch) result.reject(copyOf(outage.error));
+      return outage;
+    }
+    const lastSequence = this.#sequence;
+    try {
+      await this.#commit(batch);
+    } catch (error) {
+      if (TikvError.is(error) && error.retry === "call") {
+        for (const [i, { result }] of batch.entries()) result.reject(i === 0 ? error : copyOf(error));
+        return { error, lastSequence };
+      }
+      if (batch.length > 1) {
+        const half = batch.length >> 1;
+        return await this.#settle(batch.slice(half), await this.#settle(batch.slice(0, half)));
+      }
+      batch[0]?.result.reject(error);
+    }
+    return undefined;
+  }
+
+  /** Throws only if nothing was written. */
+  async #commit(batch: readonly Pending<W, R>[]): Promise<void> {
+    const { apply, isNoOp, transaction } = this.#options;
+    const writes = batch.map(({ write }) => write);
+    let results: readonly R[] = [];
+    let doubt: UndeterminedError | undefined;
+    for (let attempt = 1;; attempt++) {
+      try {
+        await this.#client.transaction(async (txn) => void (results = await apply(txn, writes)), transaction);
+      } catch (error) {
+        if (!TikvError.is(error) || error.kind !== "undetermined") throw error;
+        const state = await fateOf(error);
+        if (state === "rolled-back") {
+          if (attempt < MAX_LOST_COMMITS) continue;
+          throw notApplied(`${attempt} commits in a row got no response and were rolled back`);
+        }
+        if (state === "unknown") doubt = error;
+      }
+      break;
+    }
+    for (const [i, { result }] of batch.entries()) {
+      const value = results[i] as R;
+      if (doubt === undefined) result.resolve(value);
+      else if (isNoOp?.(value) !== true) result.reject(doubt);
+      else result.reject(notApplied("its result depends on a concurrent write whose outcome is unknown"));
+    }
+  }
+}
+
+async function fateOf(error: UndeterminedError): Promise<WriteFate["state"]> {
+  try {
+    return (await error.resolve()).state;
+  } catch {
+    // The error of the status check would wrongly suggest that nothing was written.
+    return "unknown";
+  }
+}
+
+function notApplied(reason: string): TikvError {
+  return new TikvError("connection", `The write was not applied: ${reason}`);
+}
+
+const MAX_BATCH_WRITES = 1_000;
+const MAX_BATCH_BYTES = 1024 * 1024;
+const MAX_LOST_COMMITS = 5;
