@@ -17,6 +17,7 @@ import {
   type WarmUp,
   type WarmUpOptions,
 } from "./health.ts";
+import { createInternals, INTERNALS } from "./internals.ts";
 import { CALL_NAMES, checkNames, checkNumber, checkSignal, namesOf } from "../options.ts";
 import type { Pd } from "../pd/pd_client.ts";
 import { createPlan, type PlanStart } from "../plan/plan.ts";
@@ -460,6 +461,7 @@ class ConnectedClient implements Client {
     this.#parts = parts;
     this.#defaults = defaults;
     this.raw = createRaw(parts.session, defaults);
+    Object.defineProperty(this, INTERNALS, { value: createInternals(parts) });
   }
 
   get pd(): Pd {

@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+// What the layers on top of a client (expiry, KV, adapters) need of it beyond its public interface.
+
+import { type Environment, systemEnvironment } from "../async/clock.ts";
+import { physicalMsOf } from "../types.ts";
+import type { ClientParts } from "./layers.ts";
+
+/** A client's logger and clocks. */
+export interface ClientInternals {
+  readonly environment: Environment;
+  /** Reports a background failure to the client's `logger` and `observe`. Never throws. */
+  warn(message: string, cause?: unknown): void;
+  /** Estimates PD's clock from the last timestamp received, without a request; undefined before the first. */
+  clusterTimeMs(): number | undefined;
+}
+
+/** Registered globally, because after a hot reload the client belongs to another copy of this module. */
+export const INTERNALS: unique symbol = Symbol.for("@tikv/client/internals");
+
+/** Creates the internals of a connected client. */
+export function createInternals(parts: ClientParts): ClientInternals {
+  const { environment, observe } = parts.session.settings;
+  return {
+    environment,
+    warn: (message, cause) => void observe({ type: "warning", message, cause }),
+    clusterTimeMs: () => {
+      const { last } = parts.txn().clock;
+      return last && physicalMsOf(last.ts) + environment.clock.now() - last.at;
+    },
+  };
+}
+
+/** Returns the internals of a client. A caller's own wrapper of one has the system clock and no logger. */
+export function internalsOf(client: object): ClientInternals {
+  return (client as { readonly [INTERNALS]?: ClientInternals })[INTERNALS] ?? OF_WRAPPER;
+}
+
+const OF_WRAPPER: ClientInternals = {
+  environment: systemEnvironment,
+  warn: () => {},
+  clusterTimeMs: () => undefined,
+};
