@@ -129,6 +129,11 @@ export class WriteBuffer implements BufferView {
     this.#write(key, value, changes);
   }
 
+  /** Sets the empty value, which {@linkcode WriteBuffer.put} rejects. */
+  putEmpty(key: Uint8Array): void {
+    this.#write(key, new Uint8Array(0), NO_CHANGES);
+  }
+
   /** Notes that a key is to be deleted, and then changes its flags. */
   delete(key: Uint8Array, changes: readonly FlagChange[] = NO_CHANGES): void {
     this.#write(key, undefined, changes);

@@ -4,10 +4,12 @@ import { IntList } from "./int_list.ts";
 import type { KeyFlags } from "./key_flags.ts";
 import { FLAGS_SHIFT, KEY_LENGTH, KEY_LENGTH_MASK, ROW_LENGTH } from "./key_list.ts";
 
-/** In place of the length of a value, which is never empty: there is none, only flags or nothing at all. */
+/** In place of the length of a value: there is none, only flags or nothing at all. */
 export const NO_VALUE = 0;
 /** In place of the length of a value: the key is to be deleted. */
 export const DELETED = -1;
+/** In place of the length of a value: it is empty. */
+export const EMPTY = -2;
 
 /**
  * What is stored with a key, by number: where its value is, and its flags.
@@ -38,7 +40,7 @@ export class EntryStates {
     return this.#rows.get(at + ADDRESS_HIGH) * ADDRESS_PART + (this.#rows.get(at + ADDRESS_LOW) >>> 0);
   }
 
-  /** Length of the value, {@linkcode NO_VALUE} or {@linkcode DELETED}. */
+  /** Length of the value, {@linkcode NO_VALUE}, {@linkcode EMPTY} or {@linkcode DELETED}. */
   length(number: number): number {
     return this.#rows.get(number * ROW_LENGTH + VALUE_LENGTH);
   }

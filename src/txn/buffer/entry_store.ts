@@ -3,7 +3,7 @@
 import { compareBytes } from "../../bytes/compare.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { ByteArena } from "./byte_arena.ts";
-import { DELETED, EntryStates } from "./entry_states.ts";
+import { DELETED, EMPTY, EntryStates } from "./entry_states.ts";
 import { IntList } from "./int_list.ts";
 import { type IndexPosition, KeyIndex } from "./key_index.ts";
 import type { UndoLog } from "./undo_log.ts";
@@ -55,13 +55,15 @@ export class EntryStore {
 
   /** The bytes of a value that some states have. */
   value(states: EntryStates, number: number): Uint8Array {
-    return this.#values.view(states.address(number), states.length(number));
+    const length = states.length(number);
+    return length === EMPTY ? new Uint8Array(0) : this.#values.view(states.address(number), length);
   }
 
   /** Copies a value in, or makes the key one that is to be deleted. */
   setValue(number: number, value: Uint8Array | undefined): void {
     this.#wasteBytes += this.states.valueBytes(number);
     if (value === undefined) this.states.setValue(number, 0, DELETED);
+    else if (value.length === 0) this.states.setValue(number, 0, EMPTY);
     else this.states.setValue(number, this.#values.add(value), value.length);
   }
 

@@ -65,6 +65,14 @@ export function faceOf(core: TransactionCore, handle: object = {}): Transaction 
   return new TransactionView<ByteKeys, ByteValues>(core, { coding: ROOT_CODING, handle });
 }
 
+/**
+ * Writes an empty value, for tools that must reproduce what other clients stored. Not for pipelined
+ * transactions, which read a flushed empty value as a delete.
+ */
+export function putEmpty(txn: Transaction, key: Uint8Array): void {
+  TransactionView.putEmpty(txn as TransactionView<ByteKeys, ByteValues>, key);
+}
+
 /** A transaction through codecs; see `api.ts` for what each call promises. */
 class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   implements Transaction<K, V>, Composing {
@@ -82,6 +90,11 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
     this.#coding = coding;
     this.#handle = handle;
     this.#reader = new TransactionReader(core, coding);
+  }
+
+  static putEmpty(view: TransactionView<ByteKeys, ByteValues>, key: Uint8Array): void {
+    view.#core.assertActive("put");
+    view.#core.buffer.putEmpty(view.#keyOf(key));
   }
 
   get startTs(): Timestamp {
