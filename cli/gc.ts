@@ -62,17 +62,18 @@ function stepOf({ step, regions, locks }: GcProgress): string {
 async function show(client: Client, line: CommandLine, print: Print): Promise<void> {
   const state = await client.pd.gc.state();
   if (line.isJson) return await print(json(state));
-  const { txnSafePoint, gcSafePoint, barriers } = state;
+  const { txnSafePoint, gcSafePoint, barriers, expiredBarriers = [] } = state;
   await print(table(["safe point", "timestamp", "time"], [
     ["snapshots may begin from", txnSafePoint, showMoment(txnSafePoint)],
     ["old versions are removed up to", gcSafePoint, showMoment(gcSafePoint)],
   ]));
-  if (barriers.length === 0) return;
-  const rows = barriers.map(({ name, ts, ttlMs }) => [
+  const all = [...barriers, ...expiredBarriers];
+  if (all.length === 0) return;
+  const rows = all.map(({ name, ts, ttlMs }) => [
     showInLine(new TextEncoder().encode(name), "text"),
     ts,
     showMoment(ts),
-    ttlMs === Infinity ? "until it is deleted" : showDuration(ttlMs),
+    ttlMs === Infinity ? "until it is deleted" : ttlMs === 0 ? "expired" : showDuration(ttlMs),
   ]);
   await print(`\n${table(["held back by", "timestamp", "time", "for"], rows)}`);
 }

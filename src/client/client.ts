@@ -502,8 +502,8 @@ class ConnectedClient implements Client {
   }
 
   async holdHistory(options?: HoldHistoryOptions): Promise<HeldHistory> {
-    const { session, clock } = this.#parts.txn();
-    return await holdHistory({ session, clock, defaults: this.#defaults, gc: this.pd.gcSteps }, options);
+    const { session, clock, barriers } = this.#parts.txn();
+    return await holdHistory({ session, clock, defaults: this.#defaults, barriers }, options);
   }
 
   changes(range?: RangeInput, options?: ChangesOptions): Changes {
@@ -527,9 +527,9 @@ class ConnectedClient implements Client {
   }
 
   async gc(upTo: Timestamp | GcKeep, options?: GcOptions): Promise<GcResult> {
-    const { session, clock } = this.#parts.txn();
+    const { session, clock, barriers } = this.#parts.txn();
     const { gcSpace: spaceOf } = this.#parts;
-    const context = { session, clock, defaults: this.#defaults, gc: this.pd.gcSteps, spaceOf };
+    const context = { session, clock, defaults: this.#defaults, gc: this.pd.gcSteps, barriers, spaceOf };
     return await collectGarbage(context, upTo, options);
   }
 
@@ -570,14 +570,21 @@ class ConnectedClient implements Client {
     const { clusterId, session: { settings }, txn } = this.#parts;
     const feed = await this.#parts.feeds(mode ?? (settings.mode === "raw" ? "raw" : "txn"));
     const defaults = this.#defaults;
-    const gc = this.pd.gcSteps;
+    const { clock, barriers, gcSafePoint: safePoint } = txn();
     const context = {
       session: feed.session,
-      clock: txn().clock,
+      clock,
       defaults: { ...defaults, signal: undefined },
-      gc,
+      barriers,
+      releasesLazily: true,
     };
-    return feedStartOf({ feed, clusterId, defaults, gc, hold: (options) => holdHistory(context, options) });
+    return feedStartOf({
+      feed,
+      clusterId,
+      defaults,
+      safePoint,
+      hold: (options) => holdHistory(context, options),
+    });
   }
 
   /** Each kind of data has keys of its own, and regions by them. */

@@ -13,6 +13,7 @@ import type { ModeGuard } from "./mode_guard.ts";
 export interface Keyspace {
   readonly id: number;
   readonly name: string;
+  readonly hasOwnGc: boolean;
 }
 
 /** The keys of one kind of data. */

@@ -247,6 +247,7 @@ function layersOf(
     const layers = createTxnLayers({
       ...common,
       pd: txnPd,
+      hasOwnGc: keyspace?.hasOwnGc ?? false,
       routing,
       stores: safeTsStoresOf(foundation, ofStores),
       targets: storeTargets,

@@ -10,6 +10,8 @@ import type { Routing } from "../plan/dispatch.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { Settings } from "../settings.ts";
+import { GcBarriers } from "../txn/gc/barriers.ts";
+import { createSafePointQuery, type SafePointQuery } from "../txn/gc/safe_point_query.ts";
 import { Latches } from "../txn/latches.ts";
 import { LockClock } from "../txn/locks/lock_clock.ts";
 import { LockResolver } from "../txn/locks/lock_resolver.ts";
@@ -29,6 +31,8 @@ export interface TxnLayers extends SnapshotParts {
   /** What PD knows of regions, with the keys of transactions. */
   readonly meta: PdMeta;
   readonly regions: RegionCache;
+  readonly barriers: GcBarriers;
+  readonly gcSafePoint: SafePointQuery;
   /** Resolves locks whose keys are those of another way to the regions. */
   readonly locksOf: (routing: Routing) => LockResolver;
   /** Waits for what goes on in the background; what is left at the deadline is resolved by others. */
@@ -37,9 +41,10 @@ export interface TxnLayers extends SnapshotParts {
 
 /** Makes what transactions share, on requests whose keys are those of transactions. */
 export function createTxnLayers(
-  { settings, pd, routing, stores, targets, closing, running, turnstile, onUse }: {
+  { settings, pd, hasOwnGc, routing, stores, targets, closing, running, turnstile, onUse }: {
     readonly settings: Settings;
     readonly pd: Pd;
+    readonly hasOwnGc: boolean;
     readonly routing: Routing & { readonly regions: RegionCache };
     readonly stores: SafeTsStores;
     readonly targets: StoreTargets;
@@ -64,6 +69,7 @@ export function createTxnLayers(
   const safeTs = new SafeTs({ ...stores, background, environment, observe });
   const locksOf = (to: Routing): LockResolver =>
     new LockResolver({ routing: to, settings, clock, background, safePoint });
+  const ofGc = { gc: pd.gcSteps, hasOwnGc, closing, background, environment, observe };
   return {
     session: {
       routing,
@@ -85,6 +91,8 @@ export function createTxnLayers(
     locks: locksOf(routing),
     locksOf,
     safePoint,
+    barriers: new GcBarriers(ofGc),
+    gcSafePoint: createSafePointQuery(ofGc),
     finish: (deadline) => background.close(deadline),
   };
 }

@@ -3,6 +3,7 @@
 
 import { EventType, PD } from "../../gen/pdpb_pb.ts";
 import { type Timestamp, timestampOf } from "../types.ts";
+import { SHARED_SCOPE } from "./gc_calls.ts";
 import { errorOfRefusal, isUnimplemented } from "./pd_error.ts";
 import type { PdCall, PdLink } from "./pd_link.ts";
 import type { Tso } from "./tso.ts";
@@ -76,7 +77,11 @@ export class ClusterState {
         const keyspaceScope = { keyspace: { case: "keyspaceId", value: keyspaceId } } as const;
         const request = { header, keyspaceScope, excludeGcBarriers: true };
         const { gcState } = await this.#link.call(PD.method.getGCState, request, call);
-        return { ts: (gcState?.txnSafePoint ?? 0n) as Timestamp, isCollecting: false };
+        const own = { ts: (gcState?.txnSafePoint ?? 0n) as Timestamp, isCollecting: false };
+        if (!gcState?.isKeyspaceLevelGc || keyspaceId === SHARED_SCOPE.keyspaceId) return own;
+        // TiKV applies the shared safe point to every keyspace.
+        const shared = await this.txnSafePoint(SHARED_SCOPE.keyspaceId, call);
+        return shared.ts > own.ts ? shared : own;
       } catch (error) {
         if (!isUnimplemented(error)) throw error;
         this.#hasGcStates = false;

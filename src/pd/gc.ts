@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../bytes/utf8.ts";
-import { assertOfCluster, checkBoolean, namesOf } from "../options.ts";
+import { checkBoolean, namesOf } from "../options.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import {
   checkBarrierName,
+  checkGcTs,
   type GcCalls,
   type PdGcBarrier,
   type PdGcState,
@@ -59,7 +60,7 @@ export class PdGc {
     return this.#run("pd.gc.setBarrier", options, (call) => {
       const { name, ts, ttlMs } = barrier;
       checkBarrierName(name);
-      checkTs("ts", ts);
+      checkGcTs("ts", ts);
       if (typeof ttlMs !== "number") {
         throw new TypeError(`Cannot use ${nameOf(ttlMs)} as "ttlMs": expected a number of milliseconds`);
       }
@@ -85,7 +86,7 @@ export class PdGc {
     return this.#run(
       "pd.gc.advanceTxnSafePoint",
       options,
-      (call) => this.#calls.advanceTxnSafePoint(checkTs("target", target), this.#scope(), call),
+      (call) => this.#calls.advanceTxnSafePoint(checkGcTs("target", target), this.#scope(), call),
     );
   }
 
@@ -97,22 +98,13 @@ export class PdGc {
     return this.#run(
       "pd.gc.advanceGcSafePoint",
       options,
-      (call) => this.#calls.advanceGcSafePoint(checkTs("target", target), this.#scope(), call),
+      (call) => this.#calls.advanceGcSafePoint(checkGcTs("target", target), this.#scope(), call),
     );
   }
 
   #scope({ isGlobal }: PdGcBarrierOptions = {}): { keyspaceId: number; isGlobal: boolean } {
     return { keyspaceId: this.#keyspaceId, isGlobal: checkBoolean("isGlobal", isGlobal ?? false) };
   }
-}
-
-function checkTs(name: string, ts: Timestamp): Timestamp {
-  if (typeof ts !== "bigint") {
-    throw new TypeError(`Cannot use ${nameOf(ts)} as "${name}": expected a timestamp`);
-  }
-  // Programs that compute one may be off by much: PD would never move a safe point back.
-  assertOfCluster(name, ts);
-  return ts;
 }
 
 /** The options of {@linkcode PdGc.setBarrier} and {@linkcode PdGc.deleteBarrier}. */

@@ -4,6 +4,7 @@
 import { type GCBarrierInfo, type GCState, type GlobalGCBarrierInfo, PD } from "../../gen/pdpb_pb.ts";
 import { nameOf, utf8Encode } from "../bytes/utf8.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
+import { assertOfCluster } from "../options.ts";
 import type { Timestamp } from "../types.ts";
 import { isUnimplemented, PdError } from "./pd_error.ts";
 import type { PdCall, PdLink } from "./pd_link.ts";
@@ -31,6 +32,8 @@ export interface PdGcState {
    * {@linkcode PdGcStates.barriers}.
    */
   readonly barriers: readonly PdGcBarrier[];
+  /** Barriers whose TTL has expired but which PD still stores; absent if there are none. `gc()` deletes them. */
+  readonly expiredBarriers?: readonly PdGcBarrier[];
 }
 
 /** The states of a whole cluster. */
@@ -39,6 +42,8 @@ export interface PdGcStates {
   readonly states: readonly PdGcState[];
   /** Barriers that hold for all of them. */
   readonly barriers: readonly PdGcBarrier[];
+  /** Expired global barriers; absent if there are none. */
+  readonly expiredBarriers?: readonly PdGcBarrier[];
 }
 
 /** How far a safe point was moved. */
@@ -80,10 +85,26 @@ export class GcCalls {
   }
 
   /** The state that holds for a keyspace: its own, or the one that it shares. */
-  async state({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
+  state({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
+    return this.#state({ keyspaceId, excludeGcBarriers: false }, call);
+  }
+
+  /** The timestamp up to which stores may have collected a keyspace: its own or the shared one, if later. */
+  async effectiveGcSafePoint({ keyspaceId }: GcScope, call: PdCall): Promise<Timestamp> {
+    const own = await this.#state({ keyspaceId }, call);
+    if (own.keyspaceId === undefined) return own.gcSafePoint;
+    const { gcSafePoint } = await this.#state(SHARED_SCOPE, call);
+    return gcSafePoint > own.gcSafePoint ? gcSafePoint : own.gcSafePoint;
+  }
+
+  /** Without barriers PD responds from its cache, and does not take the lock that barrier writes need. */
+  async #state(
+    { keyspaceId, excludeGcBarriers = true }: GcScope & { readonly excludeGcBarriers?: boolean },
+    call: PdCall,
+  ): Promise<PdGcState> {
     const { header } = this.#link;
     return await newOrOld(async () => {
-      const request = { header, keyspaceScope: scopeOf(keyspaceId) };
+      const request = { header, keyspaceScope: scopeOf(keyspaceId), excludeGcBarriers };
       const { gcState } = await this.#link.call(PD.method.getGCState, request, call);
       if (gcState === undefined) throw new TikvError("protocol", "Cannot read the GC state: PD sent none");
       return readState(gcState);
@@ -102,8 +123,13 @@ export class GcCalls {
       // PD also lists those that share the state of the others, with nothing in it.
       states: reply.gcStates.filter((state) => state.isKeyspaceLevelGc || keyspaceOf(state) === undefined)
         .map(readState),
-      barriers: readBarriers(reply.globalGcBarriers),
+      ...readBarriers(reply.globalGcBarriers),
     };
+  }
+
+  /** As {@linkcode GcCalls.states}, but empty on a PD that has no GC states. */
+  statesIfAny(call: PdCall): Promise<PdGcStates> {
+    return newOrOld(() => this.states(call), () => Promise.resolve({ states: [], barriers: [] }));
   }
 
   /** Sets a barrier, or changes the one of its name. One behind the safe point is a {@linkcode SnapshotTooOldError}. */
@@ -140,7 +166,7 @@ export class GcCalls {
       } catch (error) {
         // PD says by a text only that it is too late.
         if (!isRefusal(error)) throw error;
-        const { txnSafePoint } = await this.state({ keyspaceId }, call);
+        const { txnSafePoint } = await this.#state({ keyspaceId }, call);
         throw ts < txnSafePoint ? tooOld(name, { ts, safePoint: txnSafePoint, cause: error }) : error;
       }
     }, async () => {
@@ -148,7 +174,7 @@ export class GcCalls {
       const { minSafePoint } = await this.#link.call(PD.method.updateServiceGCSafePoint, old, write);
       // It was not set then, and PD says no word of it.
       if (minSafePoint > ts) throw tooOld(name, { ts, safePoint: minSafePoint as Timestamp });
-      const { gcSafePoint } = await this.state({ keyspaceId }, call);
+      const { gcSafePoint } = await this.#state({ keyspaceId }, call);
       if (gcSafePoint > ts) {
         // Whoever collects does not ask services, so that PD took it all the same.
         await this.#link.call(PD.method.updateServiceGCSafePoint, { ...old, TTL: 0n }, write);
@@ -206,7 +232,7 @@ export class GcCalls {
       } catch (error) {
         if (!isRefusal(error)) throw error;
         // Somebody else may have moved it a moment before, which PD says by a text only.
-        const { txnSafePoint } = await this.state({ keyspaceId }, call);
+        const { txnSafePoint } = await this.#state({ keyspaceId }, call);
         if (stays(txnSafePoint)) return { before: txnSafePoint, now: txnSafePoint, blocker: undefined };
         throw error;
       }
@@ -244,7 +270,7 @@ export class GcCalls {
         return newGcSafePoint as Timestamp;
       } catch (error) {
         if (!isRefusal(error)) throw error;
-        const { txnSafePoint, gcSafePoint } = await this.state({ keyspaceId }, call);
+        const { txnSafePoint, gcSafePoint } = await this.#state({ keyspaceId }, call);
         if (target <= gcSafePoint) return gcSafePoint;
         if (target <= txnSafePoint) throw error;
         const seen = `the safe point of transactions is ${txnSafePoint}`;
@@ -269,7 +295,7 @@ export class GcCalls {
 
   /** PD refuses to move safe points by the name of a keyspace that shares them (`redirectKeyspace`). */
   async #ownerOf(keyspaceId: number, call: PdCall): Promise<ReturnType<typeof scopeOf>> {
-    return scopeOf((await this.state({ keyspaceId }, call)).keyspaceId ?? NULL_KEYSPACE_ID);
+    return scopeOf((await this.#state({ keyspaceId }, call)).keyspaceId ?? NULL_KEYSPACE_ID);
   }
 }
 
@@ -278,6 +304,16 @@ export function assertNotBehind(target: Timestamp, present: Timestamp): void {
   if (target >= present) return;
   const seen = `the safe point is ${present} already`;
   throw new RangeError(`Cannot collect garbage up to ${target}: ${seen}, expected a later one`);
+}
+
+/** Validates a timestamp for a barrier or a safe point. */
+export function checkGcTs(name: string, ts: Timestamp): Timestamp {
+  if (typeof ts !== "bigint") {
+    throw new TypeError(`Cannot use ${nameOf(ts)} as "${name}": expected a timestamp`);
+  }
+  // Programs that compute one may be off by much: PD would never move a safe point back.
+  assertOfCluster(name, ts);
+  return ts;
 }
 
 /** Refuses names that no barrier can have. */
@@ -330,13 +366,18 @@ function readState(state: GCState): PdGcState {
     keyspaceId: state.isKeyspaceLevelGc ? keyspaceOf(state) : undefined,
     txnSafePoint: state.txnSafePoint as Timestamp,
     gcSafePoint: state.gcSafePoint as Timestamp,
-    barriers: readBarriers(state.gcBarriers),
+    ...readBarriers(state.gcBarriers),
   };
 }
 
 /** PD lists expired barriers until somebody advances; they hold nothing (`gc_state_manager.go`). */
-function readBarriers(barriers: readonly (GCBarrierInfo | GlobalGCBarrierInfo)[]): PdGcBarrier[] {
-  return barriers.filter(({ ttlSeconds }) => ttlSeconds > 0n).map(readBarrier);
+function readBarriers(
+  listed: readonly (GCBarrierInfo | GlobalGCBarrierInfo)[],
+): Pick<PdGcState, "barriers" | "expiredBarriers"> {
+  const all = listed.map(readBarrier);
+  const barriers = all.filter(({ ttlMs }) => ttlMs > 0);
+  const expiredBarriers = all.filter(({ ttlMs }) => ttlMs <= 0);
+  return expiredBarriers.length === 0 ? { barriers } : { barriers, expiredBarriers };
 }
 
 function readBarrier({ barrierId, barrierTs, ttlSeconds }: GCBarrierInfo | GlobalGCBarrierInfo): PdGcBarrier {
@@ -355,4 +396,6 @@ const NOBODY: Uint8Array = utf8Encode("tikv-client-nobody");
 const FOREVER_SECONDS = 0x7fff_ffff_ffff_ffffn;
 /** Stands for everything that has no state of its own. */
 const NULL_KEYSPACE_ID = 0xffff_ffff;
+/** The GC state shared by all keyspaces without keyspace-level GC. */
+export const SHARED_SCOPE: GcScope = { keyspaceId: NULL_KEYSPACE_ID };
 const MAX_KEYSPACE_ID = 0xff_ffff;

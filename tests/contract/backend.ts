@@ -65,7 +65,7 @@ export interface ClusterControl {
   stopStore?(id: bigint): Promise<void>;
   startStore?(id: bigint): Promise<void>;
   readdressStore?(id: bigint): Promise<void>;
-  createKeyspace?(name: string): Promise<void>;
+  createKeyspace?(name: string, config?: Record<string, string>): Promise<void>;
   /** Makes calls of a method fail; the rule ends with the cluster. */
   fail?(method: string, how: FaultName, options?: { readonly times?: number; readonly skip?: number }): void;
   /** How often a method was called. */

@@ -52,9 +52,9 @@ export function clusterControl(target: readonly string[], options: ConnectOption
         MOVE_LIMIT_MS,
       );
     },
-    async createKeyspace(name): Promise<void> {
+    async createKeyspace(name, config): Promise<void> {
       try {
-        await post(`${http}/v2/keyspaces`, { name });
+        await post(`${http}/v2/keyspaces`, { name, config });
       } catch (cause) {
         // One that is there already will do.
         const found = await fetch(`${http}/v2/keyspaces/${name}`);

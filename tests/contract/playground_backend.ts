@@ -107,8 +107,8 @@ function controlOf(cluster: Playground): ClusterControl {
     stopStore: (id) => cluster.stopStore(id),
     startStore: (id) => cluster.startStore(id),
     readdressStore: (id) => cluster.readdressStore(id),
-    createKeyspace: (name) => {
-      cluster.createKeyspace(name);
+    createKeyspace: (name, config = {}) => {
+      cluster.createKeyspace(name, { config });
       return Promise.resolve();
     },
     fail: (method, how, options = {}) => {

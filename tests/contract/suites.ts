@@ -23,6 +23,7 @@ import { txnLocksSuite } from "./txn_locks_suite.ts";
 import { txnOptionsSuite } from "./txn_options_suite.ts";
 import { txnPipelinedSuite } from "./txn_pipelined_suite.ts";
 import { txnFeedSuite } from "./txn_feed_suite.ts";
+import { txnGcSuite } from "./txn_gc_suite.ts";
 import { txnGarbageSuite, txnReadsSuite } from "./txn_reads_suite.ts";
 import { txnReplicasSuite } from "./txn_replicas_suite.ts";
 import { txnStatementsSuite } from "./txn_statements_suite.ts";
@@ -67,5 +68,6 @@ const TXN_SUITES: readonly ((backend: Backend) => void)[] = [
   txnAnswersSuite,
   txnFeedSuite,
   txnGarbageSuite,
+  txnGcSuite,
   pdSuite,
 ];

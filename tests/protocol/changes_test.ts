@@ -447,7 +447,9 @@ test("whoever stops reading does not wait for PD to hear of it", async () => {
     const controller = new AbortController();
     const changes = client.changes({ prefix: "a" }, { signal: controller.signal, historyTtlMs: 10_000 });
     const iterator = changes[Symbol.asyncIterator]();
-    const left = client.changes({ prefix: "b" })[Symbol.asyncIterator]();
+    // Only the last reader of a client deletes the barrier.
+    await using other = await connect(cluster);
+    const left = other.changes({ prefix: "b" })[Symbol.asyncIterator]();
     await Promise.all([iterator.next(), left.next()]);
     const isAway = cluster.faults.add({ method: ["SetGCBarrier", "DeleteGCBarrier"] }, fault.delay(60_000));
     for (let i = 0; i < 4; i++) await iterator.next(); // PD is told how far it is, and does not answer

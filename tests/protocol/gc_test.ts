@@ -68,6 +68,7 @@ async function read(snapshot: Snapshot, key: string, signal?: AbortSignal): Prom
 /** The calls that an older PD does not have. */
 const NEW_CALLS = [
   "GetGCState",
+  "GetAllKeyspacesGCStates",
   "SetGCBarrier",
   "DeleteGCBarrier",
   "AdvanceTxnSafePoint",
@@ -240,7 +241,7 @@ test("[TXN-184] history that is disposed of is released, and a failure then is a
     const two = await client.holdHistory({ name: "two" });
     cluster.faults.add({ method: "DeleteGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     await two[Symbol.asyncDispose]();
-    assert.deepEqual(warnings, ['Cannot release history "two": it is kept for its time']);
+    assert.deepEqual(warnings, ['Failed to release GC barrier "two"; it remains until its TTL expires']);
   } finally {
     await client.close();
     await cluster.close();

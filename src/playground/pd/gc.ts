@@ -48,10 +48,7 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
   gc.onTxnSafePoint = (keyspaceId, safePoint) => {
     cluster.etcd.set(toBytes(txnSafePointKey(keyspaceId)), toBytes(String(safePoint)));
   };
-  gc.onGcSafePoint = (keyspaceId, safePoint) => {
-    const owners = cluster.keyspaces.list(0, 0).map(({ id }) => id).filter((id) => ownsState(cluster, id));
-    collectKeyspace(cluster, keyspaceId, safePoint, owners);
-  };
+  gc.onGcSafePoint = (keyspaceId, safePoint) => collectKeyspace(cluster, keyspaceId, safePoint);
 
   pdUnary(table, scope, method.getGCState, {
     role: "leader",

@@ -43,6 +43,9 @@ export const GC_WORKER_ID = "gc_worker";
 /** A time to live that never ends. */
 export const FOREVER_SECONDS: bigint = 0x7fff_ffff_ffff_ffffn;
 
+/** The default of etcd's `max-txn-ops`. */
+const MAX_ETCD_TXN_OPS = 128;
+
 /** All states of garbage collection. */
 export class GcStates {
   readonly #clock: Clock;
@@ -87,6 +90,12 @@ export class GcStates {
         "DecreasingTxnSafePoint",
         `trying to update txn safe point to a smaller value, current value: ${old}, given: ${target}`,
       );
+    }
+    // One etcd transaction deletes the expired barriers and writes the safe point and a revision.
+    const expired = [...state.barriers.values(), ...this.globalBarriers()]
+      .filter((barrier) => this.ttlSeconds(barrier) === 0n);
+    if (expired.length + 2 > MAX_ETCD_TXN_OPS) {
+      throw new GcRefusal("[PD:etcd:ErrEtcdTxnInternal]etcdserver: too many operations in txn request");
     }
     this.#expire(state.barriers);
     this.#expire(this.#globalBarriers);

@@ -1,20 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { Deadline } from "../../async/deadline.ts";
-import type { Operation } from "../../async/operation.ts";
 import { compareEnds, type KeyRange } from "../../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
-import type { GcSteps } from "../../pd/gc_calls.ts";
 import { eitherOf } from "../../plan/session.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import type { HeldHistory, HoldHistoryOptions } from "../gc/history.ts";
+import type { SafePointQuery } from "../gc/safe_point_query.ts";
 import { MAX_TS } from "../timestamps.ts";
 import type { ChangesOptions } from "./changes_options.ts";
 import { CursorFormat, type Position } from "./cursor.ts";
 import { ChangeFeed, type FeedParts } from "./feed.ts";
 import { goneError } from "./feed_error.ts";
-import { HistoryKeeper } from "./history_keeper.ts";
 import type { Source } from "./lazy_iterator.ts";
 import type { RowChange } from "./row_matcher.ts";
 
@@ -23,7 +21,7 @@ export interface ChangesContext {
   readonly feed: FeedParts;
   readonly clusterId: bigint;
   readonly defaults: CallOptions;
-  readonly gc: GcSteps;
+  readonly safePoint: SafePointQuery;
   /** Is not ended by the signal of the defaults. */
   readonly hold: (options: HoldHistoryOptions) => Promise<HeldHistory>;
 }
@@ -103,7 +101,7 @@ async function startReader(
 /** One pass over the changes from some position on. */
 export class ChangeReader implements Source<ReaderEvent> {
   readonly #feed: ChangeFeed;
-  readonly #history: HistoryKeeper;
+  readonly #history: HeldHistory;
   readonly #context: ChangesContext;
   readonly #format: CursorFormat;
   readonly #exceptSource: bigint | undefined;
@@ -122,23 +120,18 @@ export class ChangeReader implements Source<ReaderEvent> {
     readonly ranges: readonly KeyRange[];
     readonly seen: Position;
   }) {
-    const { exceptSource, maxBufferedBytes: maxBytes = BUFFERED_BYTES, historyTtlMs } = options;
+    const { exceptSource, maxBufferedBytes: maxBytes = BUFFERED_BYTES } = options;
     this.#context = context;
     this.#format = format;
     this.#exceptSource = exceptSource;
     this.#signal = signal;
     this.#given = seen;
     this.startTs = held.ts;
-    const { calls, scope } = context.gc;
-    const safePoint = async (operation: Operation): Promise<Timestamp> =>
-      (await calls.state(scope, { operation, deadline: operation.deadline })).gcSafePoint;
+    const { safePoint } = context;
     this.#feed = new ChangeFeed(context.feed, { ranges, seen, maxBytes, safePoint });
-    this.#history = new HistoryKeeper({
-      clock: context.feed.session.settings.environment.clock,
-      hold: context.hold,
-      ttlMs: historyTtlMs ?? HISTORY_TTL_MS,
-      onLost: (reason) => this.#feed.close(asReader(reason)),
-    }, held);
+    this.#history = held;
+    held.signal.addEventListener("abort", this.#onLost);
+    if (held.signal.aborted) this.#onLost();
     signal?.addEventListener("abort", this.#onAbort);
     if (signal?.aborted) this.#onAbort();
   }
@@ -150,7 +143,7 @@ export class ChangeReader implements Source<ReaderEvent> {
 
   async next(): Promise<ReaderEvent> {
     // Whoever asks for the next one is done with the last one.
-    this.#history.moveTo(beginningOf(this.#given));
+    this.#history.advance(beginningOf(this.#given) as Timestamp);
     for (;;) {
       const item = await this.#feed.next();
       if (item.kind === "resolved") {
@@ -182,7 +175,8 @@ export class ChangeReader implements Source<ReaderEvent> {
     this.#signal?.removeEventListener("abort", this.#onAbort);
     this.#feed.close(new TikvError("closed", "Cannot go on reading changes: the reader has left"));
     const { background, settings: { environment } } = this.#context.feed.session;
-    const released = this.#history.release();
+    this.#history.signal.removeEventListener("abort", this.#onLost);
+    const released = Promise.resolve(this.#history[Symbol.asyncDispose]());
     background.start("release the history of changes", () => released);
     if (this.#signal?.aborted) return;
     // Once it is over, garbage collection is free. But nobody waits for a PD that is away.
@@ -190,6 +184,7 @@ export class ChangeReader implements Source<ReaderEvent> {
     await deadline.race(released, "release the history of changes").catch(() => {});
   }
 
+  readonly #onLost = (): void => this.#feed.close(asReader(this.#history.signal.reason));
   readonly #onAbort = (): void => this.#feed.close(this.#signal?.reason);
 }
 

@@ -21,6 +21,8 @@ import { runOperation, startOfLongCall } from "../../plan/session.ts";
 import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import type { LockClock } from "../locks/lock_clock.ts";
 import type { TxnSession } from "../session.ts";
+import type { GcBarriers } from "./barriers.ts";
+import { clearExpiredBarriers } from "./expired_barriers.ts";
 import { endLocks, type LockSpace } from "./lock_scan.ts";
 
 /** Up to where `client.gc()` collects, by the age of what stays. */
@@ -92,18 +94,20 @@ export interface GcContext {
   readonly clock: Pick<LockClock, "assertPast">;
   readonly defaults: CallOptions;
   readonly gc: GcSteps;
+  readonly barriers: GcBarriers;
   /** Everything that the state holds for. */
   readonly spaceOf: (state: PdGcState) => GcSpace;
 }
 
 /** Collects garbage up to a safe point; see `client.gc()`. */
 export async function collectGarbage(
-  { session, clock, defaults, gc: { calls, scope }, spaceOf }: GcContext,
+  { session, clock, defaults, gc, barriers, spaceOf }: GcContext,
   upTo: Timestamp | GcKeep,
   options: GcOptions = {},
 ): Promise<GcResult> {
   checkCallOptions(options, GC_NAMES);
   const { waitMs = WAIT_MS, concurrency = session.routing.concurrency, onProgress } = options;
+  const { calls, scope } = gc;
   checkUpTo(upTo);
   checkNumber("waitMs", waitMs, { min: 0, max: 2 ** 31 - 1 });
   checkNumber("concurrency", concurrency, { min: 1, max: 2 ** 16, isWhole: true });
@@ -120,10 +124,18 @@ export async function collectGarbage(
       ? upTo
       : laterOf(before(await session.oracle.timestamp(operation), upTo.keepMs), state.txnSafePoint);
     assertNotBehind(target, state.txnSafePoint);
+    await ask((call) => barriers.flush(call.operation));
+    const all = await ask((call) => calls.statesIfAny(call));
+    await clearExpiredBarriers(
+      gc,
+      { own: state.expiredBarriers ?? [], global: all.expiredBarriers ?? [] },
+      ask,
+    );
+    const limit = limitByKeyspaces(target, state.keyspaceId === undefined ? all.states : []);
     // Others may collect at the same time: whoever keeps history of a length goes on with theirs.
-    const toAdvance = { ...scope, staysIfLater: typeof upTo !== "bigint" };
-    const { now: safePoint, blocker } = await ask((call) =>
-      calls.advanceTxnSafePoint(target, toAdvance, call)
+    const toAdvance = { ...scope, staysIfLater: typeof upTo !== "bigint" || limit.ts < target };
+    const { now: safePoint, blocker = limit.blocker } = await ask((call) =>
+      calls.advanceTxnSafePoint(limit.ts, toAdvance, call)
     );
     let locks = 0, regions = 0;
     const tell = (step: GcProgress["step"]): void =>
@@ -132,6 +144,8 @@ export async function collectGarbage(
       tell("wait");
       await deadline.sleep(waitMs, WHAT);
       tell("locks");
+      // A transaction that started exactly at the safe point is valid, and is often the one that holds it.
+      const maxTs = safePoint - 1n;
       const space = spaceOf(state);
       try {
         for (const range of space.ranges) {
@@ -141,7 +155,7 @@ export async function collectGarbage(
             concurrency,
             lookUpMs: session.settings.timeoutMs,
             work: async (share, ofPart) => {
-              const ended = await endLocks(space, { range: share.range, maxTs: safePoint }, ofPart);
+              const ended = await endLocks(space, { range: share.range, maxTs }, ofPart);
               // Behind the wait: others count meanwhile.
               locks += ended;
             },
@@ -159,6 +173,24 @@ export async function collectGarbage(
     tell("done");
     return withJsonWithin({ safePoint, blocker, locks, regions });
   });
+}
+
+/**
+ * Lowers a target of the shared safe point to the barriers of keyspaces with their own GC. PD ignores those, but
+ * TiKV collects these keyspaces by the shared safe point too.
+ */
+function limitByKeyspaces(
+  target: Timestamp,
+  states: readonly PdGcState[],
+): { readonly ts: Timestamp; readonly blocker: string | undefined } {
+  let limit: ReturnType<typeof limitByKeyspaces> = { ts: target, blocker: undefined };
+  for (const { keyspaceId, barriers } of states) {
+    if (keyspaceId === undefined) continue;
+    for (const { name, ts } of barriers) {
+      if (ts < limit.ts) limit = { ts, blocker: `GC barrier "${name}" of keyspace ${keyspaceId} at ${ts}` };
+    }
+  }
+  return limit;
 }
 
 function checkUpTo(upTo: Timestamp | GcKeep): void {

@@ -1,57 +1,62 @@
 // SPDX-License-Identifier: Apache-2.0
-// A barrier that is renewed as long as somebody needs what was there.
+// `client.holdHistory()`: the public handle of a hold on a GC barrier.
 
-import type { Timer } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
-import { Operation } from "../../async/operation.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import { checkCallOptions, checkNumber, checkText, namesOf } from "../../options.ts";
-import { checkBarrierName, type GcSteps, type PdGcBarrier } from "../../pd/gc_calls.ts";
+import { checkBarrierName, checkGcTs } from "../../pd/gc_calls.ts";
 import { runOperation, sessionOfBegun } from "../../plan/session.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import type { LockClock } from "../locks/lock_clock.ts";
 import type { TxnSession } from "../session.ts";
 import { checkReadTs } from "../snapshot/snapshot_options.ts";
 import { MAX_TS } from "../timestamps.ts";
+import { type GcBarriers, type Hold, warnOfLeftBarrier } from "./barriers.ts";
 
 /** Options of `client.holdHistory()`. */
 export interface HoldHistoryOptions extends CallOptions {
   /**
-   * The moment to keep.
+   * The oldest timestamp that must stay readable.
    *
    * @default {undefined} now
    */
   readonly ts?: Timestamp | undefined;
   /**
-   * Shows in PD who keeps it. Whoever holds history under the same name, also in another program, changes
-   * this one: give each job its own.
+   * The name of the GC barrier in PD. Another client that uses the same name takes the barrier over, so give
+   * each job its own name and reuse it when the job restarts.
    *
-   * @default {undefined} one that nobody else has
+   * @default {undefined} one barrier shared by all unnamed holds, feeds and watches of this client
    */
   readonly name?: string | undefined;
   /**
-   * How long it is kept if this program ends without a word, in milliseconds, and how long PD may be away. It is
-   * renewed three times in this time.
+   * The barrier's TTL: how long it survives a crash of this process or an outage of PD. It is renewed after a
+   * third of the TTL, and at least once a minute.
    *
    * @default {300_000} 5 minutes
    */
   readonly ttlMs?: number | undefined;
 }
 
-/** History that garbage collection leaves alone; see `client.holdHistory()`. */
+/** MVCC history that is protected from garbage collection; see `client.holdHistory()`. */
 export interface HeldHistory extends AsyncDisposable {
-  /** The moment: what a snapshot at it, or at a later one, sees stays. */
+  /** Snapshots at this timestamp or later stay readable. */
   readonly ts: Timestamp;
-  /** Its name in PD. */
+  /** The name of the GC barrier in PD. */
   readonly name: string;
   /**
-   * Aborted when the history is not held any more, with a `snapshot-too-old` error if garbage collection has
-   * passed it. Give it to the calls that need it.
+   * Aborted when the hold ends, with a `snapshot-too-old` error if GC has passed it. Pass it to the calls that
+   * depend on the history.
    */
   readonly signal: AbortSignal;
+  /** Moves the hold forward; an older timestamp is ignored. PD is updated at the next renewal. */
+  advance(ts: Timestamp): void;
   /**
-   * Lets it go. Idempotent. When PD could not be told, which is an error, the next call tells it again; without
-   * one it ends by itself after its time.
+   * Renews a named barrier one last time and leaves it in PD for the job's next run, until its TTL expires.
+   * Afterwards neither `release()` nor closing the client deletes it, even if this call failed.
+   */
+  detach(options?: CallOptions): Promise<void>;
+  /**
+   * Releases the hold. Idempotent. If PD cannot be reached, it rejects and can be called again; otherwise the
+   * barrier expires after its TTL.
    */
   release(options?: CallOptions): Promise<void>;
 }
@@ -61,67 +66,74 @@ export interface HistoryContext {
   readonly session: TxnSession;
   readonly clock: Pick<LockClock, "assertPast">;
   readonly defaults: CallOptions;
-  readonly gc: GcSteps;
+  readonly barriers: GcBarriers;
+  /** For holders that come in thousands: while others remain, a release reaches PD at the next renewal. */
+  readonly releasesLazily?: boolean | undefined;
 }
 
-/** Sets the barrier and begins to renew it. */
+/** Takes a hold; see `client.holdHistory()`. */
 export async function holdHistory(
   context: HistoryContext,
   options: HoldHistoryOptions = {},
 ): Promise<HeldHistory> {
   checkCallOptions(options, HOLD_NAMES);
-  const { session, clock, defaults, gc: { calls, scope } } = context;
+  const { session, clock, defaults, barriers } = context;
   const { ts: wanted, ttlMs = TTL_MS, timeoutMs, signal } = options;
   const given = checkReadTs(wanted);
-  if (given === MAX_TS) throw new RangeError('Cannot hold history at "latest": expected a timestamp');
+  if (given === MAX_TS) throw new RangeError('holdHistory() needs a fixed timestamp, not "latest"');
   checkNumber("ttlMs", ttlMs, { min: 1_000, max: MAX_TTL_MS });
-  const text = checkText("name", options.name);
-  const name = text === undefined ? uniqueName(session) : checkBarrierName(text);
+  const name = checkText("name", options.name);
+  if (name !== undefined) checkBarrierName(name);
   const start = { name: "holdHistory", options: { timeoutMs, signal }, defaults };
   return await runOperation(session, start, async (operation) => {
     const ts = given ?? await session.oracle.timestamp(operation);
     if (given !== undefined) await clock.assertPast(given, operation, "hold history at");
-    const barrier = { name, ts, ttlMs };
-    await calls.setBarrier(barrier, scope, { operation, deadline: operation.deadline });
-    return new Held(context, barrier);
+    const hold = await barriers.acquire({ name, ts, ttlMs }, operation);
+    return new Held(context, hold, { isNamed: name !== undefined });
   });
 }
 
 class Held implements HeldHistory {
-  readonly #barrier: PdGcBarrier;
   readonly #context: HistoryContext;
-  readonly #ended = new AbortController();
-  #timer: Timer | undefined;
-  /** Never rejects. */
-  #renewing: Promise<void> = Promise.resolve();
+  readonly #hold: Hold;
+  readonly #isNamed: boolean;
   #release: Promise<void> | undefined;
-  #isReleased = false;
+  #detach: Promise<void> | undefined;
 
-  constructor(context: HistoryContext, barrier: PdGcBarrier) {
+  constructor(context: HistoryContext, hold: Hold, { isNamed }: { readonly isNamed: boolean }) {
     this.#context = context;
-    this.#barrier = barrier;
-    const { closing } = context.session;
-    closing.addEventListener("abort", this.#onClosing);
-    if (closing.aborted) this.#onClosing();
-    else this.#schedule(barrier.ttlMs / RENEWALS);
+    this.#hold = hold;
+    this.#isNamed = isNamed;
   }
 
   get ts(): Timestamp {
-    return this.#barrier.ts;
+    return this.#hold.ts;
   }
 
   get name(): string {
-    return this.#barrier.name;
+    return this.#hold.name;
   }
 
   get signal(): AbortSignal {
-    return this.#ended.signal;
+    return this.#hold.ended.signal;
+  }
+
+  advance(ts: Timestamp): void {
+    this.#context.barriers.advance(this.#hold, checkGcTs("ts", ts));
+  }
+
+  async detach(options: CallOptions = {}): Promise<void> {
+    checkCallOptions(options);
+    if (!this.#isNamed) {
+      throw new TypeError('detach() needs a hold with a "name" for the next run to take over');
+    }
+    await (this.#detach ??= this.#leave(options));
   }
 
   release(options: CallOptions = {}): Promise<void> {
     checkCallOptions(options);
     return this.#release ??= this.#letGo(options).catch((error) => {
-      // PD has not heard of it: the next call tells it again.
+      // The next call retries.
       this.#release = undefined;
       throw error;
     });
@@ -131,85 +143,39 @@ class Held implements HeldHistory {
     try {
       await this.release();
     } catch (cause) {
-      // Whatever was done with the history is done, and the barrier ends by itself.
-      const message = `Cannot release history "${this.name}": it is kept for its time`;
-      this.#context.session.settings.observe({ type: "warning", message, cause });
+      // The work that needed the history has succeeded, and the barrier expires by itself.
+      warnOfLeftBarrier(this.#context.session.settings.observe, this.name, cause);
+    }
+  }
+
+  async #leave(options: CallOptions): Promise<void> {
+    const { session, defaults, barriers } = this.#context;
+    this.signal.throwIfAborted();
+    this.#hold.outlivesClient = true;
+    try {
+      const start = { name: "history.detach", options, defaults };
+      await runOperation(sessionOfBegun(session), start, (operation) => barriers.renew(this.name, operation));
+      this.signal.throwIfAborted();
+    } finally {
+      barriers.drop(this.#hold);
+      this.#hold.ended.abort(new TikvError("closed", `GC barrier "${this.name}" was detached`));
     }
   }
 
   async #letGo(options: CallOptions): Promise<void> {
-    if (!this.#isReleased) {
-      // Nothing is there any more to be let go.
-      if (this.signal.aborted) return;
-      this.#isReleased = true;
-      this.#end(new TikvError("closed", `Cannot go on: history "${this.name}" was released`));
-    }
-    const { session, defaults } = this.#context;
+    const { session, defaults, barriers, releasesLazily } = this.#context;
+    const isLost = this.signal.reason instanceof SnapshotTooOldError;
+    if (isLost || this.#hold.outlivesClient || session.closing.aborted) return;
+    const hasOthers = barriers.drop(this.#hold);
+    this.#hold.ended.abort(new TikvError("closed", `The hold on GC barrier "${this.name}" was released`));
+    if (hasOthers && releasesLazily) return;
     const start = { name: "history.release", options, defaults };
-    await runOperation(sessionOfBegun(session), start, (operation) => this.#delete(operation));
+    await runOperation(sessionOfBegun(session), start, (operation) => barriers.sync(this.name, operation));
   }
-
-  /** The barrier goes with the client, whoever forgot to release it. */
-  readonly #onClosing = (): void => {
-    const { session: { closing, background, settings: { environment, observe } } } = this.#context;
-    this.#end(closing.reason);
-    background.start(`release history "${this.name}"`, async (signal) => {
-      const deadline = Deadline.after(environment.clock, RELEASE_MS, signal);
-      await this.#delete(new Operation("history.release", { deadline, environment, observer: observe }));
-    });
-  };
-
-  async #delete(operation: Operation): Promise<void> {
-    const { deadline } = operation;
-    // One that is under way would set it again.
-    await deadline.race(this.#renewing, "release history");
-    const { calls, scope } = this.#context.gc;
-    await calls.deleteBarrier(this.name, scope, { operation, deadline });
-  }
-
-  #end(reason: unknown): void {
-    this.#timer?.cancel();
-    this.#context.session.closing.removeEventListener("abort", this.#onClosing);
-    this.#ended.abort(reason);
-  }
-
-  #schedule(ms: number): void {
-    const { clock } = this.#context.session.settings.environment;
-    this.#timer = clock.timer(ms, () => this.#renewing = this.#renew(), { background: true });
-  }
-
-  async #renew(): Promise<void> {
-    const { session, gc: { calls, scope } } = this.#context;
-    const { environment, observe } = session.settings;
-    const { ttlMs } = this.#barrier;
-    let nextMs = ttlMs / RENEWALS;
-    try {
-      const deadline = Deadline.after(environment.clock, ttlMs / RENEWALS / 2);
-      const operation = new Operation("history.renew", { deadline, environment, observer: observe });
-      // Also when its time is over meanwhile: PD sets it again if nothing was collected.
-      await calls.setBarrier(this.#barrier, scope, { operation, deadline });
-    } catch (cause) {
-      if (this.signal.aborted) return;
-      if (cause instanceof SnapshotTooOldError) return this.#end(cause);
-      observe({ type: "warning", message: `Cannot renew history "${this.name}": it is tried again`, cause });
-      nextMs /= 10;
-    }
-    if (!this.signal.aborted) this.#schedule(nextMs);
-  }
-}
-
-function uniqueName({ settings }: TxnSession): string {
-  const { random, clock } = settings.environment;
-  const part = (): string => Math.floor(random.next() * 2 ** 32).toString(16).padStart(8, "0");
-  return `tikv-client-${Math.floor(clock.wallNow()).toString(16)}-${part()}${part()}`;
 }
 
 const TTL_MS = 300_000;
-/** In the time that a barrier lasts. */
-const RENEWALS = 3;
-/** Time to tell PD when the client is closed. */
-const RELEASE_MS = 3_000;
-/** The longest timer of the runtimes, which may be a third of it. */
+/** Almost 25 days. */
 const MAX_TTL_MS = 2 ** 31 - 1;
 const HOLD_NAMES = namesOf<HoldHistoryOptions>({
   signal: true,

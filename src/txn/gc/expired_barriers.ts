@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+// PD deletes expired barriers in the etcd transaction that advances the safe point (`advanceTxnSafePointImpl` in
+// `pkg/gc/gc_state_manager.go`). etcd allows 128 operations, so too many of them stop GC for good.
+
+import type { GcSteps, PdGcBarrier } from "../../pd/gc_calls.ts";
+import type { PdOperationCall } from "../../pd/pd_link.ts";
+
+/** The expired barriers that PD lists. */
+export interface ExpiredBarriers {
+  readonly own: readonly PdGcBarrier[];
+  readonly global: readonly PdGcBarrier[];
+}
+
+/** Deletes expired barriers, oldest first, until PD can delete the rest itself. */
+export async function clearExpiredBarriers(
+  { calls, scope: ownScope }: GcSteps,
+  { own, global }: ExpiredBarriers,
+  ask: <T>(work: (call: PdOperationCall) => Promise<T>) => Promise<T>,
+): Promise<void> {
+  const excess = [
+    ...own.map((barrier) => ({ ...barrier, scope: ownScope })),
+    ...global.map((barrier) => ({ ...barrier, scope: { ...ownScope, isGlobal: true } })),
+  ].sort((a, b) => Number(a.ts - b.ts)).slice(0, -LEFT_TO_PD);
+  for (let at = 0; at < excess.length; at += BATCH) {
+    const results = await Promise.allSettled(
+      excess.slice(at, at + BATCH).map(async ({ name, scope }) => {
+        const deleted = await ask((call) => calls.deleteBarrier(name, scope, call));
+        // PD has no conditional delete, and the owner may have renewed it since it was listed.
+        if (deleted !== undefined && deleted.ttlMs > 0) {
+          await ask((call) => calls.setBarrier(deleted, scope, call));
+        }
+      }),
+    );
+    for (const result of results) if (result.status === "rejected") throw result.reason;
+  }
+}
+
+/** PD's own deletion is atomic, so it is preferred. This leaves room for barriers that expire meanwhile. */
+const LEFT_TO_PD = 32;
+const BATCH = 16;

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { Deadline } from "../../async/deadline.ts";
+import { Operation } from "../../async/operation.ts";
+import { outside } from "../../async/outside.ts";
+import type { Timestamp } from "../../types.ts";
+import type { GcBarriersOptions } from "./barriers.ts";
+
+/** Returns the GC safe point, as read from PD after the call began. */
+export type SafePointQuery = (operation: Operation) => Promise<Timestamp>;
+
+/** Creates a query whose callers share requests, so that the load on PD does not depend on their number. */
+export function createSafePointQuery(
+  { gc: { calls, scope }, closing, environment, observe }: GcBarriersOptions,
+): SafePointQuery {
+  const { clock } = environment;
+  /** Not sent yet. A request in flight cannot be joined: PD may have responded already. */
+  let next: Promise<Timestamp> | undefined;
+  let previous: Promise<unknown> = Promise.resolve();
+  let sentAt = -Infinity;
+
+  const send = async (): Promise<Timestamp> => {
+    await previous;
+    const deadline = Deadline.after(clock, TIMEOUT_MS, closing);
+    const waitMs = sentAt + INTERVAL_MS - clock.now();
+    if (waitMs > 0) await deadline.sleep(waitMs, WHAT);
+    next = undefined;
+    sentAt = clock.now();
+    const operation = new Operation("gc.safePoint", { deadline, environment, observer: observe });
+    return await calls.effectiveGcSafePoint(scope, { operation, deadline });
+  };
+
+  return ({ deadline }) => {
+    if (next === undefined) {
+      next = outside(send);
+      // The callers get the error.
+      previous = next.catch(() => {});
+    }
+    return deadline.race(next, WHAT);
+  };
+}
+
+const WHAT = "read the GC safe point";
+const INTERVAL_MS = 100;
+const TIMEOUT_MS = 10_000;

@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+// GC barriers, and GC next to running transactions and other keyspaces.
+
+import assert from "node:assert/strict";
+import type { Client, Transaction } from "../../mod.ts";
+import { rejectsKind } from "../helpers/error_kind.ts";
+import { until } from "../helpers/until.ts";
+import { type Backend, contract, type Scene } from "./backend.ts";
+import { allOf, text, write } from "./txn_scene.ts";
+
+const NOW = { waitMs: 0 };
+
+/** Begins a pipelined transaction and flushes two keys. */
+async function flushed({ client, prefix }: Pick<Scene, "client" | "prefix">): Promise<Transaction> {
+  const txn = await client.begin({ pipelined: { flushBytes: 1 } });
+  txn.put(`${prefix}count`, "1");
+  txn.put(`${prefix}row/1`, "x");
+  await txn.ready();
+  await until(() => txn.memoryBytes === 0, "the writes are flushed", 30_000);
+  return txn;
+}
+
+async function connectWithOwnGc({ control, connect }: Scene): Promise<Client> {
+  await control.createKeyspace("own_gc", { gc_management_type: "keyspace_level" });
+  return await connect({ keyspace: "own_gc" });
+}
+
+/** Registers the GC tests. */
+export function txnGcSuite(backend: Backend): void {
+  const needs = ["gc", "new-pd"] as const;
+
+  contract(backend, "gc: a transaction that starts at the safe point commits", { needs }, async (scene) => {
+    const { client } = scene;
+    const txn = await flushed(scene);
+    await using _history = await client.holdHistory({ ts: txn.startTs });
+    const { safePoint } = await client.gc(await client.pd.timestamp(), NOW);
+    assert.equal(safePoint, txn.startTs);
+    txn.put(`${scene.prefix}count`, "2");
+    txn.put(`${scene.prefix}row/2`, "x");
+    await txn.commit();
+    assert.deepEqual(await allOf(scene), { "count": "2", "row/1": "x", "row/2": "x" });
+  });
+
+  contract(backend, "gc: unnamed holds share one barrier at the oldest", { needs }, async ({ client }) => {
+    const ts = await client.pd.timestamp();
+    const first = await client.holdHistory();
+    const others = await Promise.all(Array.from({ length: 200 }, () => client.holdHistory()));
+    const oldest = await client.holdHistory({ ts });
+    const held = async (): Promise<bigint[]> => (await client.pd.gc.state()).barriers.map(({ ts }) => ts);
+    assert.deepEqual(await held(), [ts]);
+    await oldest.release();
+    assert.deepEqual(await held(), [first.ts]);
+    await Promise.all([first, ...others].map((each) => each.release()));
+    assert.deepEqual(await held(), []);
+  });
+
+  contract(backend, "gc: the next run takes over a detached barrier", { needs }, async (scene) => {
+    const { client } = scene;
+    const before = await scene.connect();
+    const history = await before.holdHistory({ name: "nightly-job" });
+    const ts = await client.pd.timestamp();
+    history.advance(ts);
+    await history.detach();
+    await history.release();
+    await before.close();
+    assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, ts);
+    await (await client.holdHistory({ name: "nightly-job", ts })).release();
+    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+  });
+
+  contract(backend, "gc: clears more expired barriers than PD can", { needs }, async ({ client }) => {
+    const { gc } = client.pd;
+    const ts = await client.pd.timestamp();
+    for (let i = 0; i < 130; i++) {
+      await gc.setBarrier({ name: `tikv-client-${i}`, ts, ttlMs: 1_000 }, { isGlobal: i < 10 });
+    }
+    // PD reports a TTL of 0 during a barrier's last second, so wait for one that lasts a second longer.
+    await gc.setBarrier({ name: "last", ts, ttlMs: 2_000 });
+    await until(async () => (await gc.state()).barriers.length === 0, "the barriers have expired", 30_000);
+    await gc.deleteBarrier("last");
+    const { expiredBarriers } = await gc.state();
+    const wanted = await client.pd.timestamp();
+    assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
+    assert.equal(expiredBarriers?.length, 120);
+    assert.equal((await gc.state()).expiredBarriers, undefined);
+  });
+
+  const ofKeyspaces = { needs: [...needs, "keyspaces"] } as const;
+
+  contract(
+    backend,
+    "gc: a hold in a keyspace with its own GC stops shared GC",
+    ofKeyspaces,
+    async (scene) => {
+      const { client, prefix } = scene;
+      const own = { prefix, client: await connectWithOwnGc(scene) };
+      await write(own, { x: "old" });
+      const history = await own.client.holdHistory();
+      await write(own, { x: "new" });
+      const txn = await flushed(own);
+      const wanted = await client.pd.timestamp();
+      // As any other GC worker would, such as TiDB's.
+      assert.equal((await client.pd.gc.advanceTxnSafePoint(wanted)).now, history.ts);
+      assert.equal((await client.gc(wanted, NOW)).safePoint, history.ts);
+      assert.equal(text(await (await own.client.snapshot({ ts: history.ts })).get(`${prefix}x`)), "old");
+      await txn.commit();
+      await history.release();
+
+      await own.client.pd.gc.setBarrier({ name: "backup", ts: txn.startTs, ttlMs: 60_000 });
+      const { safePoint, blocker } = await client.gc(wanted, NOW);
+      await own.client.pd.gc.deleteBarrier("backup");
+      assert.equal(safePoint, txn.startTs);
+      assert.match(blocker ?? "", /backup/);
+      assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
+    },
+  );
+
+  contract(
+    backend,
+    "gc: a keyspace with its own GC obeys the shared safe point",
+    ofKeyspaces,
+    async (scene) => {
+      const { client, prefix } = scene;
+      const own = await connectWithOwnGc(scene);
+      const ts = await client.pd.timestamp();
+      await client.gc(await client.pd.timestamp(), NOW);
+      await rejectsKind((await own.snapshot({ ts })).get(`${prefix}x`), "snapshot-too-old");
+      await rejectsKind(own.holdHistory({ ts, name: "late" }), "snapshot-too-old");
+      assert.deepEqual((await own.pd.gc.state()).barriers, []);
+    },
+  );
+}
