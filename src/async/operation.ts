@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // What one call of a user carries through the layers. The doubt about a write is among it; the rule for it
-// stands in docs/contributing/architecture.md, "When an answer is lost".
+// stands in docs/contributing/architecture.md, "Undetermined writes".
 
 import type { ErrorContext, ErrorKind, RetryCause } from "../errors.ts";
 import { copyOf, TikvError, TimeoutError, UndeterminedError, withContext } from "../errors.ts";
