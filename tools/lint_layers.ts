@@ -23,11 +23,11 @@ const LAYER_OF: Readonly<Record<string, number>> = {
   "raw": 6,
   "txn": 6,
   "client": 7,
-  "collection": 7,
-  "expiry": 7,
-  "kv": 8,
-  "adapters": 8,
-  "kv_connect": 9,
+  "collection": 8,
+  "expiry": 8,
+  "kv": 9,
+  "adapters": 9,
+  "kv_connect": 10,
   "metrics": 7,
 };
 

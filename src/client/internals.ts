@@ -38,5 +38,5 @@ export function internalsOf(client: object): ClientInternals {
 const OF_WRAPPER: ClientInternals = {
   environment: systemEnvironment,
   warn: () => {},
-  clusterTimeMs: () => undefined,
+  clusterTimeMs: () => systemEnvironment.clock.wallNow(),
 };

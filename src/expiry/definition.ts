@@ -9,7 +9,8 @@ import { checkMethods, checkNames, namesOf } from "../options.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { ExpiringEntries, ExpiringWrites, readNewest } from "./entries.ts";
 import type { ExpiringLayout } from "./layout.ts";
-import { startSweeper, sweep } from "./sweep.ts";
+import { sweep } from "./sweep.ts";
+import { startSweeper } from "./sweeper.ts";
 import type { Expiring, ExpiringOptions, ExpiringViews } from "./types.ts";
 
 /**
@@ -37,6 +38,13 @@ import type { Expiring, ExpiringOptions, ExpiringViews } from "./types.ts";
 export function defineExpiring<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   options: ExpiringOptions<K, V>,
 ): Expiring<K, V> {
+  return new DefinedExpiring(layoutOf(options));
+}
+
+/** Validates a definition and returns its layout. */
+export function layoutOf<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
+  options: ExpiringOptions<K, V>,
+): ExpiringLayout<K, V> {
   checkNames("the options of the definition", options, OPTION_NAMES);
   const { key, value } = options;
   for (const [name, codec] of Object.entries({ key, value })) {
@@ -54,11 +62,12 @@ export function defineExpiring<K extends KeyCodec<unknown>, V extends Codec<unkn
         '"indexPrefix" of which neither begins with the other',
     );
   }
-  return new DefinedExpiring<K, V>({
+  return {
     prefix,
     indexPrefix,
     coding: subCoding<K, V>(ROOT_CODING, "", { key, value }),
-  });
+    backdatedAtMs: new Map(),
+  };
 }
 
 class DefinedExpiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements Expiring<K, V> {
@@ -81,7 +90,7 @@ class DefinedExpiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> imp
   async get(
     ...[client, key, options]: Parameters<Expiring<K, V>["get"]>
   ): ReturnType<Expiring<K, V>["get"]> {
-    return await readNewest(this.#layout, client, { ...options, key });
+    return (await readNewest(this.#layout, client, { ...options, key }))?.value;
   }
 
   sweep(...[client, options]: Parameters<Expiring<K, V>["sweep"]>): ReturnType<Expiring<K, V>["sweep"]> {

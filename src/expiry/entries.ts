@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { systemClock } from "../async/clock.ts";
-import { equalBytes } from "../bytes/compare.ts";
 import { KeyMap, type ReadonlyKeyMap } from "../bytes/key_map.ts";
+import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import {
   type Coding,
@@ -21,11 +21,13 @@ import type { Transaction } from "../txn/transaction/api.ts";
 import { type CallOptions, type Entry, physicalMsOf, type Timestamp } from "../types.ts";
 import {
   decodeLasting,
+  dueMsOf,
   encodeLasting,
   type ExpiringLayout,
   indexKeyOf,
   type LastingValue,
   MARK,
+  shardOf,
 } from "./layout.ts";
 import type {
   ExpiringReader,
@@ -50,9 +52,14 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
   }
 
   async get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
+    return (await this.getEntry(key, options))?.value;
+  }
+
+  /** Reads a value together with its expiry time. */
+  async getEntry(key: KeyIn<K>, options?: CallOptions): Promise<LastingValue<ValueOut<V>> | undefined> {
     const { coding } = this.layout;
     const found = await this.read(coding.encodeKey(key), options);
-    return found === undefined ? undefined : coding.decodeValue(found.value);
+    return found && { value: coding.decodeValue(found.value), expiresAtMs: found.expiresAtMs };
   }
 
   async has(key: KeyIn<K>, options?: CallOptions): Promise<boolean> {
@@ -96,7 +103,7 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
   }
 
   /** What is over from the moment's point of view. The latest data has none, so this machine's clock decides. */
-  protected get nowMs(): number {
+  get nowMs(): number {
     return this.#ts === LATEST ? systemClock.wallNow() : physicalMsOf(this.#ts);
   }
 
@@ -135,20 +142,28 @@ async function* livingPages<K extends KeyCodec<unknown>, V extends Codec<unknown
   }
 }
 
-/** Reads the newest value of one entry. No clock of a machine takes it for over. */
+/** Reads the newest value of one entry. PD's clock decides whether it has expired. */
 export async function readNewest<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   layout: ExpiringLayout<K, V>,
   client: NewestClient,
   { key, ...options }: CallOptions & { readonly key: KeyIn<K> },
-): Promise<ValueOut<V> | undefined> {
+): Promise<LastingValue<ValueOut<V>> | undefined> {
   const { coding, prefix } = layout;
   const newest = (await client.snapshot({ ts: "latest" })).sub(prefix, { key: bytes, value: bytes });
   const stored = await newest.get(coding.encodeKey(key), options);
   if (stored === undefined || stored.length === 0) return undefined;
   const { value, expiresAtMs } = decodeLasting(stored);
-  if (expiresAtMs > systemClock.wallNow()) return coding.decodeValue(value);
-  const now = await client.snapshot();
-  return await new ExpiringEntries(now, now.ts, layout).get(key, options);
+  const { environment, clusterTimeMs } = internalsOf(client);
+  // The wall clock may be behind PD's, and the estimate stands still while the machine is suspended.
+  const estimateMs = Math.max(environment.clock.wallNow(), clusterTimeMs() ?? Infinity);
+  if (expiresAtMs !== Infinity && expiresAtMs <= estimateMs) {
+    const now = await client.snapshot(options);
+    // It may have been replaced between the read and its expiry.
+    if (expiresAtMs <= physicalMsOf(now.ts)) {
+      return await new ExpiringEntries(now, now.ts, layout).getEntry(key, options);
+    }
+  }
+  return { value: coding.decodeValue(value), expiresAtMs };
 }
 
 /** Entries that expire, in a transaction. */
@@ -178,14 +193,17 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
     const own = this.layout.coding.encodeKey(key);
     const found = await this.read(own, call);
     if (found === undefined) return false;
-    if (found.expiresAtMs !== Infinity) {
-      const before = indexKeyOf(own, found.expiresAtMs);
-      if (expiresAtMs === Infinity || !equalBytes(before, indexKeyOf(own, expiresAtMs))) {
-        this.#index.delete(before);
-      }
-    }
+    if (found.expiresAtMs !== Infinity) this.#index.delete(indexKeyOf(own, found.expiresAtMs));
     this.#write(own, { value: found.value, expiresAtMs });
     return true;
+  }
+
+  /** Like `put()`, but reads the entry and writes the index only if it changes. Calls must not overlap. */
+  async replace(key: KeyIn<K>, value: ValueIn<V>, options: ExpiryOptions): Promise<void> {
+    const { coding } = this.layout;
+    const own = coding.encodeKey(key);
+    const entry = { value: coding.encodeValue(value), expiresAtMs: this.#endOf(options) };
+    this.#write(own, entry, (await this.read(own))?.expiresAtMs);
   }
 
   delete(key: KeyIn<K>): void {
@@ -193,9 +211,14 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
     this.#entries.delete(this.layout.coding.encodeKey(key));
   }
 
-  #write(own: Uint8Array, entry: LastingValue): void {
+  /** `previousMs` is the expiry time of the live entry that is replaced, if it is known. */
+  #write(own: Uint8Array, entry: LastingValue, previousMs: number = Infinity): void {
     this.#entries.put(own, encodeLasting(entry));
-    if (entry.expiresAtMs !== Infinity) this.#index.put(indexKeyOf(own, entry.expiresAtMs), MARK);
+    const dueMs = dueMsOf(entry.expiresAtMs);
+    if (dueMs === dueMsOf(previousMs)) return;
+    if (previousMs !== Infinity) this.#index.delete(indexKeyOf(own, previousMs));
+    if (dueMs !== Infinity) this.#index.put(indexKeyOf(own, dueMs), MARK);
+    if (dueMs < this.nowMs) this.layout.backdatedAtMs.set(shardOf(own), this.nowMs);
   }
 
   #endOf({ ttlMs, expiresAtMs }: ExpiryOptions): number {

@@ -13,11 +13,13 @@ export interface ExpiringLayout<K extends KeyCodec<unknown>, V extends Codec<unk
   readonly indexPrefix: Uint8Array;
   /** Of keys without the prefix. */
   readonly coding: Coding<K, V>;
+  /** Per shard, when this process last wrote an index key that was already due. Its sweepers then rescan the shard. */
+  readonly backdatedAtMs: Map<number, number>;
 }
 
 /** A value with its end. */
-export interface LastingValue {
-  readonly value: Uint8Array;
+export interface LastingValue<T = Uint8Array> {
+  readonly value: T;
   /** Milliseconds since 1970; `Infinity` for one that stays. */
   readonly expiresAtMs: number;
 }
@@ -38,16 +40,25 @@ export function decodeLasting(stored: Uint8Array): LastingValue {
   const begin = hex(stored.subarray(0, 1 + TIME_BYTES));
   throw new TikvError(
     "codec",
-    `Cannot read the entry: it begins with 0x${begin}, expected one that was written as an entry that can expire`,
+    `Invalid expiry header 0x${begin}: the value was not written as an expiring entry`,
   );
 }
 
 /** The key of the index for an entry, without the prefix of the index. */
 export function indexKeyOf(own: Uint8Array, expiresAtMs: number): Uint8Array {
+  return concatBytes(Uint8Array.of(shardOf(own)), timeBytes(dueMsOf(expiresAtMs)), own);
+}
+
+/** The index shard of an entry. */
+export function shardOf(own: Uint8Array): number {
   let sum = 0;
   for (const byte of own) sum += byte;
-  const roundedMs = Math.ceil(expiresAtMs / GRAIN_MS) * GRAIN_MS;
-  return concatBytes(Uint8Array.of(sum % SHARDS), timeBytes(roundedMs), own);
+  return sum % SHARDS;
+}
+
+/** The time under which the index lists an expiry time. */
+export function dueMsOf(expiresAtMs: number): number {
+  return Math.ceil(expiresAtMs / GRAIN_MS) * GRAIN_MS;
 }
 
 /** Where in a part of the index the entries end that are over at a time. */

@@ -1,125 +1,176 @@
 // SPDX-License-Identifier: Apache-2.0
-// Removes what is over. Nothing has to be agreed upon between those who do: whoever meets another one, or somebody
-// who writes the entry anew, has a conflict, and leaves that part alone until the next time.
+// One pass over the expiry index. Sweepers need no coordination: a race with a writer or another sweeper is a write
+// conflict, after which the page is split until only the contested key is left for the next pass.
 
-import { type Environment, systemEnvironment, type Timer } from "../async/clock.ts";
+import { keyAfter } from "../bytes/key_range.ts";
+import type { KeyInput } from "../bytes/utf8.ts";
+import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { bytes } from "../codec/scalars.ts";
 import { TikvError } from "../errors.ts";
-import { checkCallEnd, checkFunction, checkMethods, checkNames, checkNumber, namesOf } from "../options.ts";
+import { checkCallEnd, checkNames, namesOf } from "../options.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { physicalMsOf } from "../types.ts";
+import { type CallOptions, physicalMsOf } from "../types.ts";
 import { decodeLasting, endOfDue, type ExpiringLayout, ownKeyOf, SHARDS } from "./layout.ts";
-import type { SweepClient, Sweeper, SweeperOptions, SweepOptions, SweepResult } from "./types.ts";
+import type { SweepClient, SweepOptions, SweepResult } from "./types.ts";
 
-type AnyLayout = ExpiringLayout<KeyCodec<unknown>, Codec<unknown>>;
+export type AnyLayout = ExpiringLayout<KeyCodec<unknown>, Codec<unknown>>;
 
-/** Goes through the index once, up to now. */
+/** Sweeps the whole index once. */
 export async function sweep(
   layout: AnyLayout,
   client: SweepClient,
   options: SweepOptions = {},
-  { random }: Environment = systemEnvironment,
 ): Promise<SweepResult> {
   checkNames("the options of the call", options, SWEEP_NAMES);
-  checkCallEnd(options);
-  const { within = "", signal, timeoutMs } = options;
-  const first = Math.floor(random.next() * SHARDS);
-  let removed = 0;
-  for (let i = 0; i < SHARDS; i++) {
-    const shard = (first + i) % SHARDS;
-    for (let isMore = true; isMore;) {
-      const body = (txn: Transaction): Promise<Step> => sweepSome(layout, txn.sub(within, BYTES), shard);
-      const step = await unlessInTheWay(client.transaction(body, { signal, timeoutMs, maxAttempts: 1 }));
-      removed += step.removed;
-      isMore = step.isMore;
-    }
-  }
-  return { removed };
+  return await new IndexSweep(layout, client, options).run();
 }
 
-/** Sweeps until it is closed. */
-export function startSweeper(layout: AnyLayout, client: SweepClient, options: SweeperOptions = {}): Sweeper {
-  checkNames("the options of the sweeper", options, SWEEPER_NAMES);
-  checkMethods("client", client, ["transaction"]);
-  const { everyMs = DEFAULT_EVERY_MS, onError, environment = systemEnvironment, ...call } = options;
-  checkNumber("everyMs", everyMs, { min: 1, max: MOST_EVERY_MS });
-  checkFunction("onError", onError);
-  const { clock, random } = environment;
-  const end = new AbortController();
-  const signal = call.signal === undefined ? end.signal : AbortSignal.any([call.signal, end.signal]);
-  let running: Promise<void> = Promise.resolve();
-  let timer: Timer | undefined;
-  const run = async (): Promise<void> => {
+/** How far a shard is known to be empty. */
+interface Watermark {
+  readonly emptyUpToMs: number;
+  /** When the shard was last scanned from its start. */
+  readonly fullScanAtMs: number;
+}
+
+/** The part of a shard that a pass has yet to scan. */
+interface ShardScan {
+  readonly shard: number;
+  start: Uint8Array;
+  readonly end: Uint8Array;
+  /** The watermark after the pass; undefined once a key was left behind. */
+  next: Watermark | undefined;
+}
+
+/** Sweeps an index repeatedly. Watermarks keep later passes from scanning the MVCC tombstones of earlier ones. */
+export class IndexSweep {
+  readonly #layout: AnyLayout;
+  readonly #client: SweepClient;
+  readonly #within: KeyInput;
+  readonly #call: CallOptions;
+  readonly #watermarks = new Map<number, Watermark>();
+
+  constructor(layout: AnyLayout, client: SweepClient, { within = "", signal, timeoutMs }: SweepOptions) {
+    this.#layout = layout;
+    this.#client = client;
+    this.#within = within;
+    this.#call = { signal, timeoutMs };
+    checkCallEnd(this.#call);
+  }
+
+  /** Removes the entries that are due when the pass starts. */
+  async run(): Promise<SweepResult> {
+    let removed = 0;
+    let scans: ShardScan[] | undefined;
+    do {
+      // One timestamp serves the next page of every shard.
+      const pages = await this.#client.transaction((txn) => {
+        const index = txn.sub(this.#within).sub(this.#layout.indexPrefix, BYTES);
+        return Promise.all((scans ?? this.#plan(physicalMsOf(txn.readTs))).map(async (scan) => {
+          const keys = await index.scanKeys({ start: scan.start, end: scan.end }, { limit: PAGE_KEYS })
+            .toArray();
+          return { scan, keys };
+        }));
+      }, this.#call);
+      scans = [];
+      for (const { scan, keys } of pages) {
+        removed += await this.#remove(scan, keys);
+        const last = keys[PAGE_KEYS - 1];
+        if (last !== undefined) {
+          scan.start = keyAfter(last);
+          scans.push(scan);
+        } else if (scan.next !== undefined) this.#watermarks.set(scan.shard, scan.next);
+      }
+    } while (scans.length > 0);
+    return { removed };
+  }
+
+  #plan(nowMs: number): ShardScan[] {
+    const first = Math.floor(internalsOf(this.#client).environment.random.next() * SHARDS);
+    return Array.from({ length: SHARDS }, (_, i) => {
+      const shard = (first + i) % SHARDS;
+      const mark = this.#watermarks.get(shard);
+      const isFull = mark === undefined || nowMs - mark.fullScanAtMs >= FULL_SCAN_EVERY_MS ||
+        (this.#layout.backdatedAtMs.get(shard) ?? 0) > mark.emptyUpToMs;
+      return {
+        shard,
+        start: isFull ? Uint8Array.of(shard) : endOfDue(shard, mark.emptyUpToMs),
+        end: endOfDue(shard, nowMs),
+        next: {
+          emptyUpToMs: Math.max(nowMs - COMMIT_LAG_MS, 0),
+          fullScanAtMs: isFull ? nowMs : mark.fullScanAtMs,
+        },
+      };
+    });
+  }
+
+  /** Removes a run of adjacent index keys with their expired entries, and returns the number of entries. */
+  async #remove(scan: ShardScan, keys: readonly Uint8Array[]): Promise<number> {
+    const [start, last] = [keys[0], keys.at(-1)];
+    if (start === undefined || last === undefined) return 0;
     try {
-      await sweep(layout, client, { ...call, signal }, environment);
+      return await this.#client.transaction(async (txn) => {
+        const root = txn.sub(this.#within, BYTES);
+        const index = root.sub(this.#layout.indexPrefix);
+        // Read again, or sweepers would keep conflicting over keys that one of them has already removed.
+        const left = await index.scanKeys({ start, end: keyAfter(last) }).toArray();
+        for (const key of left) index.delete(key);
+        return await this.#removeExpired(root.sub(this.#layout.prefix), left.map(ownKeyOf));
+      }, { ...this.#call, maxAttempts: 1, onLock: "conflict" });
     } catch (error) {
-      if (!signal.aborted) onError?.(error);
-    }
-    wait();
-  };
-  const wait = (): void => {
-    if (signal.aborted) return;
-    const ms = everyMs * (0.5 + random.next());
-    timer = clock.timer(ms, () => void (running = run()), { background: true });
-  };
-  const close = async (): Promise<void> => {
-    end.abort();
-    timer?.cancel();
-    await running;
-  };
-  wait();
-  return { close, [Symbol.asyncDispose]: close };
-}
-
-interface Step extends SweepResult {
-  readonly isMore: boolean;
-}
-
-async function sweepSome(layout: AnyLayout, root: Transaction, shard: number): Promise<Step> {
-  const index = root.sub(layout.indexPrefix, BYTES);
-  const entries = root.sub(layout.prefix, BYTES);
-  const nowMs = physicalMsOf(root.readTs);
-  const due = { start: Uint8Array.of(shard), end: endOfDue(shard, nowMs) };
-  const found = await index.scanKeys(due, { limit: PAGE_KEYS }).toArray();
-  if (found.length === 0) return { removed: 0, isMore: false };
-  for (const key of found) index.delete(key);
-  let removed = 0;
-  // Values travel as well, and may be large.
-  for (let at = 0; at < found.length; at += VALUES_AT_ONCE) {
-    for (const [own, value] of await entries.batchGet(found.slice(at, at + VALUES_AT_ONCE).map(ownKeyOf))) {
-      // One that has got more time since has another key in the index for that.
-      if (decodeLasting(value).expiresAtMs > nowMs) continue;
-      entries.delete(own);
-      removed++;
+      if (!TikvError.is(error) || (error.retry !== "transaction" && error.kind !== "undetermined")) {
+        throw error;
+      }
+      if (error.kind === "undetermined") {
+        internalsOf(this.#client).warn(
+          "A commit of the expiry sweep is undetermined; the next sweep retries",
+          error,
+        );
+      } else if (keys.length > 1) {
+        const half = keys.length >> 1;
+        return await this.#remove(scan, keys.slice(0, half)) + await this.#remove(scan, keys.slice(half));
+      }
+      scan.next = undefined;
+      return 0;
     }
   }
-  return { removed, isMore: found.length === PAGE_KEYS };
-}
 
-async function unlessInTheWay(step: Promise<Step>): Promise<Step> {
-  try {
-    return await step;
-  } catch (error) {
-    // Nothing is lost by a doubt either: what is left is found again.
-    if (TikvError.is(error) && (error.retry === "transaction" || error.kind === "undetermined")) {
-      return { removed: 0, isMore: false };
+  async #removeExpired(entries: Transaction, keys: readonly Uint8Array[]): Promise<number> {
+    const nowMs = physicalMsOf(entries.readTs);
+    let removed = 0;
+    // Values are transferred too, and may be large.
+    for (let at = 0; at < keys.length; at += VALUES_AT_ONCE) {
+      for (const [own, value] of await entries.batchGet(keys.slice(at, at + VALUES_AT_ONCE))) {
+        // An entry whose TTL was extended has another index key.
+        if (this.#expiryOf(value) > nowMs) continue;
+        entries.delete(own);
+        removed++;
+      }
     }
-    throw error;
+    return removed;
+  }
+
+  #expiryOf(value: Uint8Array): number {
+    try {
+      return decodeLasting(value).expiresAtMs;
+    } catch (error) {
+      internalsOf(this.#client).warn("The expiry sweep kept a value that has no valid expiry header", error);
+      return Infinity;
+    }
   }
 }
 
-const BYTES = { key: bytes, value: bytes };
-const PAGE_KEYS = 256;
-const VALUES_AT_ONCE = 32;
-const DEFAULT_EVERY_MS = 30_000;
-const MOST_EVERY_MS = 1_000_000_000;
-const SWEEP_NAMES: ReadonlySet<string> = namesOf<SweepOptions>({
+/** Names of {@linkcode SweepOptions}. */
+export const SWEEP_NAMES: ReadonlySet<string> = namesOf<SweepOptions>({
   within: true,
   signal: true,
   timeoutMs: true,
 });
-const SWEEPER_NAMES: ReadonlySet<string> = new Set([
-  ...SWEEP_NAMES,
-  ...["everyMs", "onError", "environment"] as const satisfies readonly (keyof SweeperOptions)[],
-]);
+
+const BYTES = { key: bytes, value: bytes };
+const PAGE_KEYS = 256;
+const VALUES_AT_ONCE = 32;
+/** A TTL counts from the start of its transaction, so an index key can be committed after it is due. */
+const COMMIT_LAG_MS = 30_000;
+/** Finds keys that appeared below a watermark: imports, long transactions, past expiry times of other processes. */
+const FULL_SCAN_EVERY_MS = 3_600_000;

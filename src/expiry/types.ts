@@ -82,7 +82,7 @@ export type ExpiringViews = Reader & { readonly ts: Timestamp };
 /** What a client has to have for reading one entry. */
 export interface NewestClient {
   /** As in `Client`. */
-  snapshot(options?: { readonly ts?: "latest" | undefined }): Promise<ExpiringViews>;
+  snapshot(options?: CallOptions & { readonly ts?: "latest" | undefined }): Promise<ExpiringViews>;
 }
 
 /** What a client has to have for sweeping. */
@@ -90,7 +90,7 @@ export interface SweepClient {
   /** As in `Client`. */
   transaction<T>(
     body: (txn: Transaction) => Promise<T> | T,
-    options?: CallOptions & { readonly maxAttempts?: number },
+    options?: CallOptions & { readonly maxAttempts?: number; readonly onLock?: "conflict" },
   ): Promise<T>;
 }
 

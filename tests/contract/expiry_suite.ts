@@ -105,4 +105,28 @@ export function expirySuite(backend: Backend): void {
       assert.equal(await sessions.in((await client.snapshot()).sub(prefix)).get("ada"), "new");
     },
   );
+
+  contract(
+    backend,
+    "a contested entry does not keep the others from being swept",
+    { hasRivals: true },
+    async ({ client, prefix }) => {
+      // Permutations share a shard of the index.
+      const write = (keys: string[]): Promise<void> =>
+        client.transaction((txn) => {
+          for (const key of keys) sessions.in(txn.sub(prefix)).put(key, "x", { expiresAtMs: 1_000 });
+        });
+      await write(["abc", "acb", "bac", "bca"]);
+      const racing: SweepClient = {
+        transaction: (body, options) =>
+          client.transaction(async (txn) => {
+            const result = await body(txn);
+            if (txn.keyCount > 0) await write(["abc"]);
+            return result;
+          }, options),
+      };
+      assert.deepEqual(await sessions.sweep(racing, { within: prefix }), { removed: 3 });
+      assert.equal(await storedBelow(client, prefix), 2);
+    },
+  );
 }

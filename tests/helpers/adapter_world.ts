@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { type Client, connect, type ConnectOptions } from "../../mod.ts";
+import { Playground } from "../../src/playground/mod.ts";
+import { ManualClock } from "../../src/testing/mod.ts";
+
+/** A playground in simulated time, for tests of the layers on top of the client. */
+export interface AdapterWorld {
+  readonly cluster: Playground;
+  readonly client: Client;
+  readonly clock: ManualClock;
+  /** The messages of the client's warnings. */
+  readonly warnings: string[];
+  /** Waits in simulated time. */
+  elapse(ms: number): Promise<void>;
+  /** Counts the requests that `work` causes. */
+  cost(work: () => Promise<unknown>): Promise<[timestamps: number, storeRequests: number]>;
+}
+
+/** Runs a test in a new world. Time advances whenever the test waits for a timer. */
+export async function inWorld(
+  body: (world: AdapterWorld) => Promise<void>,
+  options: ConnectOptions = {},
+): Promise<void> {
+  const clock = new ManualClock(1_800_000_000_000);
+  const warnings: string[] = [];
+  let [timestamps, requests] = [0, 0];
+  const run = async (): Promise<void> => {
+    await using cluster = await Playground.start({ clock, seed: 1, mode: "txn" });
+    await using client = await connect(cluster, {
+      ...options,
+      observe: (event) => {
+        if (event.type === "warning") warnings.push(event.message);
+        if (event.type === "timestamps") timestamps++;
+        if (event.type === "rpc" && event.method.startsWith("Kv")) requests++;
+      },
+    });
+    await body({
+      cluster,
+      client,
+      clock,
+      warnings,
+      elapse: (ms) => new Promise((resolve) => clock.timer(ms, resolve)),
+      cost: async (work) => {
+        [timestamps, requests] = [0, 0];
+        await work();
+        return [timestamps, requests];
+      },
+    });
+  };
+  await clock.run(run(), 3_600_000);
+}
