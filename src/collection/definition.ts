@@ -105,7 +105,9 @@ class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I
     return this.#bind(root) as never;
   }
 
-  reindex(...[client, options]: Parameters<Collection<K, V, I, U>["reindex"]>): ReturnType<typeof reindex> {
+  reindex(
+    ...[client, options]: Parameters<Collection<K, V, I, U>["reindex"]>
+  ): ReturnType<typeof reindex<K, V>> {
     return reindex(this.#layout, client, options);
   }
 

@@ -3,7 +3,6 @@
 
 import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes } from "../bytes/concat.ts";
-import { nameOf } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec, PrefixKeyCodec } from "../codec/codec.ts";
 import type { Coding } from "../codec/coding.ts";
 import { tuple, type TupleItem, type TuplePrefix } from "../codec/tuple.ts";
@@ -26,6 +25,13 @@ export interface IndexEntry {
   readonly rule: IndexRule;
   readonly key: Uint8Array;
   readonly value: Uint8Array;
+}
+
+/** The index entries of a record, and why others could not be computed. */
+export interface Indexing {
+  readonly entries: readonly IndexEntry[];
+  /** A failure without a rule means that the value cannot be decoded. */
+  readonly failures: readonly { readonly rule?: IndexRule; readonly error: unknown }[];
 }
 
 /** The keys and the codecs of a collection. Keys are those of the view that the collection is used on. */
@@ -70,18 +76,41 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
       : { rule, key: concatBytes(prefix, TUPLE.encode([...parts, own])), value: VERSION };
   }
 
-  /** What all indexes have of an entry. The value is that which will be read, and not that which was given. */
-  indexEntries(own: Uint8Array, encoded: Uint8Array): IndexEntry[] {
-    if (this.rules.length === 0) return [];
-    const value = this.coding.decodeValue(encoded);
-    return this.rules.flatMap((rule) => this.indexEntry(rule, own, value) ?? []);
+  /**
+   * Indexes an encoded value, so index functions see what readers will see. Failures are returned instead of thrown,
+   * because a stored record may predate an index or the codec.
+   */
+  index(own: Uint8Array, encoded: Uint8Array | undefined, maxKeyBytes: number): Indexing {
+    if (this.rules.length === 0 || encoded === undefined) return { entries: [], failures: [] };
+    let value: unknown;
+    try {
+      value = this.coding.decodeValue(encoded);
+    } catch (error) {
+      return { entries: [], failures: [{ error }] };
+    }
+    const entries: IndexEntry[] = [];
+    const failures: Indexing["failures"][number][] = [];
+    for (const rule of this.rules) {
+      try {
+        const entry = this.indexEntry(rule, own, value);
+        if (entry === undefined) continue;
+        if (entry.key.length > maxKeyBytes) {
+          const size = `${entry.key.length} bytes, the limit is ${maxKeyBytes} ("maxKeyBytes")`;
+          throw new TikvError("too-large", `Key of index "${rule.name}" is too large: ${size}`);
+        }
+        entries.push(entry);
+      } catch (error) {
+        failures.push({ rule, error });
+      }
+    }
+    return { entries, failures };
   }
 
   /** The own key of the entry that an entry of an index leads to. */
   ownerOf({ isUnique }: IndexRule, parts: readonly TupleItem[], value: Uint8Array): Uint8Array {
     const own = value[0] !== VERSION[0] ? undefined : isUnique ? value.subarray(1) : parts.at(-1);
     if (own instanceof Uint8Array) return own;
-    throw new TikvError("codec", `Cannot read an index of "${this.name}": it was written by something else`);
+    throw new TikvError("codec", `Invalid index entry in "${this.name}": it does not match the definition`);
   }
 
   /**
@@ -100,7 +129,7 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   /** The error for what another entry has. */
   taken({ name }: IndexRule, key: Uint8Array): UniqueIndexError {
-    const message = `Cannot write the entry of "${this.name}": another one has the same "${name}"`;
+    const message = `Unique index "${name}" of "${this.name}" is violated: another record has the same value`;
     return new UniqueIndexError(message, { key, index: name });
   }
 }
@@ -110,7 +139,7 @@ export function partsOf({ name }: IndexRule, value: unknown): readonly TupleItem
   if (value === undefined) return undefined;
   if (!Array.isArray(value)) return [value as TupleItem];
   if (value.length > 0) return value;
-  throw new TypeError(`Cannot use ${nameOf(value)} for the index "${name}": expected one item or more`);
+  throw new TypeError(`Empty array as a value of index "${name}": expected at least one item`);
 }
 
 /** Whether an entry is among others. */

@@ -68,6 +68,8 @@ export type {
   ReaderViews,
   ReindexOptions,
   ReindexProgress,
+  ReindexResult,
+  SkippedRecord,
   TransactionRunner,
   UniqueIndexReader,
   ViewsOf,

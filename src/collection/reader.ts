@@ -86,7 +86,20 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   }
 
   find(value: TupleItem, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
-    return this.#scan({ prefix: this.#parts(value) }, options);
+    const parts = this.#parts(value);
+    const { isUnique } = this.#rule;
+    // In tuple order null comes first, then bytes (the record's key), then strings.
+    const range = isUnique
+      ? { start: parts, end: [...parts, null] }
+      : { start: [...parts, EMPTY], end: [...parts, ""] };
+    const length = parts.length + (isUnique ? 0 : 1);
+    try {
+      return this.#scan(range, options, length);
+    } catch (error) {
+      if (!(error instanceof RangeError)) throw error;
+      // A cursor is tied to its range, and earlier releases scanned the whole prefix.
+      return this.#scan({ prefix: parts }, options, length);
+    }
   }
 
   scan(range: IndexRange<AnyIndex>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
@@ -101,16 +114,20 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   #parts(value: TupleItem): readonly TupleItem[] {
     const parts = partsOf(this.#rule, value);
     if (parts !== undefined) return parts;
-    throw new TypeError(`Cannot look for undefined in the index "${this.#rule.name}": expected a value`);
+    throw new TypeError(`Lookup value for index "${this.#rule.name}" is undefined`);
   }
 
+  /** With `length`, only index keys of that many items match. */
   #scan(
     range: RawRange<PartsCodec>,
     options: ScanOptions | undefined,
+    length?: number,
   ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
     const call = { signal: options?.signal, timeoutMs: options?.timeoutMs };
-    return this.#index.scan(range, options)
-      .mapPages((page) => this.#follow(page.map((entry) => this.#leadOf(entry)), call));
+    return this.#index.scan(range, options).mapPages((page) => {
+      const matches = page.filter(({ key }) => length === undefined || key.length === length);
+      return this.#follow(matches.map((entry) => this.#leadOf(entry)), call);
+    });
   }
 
   #leadOf({ key, value }: Entry<readonly TupleItem[], Uint8Array>): Lead {
@@ -133,10 +150,18 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
       const encoded = found.get(this.#layout.keyOf(own));
       if (encoded === undefined) continue;
       const value = coding.decodeValue(encoded);
-      const now = this.#layout.indexEntry(this.#rule, own, value)?.key ?? EMPTY;
-      if (equalBytes(now, indexKey)) entries.push({ key: coding.decodeKey(own), value });
+      if (this.#isCurrent({ own, indexKey }, value)) entries.push({ key: coding.decodeKey(own), value });
     }
     return entries;
+  }
+
+  #isCurrent({ own, indexKey }: Lead, value: unknown): boolean {
+    try {
+      return equalBytes(this.#layout.indexEntry(this.#rule, own, value)?.key ?? EMPTY, indexKey);
+    } catch {
+      // The index function has changed and rejects this record. `reindex()` reports it.
+      return false;
+    }
   }
 }
 

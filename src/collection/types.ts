@@ -143,7 +143,7 @@ export interface TransactionRunner {
   /** As in `Client`. */
   transaction<T>(
     body: (txn: Transaction) => Promise<T> | T,
-    options?: CallOptions,
+    options?: CallOptions & { readonly maxAttempts?: number },
   ): Promise<T>;
   /** As in `Client`. */
   snapshot(options?: CallOptions): Promise<Reader>;
@@ -157,6 +157,22 @@ export interface ReindexProgress {
   readonly added: number;
   /** Entries of indexes that were removed, because nothing has them any more. */
   readonly removed: number;
+}
+
+/** A record that {@linkcode Collection.reindex} left out of an index. */
+export interface SkippedRecord<K = unknown> {
+  /** The key of the record. */
+  readonly key: K;
+  /** The name of the index; `undefined` if the value cannot be decoded, which affects all indexes. */
+  readonly index: string | undefined;
+  /** Why it cannot be indexed. */
+  readonly reason: string;
+}
+
+/** The result of {@linkcode Collection.reindex}. */
+export interface ReindexResult<K = unknown> extends ReindexProgress {
+  /** The records that could not be indexed, once per index; absent if there are none. */
+  readonly skipped?: readonly SkippedRecord<K>[];
 }
 
 /** Options of {@linkcode Collection.reindex}. `timeoutMs` is for each transaction, `signal` for all. */
@@ -190,7 +206,7 @@ export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown
    * then read by the index. Until then it lacks older entries. Two entries with the same value in a new unique index
    * are a {@linkcode UniqueIndexError}.
    */
-  reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexProgress>;
+  reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexResult<KeyOut<K>>>;
 }
 
 /** The type of the values of a collection. */

@@ -1,25 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { KeyExistsError, type KeyExistsErrorOptions } from "../errors.ts";
+import type { SkippedRecord } from "./types.ts";
 
 /** Options of a new {@linkcode UniqueIndexError}. */
 export interface UniqueIndexErrorOptions extends KeyExistsErrorOptions {
   /** The name of the index. */
   readonly index: string;
+  /** The records that `reindex()` could not index. */
+  readonly skipped?: readonly SkippedRecord[] | undefined;
 }
 
 /**
- * Another entry of the collection has what must be unique; `index` is the name of the index that says so. Its
- * `kind` is `key-exists`, and `key` the key in the index.
+ * Another record has the same value in a unique index. `kind` is `key-exists`, and `key` is the index key.
  */
 export class UniqueIndexError extends KeyExistsError {
   /** The name of the index, as in the definition. */
   readonly index: string;
+  /** The records that `reindex()` could not index. Not enumerable, which keeps keys out of logs. */
+  declare readonly skipped?: readonly SkippedRecord[] | undefined;
 
-  /** Makes the error of an index. */
+  /** Creates the error. */
   constructor(message: string, options: UniqueIndexErrorOptions) {
     super(message, options);
     this.name = "UniqueIndexError";
     this.index = options.index;
+    Object.defineProperty(this, "skipped", { value: options.skipped });
   }
 }

@@ -6,10 +6,10 @@ import { KeyMap, KeySet } from "../bytes/key_map.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import type { Changed } from "../codec/counter.ts";
-import { KeyExistsError, TikvError } from "../errors.ts";
+import { KeyExistsError, kindOf, TikvError } from "../errors.ts";
 import { checkCallOptions, namesOf } from "../options.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
-import { runComposed } from "../txn/transaction/composed_call.ts";
+import { maxKeyBytesOf, runComposed } from "../txn/transaction/composed_call.ts";
 import { hasEntry, type IndexEntry, type Layout } from "./layout.ts";
 import { BoundReader } from "./reader.ts";
 import type { EntryWriter } from "./types.ts";
@@ -21,6 +21,8 @@ interface EntryWrite {
   readonly next: Uint8Array | undefined;
   /** Whether to go on, when it is known what is there. */
   readonly accepts?: ((current: Uint8Array | undefined) => boolean) | undefined;
+  /** The transaction has already read the record, so there is no request to share with the unique checks. */
+  readonly isRead?: boolean;
   readonly options: UpdateOptions | undefined;
 }
 
@@ -49,7 +51,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       const own = coding.encodeKey(key);
       const accepts = (current: Uint8Array | undefined): boolean => {
         if (current === undefined) return true;
-        const message = `Cannot insert the entry into "${name}": there is one with this key`;
+        const message = `Key already exists in collection "${name}"`;
         throw new KeyExistsError(message, { key: this.#layout.keyOf(own) });
       };
       await this.#write({ own, next: coding.encodeValue(value), accepts, options });
@@ -94,41 +96,43 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
         isLate = now === undefined || current === undefined ? now !== current : !equalBytes(now, current);
         return !isLate;
       };
-      await this.#write({ own, next, accepts, options });
+      await this.#write({ own, next, accepts, isRead: true, options });
       if (!isLate) return coding.decodeValue(next);
     }
     throw new TikvError(
       "misuse",
-      `Cannot update the entry: it was written during each of ${MOST_ROUNDS} runs of the function`,
+      `The record changed during each of ${MOST_ROUNDS} runs of the update callback, which must not write it`,
     );
   }
 
-  async #write({ own, next, accepts, options }: EntryWrite): Promise<void> {
+  async #write({ own, next, accepts, isRead = false, options }: EntryWrite): Promise<void> {
     const txn = this.#txn;
     const key = this.#layout.keyOf(own);
     if (this.#layout.rules.length === 0 && accepts === undefined) {
       checkCallOptions(options, UPDATE_NAMES);
       return next === undefined ? txn.delete(key) : txn.put(key, next);
     }
-    const wanted = next === undefined ? [] : this.#layout.indexEntries(own, next);
-    const unique = wanted.filter(({ rule }) => rule.isUnique);
+    const maxKeyBytes = maxKeyBytesOf(txn);
+    const wanted = this.#layout.index(own, next, maxKeyBytes);
+    const unique = isRead ? [] : wanted.entries.filter(({ rule }) => rule.isUnique);
     // With the entry itself: what is read here is not asked for again.
     const owners = unique.length === 0
       ? new KeyMap<Uint8Array>()
       : await this.#ownersOf([key], unique, options);
-    for (const entry of unique) {
-      const owner = owners.get(entry.key);
-      if (owner !== undefined && !equalBytes(owner, own)) throw this.#layout.taken(entry.rule, entry.key);
-    }
     const known = new KeySet(unique.map((entry) => entry.key));
     for (;;) {
       let unknown: readonly IndexEntry[] = [];
       // All of it in one go: nobody else of this transaction comes in between.
       await txn.update(key, (current) => {
         if (accepts?.(current) === false) return undefined;
-        const old = current === undefined ? [] : this.#layout.indexEntries(own, current);
-        const left = old.filter((entry) => !hasEntry(wanted, entry));
-        unknown = left.filter((entry) => entry.rule.isUnique && !known.has(entry.key));
+        const old = this.#layout.index(own, current, maxKeyBytes);
+        // A record that an index could not hold before may stay out of it; any other must fit.
+        for (const { rule, error } of wanted.failures) {
+          if (rule === undefined || !old.failures.some((failure) => failure.rule === rule)) throw error;
+        }
+        const left = old.entries.filter((entry) => !hasEntry(wanted.entries, entry));
+        const added = wanted.entries.filter((entry) => !hasEntry(old.entries, entry));
+        unknown = [...left, ...added].filter((entry) => entry.rule.isUnique && !known.has(entry.key));
         if (unknown.length > 0) return undefined;
         const before = txn.savepoint();
         try {
@@ -137,7 +141,13 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
             const owner = owners.get(entry.key);
             if (owner === undefined || equalBytes(owner, own)) txn.delete(entry.key);
           }
-          for (const entry of wanted) if (!hasEntry(old, entry)) this.#add(entry, owners);
+          for (const entry of added) {
+            const owner = owners.get(entry.key);
+            if (owner !== undefined && !equalBytes(owner, own)) {
+              throw this.#layout.taken(entry.rule, entry.key);
+            }
+            this.#add(entry, owners);
+          }
           if (next === undefined) txn.delete(key);
           else txn.put(key, next);
         } catch (error) {
@@ -181,7 +191,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       this.#txn.insert(key, value);
     } catch (error) {
       // Another call of this transaction was faster.
-      throw error instanceof KeyExistsError ? this.#layout.taken(rule, key) : error;
+      throw kindOf(error) === "key-exists" ? this.#layout.taken(rule, key) : error;
     }
   }
 }

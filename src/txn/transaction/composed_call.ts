@@ -10,15 +10,24 @@ export interface ComposedCall {
   readonly parts: readonly string[];
 }
 
+// Registered globally, because after a hot reload the transaction belongs to another copy of this module.
 /** How transactions of this package take such a call. */
-export const COMPOSED: unique symbol = Symbol("composed call");
+export const COMPOSED: unique symbol = Symbol.for("@tikv/client/composedCall");
+/** How they report the length of the longest key that a view accepts. */
+export const MAX_KEY_BYTES: unique symbol = Symbol.for("@tikv/client/maxKeyBytes");
 
 /** Whatever takes such calls. */
 export interface Composing {
   [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T>;
+  [MAX_KEY_BYTES](): number;
 }
 
 /** Runs the work as one call of `target`, if that is a transaction. */
 export function runComposed<T>(target: object, call: ComposedCall, work: () => Promise<T>): Promise<T> {
   return COMPOSED in target ? (target as Composing)[COMPOSED](call, work) : work();
+}
+
+/** Returns the length of the longest key that a transaction, or a view of one, accepts. */
+export function maxKeyBytesOf(target: object): number {
+  return MAX_KEY_BYTES in target ? (target as Composing)[MAX_KEY_BYTES]() : Infinity;
 }

@@ -31,7 +31,7 @@ import { checkScanOptions } from "../../plan/scan_options.ts";
 import { scanPagesOf } from "./scan.ts";
 import { lockFreeKeys } from "./free_locks.ts";
 import { updateKey } from "./update.ts";
-import { assertKeySize } from "../../plan/key_size.ts";
+import { assertKeySize, mostKeyBytes } from "../../plan/key_size.ts";
 import type { ScanResult } from "../../plan/scan_result.ts";
 import { TikvError } from "../../errors.ts";
 import type { CallOptions, Entry, Timestamp } from "../../types.ts";
@@ -54,7 +54,7 @@ import type { CommitResult } from "./data.ts";
 import { lockKeys, type LockRequest } from "./locks.ts";
 import { assertKey, deleteKey, insertKey, putKey } from "./writes.ts";
 import { TransactionReader } from "./reader.ts";
-import { COMPOSED, type ComposedCall, type Composing } from "./composed_call.ts";
+import { COMPOSED, type ComposedCall, type Composing, MAX_KEY_BYTES } from "./composed_call.ts";
 
 /**
  * The transaction as its user sees it: all keys, as bytes.
@@ -400,6 +400,10 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
       });
       return value === undefined ? undefined : coding.decodeValue(value);
     });
+  }
+
+  [MAX_KEY_BYTES](): number {
+    return mostKeyBytes(this.#core.txn.session.settings) - this.#coding.prefix.length;
   }
 
   [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T> {
