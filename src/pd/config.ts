@@ -44,7 +44,7 @@ export class PdConfig {
   readonly #run: PdRun;
   readonly #watch: StorageWatcher;
 
-  /** For {@linkcode Pd.config}. */
+  /** @internal */
   constructor(state: ClusterState, run: PdRun, watch: StorageWatcher) {
     this.#state = state;
     this.#run = run;

@@ -33,7 +33,7 @@ export class PdGc {
   readonly #run: PdRun;
   readonly #keyspaceId: number;
 
-  /** For {@linkcode Pd.gc}. */
+  /** @internal */
   constructor(calls: GcCalls, run: PdRun, keyspaceId: number) {
     this.#calls = calls;
     this.#run = run;

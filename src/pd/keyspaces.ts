@@ -13,7 +13,7 @@ export class PdKeyspaces {
   readonly #calls: KeyspaceCalls;
   readonly #run: PdRun;
 
-  /** For {@linkcode Pd.keyspaces}. */
+  /** @internal */
   constructor(calls: KeyspaceCalls, run: PdRun) {
     this.#calls = calls;
     this.#run = run;

@@ -9,7 +9,7 @@ export class PdLabels {
   readonly #calls: HttpCalls;
   readonly #run: PdRun;
 
-  /** For {@linkcode Pd.labels}. */
+  /** @internal */
   constructor(calls: HttpCalls, run: PdRun) {
     this.#calls = calls;
     this.#run = run;

@@ -9,7 +9,7 @@ export class PdPlacement {
   readonly #calls: HttpCalls;
   readonly #run: PdRun;
 
-  /** For {@linkcode Pd.placement}. */
+  /** @internal */
   constructor(calls: HttpCalls, run: PdRun) {
     this.#calls = calls;
     this.#run = run;

@@ -30,7 +30,7 @@ export class PdResourceGroups {
   readonly #run: PdRun;
   readonly #keyspaceId: number;
 
-  /** For {@linkcode Pd.resourceGroups}. */
+  /** @internal */
   constructor(calls: ResourceGroupCalls, run: PdRun, keyspaceId: number) {
     this.#calls = calls;
     this.#run = run;

@@ -106,7 +106,7 @@ export class PdStorage {
   readonly #run: PdRun;
   readonly #watch: StorageWatcher;
 
-  /** For {@linkcode Pd.storage}. */
+  /** @internal */
   constructor(calls: StorageCalls, run: PdRun, watch: StorageWatcher) {
     this.#calls = calls;
     this.#run = run;

@@ -26,7 +26,7 @@ export class ServiceControl {
   readonly #cluster: Cluster;
   readonly #nodes: Nodes;
 
-  /** For {@linkcode Playground.services}. */
+  /** @internal */
   constructor(cluster: Cluster, nodes: Nodes) {
     this.#cluster = cluster;
     this.#nodes = nodes;
