@@ -3,7 +3,7 @@
 import type { Clock, Environment } from "../async/clock.ts";
 import { systemEnvironment } from "../async/clock.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
-import { checkApiVersion, checkBoolean, checkNames, namesOf } from "../options.ts";
+import { checkApiVersion, checkBoolean, checkNames, checkText, namesOf } from "../options.ts";
 import type { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { SeededRandom } from "../testing/seeded_random.ts";
@@ -158,6 +158,12 @@ export interface PlaygroundOptions {
    * @default {1000}
    */
   readonly feedIntervalMs?: number | undefined;
+  /**
+   * The TiKV version that PD reports for the stores. It does not change their behaviour.
+   *
+   * @default {"8.5.4"}
+   */
+  readonly storeVersion?: string | undefined;
 }
 
 /** How a key of an action is read. */
@@ -211,6 +217,7 @@ export interface PlaygroundPlan {
   readonly onCrash: ((crash: StoreCrash) => void) | undefined;
   readonly maxTsAction: MaxTsAction;
   readonly feedIntervalMs: number;
+  readonly storeVersion: string;
 }
 
 /** Checks options and fills in what is absent. */
@@ -264,6 +271,7 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
     crashAction: oneOf("crashAction", options.crashAction ?? "stop", ["stop", "restart", "refuse"]),
     onCrash: options.onCrash,
     maxTsAction: oneOf("maxTsAction", options.maxTsAction ?? "panic", ["panic", "error", "log"]),
+    storeVersion: checkText("storeVersion", options.storeVersion) ?? "8.5.4",
     feedIntervalMs: whole("feedIntervalMs", options.feedIntervalMs ?? 1_000, { min: 1, max: 86_400_000 }),
   };
 }
@@ -306,6 +314,7 @@ const OPTION_NAMES = namesOf<PlaygroundOptions>({
   onCrash: true,
   maxTsAction: true,
   feedIntervalMs: true,
+  storeVersion: true,
 });
 const PORT_NAMES = namesOf<PlaygroundPorts>({
   pdPort: true,

@@ -8,7 +8,6 @@ import { ContextSchema } from "../../../gen/kvrpcpb_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { decodeBytes } from "../../bytes/memcomparable.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
-import { oldestLock } from "../mvcc/scan_locks.ts";
 import { Panic } from "../panic.ts";
 import { LOST } from "../service/deliver.ts";
 import type { ReplyStream, RequestSink, ServiceTable } from "../service/table.ts";
@@ -21,6 +20,7 @@ import { RegionRefusal } from "../state/region_refusal.ts";
 import type { Region, RegionChange } from "../state/regions.ts";
 import { clampToRegion, peerOn } from "../state/regions.ts";
 import { FeedConnection } from "./connection.ts";
+import { LockTracker } from "./lock_tracker.ts";
 import type { FeedRow } from "./rows.ts";
 import { liveRows, rawRow, scanRows } from "./rows.ts";
 import type { FeedErrorInit } from "./subscription.ts";
@@ -45,6 +45,7 @@ export function addFeeds(table: ServiceTable, place: FeedPlace): void {
 class StoreFeeds {
   readonly #place: FeedPlace;
   readonly #connections = new Set<FeedConnection>();
+  readonly #trackers = new Map<bigint, LockTracker>();
   #endWatching: (() => void) | undefined;
 
   constructor(place: FeedPlace) {
@@ -74,7 +75,7 @@ class StoreFeeds {
     this.#watch();
     const close = (): void => {
       if (!this.#connections.delete(connection)) return;
-      for (const subscription of connection.all()) subscription.end(undefined);
+      for (const subscription of connection.all()) this.#end(connection, subscription, undefined);
       if (this.#connections.size === 0) this.#endWatching?.();
     };
     stream.call.signal.addEventListener("abort", close, { once: true });
@@ -147,6 +148,9 @@ class StoreFeeds {
       return this.#end(connection, subscription, feedErrorOf(error, regionId));
     }
     cluster.mvcc.syncMaxTs(storeId, region);
+    if (!this.#trackers.has(regionId)) {
+      this.#trackers.set(regionId, new LockTracker(cluster.mvcc.tables, region));
+    }
     const range = clampToRegion(region, subscription.options.range);
     // A scan of raw data goes over the whole region, whatever keys are asked for (`initializer.rs`).
     const rows = isRaw
@@ -180,8 +184,10 @@ class StoreFeeds {
     }
   }
 
-  #end(connection: FeedConnection, subscription: Subscription, error: FeedErrorInit): void {
+  #end(connection: FeedConnection, subscription: Subscription, error: FeedErrorInit | undefined): void {
+    const { regionId } = subscription.options;
     connection.remove(subscription);
+    if (this.#subscriptionsOf(regionId).length === 0) this.#trackers.delete(regionId);
     subscription.end(error);
   }
 
@@ -212,6 +218,7 @@ class StoreFeeds {
   }
 
   #onWrite({ region, changes, isOnePc }: AppliedWrite): void {
+    if (!isOnePc) this.#trackers.get(region.id)?.apply(changes);
     const found = this.#subscriptionsOf(region.id).filter(({ subscription }) => !subscription.options.isRaw);
     if (found.length === 0) return;
     // Judged by the first byte in every version (`sink_put`), and then it does not decode.
@@ -297,8 +304,7 @@ class StoreFeeds {
         if (this.#happens(cluster.feedTrouble.freezes)) subscription.isFrozen = true;
         const region = cluster.regions.byId(regionId);
         if (region === undefined || !subscription.isInitialized || subscription.isFrozen) continue;
-        const oldest = oldestLock(cluster.mvcc.tables, clampToRegion(region, range)) ?? now;
-        const resolved = oldest < now ? oldest : now;
+        const resolved = this.#trackers.get(regionId)?.resolve(range, now) ?? now;
         if (resolved > subscription.resolvedTs) subscription.resolvedTs = resolved;
         const group = connection.isMultiplexed ? requestId : 0n;
         ofRequest.set(group, [...ofRequest.get(group) ?? [], subscription]);
@@ -325,10 +331,10 @@ class StoreFeeds {
   }
 }
 
-/** The keys of a request; what does not decode is taken for everything. */
+/** The keys of a request; if a bound does not decode, as an empty one does not, the whole region. */
 function observedRange({ startKey, endKey }: ChangeDataRequest): SortedRange {
   try {
-    for (const key of [startKey, endKey]) if (key.length > 0) decodeBytes(key);
+    for (const key of [startKey, endKey]) decodeBytes(key);
     return { start: startKey.slice(), end: endKey.slice() };
   } catch {
     return { start: EMPTY, end: EMPTY };

@@ -76,7 +76,7 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
       const stats = cluster.reports.of(store);
       return create(GetStoreResponseSchema, {
         header: okHeader(cluster),
-        store: storeMessage(store),
+        store: storeMessage(store, cluster.storeVersion),
         ...(stats === undefined ? {} : { stats }),
       });
     },
@@ -90,7 +90,7 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
         : stores;
       return create(GetAllStoresResponseSchema, {
         header: okHeader(cluster),
-        stores: shown.map(storeMessage),
+        stores: shown.map((store) => storeMessage(store, cluster.storeVersion)),
       });
     },
   });
@@ -135,7 +135,7 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
 /** `max-replicas` of PD. */
 const MAX_PEERS = 3;
 
-/** The version of TiKV and PD whose behaviour is shown; newer clients turn features on by it. */
+/** The version of PD whose behaviour is shown; newer clients turn features on by it. */
 const SHOWN_VERSION = "8.5.0";
 
 function addTimestamps(table: ServiceTable, scope: PdScope): void {
@@ -213,7 +213,7 @@ function memberMessage(member: MemberState): MessageInitShape<typeof MemberSchem
   };
 }
 
-function storeMessage(store: StoreState): MessageInitShape<typeof StoreSchema> {
+function storeMessage(store: StoreState, version: string): MessageInitShape<typeof StoreSchema> {
   const states = {
     serving: { state: WireStoreState.Up, nodeState: NodeState.Serving },
     removing: { state: WireStoreState.Offline, nodeState: NodeState.Removing },
@@ -225,7 +225,7 @@ function storeMessage(store: StoreState): MessageInitShape<typeof StoreSchema> {
     peerAddress: store.address,
     statusAddress: store.statusAddress,
     ...states[store.nodeState],
-    version: SHOWN_VERSION,
+    version,
     labels: [...store.labels].map(([key, value]) => ({ key, value })),
   };
 }

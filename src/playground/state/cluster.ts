@@ -115,6 +115,7 @@ export interface ClusterOptions {
   readonly onCrash: ((crash: StoreCrash) => void) | undefined;
   readonly maxTsAction: MaxTsAction;
   readonly feedIntervalMs: number;
+  readonly storeVersion: string;
 }
 
 /** Counts of calls by method and by where they arrived. */
@@ -183,6 +184,7 @@ export class Cluster {
   readonly observers: Set<WriteObserver> = new Set();
   /** How often stores tell change feeds how far they are complete. */
   readonly feedIntervalMs: number;
+  readonly storeVersion: string;
   /** What goes wrong in change feeds. */
   feedTrouble: FeedTrouble = {};
   /** Index of the leader among `members`; undefined while there is none. */
@@ -203,6 +205,7 @@ export class Cluster {
     this.limits = options.limits;
     this.crashAction = options.crashAction;
     this.onCrash = options.onCrash;
+    this.storeVersion = options.storeVersion;
     this.feedIntervalMs = options.feedIntervalMs;
     const storeIds = Array.from({ length: options.stores }, () => this.allocateId());
     this.regions = new RegionMap(() => this.allocateId(), storeIds.slice(0, options.replicas));

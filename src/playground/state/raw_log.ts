@@ -23,6 +23,11 @@ export class RawLog {
     for (const change of changes) this.#latest.set(change.key, change);
   }
 
+  /** A range deletion removes every version and leaves no tombstone. */
+  deleteRange(range: SortedRange): void {
+    this.#latest.deleteRange(range);
+  }
+
   /** The last changes of the keys of a range, where they are later than a timestamp. */
   after(range: SortedRange, ts: bigint): RawChange[] {
     return [...this.#latest.ascending(range)].map(({ value }) => value).filter((change) => change.ts > ts);

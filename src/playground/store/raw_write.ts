@@ -110,6 +110,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     }
     checkRangeInRegion(region, { start, end });
     cluster.raw.deleteRange(family, { start, end });
+    cluster.rawLog.deleteRange({ start, end });
     return create(RawDeleteRangeResponseSchema);
   }),
 

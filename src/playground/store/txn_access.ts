@@ -135,6 +135,8 @@ export interface FinishOptions {
   readonly isInMemory?: boolean | undefined;
   /** It commits in one phase. */
   readonly isOnePc?: boolean | undefined;
+  /** A flashback: its writes count as 1PC, except the last two, which commit the key that it locked. */
+  readonly isFlashback?: boolean | undefined;
 }
 
 /** Writes the changes of a command. */
@@ -148,7 +150,10 @@ export function finish(scope: RegionScope, txn: MvccTxn, options: FinishOptions 
   }
   cluster.mvcc.apply(storeId, txn);
   for (const observer of cluster.observers) {
-    observer.onWrite({ region, changes: txn.changes, isOnePc: options.isOnePc === true });
+    if (options.isFlashback === true) {
+      observer.onWrite({ region, changes: txn.changes.slice(0, -2), isOnePc: true });
+      observer.onWrite({ region, changes: txn.changes.slice(-2), isOnePc: false });
+    } else observer.onWrite({ region, changes: txn.changes, isOnePc: options.isOnePc === true });
   }
 }
 

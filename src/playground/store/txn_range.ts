@@ -76,7 +76,7 @@ export const TXN_RANGES: readonly StoreCommand[] = [
         FlashbackNotPrepared: { regionId: region.id },
       });
     }
-    finish({ ...scope, region, context }, txn, { isSplit: true });
+    finish({ ...scope, region, context }, txn, { isSplit: true, isFlashback: true });
     cluster.mvcc.flashbacks.delete(region.id);
     return create(FlashbackToVersionResponseSchema);
   }),

@@ -46,6 +46,8 @@ export class CachedStore {
    * send to it until they are loaded again.
    */
   epoch = 0;
+  /** The TiKV version that PD last reported; empty until the store is resolved. */
+  version = "";
   liveness: Liveness = "reachable";
   /** Absent as long as nothing is known against it. */
   slowness: Slowness | undefined;
@@ -97,6 +99,7 @@ export class CachedStore {
     const isMoved = this.#address !== "" && this.#address !== meta.address;
     this.#address = meta.address;
     this.#labels = meta.labels;
+    this.version = meta.version;
     return isMoved;
   }
 
