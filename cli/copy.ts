@@ -2,7 +2,6 @@
 // `tikv copy`: a range of one cluster into another, which then follows it.
 
 import {
-  type ChangeEvent,
   type Client,
   connect,
   type Entry,
@@ -13,20 +12,24 @@ import {
   type Timestamp,
 } from "../mod.ts";
 import { crc64 } from "../src/bytes/crc64.ts";
-import { type KeyRange, toRange } from "../src/bytes/key_range.ts";
+import { contains, type KeyRange, toRange } from "../src/bytes/key_range.ts";
 import { utf8Encode } from "../src/bytes/utf8.ts";
+import { splitTikvUrl } from "../src/client/url.ts";
 import { NULL_KEYSPACE_ID } from "../src/codec/keyspace.ts";
 import { UsageError } from "./arguments.ts";
 import { withEntries } from "./checksum.ts";
+import { compareEntries, type Pages, showDifferences } from "./compare.ts";
 import { type CopyState, readCopyState, writeCopyState } from "./copy_state.ts";
 import { durationOf, showDuration, showMoment } from "./duration.ts";
 import { showBytes } from "./encoding.ts";
+import { heldScan } from "./held_scan.ts";
 import { InputError } from "./input.ts";
-import { InterruptedError, withInterrupt } from "./interrupt.ts";
+import { InterruptedError, withShutdown } from "./interrupt.ts";
 import { type CommandLine, connectOptionsOf, textOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
 import { Status } from "./progress.ts";
 import { rangeOf } from "./range.ts";
+import { commitWrites } from "./txn_write.ts";
 import type { ClientWork } from "./work.ts";
 
 /** Copies what is there, compares both, and goes on with what changes until Ctrl-C, or with `--once` not. */
@@ -36,6 +39,7 @@ export function copy(line: CommandLine): ClientWork {
     throw new UsageError("copy needs --to HOST:PORT, the placement driver of the other cluster");
   }
   const keepMs = durationOf(line, "keep") ?? KEEP_MS;
+  if (keepMs > MAX_KEEP_MS) throw new UsageError("--keep is limited to 24d");
   return async (source, print) => {
     const target = await connect(to, { ...await targetOptionsOf(line, to), mode: "txn" });
     try {
@@ -65,7 +69,7 @@ function placeOf({ clusterId, pd }: Client): string {
 /** As for the first cluster, but that the address may have a keyspace of its own. */
 async function targetOptionsOf(line: CommandLine, to: string): Promise<Parameters<typeof connect>[1]> {
   const { keyspace, ...options } = await connectOptionsOf(line);
-  return to.includes("keyspace") ? options : { ...options, keyspace };
+  return splitTikvUrl(to).keyspace !== undefined ? options : { ...options, keyspace };
 }
 
 interface CopyOptions {
@@ -83,6 +87,7 @@ class Copy {
   readonly #status = new Status();
   readonly #path: string | undefined;
   #state: CopyState | undefined;
+  #history: HeldHistory | undefined;
   #savedAt = 0;
 
   constructor(options: CopyOptions) {
@@ -94,12 +99,14 @@ class Copy {
     const { what } = this.#options;
     this.#state = this.#path === undefined ? undefined : await readCopyState(this.#path, what);
     try {
-      return await withInterrupt((signal) => this.#run(signal));
+      const code = await withShutdown((signal) => this.#run(signal));
+      if (this.#path !== undefined) console.error(`(${await this.#pause()})`);
+      return code;
     } catch (error) {
       const how = this.#isTooLate(error)
         ? `what has changed since is not known any more: remove "${this.#path}" and begin anew with --replace`
         : await this.#pause();
-      if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${how}`);
+      if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${how}`, error.exitCode);
       console.error(`tikv: the copy has ended: ${how}`);
       throw error;
     } finally {
@@ -114,39 +121,37 @@ class Copy {
 
   /** Saves how far it is, and lets PD keep what the next run needs. */
   async #pause(): Promise<string> {
-    const { source, keepMs } = this.#options;
+    const { keepMs } = this.#options;
     if (this.#path === undefined || this.#state === undefined) return "there is no --state to go on from";
     await this.#save(true);
-    try {
-      await source.pd.gc.setBarrier({
-        name: this.#waitingName,
-        ts: this.#state.doneTs ?? this.#state.ts,
-        ttlMs: keepMs,
-      });
-      return `the same command goes on, within ${showDuration(keepMs)}`;
-    } catch {
-      return "the same command goes on, soon: PD could not be told to keep the history";
-    }
+    const unprotected = "the same command goes on until GC passes its checkpoint";
+    // Closing the client releases the barrier.
+    if (keepMs < MIN_KEEP_MS || this.#history === undefined) return unprotected;
+    return await this.#history.detach().then(
+      () =>
+        `the same command goes on, within ${
+          showDuration(keepMs)
+        }; GC is held back until then, or until a run with --keep 0s`,
+      () => `${unprotected}: the GC barrier could not be renewed`,
+    );
   }
 
-  get #waitingName(): string {
-    return `tikv-copy-${crc64(utf8Encode(this.#options.what)).toString(16)}`;
-  }
-
-  async #run(signal: AbortSignal): Promise<number> {
-    const { source, keepMs } = this.#options;
+  async #run(interrupt: AbortSignal): Promise<number> {
+    const { source, what, range, keepMs } = this.#options;
     if (this.#state === undefined) {
-      await this.#assertFollowable(signal);
-      await this.#assertFree();
+      await this.#assertFollowable(interrupt);
+      await this.#assertFree(interrupt);
     }
-    const ts = this.#state?.ts ?? await source.pd.timestamp();
-    const { what, range } = this.#options;
-    this.#state ??= { what, ts, next: range.start, cursor: undefined, doneTs: undefined };
-    if (this.#state.next !== undefined) {
-      await using history = await source.holdHistory({ ts, ttlMs: keepMs, signal });
-      await this.#copyMoment(AbortSignal.any([signal, history.signal]));
-      return await this.#follow(signal, history);
-    }
+    // Every run of a resumable copy takes over the same barrier, however the previous one ended.
+    const resumable = this.#path === undefined ? {} : {
+      name: `tikv-copy-${crc64(utf8Encode(what)).toString(16)}`,
+      ttlMs: keepMs < MIN_KEEP_MS ? undefined : keepMs,
+    };
+    this.#history = await source.holdHistory({ ...resumable, ts: this.#state?.doneTs ?? this.#state?.ts });
+    this.#state ??= { what, ts: this.#history.ts, next: range.start, cursor: undefined, doneTs: undefined };
+    await this.#save(true);
+    const signal = AbortSignal.any([interrupt, this.#history.signal]);
+    if (this.#state.next !== undefined) await this.#copyMoment(signal);
     return await this.#follow(signal);
   }
 
@@ -162,7 +167,7 @@ class Copy {
   }
 
   /** What is there would be mixed with the copy. */
-  async #assertFree(): Promise<void> {
+  async #assertFree(signal: AbortSignal): Promise<void> {
     const { target, range, line } = this.#options;
     const snapshot = await target.snapshot();
     // The first request that the stores of the other cluster get.
@@ -171,7 +176,7 @@ class Copy {
       const how = "its keys need --to 'tikv://HOST:PORT?keyspaceName=NAME' if it has API version 2";
       throw new InputError(`the other cluster refuses to be read: ${how} (${error.message})`);
     });
-    for await (const keys of snapshot.scanKeys(range).pages()) {
+    for await (const keys of snapshot.scanKeys(range, { signal }).pages()) {
       if (line.values.replace !== true) {
         const seen = showBytes(keys[0] ?? new Uint8Array(), "typed");
         throw new InputError(
@@ -191,7 +196,7 @@ class Copy {
     const rest = { start: state.next ?? range.start, end: range.end };
     for await (const page of snapshot.scan(rest, { signal }).pages()) {
       for (const chunk of chunksOf(page)) {
-        await target.transaction((txn) => chunk.forEach(({ key, value }) => txn.put(key, value)));
+        await commitWrites(target, chunk);
         entries += chunk.length;
         const last = chunk.at(-1);
         if (last !== undefined) this.#state = { ...state, next: keyAfter(last.key) };
@@ -204,84 +209,68 @@ class Copy {
   }
 
   /** Applies changes in their order, several transactions in one, and compares once it has caught up. */
-  async #follow(signal: AbortSignal, history?: HeldHistory): Promise<number> {
-    const { source, range, line, keepMs } = this.#options;
+  async #follow(signal: AbortSignal): Promise<number> {
+    const { source, target, range, line } = this.#options;
     const state = this.#state;
     if (state === undefined) return 0;
     const goal = await source.pd.timestamp();
     let isCompared = false;
-    let waiting: ChangeEvent[] = [];
+    let waiting = new KeyMap<Uint8Array | undefined>();
     let bytes = 0;
     let count = 0;
-    let hasBegun = false;
     const since = state.cursor ?? state.ts;
-    for await (const event of source.changes(range, { since, signal, historyTtlMs: keepMs })) {
-      waiting.push(event);
-      for (const { key, value } of event.changes) bytes += key.length + (value?.length ?? 0);
-      if (event.kind === "transaction" && bytes < BATCH_BYTES) continue;
-      // From now on the reading itself keeps the history that it needs.
-      if (!hasBegun) {
-        hasBegun = true;
-        await history?.release();
-        await source.pd.gc.deleteBarrier(this.#waitingName);
+    for await (const event of source.changes(range, { since, signal })) {
+      for (const { key, value } of event.changes) {
+        // Outside its range the target has data of its own, which the comparison does not cover.
+        if (!contains(range, key)) continue;
+        waiting.set(key, value);
+        bytes += key.length + (value?.length ?? 0);
       }
-      count += waiting.filter(({ kind }) => kind === "transaction").length;
-      await this.#apply(waiting);
+      if (event.kind === "transaction") count++;
+      if (event.kind === "transaction" && bytes < BATCH_BYTES) continue;
+      await commitWrites(target, Array.from(waiting, ([key, value]) => ({ key, value })));
       // Another transaction may have the same timestamp.
       const doneTs = (event.kind === "resolved" ? event.ts : event.ts - 1n) as Timestamp;
       this.#state = { ...state, cursor: event.cursor, doneTs };
-      waiting = [];
+      waiting = new KeyMap();
       bytes = 0;
       await this.#save(false);
       this.#status.show(`follows: ${count} transactions, up to ${showMoment(event.ts)}`);
       if (isCompared || event.kind !== "resolved" || event.ts < goal) continue;
       isCompared = true;
       const isEqual = await this.#compare(event.ts, signal);
-      if (line.values.once === true || !isEqual) {
-        await this.#save(true);
-        return isEqual ? 0 : DIFFERENT;
-      }
+      if (line.values.once === true || !isEqual) return isEqual ? 0 : DIFFERENT;
     }
     return 0;
-  }
-
-  async #apply(events: readonly ChangeEvent[]): Promise<void> {
-    const latest = new KeyMap<Uint8Array | undefined>();
-    for (const { changes } of events) for (const { key, value } of changes) latest.set(key, value);
-    if (latest.size === 0) return;
-    await this.#options.target.transaction((txn) => {
-      for (const [key, value] of latest) {
-        if (value === undefined) txn.delete(key);
-        else txn.put(key, value);
-      }
-    });
   }
 
   /** Nothing is applied meanwhile, so that the copy stands still at the moment. */
   async #compare(ts: Timestamp, signal: AbortSignal): Promise<boolean> {
     const { source, target, range, line, print } = this.#options;
-    const [there, here] = await Promise.all([
-      sumOf(source, range, { ts, signal }),
-      sumOf(target, range, { ts: undefined, signal }),
-    ]);
-    const isEqual = there.entries === here.entries && there.checksum === here.checksum;
+    const [there, here] = [{ entries: 0, checksum: 0n }, { entries: 0, checksum: 0n }];
+    const differences = await compareEntries(
+      summed(heldScan(source, range, { ts, signal }), there),
+      summed(heldScan(target, range, { signal }), here),
+    );
+    const isEqual = differences.size === 0;
     this.#status.end();
     if (line.isJson) await print(json({ isEqual, timestamp: ts, source: there, target: here }));
     else if (isEqual) {
       await print(`equal at ${showMoment(ts)}: ${here.entries} entries, checksum ${here.checksum}`);
     } else {
-      const seen = ({ entries, checksum }: Sum): string => `${entries} entries with checksum ${checksum}`;
-      await print(`different at ${showMoment(ts)}: ${seen(there)} here, ${seen(here)} there`);
+      await print(`different at ${showMoment(ts)}: entries in the target: ${showDifferences(differences)}`);
     }
     return isEqual;
   }
 
   async #save(isUrgent: boolean): Promise<void> {
     const now = performance.now();
-    if (this.#path === undefined || this.#state === undefined) return;
+    if (this.#state === undefined) return;
     if (!isUrgent && now - this.#savedAt < SAVE_MS) return;
     this.#savedAt = now;
-    await writeCopyState(this.#path, this.#state);
+    if (this.#path !== undefined) await writeCopyState(this.#path, this.#state);
+    // Only now: after a crash the next run starts from the file.
+    this.#history?.advance(this.#state.doneTs ?? this.#state.ts);
   }
 }
 
@@ -299,24 +288,13 @@ function* chunksOf(page: readonly Entry[]): Generator<readonly Entry[], void> {
   if (start < page.length) yield page.slice(start);
 }
 
-interface Sum {
-  readonly entries: number;
-  readonly checksum: bigint;
-}
-
-async function sumOf(
-  client: Client,
-  range: KeyRange,
-  { ts, signal }: { readonly ts: Timestamp | undefined; readonly signal: AbortSignal },
-): Promise<Sum> {
-  const snapshot = await client.snapshot({ ts, cacheBytes: 0 });
-  let entries = 0;
-  let checksum = 0n;
-  for await (const page of snapshot.scan(range, { signal }).pages()) {
-    entries += page.length;
-    checksum = withEntries(checksum, page);
+/** Passes pages through, adding them to the totals that are reported. */
+async function* summed(pages: Pages, sum: { entries: number; checksum: bigint }): Pages {
+  for await (const page of pages) {
+    sum.entries += page.length;
+    sum.checksum = withEntries(sum.checksum, page);
+    yield page;
   }
-  return { entries, checksum };
 }
 
 const BATCH_BYTES = 1 << 20;
@@ -324,5 +302,8 @@ const SAVE_MS = 2_000;
 /** Refusals come at once; the first word of a large range may take longer. */
 const PROBE_MS = 5_000;
 const KEEP_MS = 3_600_000;
+/** The limits of a barrier's TTL. */
+const MIN_KEEP_MS = 1_000;
+const MAX_KEEP_MS = 2 ** 31 - 1;
 /** As for a comparison that did not hold. */
 const DIFFERENT = 1;

@@ -3,7 +3,7 @@
 // is refused. Own code, because csv-parse 7.0.3 takes three times as long, and names the last line of the
 // file where a quote was left open.
 
-import { type Cutter, TextFault } from "./records.ts";
+import { type Cutter, isBatchFull, MAX_COLUMNS, placeIn, TextFault } from "./records.ts";
 
 /** How the cells of a table are told apart. */
 export interface CsvForm {
@@ -24,7 +24,7 @@ export interface CsvRow {
 export function csvCutter(form: CsvForm): Cutter<readonly string[]> {
   return (text, isLast, records): number => {
     let end = 0;
-    while (end < text.length) {
+    while (end < text.length && !isBatchFull(records, end)) {
       const row = rowAt(text, end, { form, isLast });
       if (row === undefined) break;
       if (!isBlank(row.cells)) records.push({ offset: end, record: row.cells });
@@ -50,6 +50,9 @@ export function rowAt(
   const cells: string[] = [];
   let at = start;
   for (;;) {
+    if (cells.length === MAX_COLUMNS) {
+      throw new TextFault(start, `the row has more than ${MAX_COLUMNS} cells`);
+    }
     if (form.hasSpaces === true && cells.length > 0 && text.charCodeAt(at) === SPACE) at++;
     if (text.charCodeAt(at) === QUOTE && form.isUnquoted !== true) {
       const closed = closingQuote(text, at);
@@ -58,7 +61,7 @@ export function rowAt(
         throw new TextFault(at, 'this quote is never closed, want another " behind the text');
       }
       const cell = text.slice(at + 1, closed);
-      cells.push(cell.includes('"') ? cell.replaceAll('""', '"') : cell);
+      cells.push(cell.includes('"') ? cell.replace(/""/g, '"') : cell);
       at = closed + 1;
       if (at < length && !isEndOfCell(text.charCodeAt(at), separator)) throw behindQuote(text, at, cell);
     } else {
@@ -98,7 +101,7 @@ function closingQuote(text: string, open: number): number | undefined {
 }
 
 function behindQuote(text: string, at: number, cell: string): TextFault {
-  const lines = cell.split(/\r\n?|\n/).length - 1;
+  const lines = placeIn(cell, cell.length).line - 1;
   const opened = lines === 0 ? "" : ` of a text that began ${lines} lines above, and may lack its end there`;
   const seen = `saw "${text.charAt(at)}" behind the closing quote${opened}`;
   return new TextFault(

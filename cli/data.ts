@@ -2,21 +2,24 @@
 // The commands that read and write single keys and short ranges.
 
 import process from "node:process";
-import type { Client, PutOptions, RangeInput } from "../mod.ts";
+import { type Client, type PutOptions, type RangeInput, TikvError } from "../mod.ts";
+import { joinBytes } from "../src/bytes/concat.ts";
 import { keyAfter } from "../src/bytes/key_range.ts";
 import { UsageError } from "./arguments.ts";
 import { dump } from "./dump.ts";
-import { type Encoding, parseBytes, showBytes, showInLine, textIn } from "./encoding.ts";
+import { type Encoding, parseBytes, printable, showBytes, showInLine, textIn } from "./encoding.ts";
+import { limitsOf } from "./load_check.ts";
 import { type CommandLine, connectOptionsOf, numberOf, textOf } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
 import { otherKindIn } from "./other_kind.ts";
 import { rangeOf } from "./range.ts";
-import { storeOf } from "./store.ts";
+import { rawOf, storeOf } from "./store.ts";
 
 /** What a command ends with: 0 done, 1 not there (see the help for the others). */
 export type ExitCode = 0 | 1;
 
 const SCAN_LIMIT = 100;
+const HINT_TIMEOUT_MS = 3_000;
 
 /** A data command: gets the client and the command line, prints, and returns the exit code. */
 export type DataCommand = (client: Client, line: CommandLine, print: Print) => Promise<ExitCode>;
@@ -26,20 +29,22 @@ function keyOf(line: CommandLine, text = ""): Uint8Array {
 }
 
 /** The time to live that was asked for. */
-export function ttlOf(line: CommandLine): PutOptions {
+function ttlOf(line: CommandLine): PutOptions {
   return { ttlSeconds: numberOf(line, "ttl") };
 }
 
-async function stdin(): Promise<Uint8Array> {
+async function stdin(line: CommandLine): Promise<Uint8Array> {
+  const { entryBytes } = await limitsOf(line);
   const chunks: Uint8Array[] = [];
-  for await (const chunk of process.stdin) chunks.push(new Uint8Array(chunk));
-  const bytes = new Uint8Array(chunks.reduce((sum, chunk) => sum + chunk.length, 0));
-  let at = 0;
-  for (const chunk of chunks) {
-    bytes.set(chunk, at);
-    at += chunk.length;
+  let bytes = 0;
+  for await (const chunk of process.stdin) {
+    bytes += chunk.length;
+    if (bytes > entryBytes) {
+      throw new TikvError("too-large", `standard input exceeds the entry size limit of ${entryBytes} bytes`);
+    }
+    chunks.push(new Uint8Array(chunk));
   }
-  return bytes;
+  return joinBytes(chunks);
 }
 
 /** A value as JSON has it; what is no text says that it is escaped. */
@@ -54,11 +59,13 @@ function valueInJson(
 
 /** A single value: a text as it is, also of several lines, unless it would steer the terminal. */
 function showValue(value: Uint8Array, encoding: Encoding): string {
-  if (encoding !== "text") return showBytes(value, encoding);
+  // A pipe gets `--values utf8` unchanged.
+  const isGuarded = encoding === "text" || (encoding === "utf8" && process.stdout.isTTY === true);
+  if (!isGuarded) return showBytes(value, encoding);
   const text = textIn(value);
-  if (text !== undefined && !/[^\P{Cc}\t\n\r]/u.test(text)) return text;
+  if (text !== undefined && !/[^\P{Cc}\t\n\r]|\r(?!\n)/u.test(text)) return text;
   console.error("(not plain text: \\xNN stands for a byte; see --values)");
-  return showInLine(value, encoding);
+  return showInLine(value, "text");
 }
 
 async function get(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
@@ -74,7 +81,7 @@ async function get(client: Client, line: CommandLine, print: Print): Promise<Exi
       else await print(showValue(value, line.valuesAs));
     } else {
       const shown = value === undefined ? "(not found)" : showInLine(value, line.valuesAs);
-      await print(`${showBytes(key, line.keys)}\t${shown}`);
+      await print(`${printable(showBytes(key, line.keys))}\t${printable(shown)}`);
     }
   }
   const missing = keys.find((key) => found.get(key) === undefined);
@@ -86,7 +93,7 @@ async function get(client: Client, line: CommandLine, print: Print): Promise<Exi
 
 async function put(client: Client, line: CommandLine): Promise<ExitCode> {
   const [keyText, valueText = ""] = line.operands;
-  const value = valueText === "-" ? await stdin() : parseBytes(valueText, line.valuesAs);
+  const value = valueText === "-" ? await stdin(line) : parseBytes(valueText, line.valuesAs);
   await storeOf(client, line).batchPut([[keyOf(line, keyText), value]], ttlOf(line));
   return 0;
 }
@@ -141,7 +148,7 @@ async function scan(client: Client, line: CommandLine, print: Print): Promise<Ex
     });
     if (lines.length > 0) await print(lines.join("\n"));
   } else if (isKeysOnly) {
-    if (rows.length > 0) await print(rows.map(([key]) => key).join("\n"));
+    if (rows.length > 0) await print(rows.map(([key]) => printable(key)).join("\n"));
   } else {
     const shown = rows.map(([key, value]) => [key, value && showInLine(value, line.valuesAs)]);
     await print(table(["key", "value"], shown));
@@ -152,7 +159,8 @@ async function scan(client: Client, line: CommandLine, print: Print): Promise<Ex
 }
 
 async function tellOtherKind(line: CommandLine, range: RangeInput): Promise<void> {
-  const advice = await otherKindIn(line, range);
+  // Only a hint: the read itself has succeeded.
+  const advice = await otherKindIn(line, range, HINT_TIMEOUT_MS).catch(() => undefined);
   if (advice !== undefined) console.error(`(nothing found, but ${advice})`);
 }
 
@@ -162,7 +170,7 @@ function refuseTxn(line: CommandLine): void {
 
 async function ttl(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
   refuseTxn(line);
-  const left = await client.raw.ttl(keyOf(line, line.operands[0]));
+  const left = await rawOf(client, line).ttl(keyOf(line, line.operands[0]));
   if (line.isJson) await print(json({ ttlSeconds: left === Infinity ? "never" : left ?? null }));
   else if (left === undefined) console.error("not found");
   else await print(left === Infinity ? "never expires" : `${left} s`);
@@ -178,15 +186,13 @@ async function cas(client: Client, line: CommandLine, print: Print): Promise<Exi
   const expect = expectText === undefined ? null : parseBytes(expectText, line.valuesAs);
   const swap = { expect, value: parseBytes(valueText, line.valuesAs), ...ttlOf(line) };
   refuseTxn(line);
-  const columnFamily = textOf(line, "cf");
-  const raw = columnFamily === undefined ? client.raw : client.raw.columnFamily(columnFamily);
-  const { swapped, previous } = await raw.atomic().compareAndSwap(keyOf(line, keyText), swap);
+  const { swapped, previous } = await rawOf(client, line).atomic().compareAndSwap(keyOf(line, keyText), swap);
   if (line.isJson) {
     const { text, encoding } = valueInJson(previous, line.valuesAs);
     await print(json({ swapped, previous: text, previousEncoding: encoding }));
   } else {
     const shown = previous === undefined ? "(no value)" : showInLine(previous, line.valuesAs);
-    await print(`${swapped ? "swapped" : "not swapped"}, before: ${shown}`);
+    await print(`${swapped ? "swapped" : "not swapped"}, before: ${printable(shown)}`);
   }
   return swapped ? 0 : 1;
 }

@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // `tikv dump`: a range as lines of JSON, and the form of such a line.
 
-import type { Client, Entry, RangeInput } from "../mod.ts";
+import { type Client, connect, type Entry, type RangeInput, type Raw } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
 import { type Encoding, type NamedEncoding, showBytes, textIn } from "./encoding.ts";
-import { type CommandLine, numberOf } from "./options.ts";
+import { heldScan } from "./held_scan.ts";
+import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
 import { isInsideOfTransactions, otherKindIn } from "./other_kind.ts";
 import { rangeOf } from "./range.ts";
-import { storeOf } from "./store.ts";
+import { rawOf, storeOf, timestampOf } from "./store.ts";
+import { supportsTtl } from "./ttl_support.ts";
 
 /**
  * One line of a dump.
@@ -22,6 +24,8 @@ export interface DumpLine {
   readonly value: string;
   readonly keyEncoding?: NamedEncoding | undefined;
   readonly valueEncoding?: NamedEncoding | undefined;
+  /** When a raw entry expires, in ISO 8601. */
+  readonly ttlExpiresAt?: string | undefined;
 }
 
 /** The line of an entry. Bytes that the encoding has no form for are `escaped`. */
@@ -48,18 +52,62 @@ export function writtenAs(bytes: Uint8Array, asked: Encoding): [text: string, en
 export async function dump(client: Client, line: CommandLine, print: Print): Promise<0> {
   const limit = numberOf(line, "limit");
   const range = rangeOf(line) ?? {};
-  const found = await storeOf(client, line).scan(range, limit === undefined ? {} : { limit });
+  const store = storeOf(client, line);
+  const pages = line.values.txn === true
+    ? heldScan(client, range, { ts: timestampOf(line), limit })
+    : (await store.scan(range, { limit })).pages();
+  let ttlClient: Client | undefined;
   let isFirst = true;
-  for await (const page of found.pages()) {
-    if (isFirst && isInsideOfTransactions(page)) await refuseOtherKind(line, range);
-    isFirst = false;
-    await print(page.map((entry) => json(dumpLine(entry, line))).join("\n"));
+  try {
+    for await (const page of pages) {
+      if (isFirst && isInsideOfTransactions(page)) await refuseOtherKind(line, range);
+      if (isFirst) ttlClient = await ttlClientOf(client, line);
+      isFirst = false;
+      const lines = ttlClient === undefined
+        ? page.map((entry) => dumpLine(entry, line))
+        : await linesWithTtl(rawOf(ttlClient, line), page, line);
+      if (lines.length > 0) await print(lines.map(json).join("\n"));
+    }
+  } finally {
+    if (ttlClient !== client) await ttlClient?.close();
   }
   if (isFirst) await refuseOtherKind(line, range);
   return 0;
+}
+
+/** A client that can read TTLs; undefined if there are none to read. */
+async function ttlClientOf(client: Client, line: CommandLine): Promise<Client | undefined> {
+  if (line.values["no-ttl"] === true) return undefined;
+  const options = await connectOptionsOf(line);
+  if (!await supportsTtl(client, line)) return undefined;
+  if ((options.apiVersion ?? 1) !== 1 || options.keyspace !== undefined) return client;
+  return await connect(pdAddressesOf(line), { ...options, apiVersion: "v1ttl", mode: "raw" });
+}
+
+/** Scans return no TTL, so it takes a request per key. Entries that have vanished since the scan are omitted. */
+async function linesWithTtl(raw: Raw, page: readonly Entry[], encodings: Encodings): Promise<DumpLine[]> {
+  const lines: DumpLine[] = [];
+  for (let at = 0; at < page.length; at += TTL_READS) {
+    const now = Date.now();
+    const found = await Promise.all(
+      page.slice(at, at + TTL_READS).map(async (entry) => {
+        const ttl = await raw.ttl(entry.key);
+        if (ttl === undefined) return [];
+        const ttlExpiresAt = ttl === Infinity
+          ? undefined
+          : new Date(Math.min(now + 1_000 * ttl, MAX_DATE_MS)).toISOString();
+        return [{ ...dumpLine(entry, encodings), ttlExpiresAt }];
+      }),
+    );
+    lines.push(...found.flat());
+  }
+  return lines;
 }
 
 async function refuseOtherKind(line: CommandLine, range: RangeInput): Promise<void> {
   const advice = await otherKindIn(line, range);
   if (advice !== undefined) throw new UsageError(`nothing is dumped, but ${advice}`);
 }
+
+const TTL_READS = 512;
+const MAX_DATE_MS = 8.64e15;

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // How bytes are typed and shown on the command line.
 
-import { concatBytes } from "../src/bytes/concat.ts";
-import { escapeBytes, parseEscaped } from "../src/bytes/escaped.ts";
+import { escapeBytes } from "../src/bytes/escaped.ts";
 import { hex, parseHex } from "../src/bytes/hex.ts";
 import { utf8Decode, utf8Encode } from "../src/bytes/utf8.ts";
 
@@ -25,11 +24,11 @@ export const ENCODINGS: readonly NamedEncoding[] = ["utf8", "hex", "escaped"];
 export function parseBytes(text: string, encoding: Encoding): Uint8Array {
   switch (encoding) {
     case "hex":
-      return parseHex(text);
+      if (text.length % 2 === 0 && !/[^0-9a-fA-F]/.test(text)) return parseHex(text);
+      throw new TypeError(`${quoted(text)} is not valid hex: expected two hex digits per byte`);
     case "escaped":
-      return parseEscaped(text);
     case "typed":
-      return parseTyped(text);
+      return unescaped(text, encoding);
     default:
       return utf8Encode(text);
   }
@@ -66,17 +65,49 @@ export function textIn(bytes: Uint8Array): string | undefined {
   }
 }
 
-function parseTyped(text: string): Uint8Array {
-  if (!text.includes("\\x")) return utf8Encode(text);
-  const parts = text.split(/\\x([0-9a-fA-F]{2})/);
-  return concatBytes(...parts.map((part, at) => (at % 2 === 0 ? utf8Encode(part) : parseHex(part))));
+/** Replaces control characters, line breaks and bidirectional marks by `\xNN`, for output to a terminal. */
+export function printable(text: string): string {
+  return text.replace(STEERING, (one) => escapeBytes(utf8Encode(one)));
 }
 
-/** What {@linkcode parseTyped} reads as the same bytes. */
+/** User text for a message: quoted, truncated and printable. */
+export function quoted(text: string): string {
+  return `"${printable(text.length <= 80 ? text : `${text.slice(0, 80)}…`)}"`;
+}
+
+/** Decodes in place: one value can hold millions of escapes. */
+function unescaped(text: string, encoding: "escaped" | "typed"): Uint8Array {
+  const bytes = utf8Encode(text);
+  if (!text.includes("\\")) return bytes;
+  let length = 0;
+  for (let at = 0; at < bytes.length; at++) {
+    let byte = bytes[at] as number;
+    if (byte === BACKSLASH) {
+      const escaped = bytes[at + 1] === 0x78 ? 16 * hexDigit(bytes[at + 2]) + hexDigit(bytes[at + 3]) : NaN;
+      if (!Number.isNaN(escaped)) {
+        byte = escaped;
+        at += 3;
+      } else if (encoding === "escaped" && bytes[++at] !== BACKSLASH) {
+        throw new TypeError(`Invalid escape at byte ${at - 1} of ${quoted(text)}: expected \\\\ or \\xNN`);
+      }
+    }
+    bytes[length++] = byte;
+  }
+  return bytes.slice(0, length);
+}
+
+/** The value of a hex digit, or NaN. */
+export function hexDigit(code: number = 0): number {
+  if (code >= 0x30 && code <= 0x39) return code - 0x30;
+  const lower = code | 0x20;
+  return lower >= 0x61 && lower <= 0x66 ? lower - 0x57 : NaN;
+}
+
+/** What {@linkcode unescaped} reads as the same bytes. */
 function showTyped(bytes: Uint8Array): string {
   const text = textIn(bytes);
   if (text !== undefined) {
-    return text.replace(LIKE_AN_ESCAPE, "\\x5c").replace(STEERING, (one) => escapeBytes(utf8Encode(one)));
+    return printable(text.replace(LIKE_AN_ESCAPE, "\\x5c"));
   }
   let shown = "";
   bytes.forEach((byte, at) => {

@@ -3,25 +3,22 @@
 
 import { concatBytes } from "../src/bytes/concat.ts";
 import { UsageError } from "./arguments.ts";
-import { type NamedEncoding, parseBytes } from "./encoding.ts";
-import { InputError, type Place } from "./input.ts";
+import { type Encoding, parseBytes } from "./encoding.ts";
+import type { EncodingChoice, EscapeClues, Reading } from "./escape_clues.ts";
+import { InputError } from "./input.ts";
 import type { FileRow } from "./rows.ts";
 
 /** Which columns are stored, and how. */
-export interface EntryPlan {
+export interface EntryPlan extends EncodingChoice {
   readonly keyColumn?: string | undefined;
   /** A key with columns in it: `user/{id}`. */
   readonly keyTemplate?: string | undefined;
   /** Default: `value` when nothing is said of the key, else the whole row as JSON. */
   readonly valueColumn?: string | undefined;
-  readonly keys?: NamedEncoding | undefined;
-  readonly values?: NamedEncoding | undefined;
-  /** Transactions take an empty value for a missing one. */
+  /** Whether an empty cell may be stored. An empty value of a dump or an export always is. */
   readonly hasEmptyValues: boolean;
+  readonly maxEntryBytes: number;
 }
-
-/** How texts with a backslash are meant that do not say it themselves. */
-export type Reading = "text" | "escaped";
 
 /** Makes entries of rows. */
 export class EntryMaker {
@@ -49,20 +46,23 @@ export class EntryMaker {
 
   /** The entry of a row; throws an {@linkcode InputError} that names the row. */
   entryOf(row: FileRow, reading: Reading): [key: Uint8Array, value: Uint8Array] {
+    const isBackup = this.isPlain && (row.isObject || this.#plan.origin === "export");
     try {
       const parts = this.#keyParts.map((part) => {
         if (typeof part !== "string") return part;
         const bytes = this.#bytesOf(row, part, { use: "key", reading });
         // Such a row is a total or a line of units, or its key would be that of all others like it.
-        if (bytes.length === 0) throw new InputError(`"${part}" is empty, and the key needs it`, row.place);
+        if (bytes.length === 0 && !isBackup) {
+          throw new InputError(`"${part}" is empty, and the key needs it`, row.place);
+        }
         return bytes;
       });
       const [only] = parts;
       const key = parts.length === 1 && only !== undefined ? only : concatBytes(...parts);
       const value = this.#valueColumn === undefined
-        ? parseBytes(row.whole(), "text")
+        ? parseBytes(row.whole(this.#plan.maxEntryBytes), "text")
         : this.#bytesOf(row, this.#valueColumn, { use: "value", reading });
-      if (value.length === 0 && !this.#plan.hasEmptyValues) {
+      if (value.length === 0 && !this.#plan.hasEmptyValues && !isBackup) {
         throw new InputError("the value is empty, which transactions cannot store", row.place);
       }
       return [key, value];
@@ -74,19 +74,12 @@ export class EntryMaker {
   }
 
   /** Looks at how the texts of a row are written; throws as {@linkcode entryOf} does. */
-  look(row: FileRow, clues: Clues): void {
-    if (!row.isObject) return;
+  look(row: FileRow, clues: EscapeClues): void {
+    if (this.#plan.origin === "dump" || this.#plan.origin === "export") return;
     for (const column of this.columns) {
-      if (!this.#isOpen(row, column)) continue;
-      const text = row.text(column, column === this.#valueColumn ? "value" : "key");
-      if (text.includes("\\")) clues.note(text, row.place);
+      if ((column !== "key" && column !== "value") || row.encodingOf(column) !== undefined) continue;
+      clues.note(row, column, row.text(column, column === this.#valueColumn ? "value" : "key"));
     }
-  }
-
-  /** Whether neither the row, nor the user, nor the kind of file says how a text is meant. */
-  #isOpen(row: FileRow, column: string): boolean {
-    return row.isObject && (column === "key" || column === "value") && row.encodingOf(column) === undefined &&
-      this.#plan.keys === undefined && this.#plan.values === undefined;
   }
 
   #bytesOf(
@@ -94,50 +87,16 @@ export class EntryMaker {
     column: string,
     { use, reading }: { readonly use: "key" | "value"; readonly reading: Reading },
   ): Uint8Array {
-    const text = row.text(column, use);
-    const { keys, values } = this.#plan;
-    const told = row.encodingOf(column) ?? (use === "key" ? keys : values);
+    const fallback = column === "key" || column === "value" ? reading : "text";
+    return parseBytes(row.text(column, use), row.encodingOf(column) ?? this.#chosen(row, use) ?? fallback);
+  }
+
+  #chosen({ isObject }: FileRow, use: "key" | "value"): Encoding | undefined {
+    const { keys, values, origin } = this.#plan;
+    if (origin === "dump" || origin === "export") return isObject ? "escaped" : "typed";
     // A dump has one way for both.
-    const isDump = row.isObject && (keys === "escaped" || values === "escaped");
-    return parseBytes(text, told ?? (isDump ? "escaped" : this.#isOpen(row, column) ? reading : "text"));
-  }
-}
-
-/**
- * What the texts of a file show about its backslashes.
- *
- * Older dumps have them twice, and bytes as `\xNN`, without saying so. Other programs write
- * texts as they are. A file that the `load` of that version took is read as it read it.
- */
-export class Clues {
-  #plain: Place | undefined;
-  #bytes: Place | undefined;
-  #doubled: Place | undefined;
-
-  /** Notes a text that has a backslash. */
-  note(text: string, place: Place): void {
-    const rest = text.replaceAll(ESCAPES, "");
-    if (rest.includes("\\")) this.#plain ??= place;
-    else if (/\\x(?:[01][0-9a-f]|7f|[89a-f][0-9a-f])/.test(text)) this.#bytes ??= place;
-    else this.#doubled ??= place;
-  }
-
-  /** How they are meant; undefined while there was none. */
-  get reading(): Reading | undefined {
-    if (this.#plain !== undefined && this.#bytes !== undefined) {
-      throw new InputError(
-        `saw a backslash that stands for itself, and on line ${this.#bytes.line} one of a byte, \\xNN; want to ` +
-          "know how they are meant: --values utf8 if each is a backslash, --values escaped if each begins a byte",
-        this.#plain,
-      );
-    }
-    if (this.#plain !== undefined) return "text";
-    return this.#bytes === undefined && this.#doubled === undefined ? undefined : "escaped";
-  }
-
-  /** Where the first text is that may be meant in the other way too. */
-  get doubt(): Place | undefined {
-    return this.#plain === undefined && this.#bytes === undefined ? this.#doubled : undefined;
+    const isDump = isObject && (keys === "escaped" || values === "escaped");
+    return (use === "key" ? keys : values) ?? (isDump ? "escaped" : undefined);
   }
 }
 
@@ -154,5 +113,3 @@ function partsOf(template: string): (string | Uint8Array)[] {
   return parts.map((part, at) => (at % 2 === 0 ? parseBytes(part, "typed") : part))
     .filter((part) => part.length > 0);
 }
-
-const ESCAPES = /\\(?:\\|x[0-9a-fA-F]{2})/g;

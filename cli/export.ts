@@ -2,17 +2,19 @@
 // `tikv txn export`: the data of one moment in a file. An export that ends early can go on, because the moment is
 // kept, and `FILE.info` says how far it is.
 
-import { type FileHandle, open, rm, stat } from "node:fs/promises";
-import { type Client, keyAfter, SnapshotTooOldError } from "../mod.ts";
-import { toRange } from "../src/bytes/key_range.ts";
+import { createHash } from "node:crypto";
+import { rm, stat } from "node:fs/promises";
+import { resolve } from "node:path";
+import { type Client, type HeldHistory, SnapshotTooOldError } from "../mod.ts";
+import { type KeyRange, toRange } from "../src/bytes/key_range.ts";
 import { hex } from "../src/bytes/hex.ts";
 import { UsageError } from "./arguments.ts";
-import { withEntries } from "./checksum.ts";
 import { showMoment } from "./duration.ts";
-import { entryWriter, exportFormOf, headOf } from "./export_form.ts";
-import { type ExportInfo, type ExportPlace, infoPathOf, readInfo, writeInfo } from "./export_info.ts";
+import { ExportFile, type Job, verifiedHash } from "./export_file.ts";
+import { exportFormOf } from "./export_form.ts";
+import { type ExportInfo, type ExportPlace, infoPathOf, readInfo } from "./export_info.ts";
 import { InputError } from "./input.ts";
-import { InterruptedError, withInterrupt } from "./interrupt.ts";
+import { InterruptedError, withShutdown } from "./interrupt.ts";
 import { type CommandLine, connectOptionsOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
 import { Status } from "./progress.ts";
@@ -22,9 +24,6 @@ import type { ClientWork } from "./work.ts";
 
 /** How long the history of an export that was stopped is kept for the next try. */
 const KEEP_MS = 3_600_000;
-/** What is lost at most when the program or the machine ends without a word. */
-const SAVE_BYTES = 64_000_000;
-const SAVE_MS = 10_000;
 const GONE = "garbage collection has passed its moment: say --replace to begin anew at a newer one";
 
 /** Writes a range as it is at one moment, or goes on with that. */
@@ -59,20 +58,15 @@ export async function exportTo(line: CommandLine, path: string): Promise<ClientW
       form,
       range,
       ts,
-      holder: `tikv-export-${hex(crypto.getRandomValues(new Uint8Array(8)))}`,
+      holder: barrierName(path, range),
+      sha256: undefined,
       entries: 0,
       checksum: 0n,
       fileBytes: 0,
       next: range.start,
     };
-    return await run(client, { line, path, info: start }, print);
+    return await run(client, { line, path, info: start }, { print, earlier: info });
   };
-}
-
-interface Job {
-  readonly line: CommandLine;
-  readonly path: string;
-  readonly info: ExportInfo;
 }
 
 async function resume(client: Client, job: Job, print: Print): Promise<0> {
@@ -91,28 +85,44 @@ async function resume(client: Client, job: Job, print: Print): Promise<0> {
       `Cannot go on with "${path}": it has ${size} bytes, want ${info.fileBytes}: say --replace to begin anew`,
     );
   }
-  if (info.next !== undefined) return await run(client, job, print);
+  if (info.next !== undefined) return await run(client, job, { print, earlier: info });
+  await verifiedHash(job);
   await report(job, print);
   return 0;
 }
 
-async function run(client: Client, job: Job, print: Print): Promise<0> {
+async function run(
+  client: Client,
+  job: Job,
+  { print, earlier }: { readonly print: Print; readonly earlier: ExportInfo | undefined },
+): Promise<0> {
   const { path, info: { ts, holder, fileBytes } } = job;
+  const hash = await verifiedHash(job);
   const history = await client.holdHistory({ ts, name: holder, ttlMs: KEEP_MS }).catch((cause) => {
     if (!(cause instanceof SnapshotTooOldError) || fileBytes === 0) throw cause;
     throw new InputError(`Cannot go on with "${path}": ${GONE}`);
   });
-  // From an earlier try.
-  await client.pd.gc.deleteBarrier(waitingName(holder));
-  const file = await ExportFile.open(job);
+  let file: ExportFile;
   try {
-    await withInterrupt(async (interrupt) => {
+    if (earlier?.next !== undefined) {
+      // Older releases kept a stopped export under a second name.
+      for (const name of [earlier.holder, `${earlier.holder}-waits`]) {
+        if (name !== holder) await client.pd.gc.deleteBarrier(name);
+      }
+    }
+    file = await ExportFile.open(job, hash);
+  } catch (error) {
+    if (fileBytes > 0) await history.detach();
+    throw error;
+  }
+  try {
+    await withShutdown(async (interrupt) => {
       const signal = AbortSignal.any([interrupt, history.signal]);
       await copy(client, file, signal);
     });
   } catch (error) {
-    const state = await pause(client, file, path);
-    if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${state}`);
+    const state = await pause(history, file, path);
+    if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${state}`, error.exitCode);
     console.error(`tikv: the export failed: ${state}`);
     throw error;
   } finally {
@@ -125,18 +135,17 @@ async function run(client: Client, job: Job, print: Print): Promise<0> {
 }
 
 /** Saves what can be saved, keeps the history for the next try, and says how to go on. */
-async function pause(client: Client, file: ExportFile, path: string): Promise<string> {
+async function pause(history: HeldHistory, file: ExportFile, path: string): Promise<string> {
   // Also when the disk is full: the next try goes on from what was saved before.
   const isSaved = file.info.entries > 0 && await file.save().then(() => true, () => false);
   if (!isSaved && !file.hasInfo) {
     await rm(path, { force: true });
     return "nothing is exported";
   }
-  const { entries, ts, holder } = file.saved;
+  const { entries } = file.saved;
   const state = `${entries} entries are in "${path}"`;
   try {
-    // That of the export itself ends with this program.
-    await client.pd.gc.setBarrier({ name: waitingName(holder), ts, ttlMs: KEEP_MS });
+    await history.detach();
     return `${state}; to go on, export it again with --resume within the next hour`;
   } catch (cause) {
     if (cause instanceof SnapshotTooOldError) return `${state}, but ${GONE}`;
@@ -174,101 +183,10 @@ async function report({ line, path, info }: Job, print: Print): Promise<void> {
   );
 }
 
-/** The file, and what is known of it. */
-class ExportFile {
-  readonly #path: string;
-  readonly #handle: FileHandle;
-  readonly #encode: ReturnType<typeof entryWriter>;
-  #savedAt = performance.now();
-  /** What an export can go on with. */
-  saved: ExportInfo;
-  info: ExportInfo;
-  /** Whether there is something to go on with. */
-  hasInfo: boolean;
-
-  private constructor(path: string, handle: FileHandle, job: Job) {
-    this.#path = path;
-    this.#handle = handle;
-    this.info = job.info;
-    this.#encode = entryWriter(job.info.form, job.line);
-    this.saved = job.info;
-    this.hasInfo = job.info.fileBytes > 0;
-  }
-
-  static async open(job: Job): Promise<ExportFile> {
-    const { path, info } = job;
-    const isNew = info.fileBytes === 0;
-    // What an earlier export has left says nothing of this one.
-    if (isNew) await rm(infoPathOf(path), { force: true });
-    const file = new ExportFile(path, await open(path, isNew ? "w" : "r+"), job);
-    // What is behind came after the last time that somebody wrote down how far it is.
-    if (!isNew) await file.#handle.truncate(info.fileBytes);
-    return file;
-  }
-
-  async add(entries: readonly { readonly key: Uint8Array; readonly value: Uint8Array }[]): Promise<void> {
-    const last = entries.at(-1);
-    if (last === undefined) return;
-    await this.#begin();
-    const { fileBytes, checksum, entries: count } = this.info;
-    const bytes = this.#encode(entries);
-    await this.#write(bytes);
-    this.info = {
-      ...this.info,
-      fileBytes: fileBytes + bytes.length,
-      checksum: withEntries(checksum, entries),
-      entries: count + entries.length,
-      next: keyAfter(last.key),
-    };
-    const isDue = this.info.fileBytes - this.saved.fileBytes >= SAVE_BYTES ||
-      performance.now() - this.#savedAt >= SAVE_MS;
-    if (isDue) await this.save();
-  }
-
-  /** Notes that all is there. */
-  async finish(): Promise<void> {
-    await this.#begin();
-    this.info = { ...this.info, next: undefined };
-    await this.save();
-  }
-
-  /** Writes down how far it is, without what was written in part. */
-  async save(): Promise<void> {
-    await this.#handle.truncate(this.info.fileBytes);
-    await this.#handle.datasync();
-    await writeInfo(this.#path, this.info);
-    this.saved = this.info;
-    this.#savedAt = performance.now();
-    this.hasInfo = true;
-  }
-
-  async close(): Promise<void> {
-    await this.#handle.close();
-  }
-
-  async #begin(): Promise<void> {
-    if (this.info.entries > 0 || this.info.fileBytes > 0) return;
-    const head = headOf(this.info.form);
-    await this.#write(head);
-    this.info = { ...this.info, fileBytes: head.length };
-  }
-
-  async #write(bytes: Uint8Array): Promise<void> {
-    for (let at = 0; at < bytes.length;) {
-      const { bytesWritten } = await this.#handle.write(
-        bytes,
-        at,
-        bytes.length - at,
-        this.info.fileBytes + at,
-      );
-      at += bytesWritten;
-    }
-  }
-}
-
-/** Another name than that of the history, which is let go when the client closes. */
-function waitingName(holder: string): string {
-  return `${holder}-waits`;
+/** The same for every export of a range to a file, so that a rerun takes over the barrier of a killed one. */
+function barrierName(path: string, { start, end }: KeyRange): string {
+  const hash = createHash("sha256").update(`${hex(start)} ${hex(end)} ${resolve(path)}`);
+  return `tikv-export-${hash.digest("hex").slice(0, 16)}`;
 }
 
 async function placeOf(client: Client, line: CommandLine): Promise<ExportPlace> {

@@ -56,7 +56,13 @@ export async function* entriesOf(
   form: ExportForm,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   if (form === "binary") return yield* unpacked(source.read());
-  const hints = { columns: ["key", "value"], format: form, separator: form === "csv" ? "," : undefined };
+  const hints = {
+    headerLine: 1,
+    keepsEmptyRows: true,
+    columns: ["key", "value"],
+    format: form,
+    separator: form === "csv" ? "," : undefined,
+  };
   for await (const rows of rowsOf(source, hints)) yield rows.map(entryOf);
 }
 

@@ -27,6 +27,8 @@ export interface ExportInfo extends ExportPlace {
   readonly entries: number;
   /** As `client.ranges.checksum()` has it. */
   readonly checksum: bigint;
+  /** SHA-256 of the first `fileBytes` bytes, in hex. Older exports have none. */
+  readonly sha256: string | undefined;
   /** Length of the file; what is behind it belongs to no export. */
   readonly fileBytes: number;
   /** The first key that is not in the file yet; undefined when it is whole. */
@@ -47,6 +49,7 @@ export async function writeInfo(path: string, info: ExportInfo): Promise<void> {
     format: form,
     entries,
     checksum: String(checksum),
+    sha256: info.sha256,
     fileBytes,
     timestamp: String(ts),
     time: showMoment(ts),
@@ -115,6 +118,7 @@ function infoOf(fields: Partial<Record<string, unknown>>): ExportInfo {
     form,
     entries: count("entries"),
     checksum: BigInt(text("checksum")),
+    sha256: fields["sha256"] === undefined ? undefined : text("sha256"),
     fileBytes: count("fileBytes"),
     ts: BigInt(text("timestamp")) as Timestamp,
     clusterId: BigInt(text("cluster")),

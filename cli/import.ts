@@ -1,19 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 // `tikv txn import`: writes an exported file. All of it is read first, and compared with what stands beside it in
-// `FILE.info`; afterwards the stores are asked whether they have the same.
+// `FILE.info`; afterwards the range is read back and compared with the file.
 
-import { type Client, type Entry, type RangeChecksum, type RangeInput, TikvError } from "../mod.ts";
+import { createHash } from "node:crypto";
+import type { Client, Entry, RangeInput } from "../mod.ts";
+import { compareBytes } from "../src/bytes/compare.ts";
 import { keyAfter } from "../src/bytes/key_range.ts";
 import { withEntries } from "./checksum.ts";
+import { compareEntries, showDifferences } from "./compare.ts";
 import { showBytes } from "./encoding.ts";
 import { entriesOf } from "./export_form.ts";
 import { type ExportInfo, infoPathOf, readInfo } from "./export_info.ts";
+import { heldScan } from "./held_scan.ts";
 import { InputError, type Source, sourceOf } from "./input.ts";
-import { InterruptedError, withInterrupt } from "./interrupt.ts";
+import { InterruptedError, withShutdown } from "./interrupt.ts";
 import { faultOf, limitsOf } from "./load_check.ts";
 import { type CommandLine, numberOf, pdAddressesOf } from "./options.ts";
 import { json } from "./output.ts";
 import { Progress } from "./progress.ts";
+import { commitWrites } from "./txn_write.ts";
 import type { ClientWork } from "./work.ts";
 
 /** Entries of one transaction, and transactions at a time. */
@@ -33,7 +38,9 @@ export async function importFrom(line: CommandLine, path: string): Promise<Clien
   if (info === undefined) {
     return refuse(
       `there is no "${infoPathOf(path)}", which tells whether it is whole: copy it as well` +
-        (/\.(?:csv|json|jsonl|ndjson)$/.test(path) ? `, or load the file as it is with tikv load --txn` : ""),
+        (/\.(?:csv|json|jsonl|ndjson)$/.test(path)
+          ? `, or load the file unverified with tikv load --txn --format export`
+          : ""),
     );
   }
   if (info.next !== undefined) {
@@ -42,12 +49,15 @@ export async function importFrom(line: CommandLine, path: string): Promise<Clien
   if (source.bytes !== info.fileBytes) {
     return refuse(`it has ${source.bytes} bytes, want ${info.fileBytes}: it was cut off, or changed`);
   }
-  const file: ImportFile = { line, path, source, info };
+  const file: ImportFile = { line, path, source: verified(source, info), info };
   let range: RangeInput | undefined;
   try {
     range = await check(file);
   } catch (error) {
     return error instanceof InputError ? refuse(error.message) : Promise.reject(error);
+  }
+  if (info.sha256 === undefined) {
+    console.error(`(older export without a SHA-256: its checksum does not detect every edit to "${path}")`);
   }
   return async (client, print) => {
     if (range !== undefined) await write(client, file, range);
@@ -64,6 +74,24 @@ interface ImportFile {
   readonly info: ExportInfo;
 }
 
+/** The same source; every pass over it fails at the end unless it has the SHA-256 of the manifest. */
+function verified(source: Source, { sha256 }: ExportInfo): Source {
+  if (sha256 === undefined) return source;
+  return {
+    ...source,
+    async *read(): AsyncGenerator<Uint8Array, void, undefined> {
+      const hash = createHash("sha256");
+      for await (const chunk of source.read()) {
+        hash.update(chunk);
+        yield chunk;
+      }
+      if (hash.digest("hex") !== sha256) {
+        throw new InputError("SHA-256 mismatch: it was changed since the export");
+      }
+    },
+  };
+}
+
 /** Reads all of it; returns from which key to which it has entries. */
 async function check({ line, source, info }: ImportFile): Promise<RangeInput | undefined> {
   const limits = await limitsOf(line);
@@ -77,11 +105,14 @@ async function check({ line, source, info }: ImportFile): Promise<RangeInput | u
       for (const { key, value } of page) {
         const fault = faultOf([key, value], limits);
         if (fault !== undefined) throw new InputError(`${fault}: ${showBytes(key.subarray(0, 60), "typed")}`);
+        if (last !== undefined && compareBytes(last, key) >= 0) {
+          throw new InputError("its keys are out of order: it was changed since the export");
+        }
+        first ??= key;
+        last = key;
       }
       checksum = withEntries(checksum, page);
       entries += page.length;
-      first ??= page[0]?.key.slice();
-      last = page.at(-1)?.key.slice() ?? last;
       progress.add(page.length);
     }
   } finally {
@@ -104,15 +135,11 @@ async function write(client: Client, file: ImportFile, range: RangeInput): Promi
   const progress = new Progress("imported");
   let written = skipped;
   try {
-    await withInterrupt(async (signal) => {
+    await withShutdown(async (signal) => {
       for await (const chunks of chunksOf(entriesOf(progress.watch(source), info.form), skipped)) {
         signal.throwIfAborted();
         // Each of them ends, so that nothing is written behind the message.
-        const ends = await Promise.allSettled(chunks.map((chunk) =>
-          client.transaction((txn) => {
-            for (const { key, value } of chunk) txn.put(key, value);
-          })
-        ));
+        const ends = await Promise.allSettled(chunks.map((chunk) => commitWrites(client, chunk)));
         const failed = ends.find((end) => end.status === "rejected");
         if (failed !== undefined) throw failed.reason;
         const count = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
@@ -123,13 +150,15 @@ async function write(client: Client, file: ImportFile, range: RangeInput): Promi
   } catch (error) {
     const state = `${written} of ${info.entries} entries are written`;
     const advice = `to write the others, import it again with --skip-rows ${written}`;
-    if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${state}; ${advice}`);
+    if (error instanceof InterruptedError) {
+      throw new InterruptedError(`stopped: ${state}; ${advice}`, error.exitCode);
+    }
     console.error(`tikv: the import of "${path}" failed: ${state}, and perhaps some more; ${advice}`);
     throw error;
   } finally {
     progress.end();
   }
-  await compare(client, info, { range, isOver });
+  await compare(client, file, range);
 }
 
 async function assertFree(client: Client, line: CommandLine, range: RangeInput): Promise<void> {
@@ -145,55 +174,24 @@ async function assertFree(client: Client, line: CommandLine, range: RangeInput):
   }
 }
 
-/** Holds what is there against the file. */
-async function compare(
-  client: Client,
-  { entries, checksum }: ExportInfo,
-  { range, isOver }: { readonly range: RangeInput; readonly isOver: boolean },
-): Promise<void> {
-  const isSame = (found: Found): boolean => found.keys === entries && found.checksum === checksum;
-  let found: Found;
-  try {
-    if (isSame(await summedUp(client, range))) return;
-    found = await readBack(client, range);
-  } catch (error) {
-    console.error(`tikv: ${entries} entries are written, but could not be compared with the file`);
-    throw error;
+/** Reads the range back and compares it with the file. */
+async function compare(client: Client, { line, source, info }: ImportFile, range: RangeInput): Promise<void> {
+  const differences = await compareEntries(entriesOf(source, info.form), heldScan(client, range)).catch(
+    (error) => {
+      console.error(`tikv: ${info.entries} entries are written, but could not be compared with the file`);
+      throw error;
+    },
+  );
+  const extra = differences.get("extra");
+  if (extra !== undefined && line.values.replace === true) {
+    console.error(`(${extra.count} entries in the range are not in the file and were kept)`);
+    differences.delete("extra");
   }
-  if (isSame(found)) return;
-  const seen = `the stores have ${found.keys} entries there, and the file has ${entries}`;
-  if (!isOver) {
-    throw new Error(
-      `All entries are written, but ${seen}: somebody else has written there meanwhile, or --skip-rows was too high`,
-    );
-  }
-  if (found.keys < entries) throw new Error(`All entries are written, but ${seen}`);
-  console.error(`(${seen}: their checksums cannot be compared)`);
-}
-
-type Found = Pick<RangeChecksum, "keys" | "checksum">;
-
-/** By the stores, so that nothing travels; nothing at all where they cannot do it. */
-async function summedUp(client: Client, range: RangeInput): Promise<Found> {
-  try {
-    return await client.ranges.checksum(range);
-  } catch (error) {
-    if (TikvError.is(error) && (error.kind === "unsupported" || error.kind === "server")) {
-      return { keys: 0, checksum: 0n };
-    }
-    throw error;
-  }
-}
-
-/** Entry by entry: a difference has to be one, and not an answer of a server that makes other checksums. */
-async function readBack(client: Client, range: RangeInput): Promise<Found> {
-  let [keys, checksum] = [0, 0n];
-  const snapshot = await client.snapshot({ cacheBytes: 0 });
-  for await (const page of snapshot.scan(range).pages()) {
-    keys += page.length;
-    checksum = withEntries(checksum, page);
-  }
-  return { keys, checksum };
+  if (differences.size === 0) return;
+  throw new Error(
+    `All entries are written, but the cluster differs from the file: ${showDifferences(differences)}; ` +
+      "another client wrote to the range, or --skip-rows was too high",
+  );
 }
 
 /** What is written at a time, as one transaction each. */

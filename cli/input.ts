@@ -135,6 +135,7 @@ async function* decoded(
       throw new InputError(misfit(bytes.subarray(good), decoder.encoding, asked));
     }
     rest = rest.subarray(whole);
+    if (rest.length > MAX_UNDECODED_BYTES) throw new InputError("a cell is longer than 16 MiB");
     if (text !== "") yield text;
   }
 }
@@ -235,6 +236,7 @@ function misfit(bytes: Uint8Array, encoding: string, asked: string | undefined):
 }
 
 const CHUNK_BYTES = 1 << 18;
+const MAX_UNDECODED_BYTES = 16 << 20;
 const PROBE_BYTES = 4_096;
 const FEW_ZEROS = 4;
 

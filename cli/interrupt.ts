@@ -5,8 +5,17 @@ import process from "node:process";
 /** What a shell reports of a program that Ctrl-C ended. */
 export const INTERRUPTED = 130;
 
-/** Ctrl-C has ended the work. */
-export class InterruptedError extends Error {}
+const TERMINATED = 143;
+
+/** A signal has stopped the work. */
+export class InterruptedError extends Error {
+  readonly exitCode: number;
+
+  constructor(message: string, exitCode: number = INTERRUPTED) {
+    super(message);
+    this.exitCode = exitCode;
+  }
+}
 
 /** Does work that Ctrl-C ends by its signal; `state` says what became of it then. */
 export async function withInterrupt<T>(
@@ -21,6 +30,18 @@ export async function withInterrupt<T>(
     return await work(controller.signal);
   } finally {
     process.off("SIGINT", stop);
+  }
+}
+
+/** Like {@linkcode withInterrupt}, for jobs that also save a checkpoint on SIGTERM. */
+export async function withShutdown<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  const controller = new AbortController();
+  const stop = (): void => controller.abort(new InterruptedError("stopped", TERMINATED));
+  process.once("SIGTERM", stop);
+  try {
+    return await withInterrupt((signal) => work(AbortSignal.any([signal, controller.signal])));
+  } finally {
+    process.off("SIGTERM", stop);
   }
 }
 

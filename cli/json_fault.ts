@@ -3,8 +3,17 @@
 
 import { TextFault } from "./records.ts";
 
-/** The first fault of a text that `JSON.parse()` refuses; undefined when there is none. */
-export function jsonFault(text: string): TextFault | undefined {
+/**
+ * The first syntax error of a JSON text; undefined if it is valid.
+ *
+ * @param onMember receives the source of the name and of the value of each top-level member
+ */
+export function jsonFault(
+  text: string,
+  onMember?: (name: string, value: string) => void,
+): TextFault | undefined {
+  let name = "";
+  let valueAt = 0;
   /** What is open, the innermost last: `{` or `[`. */
   const open: string[] = [];
   let at = skip(text, 0);
@@ -16,6 +25,7 @@ export function jsonFault(text: string): TextFault | undefined {
       if (inner === undefined) {
         return at === text.length ? undefined : fault(text, at, "nothing behind the value");
       }
+      if (open.length === 1 && inner === "{") onMember?.(name, text.slice(valueAt, at).trimEnd());
       const closing = inner === "{" ? "}" : "]";
       if (seen === closing) open.pop();
       else if (seen === ",") wants = inner === "{" ? "name" : "value";
@@ -31,15 +41,20 @@ export function jsonFault(text: string): TextFault | undefined {
       if (seen !== '"') return fault(text, at, 'a name in double quotes, as in "key"');
       const end = endOfString(text, at);
       if (end instanceof TextFault) return end;
+      if (open.length === 1) name = text.slice(at, end);
       at = skip(text, end);
       if (text.charAt(at) !== ":") return fault(text, at, "a colon");
       at = skip(text, at + 1);
+      if (open.length === 1) valueAt = at;
       wants = "value";
     } else if (seen === "]" && wants === "value or ]") {
       open.pop();
       wants = "next";
       at = skip(text, at + 1);
     } else if (seen === "{" || seen === "[") {
+      if (open.length === MAX_DEPTH) {
+        return new TextFault(at, `JSON is nested more than ${MAX_DEPTH} levels deep`);
+      }
       open.push(seen);
       wants = seen === "{" ? "name or }" : "value or ]";
       at = skip(text, at + 1);
@@ -111,6 +126,7 @@ function endOfWord(text: string, at: number): number | TextFault {
   return word === undefined ? fault(text, at, "a value") : at + word.length;
 }
 
+const MAX_DEPTH = 1_000_000;
 const WORD = /(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)/y;
 
 /** What people's files have in places where JSON has nothing of the kind. */

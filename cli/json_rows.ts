@@ -2,12 +2,13 @@
 // Objects of JSON, one behind the other with any space between them, or as the items of one array.
 
 import { isSpace, jsonFault, seenAt } from "./json_fault.ts";
-import { type Cutter, TextFault } from "./records.ts";
+import { type Cutter, isBatchFull, MAX_COLUMNS, TextFault } from "./records.ts";
 
 /** An object as it was written and as it was read. */
 export interface JsonObject {
   /** As it stands in the text, so that no number is rounded. */
   readonly source: string;
+  /** In a long row, nested arrays and objects are left empty. */
   readonly members: Readonly<Record<string, unknown>>;
 }
 
@@ -20,6 +21,7 @@ export function jsonCutter(): Cutter<JsonObject> {
   return (text, isLast, records): number => {
     let end = 0;
     for (;;) {
+      if (isBatchFull(records, end)) return end;
       let at = end;
       while (isSpace(text.charCodeAt(at))) at++;
       if (at === text.length) {
@@ -70,7 +72,30 @@ const WANTED: Readonly<Record<Wants, string>> = {
   "nothing": "nothing behind the array; several arrays are several files",
 };
 
+/** The value of a top-level member exactly as it is written. */
+export function sourceOfMember({ source }: JsonObject, wanted: string): string {
+  let found = "";
+  jsonFault(source, (name, value) => {
+    if (JSON.parse(name) === wanted) found = value;
+  });
+  return found;
+}
+
+/** Validates a long row without building its tree, which can take 20 times the memory of its text. */
+function parseLazily(source: string, at: number): Readonly<Record<string, unknown>> {
+  const members = {};
+  let count = 0;
+  const fault = jsonFault(source, (name, value) => {
+    if (++count > MAX_COLUMNS) throw new TextFault(at, `the row has more than ${MAX_COLUMNS} members`);
+    const get = (): unknown => value.startsWith("[") ? [] : value.startsWith("{") ? {} : JSON.parse(value);
+    Object.defineProperty(members, JSON.parse(name), { get, enumerable: true, configurable: true });
+  });
+  if (fault !== undefined) throw new TextFault(at + fault.offset, fault.message);
+  return members;
+}
+
 function parse(source: string, at: number): Readonly<Record<string, unknown>> {
+  if (source.length > LONG_ROW) return parseLazily(source, at);
   try {
     return JSON.parse(source);
   } catch (error) {
@@ -110,6 +135,7 @@ function endOfObject(text: string, open: number): number | undefined {
   return undefined;
 }
 
+const LONG_ROW = 1 << 17;
 const LF = 0x0a;
 const CR = 0x0d;
 const QUOTE = 0x22;

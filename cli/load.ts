@@ -3,28 +3,31 @@
 // known to be good. A stream can be read only once: its start is looked at in the same way, and where a
 // later row is bad, the message says what is written and how to go on from there.
 
-import type { Client, PutOptions } from "../mod.ts";
+import process from "node:process";
+import type { Client } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
-import { ttlOf } from "./data.ts";
-import { ENCODINGS } from "./encoding.ts";
-import { type Clues, EntryMaker, type Reading } from "./entries.ts";
-import { InputError, type Place, sourceOf } from "./input.ts";
-import { limitsOf, LoadCheck } from "./load_check.ts";
+import { quoted } from "./encoding.ts";
+import { EntryMaker, type EntryPlan } from "./entries.ts";
+import { EscapeClues } from "./escape_clues.ts";
+import { InputError, type Source, sourceOf } from "./input.ts";
 import { INTERRUPTED, withInterrupt } from "./interrupt.ts";
-import { type CommandLine, numberOf, textOf } from "./options.ts";
+import { limitsOf, LoadCheck, Preview, type SizeLimits } from "./load_check.ts";
+import { hintsOf, planOf } from "./load_options.ts";
+import { LoadWriter } from "./load_writer.ts";
+import { type CommandLine, numberOf, pdAddressesOf, textOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
 import { Progress } from "./progress.ts";
-import { type FileFormat, type FileHints, type FileRow, rowsOf } from "./rows.ts";
-import { type DataStore, storeOf } from "./store.ts";
+import { Rewindable } from "./rewindable.ts";
+import { type FileHints, type FileRow, rowsOf } from "./rows.ts";
+import { storeOf } from "./store.ts";
+import type { TableForm } from "./table_form.ts";
+import { supportsTtl } from "./ttl_support.ts";
 
-/** Rows of one write: few enough for a transaction. */
-const CHUNK_ROWS = 1_024;
-const CHUNK_BYTES = 1 << 20;
-
-/** Rows of a stream that are looked at before the first of them is written. */
+/** How much of a stream is validated before its first row is written. */
 const ROWS_AHEAD = 10_000;
+const BYTES_AHEAD = 16 << 20;
 
-/** Writes the rows of a file; `connectClient` is called when there is something to write. */
+/** Writes the rows of a file; `connectClient` is called once they are validated. */
 export async function load(
   line: CommandLine,
   connectClient: () => Promise<Client>,
@@ -34,205 +37,187 @@ export async function load(
     throw new UsageError("--ttl does not go with --txn");
   }
   if (textOf(line, "ts") !== undefined) throw new UsageError("--ts is for reading only");
-  const maker = makerOf(line);
-  const hints = hintsOf(line, maker);
-  const progress = new Progress("checked");
-  const source = progress.watch(await sourceOf(line.operands[0] ?? ""));
   const isDry = line.values["dry-run"] === true;
-  const skippedRows = numberOf(line, "skip-rows") ?? 0;
-  const rows = rowsOf(source, hints);
-  let writer: Writer | undefined;
+  // Before a large file is read for nothing.
+  if (!isDry) pdAddressesOf(line);
+  const limits = await limitsOf(line);
+  const source = await sourceOf(line.operands[0] ?? "");
+  const job = new Load(line, { source, limits, plan: await planOf(line, limits.entryBytes) });
   try {
-    const check = new LoadCheck(maker, await limitsOf(line));
-    // What has been read of a stream does not come again.
-    const kept: FileRow[] | undefined = source.bytes === undefined && !isDry ? [] : undefined;
-    await lookAhead(rows, { check, kept, progress });
-    progress.end();
-    check.report(source);
-    if (isDry) {
-      await check.show(print, line.isJson);
-      return 0;
-    }
+    await job.validate();
+    if (isDry) return await job.preview(print);
     const client = await connectClient();
     try {
-      progress.restart("loaded");
-      writer = new Writer(storeOf(client, line), ttlOf(line), skippedRows);
-      const again = kept === undefined ? rowsOf(source, hints) : followedBy(kept, rows);
-      const isStopped = await writeAll(again, writer, { maker, check, progress });
-      progress.end();
-      if (isStopped) {
-        console.error(`tikv: stopped: ${writer.state}`);
-        return INTERRUPTED;
-      }
-      await print(line.isJson ? json({ loaded: writer.written }) : `${writer.written} rows loaded`);
-      return 0;
+      return await withInterrupt((signal) => job.write(client, print, signal));
     } finally {
       await client.close();
     }
   } catch (error) {
-    progress.end();
     if (error instanceof InputError) {
-      throw new InputError(`${error.describe(source.name)}; ${writer?.state ?? "nothing is written"}`);
+      throw new InputError(`${error.describe(source.name)}; ${job.writer?.state ?? "nothing is written"}`);
     }
-    if (writer?.isUsed === true) console.error(`tikv: the load failed: ${writer.state}`);
+    if (job.writer?.isUsed === true) console.error(`tikv: the load failed: ${job.writer.state}`);
     throw error;
   } finally {
-    await rows.return();
+    await job.close();
   }
 }
 
-function makerOf(line: CommandLine): EntryMaker {
-  return new EntryMaker({
-    keyColumn: textOf(line, "key-column"),
-    keyTemplate: textOf(line, "key-template"),
-    valueColumn: textOf(line, "value-column"),
-    keys: ENCODINGS.find((encoding) => encoding === line.keys),
-    values: ENCODINGS.find((encoding) => encoding === line.valuesAs),
-    hasEmptyValues: line.values.txn !== true,
-  });
+interface LoadInput {
+  readonly source: Source;
+  readonly limits: SizeLimits;
+  readonly plan: EntryPlan;
 }
 
-function hintsOf(line: CommandLine, { columns }: EntryMaker): FileHints {
-  const format = textOf(line, "format")?.toLowerCase();
-  if (format !== undefined && !Object.hasOwn(FORMATS, format)) {
-    throw new UsageError(`--format is "${format}", want ${Object.keys(FORMATS).join(", ")}`);
+class Load {
+  readonly #line: CommandLine;
+  readonly #source: Source;
+  readonly #stream: Rewindable | undefined;
+  readonly #hints: FileHints;
+  readonly #maker: EntryMaker;
+  readonly #clues: EscapeClues;
+  readonly #check: LoadCheck;
+  readonly #restoresTtl: boolean;
+  writer: LoadWriter | undefined;
+
+  constructor(line: CommandLine, { source, limits, plan }: LoadInput) {
+    this.#line = line;
+    this.#source = source;
+    this.#maker = new EntryMaker(plan);
+    this.#hints = { ...hintsOf(line, plan), columns: this.#maker.columns };
+    this.#clues = new EscapeClues(plan);
+    this.#check = new LoadCheck(this.#maker, this.#clues, limits);
+    this.#restoresTtl = this.#maker.isPlain && line.values["no-ttl"] !== true &&
+      line.values.ttl === undefined;
+    this.#stream = source.bytes === undefined ? new Rewindable(source) : undefined;
   }
-  const told = textOf(line, "separator");
-  const separator = told === "\\t" || told === "tab" ? "\t" : told;
-  if (separator !== undefined && (separator.length !== 1 || /["\r\n]/.test(separator))) {
-    throw new UsageError(`--separator is "${told}", want one character, or tab`);
+
+  /** The first pass: all of a file, or the start of a stream. */
+  async validate(): Promise<void> {
+    const [stream, check] = [this.#stream, this.#check];
+    const source = stream === undefined ? this.#source : { ...this.#source, read: () => stream.peek() };
+    let isTable = this.#hints.format === "csv" || /^[ct]sv$/.test(source.extension);
+    const onTable = (form: TableForm): void => {
+      isTable = true;
+      reportHeader(form);
+    };
+    const isEnough = (): boolean =>
+      stream !== undefined && (check.rows >= ROWS_AHEAD || stream.bufferedBytes >= BYTES_AHEAD);
+    await eachRow(
+      source,
+      { hints: { ...this.#hints, onTable }, verb: "checked", isEnough },
+      (row) => check.add(row),
+    );
+    this.#clues.decide();
+    this.#assertTtl(this.#line.values.txn !== true);
+    if (check.rows > 0 || stream !== undefined) return;
+    // The dump or export of an empty range is a valid backup.
+    if (this.#hints.keepsEmptyRows === true || (this.#maker.isPlain && !isTable)) {
+      console.error(`(${source.name} has no rows)`);
+    } else throw new InputError(source.bytes === 0 ? "it is empty, want rows" : "it has no rows");
   }
-  return {
-    columns,
-    format: format === undefined ? undefined : FORMATS[format],
-    separator: separator ?? (format === "tsv" ? "\t" : undefined),
-    encoding: textOf(line, "encoding"),
-    isUnquoted: line.values["no-quotes"] === true,
-    isHeadless: line.values["no-header"] === true,
-  };
-}
 
-const FORMATS: Readonly<Record<string, FileFormat>> = { json: "json", jsonl: "json", csv: "csv", tsv: "csv" };
-
-/** Checks rows: all of a file, or the first ones of a stream, which are kept. */
-async function lookAhead(
-  rows: AsyncGenerator<readonly FileRow[], void>,
-  { check, kept, progress }: {
-    readonly check: LoadCheck;
-    readonly kept: FileRow[] | undefined;
-    readonly progress: Progress;
-  },
-): Promise<void> {
-  while (kept === undefined || kept.length < ROWS_AHEAD) {
-    const next = await rows.next();
-    if (next.done === true) return;
-    for (const row of next.value) {
-      if (kept === undefined || kept.length < ROWS_AHEAD) check.add(row);
-      kept?.push(row);
-    }
-    progress.add(next.value.length);
+  async preview(print: Print): Promise<0> {
+    const preview = new Preview();
+    const isEnough = (): boolean => preview.isFull && this.#stream === undefined;
+    await this.#eachEntry({ verb: "checked", isEnough }, (entry) => {
+      this.#assertTtl(this.#line.values.txn !== true);
+      if (!preview.isFull) preview.add(entry);
+    });
+    const { rows } = this.#check;
+    await print(
+      this.#line.isJson ? json({ rows }) : `${preview}\n${rows} rows can be loaded; nothing is written`,
+    );
+    return 0;
   }
-}
 
-async function* followedBy(
-  first: readonly FileRow[],
-  rest: AsyncIterable<readonly FileRow[]>,
-): AsyncGenerator<readonly FileRow[], void, undefined> {
-  yield first;
-  yield* rest;
-}
-
-/** Returns whether it was told to stop before the end. */
-async function writeAll(
-  batches: AsyncIterable<readonly FileRow[]>,
-  writer: Writer,
-  { maker, check: { clues }, progress }: {
-    readonly maker: EntryMaker;
-    readonly check: LoadCheck;
-    readonly progress: Progress;
-  },
-): Promise<boolean> {
-  return await withInterrupt(async (signal) => {
-    let reading: Reading | undefined = clues.reading;
-    for await (const rows of batches) {
-      // A stream may have its first backslash here.
-      reading ??= readingOf(rows, maker, clues);
-      for (const row of rows) {
-        await writer.add(maker.entryOf(row, reading ?? "text"), row.place);
-        if (signal.aborted) return true;
-      }
-      progress.add(rows.length);
+  async write(client: Client, print: Print, signal: AbortSignal): Promise<number> {
+    const line = this.#line;
+    const writer = this.writer = new LoadWriter(storeOf(client, line), numberOf(line, "skip-rows") ?? 0);
+    const ttlSeconds = numberOf(line, "ttl");
+    let hasTtl: boolean | undefined;
+    await this.#eachEntry({ verb: "loaded", isEnough: () => signal.aborted }, async ([key, value], row) => {
+      if (this.#check.firstTtl !== undefined) this.#assertTtl(hasTtl ??= await supportsTtl(client, line));
+      const expiresAtMs = this.#restoresTtl ? row.expiresAtMs() : undefined;
+      await writer.add({ key, value, ttlSeconds, expiresAtMs }, row.place);
+    });
+    if (signal.aborted) {
+      console.error(`tikv: stopped: ${writer.state}`);
+      return INTERRUPTED;
     }
     await writer.flush();
-    return false;
-  });
+    if (writer.expired > 0) console.error(`(${writer.expired} rows skipped: their TTL has expired)`);
+    await print(line.isJson ? json({ loaded: writer.written }) : `${writer.written} rows loaded`);
+    return 0;
+  }
+
+  async close(): Promise<void> {
+    await this.#stream?.close();
+  }
+
+  /** The second pass. It validates the rows that the first one did not reach. */
+  async #eachEntry(
+    pass: Omit<Pass, "hints">,
+    use: (entry: [key: Uint8Array, value: Uint8Array], row: FileRow) => void | Promise<void>,
+  ): Promise<void> {
+    const stream = this.#stream;
+    const source = stream === undefined ? this.#source : { ...this.#source, read: () => stream.read() };
+    let reading = this.#clues.decide();
+    let rows = 0;
+    await eachRow(source, { ...pass, hints: this.#hints }, (row) => {
+      if (++rows > this.#check.rows) {
+        this.#check.add(row);
+        const decided = this.#clues.decide();
+        reading ??= decided;
+      }
+      return use(this.#maker.entryOf(row, reading ?? "text"), row);
+    });
+    this.#check.report();
+  }
+
+  #assertTtl(isSupported: boolean): void {
+    if (isSupported || !this.#restoresTtl || this.#check.firstTtl === undefined) return;
+    const target = this.#line.values.txn === true ? "transactions do" : "this cluster does";
+    throw new InputError(
+      `the entry has a TTL, which ${target} not support: pass --no-ttl to store all entries permanently`,
+      this.#check.firstTtl,
+    );
+  }
 }
 
-/** How the backslashes of some rows are meant; undefined when they have none. */
-function readingOf(rows: readonly FileRow[], maker: EntryMaker, clues: Clues): Reading | undefined {
-  for (const row of rows) {
-    try {
-      maker.look(row, clues);
-    } catch (error) {
-      // Told when it is the row's turn, behind those in front of it.
-      if (error instanceof InputError) break;
-      throw error;
-    }
-  }
-  return clues.reading;
+interface Pass {
+  readonly hints: FileHints;
+  /** For the progress line. */
+  readonly verb: string;
+  readonly isEnough: () => boolean;
 }
 
-/** Writes entries in order, so that the later one of a key stays. */
-class Writer {
-  readonly #store: DataStore;
-  readonly #options: PutOptions;
-  readonly #skippedRows: number;
-  #toSkip: number;
-  #chunk: [Uint8Array, Uint8Array][] = [];
-  #bytes = 0;
-  #last: Place | undefined;
-  #writtenTo: Place | undefined;
-
-  /** Rows that are known to be written. */
-  written = 0;
-  /** Whether a write has begun. */
-  isUsed = false;
-
-  constructor(store: DataStore, options: PutOptions, skippedRows: number) {
-    this.#store = store;
-    this.#options = options;
-    this.#skippedRows = skippedRows;
-    this.#toSkip = skippedRows;
-  }
-
-  async add(entry: [Uint8Array, Uint8Array], place: Place): Promise<void> {
-    if (this.#toSkip > 0) {
-      this.#toSkip--;
-      return;
+async function eachRow(
+  source: Source,
+  { hints, verb, isEnough }: Pass,
+  use: (row: FileRow) => void | Promise<void>,
+): Promise<void> {
+  const progress = new Progress(verb);
+  // A function of its own, so that no variable keeps a long row alive while the next one is read.
+  const useAll = async (rows: readonly FileRow[]): Promise<void> => {
+    for (const row of rows) {
+      await use(row);
+      if (isEnough()) return;
     }
-    this.#chunk.push(entry);
-    this.#bytes += entry[0].length + entry[1].length;
-    this.#last = place;
-    if (this.#chunk.length >= CHUNK_ROWS || this.#bytes >= CHUNK_BYTES) await this.flush();
-  }
-
-  async flush(): Promise<void> {
-    if (this.#chunk.length === 0) return;
-    this.isUsed = true;
-    await this.#store.batchPut(this.#chunk, this.#options);
-    this.written += this.#chunk.length;
-    this.#writtenTo = this.#last;
-    this.#chunk = [];
-    this.#bytes = 0;
-  }
-
-  /** What a user has to know to go on. */
-  get state(): string {
-    if (this.#writtenTo === undefined) {
-      return this.isUsed ? "some of the first rows may be written" : "nothing is written";
+  };
+  try {
+    for await (const rows of rowsOf(progress.watch(source), hints)) {
+      await useAll(rows);
+      if (isEnough()) return;
+      progress.add(rows.length);
     }
-    const rows = this.#skippedRows + this.written;
-    return `${this.written} rows are written, up to line ${this.#writtenTo.line}; ` +
-      `to write the others, load it again with --skip-rows ${rows}`;
+  } finally {
+    progress.end();
   }
+}
+
+/** Scripts are spared the note in the ordinary case, a header on line 1. */
+function reportHeader({ headerLine, names }: TableForm): void {
+  if (headerLine === undefined || (headerLine === 1 && process.stderr.isTTY !== true)) return;
+  console.error(`(using line ${headerLine} as the header: ${quoted(names.join(", "))})`);
 }

@@ -3,14 +3,18 @@
 import { mostKeyBytes } from "../src/plan/key_size.ts";
 import { resolveSettings } from "../src/settings.ts";
 import { showInLine } from "./encoding.ts";
-import { Clues, type EntryMaker } from "./entries.ts";
-import { InputError, type Source } from "./input.ts";
+import type { EntryMaker } from "./entries.ts";
+import type { EscapeClues } from "./escape_clues.ts";
+import { InputError, type Place } from "./input.ts";
 import { type CommandLine, connectOptionsOf } from "./options.ts";
-import { json, type Print, table } from "./output.ts";
+import { table } from "./output.ts";
 import type { FileRow } from "./rows.ts";
+import { SeenKeys } from "./seen_keys.ts";
 
 /** Keys that are remembered to find one that comes twice. */
 const KNOWN_KEYS = 5_000_000;
+/** In a dump a duplicate is only worth a note. */
+const KNOWN_DUMP_KEYS = 100_000;
 const SHOWN_ROWS = 5;
 const SHOWN_CHARACTERS = 60;
 
@@ -39,77 +43,95 @@ export function faultOf(
     : `the key and its value have ${size} bytes, want at most ${entryBytes}`;
 }
 
-/** Looks at the rows of a file before any of them is written. */
+/** Validates rows before they are written. It retains none of them. */
 export class LoadCheck {
-  /** How the backslashes of the file are meant. */
-  readonly clues: Clues = new Clues();
   readonly #maker: EntryMaker;
+  readonly #clues: EscapeClues;
   readonly #limits: SizeLimits;
-  /** Where each key was first, by a string with a character for each byte: keys are many, and that is small. */
-  readonly #lines = new Map<string, number>();
-  readonly #first: FileRow[] = [];
-  #rows = 0;
-  #repeated = 0;
+  #seen: SeenKeys | undefined;
+  #allowsDuplicates = false;
+  #duplicates = 0;
+  /** Rows validated so far. */
+  rows = 0;
+  /** The first row with a TTL. */
+  firstTtl: Place | undefined;
 
-  constructor(maker: EntryMaker, limits: SizeLimits) {
+  constructor(maker: EntryMaker, clues: EscapeClues, limits: SizeLimits) {
     this.#maker = maker;
+    this.#clues = clues;
     this.#limits = limits;
   }
 
-  /** Throws when the row cannot be stored, or would take the place of another. */
+  /** Throws if the row cannot be stored, or would overwrite an earlier one. */
   add(row: FileRow): void {
-    this.#maker.look(row, this.clues);
-    const entry = this.#maker.entryOf(row, "text");
-    // Escaped, a text stands for fewer bytes.
-    if (faultOf(entry, this.#limits) !== undefined) {
-      const fault = faultOf(this.#maker.entryOf(row, this.clues.reading ?? "text"), this.#limits);
-      if (fault !== undefined) throw new InputError(fault, row.place);
-    }
-    const [key] = entry;
-    const { line } = row.place;
-    this.#rows++;
-    if (this.#first.length < SHOWN_ROWS) this.#first.push(row);
-    const content = String.fromCharCode(...key);
-    const earlier = this.#lines.get(content);
-    if (earlier === undefined) {
-      if (this.#lines.size < KNOWN_KEYS) this.#lines.set(content, line);
-      return;
-    }
-    if (!row.isObject || !this.#maker.isPlain) {
+    this.#maker.look(row, this.#clues);
+    const entry = this.#entryOf(row);
+    const fault = faultOf(entry, this.#limits);
+    if (fault !== undefined) throw new InputError(fault, row.place);
+    if (this.#maker.isPlain && row.expiresAtMs() !== undefined) this.firstTtl ??= row.place;
+    this.rows++;
+    this.#allowsDuplicates = row.isObject && this.#maker.isPlain;
+    this.#seen ??= new SeenKeys(this.#allowsDuplicates ? KNOWN_DUMP_KEYS : KNOWN_KEYS);
+    const earlier = this.#seen.add(entry[0], row.place.line);
+    if (earlier === undefined) return;
+    if (!this.#allowsDuplicates) {
       throw new InputError(
-        `the key ${showInLine(key, "typed")} is also that of line ${earlier}, want a key for each row`,
+        `the key ${shortened(entry[0])} is also that of line ${earlier}, want a key for each row`,
         row.place,
       );
     }
-    this.#repeated++;
+    this.#duplicates++;
   }
 
-  /** Says on standard error what somebody may want to know before the rows are written. */
-  report(source: Source): void {
-    if (this.#rows === 0 && source.bytes !== undefined) {
-      throw new InputError(source.bytes === 0 ? "it is empty, want rows" : "it has no rows");
+  #entryOf(row: FileRow): [key: Uint8Array, value: Uint8Array] {
+    try {
+      return this.#maker.entryOf(row, this.#clues.likely);
+    } catch (error) {
+      const { contradiction } = this.#clues;
+      if (!(error instanceof InputError) || contradiction === undefined) throw error;
+      throw new InputError(`${error.message}; ${contradiction}`, error.place);
     }
-    const { doubt } = this.clues;
-    if (doubt !== undefined) {
+  }
+
+  /** Prints warnings about the validated rows to standard error. */
+  report(): void {
+    const { warning } = this.#clues;
+    if (warning !== undefined) console.error(`(${warning})`);
+    const isFull = this.#seen?.isFull === true;
+    if (this.#duplicates > 0) {
       console.error(
-        `(read as an older dump, in which the two backslashes on line ${doubt.line} are one; if another program ` +
-          "wrote the file, say --values utf8)",
+        `(${isFull ? "at least " : ""}${this.#duplicates} rows overwrite an earlier row with the same key)`,
       );
     }
-    if (this.#repeated > 0) {
-      console.error(`(${this.#repeated} rows have the key of an earlier one, and take its place)`);
+    if (isFull && !this.#allowsDuplicates) {
+      console.error(
+        `(only duplicates of the first ${KNOWN_KEYS} keys are detected; otherwise the last row wins)`,
+      );
     }
-  }
-
-  /** Prints the first entries, and how many there are. */
-  async show(print: Print, isJson: boolean): Promise<void> {
-    if (isJson) return await print(json({ rows: this.#rows }));
-    const entries = this.#first.map((row) => this.#maker.entryOf(row, this.clues.reading ?? "text"));
-    const cells = entries.map((entry) => entry.map((bytes) => shortened(showInLine(bytes, "typed"))));
-    await print(`${table(["key", "value"], cells)}\n${this.#rows} rows can be loaded; nothing is written`);
   }
 }
 
-function shortened(text: string): string {
+/** The first entries as a table, for `--dry-run`. */
+export class Preview {
+  readonly #cells: string[][] = [];
+
+  get isFull(): boolean {
+    return this.#cells.length === SHOWN_ROWS;
+  }
+
+  add(entry: readonly Uint8Array[]): void {
+    this.#cells.push(entry.map(shortened));
+  }
+
+  toString(): string {
+    return table(["key", "value"], this.#cells);
+  }
+}
+
+function shortened(bytes: Uint8Array): string {
+  let end = 4 * SHOWN_CHARACTERS + 4;
+  // Cut between UTF-8 characters, or the text would be shown as binary.
+  for (let left = 3; left > 0 && ((bytes[end] ?? 0) & 0xc0) === 0x80; left--) end++;
+  const text = showInLine(bytes.subarray(0, end), "typed");
   return text.length <= SHOWN_CHARACTERS ? text : `${text.slice(0, SHOWN_CHARACTERS)}…`;
 }

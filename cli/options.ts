@@ -45,6 +45,8 @@ const OWN = {
   "separator": "text",
   "no-quotes": "flag",
   "no-header": "flag",
+  "header-line": "text",
+  "no-ttl": "flag",
   "key-column": "text",
   "key-template": "text",
   "value-column": "text",
@@ -82,7 +84,15 @@ interface Usage {
 }
 
 const RANGE = ["prefix", "start", "end"] as const;
-const FILE_FORM = ["format", "encoding", "separator", "no-quotes", "no-header"] as const;
+const FILE_FORM = [
+  "format",
+  "encoding",
+  "separator",
+  "no-quotes",
+  "no-header",
+  "header-line",
+  "no-ttl",
+] as const;
 const COLUMNS = ["key-column", "key-template", "value-column"] as const;
 
 /** Every command. */
@@ -99,7 +109,7 @@ export const COMMANDS = {
   scan: { words: "no KEY", min: 0, max: 0, options: [...RANGE, "limit", "reverse", "keys-only"] },
   ttl: { words: "a KEY", min: 1, max: 1, options: [] },
   cas: { words: "a KEY and a VALUE", min: 2, max: 2, options: ["expect", "absent", "ttl"], isWrite: true },
-  dump: { words: "no KEY", min: 0, max: 0, options: [...RANGE, "limit"] },
+  dump: { words: "no KEY", min: 0, max: 0, options: [...RANGE, "limit", "no-ttl"] },
   load: {
     words: "a FILE (- reads standard input)",
     min: 1,
@@ -260,19 +270,18 @@ export function numberOf(line: CommandLine, name: OptionName): number | undefine
 
 /** The addresses of PD: `--pd`, or `TIKV_PD_ADDRS`. */
 export function pdAddressesOf(line: CommandLine): string[] {
-  return targetOf(line).endpoints.split(",").map((address) => address.trim()).filter((address) =>
-    address !== ""
-  );
-}
-
-/** What was given for PD; other programs' URLs have a keyspace in it. */
-function targetOf(line: CommandLine): TikvUrl {
-  const text = textOf(line, "pd") ?? process.env["TIKV_PD_ADDRS"];
-  if (text === undefined || text === "") {
+  const { endpoints } = targetOf(line);
+  if (endpoints === "") {
     throw new UsageError(
       "no PD address: give --pd HOST:PORT, or set TIKV_PD_ADDRS; that of a playground is 127.0.0.1:2379",
     );
   }
+  return endpoints.split(",").map((address) => address.trim()).filter((address) => address !== "");
+}
+
+/** What was given for PD; other programs' URLs have a keyspace in it. */
+function targetOf(line: CommandLine): TikvUrl {
+  const text = textOf(line, "pd") ?? process.env["TIKV_PD_ADDRS"] ?? "";
   const [, name, file] = /[?&](ca|cert|key)=([^&]*)/.exec(text) ?? [];
   if (name !== undefined) {
     throw new UsageError(`the address of PD has "${name}" in it: say --tls-${name} ${file}`);

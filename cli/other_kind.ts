@@ -2,23 +2,24 @@
 // Raw data and what transactions write are two things. Who reads the wrong one sees nothing, or the insides of the
 // other, and should be told.
 
-import { connect, type Entry, type RangeInput } from "../mod.ts";
+import { connect, type Entry, type RangeInput, TikvError } from "../mod.ts";
 import { decodeBytes } from "../src/bytes/memcomparable.ts";
 import { type CommandLine, connectOptionsOf, pdAddressesOf } from "./options.ts";
 
-/** It only helps: a cluster that does not answer soon is not waited for. */
-const PROBE_MS = 3_000;
-
 /**
  * What to say when a range has data of the kind that was not asked for: with `--txn` raw data, and without
- * it that of transactions. Undefined when there is none, or it cannot be told.
+ * it that of transactions. Undefined if there is none; throws if the cluster does not respond.
  */
-export async function otherKindIn(line: CommandLine, range: RangeInput): Promise<string | undefined> {
+export async function otherKindIn(
+  line: CommandLine,
+  range: RangeInput,
+  timeoutMs?: number,
+): Promise<string | undefined> {
   const isTxn = line.values.txn === true;
   const options = {
     ...await connectOptionsOf(line),
     mode: isTxn ? "raw" : "txn",
-    timeoutMs: PROBE_MS,
+    ...timeoutMs === undefined ? {} : { timeoutMs },
   } as const;
   try {
     const client = await connect(pdAddressesOf(line), options);
@@ -30,9 +31,10 @@ export async function otherKindIn(line: CommandLine, range: RangeInput): Promise
     } finally {
       await client.close();
     }
-  } catch {
+  } catch (error) {
     // Stores of API version "v1ttl" have no transactions, and regions that were cut for one kind cannot be
     // read by the other.
+    if (!TikvError.is(error) || !UNREADABLE.has(error.kind)) throw error;
   }
   return undefined;
 }
@@ -51,4 +53,5 @@ export function isInsideOfTransactions(entries: readonly Entry[]): boolean {
   });
 }
 
+const UNREADABLE: ReadonlySet<TikvError["kind"]> = new Set(["unsupported", "mixed-mode", "codec", "server"]);
 const TIMESTAMP_BYTES = 8;

@@ -2,6 +2,7 @@
 // How the command line prints: lines, tables, JSON.
 
 import process from "node:process";
+import { printable } from "./encoding.ts";
 
 /** Prints a text and a line end; resolves when it is on its way, so that a slow reader is waited for. */
 export type Print = (text: string) => Promise<void>;
@@ -33,7 +34,7 @@ export type Cell = string | number | bigint | undefined;
 
 /** Lines of a table with aligned columns; numbers to the right. */
 export function table(head: readonly string[], rows: readonly (readonly Cell[])[]): string {
-  const cells = rows.map((row) => row.map((cell) => (cell === undefined ? "-" : String(cell))));
+  const cells = rows.map((row) => row.map((cell) => (cell === undefined ? "-" : printable(String(cell)))));
   const widths = head.map((title, at) =>
     cells.reduce((width, row) => Math.max(width, row[at]?.length ?? 0), title.length)
   );
@@ -51,5 +52,7 @@ export function table(head: readonly string[], rows: readonly (readonly Cell[])[
 
 /** JSON in which 64-bit numbers are strings, so that no reader rounds them. */
 export function json(value: unknown): string {
-  return JSON.stringify(value, (_, inner: unknown) => (typeof inner === "bigint" ? inner.toString() : inner));
+  return JSON.stringify(value, (_, inner: unknown) => (typeof inner === "bigint" ? inner.toString() : inner))
+    // JSON allows these control characters unescaped, and terminals interpret them.
+    .replace(/[\u007f-\u009f]/g, (one) => `\\u00${one.charCodeAt(0).toString(16)}`);
 }

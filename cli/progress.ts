@@ -30,20 +30,13 @@ export class Status {
 /** Tells on standard error how far a file has been read. */
 export class Progress {
   readonly #status = new Status();
-  #what: string;
+  readonly #what: string;
   #rows = 0;
   #readBytes = 0;
   #allBytes: number | undefined;
 
   constructor(what: string) {
     this.#what = what;
-  }
-
-  /** Begins another walk through the file. */
-  restart(what: string): void {
-    this.#what = what;
-    this.#rows = 0;
-    this.#readBytes = 0;
   }
 
   /** The same source, whose reading is watched. */

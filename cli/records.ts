@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Cuts text that comes in pieces into records, and knows on which line each of them stands.
 
+import { Buffer } from "node:buffer";
 import { InputError, type Place } from "./input.ts";
 
 /** Something wrong at an offset of the text that is being cut. */
@@ -23,7 +24,7 @@ export interface Cut<T> {
 /**
  * Cuts the whole records off a text, adds them to `records`, and returns where the rest begins. Throws a
  * {@linkcode TextFault} behind those that are good. It is called again with the rest and more text behind
- * it, or with `isLast` when there is no more.
+ * it, or with `isLast` when there is no more. It stops early once {@linkcode isBatchFull}.
  */
 export type Cutter<T> = (text: string, isLast: boolean, records: Cut<T>[]) => number;
 
@@ -33,35 +34,55 @@ export interface Located<T> {
   readonly record: T;
 }
 
-/** The records of a text, as many at a time as are there. */
+/** Whether a cutter must return: parsed records take many times the memory of their text. */
+export function isBatchFull(records: readonly unknown[], characters: number): boolean {
+  return records.length >= BATCH_RECORDS || (records.length > 0 && characters >= BATCH_CHARACTERS);
+}
+
+/** Most cells of a table row, and most top-level members of a JSON row. */
+export const MAX_COLUMNS = 100_000;
+
+/** The records of a text that begins at `start`, in batches of bounded size. A batch may be empty. */
 export async function* recordsOf<T>(
   pieces: AsyncIterable<string>,
   cut: Cutter<T>,
+  start: Place = { line: 1, column: 1 },
 ): AsyncGenerator<readonly Located<T>[], void, undefined> {
-  let text = "";
-  let start: Place = { line: 1, column: 1 };
+  // As UTF-8: appending to a string would keep two copies of a long record on the heap.
+  let pending: Uint8Array[] = [];
+  let pendingBytes = 0;
   // A record that is longer than a piece is looked at again when the text has doubled, and not with
   // each piece: the time would grow with the square of its length.
   let enough = 0;
 
+  function push(text: string): void {
+    const bytes = Buffer.from(text);
+    pending.push(bytes);
+    pendingBytes += bytes.length;
+  }
+
   function* take(isLast: boolean): Generator<Located<T>[], void, undefined> {
-    const records: Cut<T>[] = [];
-    let end = 0;
-    let fault: TextFault | undefined;
-    try {
-      end = cut(text, isLast, records);
-    } catch (error) {
-      if (!(error instanceof TextFault)) throw error;
-      fault = error;
-    }
-    const lines = new LineCounter(text, start);
-    if (records.length > 0) {
+    let text = Buffer.concat(pending).toString();
+    [pending, pendingBytes] = [[], 0];
+    for (let isFull = true; isFull;) {
+      const records: Cut<T>[] = [];
+      let end = 0;
+      let fault: TextFault | undefined;
+      try {
+        end = cut(text, isLast, records);
+      } catch (error) {
+        if (!(error instanceof TextFault)) throw error;
+        fault = error;
+      }
+      const lines = new LineCounter(text, start);
       yield records.map(({ offset, record }) => ({ place: lines.placeOf(offset), record }));
+      if (fault !== undefined) throw faultIn(text, fault, start);
+      start = lines.placeOf(end);
+      text = text.slice(end);
+      isFull = isBatchFull(records, end);
     }
-    if (fault !== undefined) throw faultIn(text, fault, start);
-    start = lines.placeOf(end);
-    text = text.slice(end);
-    enough = end === 0 ? 2 * text.length : 0;
+    push(text);
+    enough = Math.min(2 * pendingBytes, MAX_RECORD_BYTES + 1);
   }
 
   const iterator = pieces[Symbol.asyncIterator]();
@@ -71,23 +92,25 @@ export async function* recordsOf<T>(
       try {
         next = await iterator.next();
       } catch (error) {
-        throw behindText(text, error, start);
+        throw behindText(Buffer.concat(pending).toString(), error, start);
       }
       if (next.done === true) break;
-      text += next.value;
-      if (text.length < enough) continue;
+      push(next.value);
+      if (pendingBytes < enough) continue;
       yield* take(false);
-      if (text.length > MAX_RECORD) {
-        throw new InputError(
-          "what begins here has no end within 64 million characters: is a quote or a bracket left open?",
-          start,
-        );
+      if (pendingBytes > MAX_RECORD_BYTES) {
+        throw new InputError("the row is longer than 51 MB: is a quote or a bracket left open?", start);
       }
     }
     yield* take(true);
   } finally {
     await iterator.return?.();
   }
+}
+
+/** The line and column of an offset. */
+export function placeIn(text: string, offset: number): Place {
+  return new LineCounter(text, { line: 1, column: 1 }).placeOf(offset);
 }
 
 /** The error of a fault in a text that begins at `start`. */
@@ -131,5 +154,7 @@ class LineCounter {
 
 const LF = 0x0a;
 const CR = 0x0d;
-/** Far above what a store takes as one value, also when each byte is written as `\u0000`. */
-const MAX_RECORD = 64_000_000;
+const BATCH_RECORDS = 1_024;
+const BATCH_CHARACTERS = 1 << 18;
+/** Fits the largest entry, 8 MiB, with every byte written as `\u0000`. */
+const MAX_RECORD_BYTES = 51_000_000;

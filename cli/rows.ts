@@ -2,11 +2,11 @@
 // The rows of a file, whatever it is: JSON lines, a JSON array, or a table.
 
 import { csvCutter } from "./csv.ts";
-import { ENCODINGS, type NamedEncoding } from "./encoding.ts";
+import { ENCODINGS, type NamedEncoding, quoted } from "./encoding.ts";
 import { InputError, type Place, type Source, textOf } from "./input.ts";
 import { seenAt } from "./json_fault.ts";
-import { jsonCutter, type JsonObject } from "./json_rows.ts";
-import { behindText, recordsOf } from "./records.ts";
+import { jsonCutter, type JsonObject, sourceOfMember } from "./json_rows.ts";
+import { behindText, placeIn, recordsOf } from "./records.ts";
 import { columnOf, type TableForm, tableFormOf, type TableHints } from "./table_form.ts";
 
 /** What kind of file it is: a table, or objects. */
@@ -18,6 +18,10 @@ export interface FileHints extends TableHints {
   readonly format?: FileFormat | undefined;
   /** A name of the Encoding Standard. */
   readonly encoding?: string | undefined;
+  /** In an export, a row of empty cells is the empty key with an empty value. */
+  readonly keepsEmptyRows?: boolean | undefined;
+  /** Called before the first row of a table. */
+  readonly onTable?: ((form: TableForm) => void) | undefined;
 }
 
 /** One row of a file. */
@@ -29,8 +33,12 @@ export interface FileRow {
   text(column: string, use: "key" | "value"): string;
   /** How a text is to be read, where the row says so, as those of a dump do. */
   encodingOf(column: string): NamedEncoding | undefined;
-  /** The whole row as JSON. */
-  whole(): string;
+  /** When the entry of a dump line expires, in Unix milliseconds. */
+  expiresAtMs(): number | undefined;
+  /** Whether it has only the columns that `dump` or `txn export` writes. */
+  hasOwnColumns(): boolean;
+  /** The whole row as JSON; a table row throws rather than build a text far above `maxBytes`. */
+  whole(maxBytes?: number): string;
 }
 
 /** The rows of a file, as many at a time as are there. */
@@ -41,13 +49,22 @@ export async function* rowsOf(
   const pieces = textOf(source.read(), hints.encoding);
   try {
     const { start, isWhole } = await startOf(pieces);
-    const text = joined(start, pieces);
     if ((hints.format ?? FORMATS[source.extension] ?? formatIn(start)) === "json") {
-      for await (const objects of recordsOf(text, jsonCutter())) {
+      for await (const objects of recordsOf(joined(start, pieces), jsonCutter())) {
         yield objects.map(({ place, record }) => new ObjectRow(place, record));
       }
-    } else if (start.trim() !== "") {
-      yield* tableRows(text, tableFormOf(start, isWhole, hints));
+    } else if (start.trim() !== "" || !isWhole) {
+      const form = tableFormOf(start, isWhole, hints);
+      hints.onTable?.(form);
+      const table = new Table(form);
+      const text = joined(start.slice(form.dataAt), pieces);
+      for await (const records of recordsOf(text, csvCutter(form), placeIn(start, form.dataAt))) {
+        // Rows of separators only stand below what a spreadsheet once had.
+        yield records.filter(({ record }) =>
+          hints.keepsEmptyRows === true || record.some((cell) => cell !== "")
+        )
+          .map(({ place, record }) => new TableRow(place, table.fitted(place, record), table));
+      }
     }
   } finally {
     await pieces.return();
@@ -110,7 +127,10 @@ class ObjectRow implements FileRow {
     if (typeof value === "string") return value;
     // An id. Other numbers can be written in more than one way, and a value is stored as it was written.
     if (use === "key" && Number.isSafeInteger(value)) return String(value);
-    throw new InputError(value === undefined ? this.#missing(column) : unfit(column, value, use), this.place);
+    if (value === undefined) throw new InputError(this.#missing(column), this.place);
+    const source = sourceOfMember(this.#object, column);
+    if (use === "key" && /^-?\d+$/.test(source)) return source;
+    throw new InputError(unfit(column, { value, source }, use), this.place);
   }
 
   encodingOf(column: string): NamedEncoding | undefined {
@@ -123,11 +143,25 @@ class ObjectRow implements FileRow {
     if (told === undefined) return undefined;
     const found = ENCODINGS.find((encoding) => encoding === told);
     if (found !== undefined) return found;
-    const seen = JSON.stringify(told);
+    const seen = sourceOfMember(this.#object, `${column}Encoding`).slice(0, 40);
     throw new InputError(
       `saw ${seen} as "${column}Encoding", want one of ${ENCODINGS.join(", ")}`,
       this.place,
     );
+  }
+
+  expiresAtMs(): number | undefined {
+    const time = this.#object.members["ttlExpiresAt"];
+    if (time === undefined) return undefined;
+    const ms = typeof time === "string" && /^[+\d-]+T[\d:.]+(?:Z|[+-]\d\d:\d\d)$/.test(time)
+      ? Date.parse(time)
+      : NaN;
+    if (!Number.isNaN(ms)) return ms;
+    throw new InputError('"ttlExpiresAt" is not an ISO 8601 time such as "2030-01-31T12:00:00Z"', this.place);
+  }
+
+  hasOwnColumns(): boolean {
+    return Object.keys(this.#object.members).every((name) => DUMP_MEMBERS.has(name));
   }
 
   whole(): string {
@@ -136,16 +170,19 @@ class ObjectRow implements FileRow {
 
   #missing(column: string): string {
     const names = Object.keys(this.#object.members);
-    const seen = names.length === 0 ? "nothing" : names.slice(0, 20).map((name) => `"${name}"`).join(", ");
+    const seen = names.length === 0 ? "nothing" : names.slice(0, 20).map(quoted).join(", ");
     const wanted = column === "key" || column === "value" ? '{"key": …, "value": …}' : `{"${column}": …}`;
     return `line ${this.place.line} is not ${wanted}: "${column}" is missing, it has ${seen}`;
   }
 }
 
-function unfit(column: string, value: unknown, use: "key" | "value"): string {
+function unfit(
+  column: string,
+  { value, source }: { readonly value: unknown; readonly source: string },
+  use: "key" | "value",
+): string {
   const kind = value === null ? "null" : Array.isArray(value) ? "an array" : `${ARTICLES[typeof value]}`;
-  const shown = JSON.stringify(value);
-  const seen = value === null || shown.length > 40 ? kind : `${kind}, ${shown}`;
+  const seen = value === null || source.length > 40 ? kind : `${kind}, ${source}`;
   if (use === "key") return `"${column}" is ${seen}, want a text or a whole number`;
   const whole = "to store whole rows as JSON, say --key-column and leave --value-column out";
   return `"${column}" is ${seen}, want a text, as in "${column}": "…"; ${whole}`;
@@ -157,24 +194,13 @@ const ARTICLES: Readonly<Record<string, string>> = {
   object: "an object",
 };
 
-async function* tableRows(
-  text: AsyncIterable<string>,
-  form: TableForm,
-): AsyncGenerator<readonly FileRow[], void, undefined> {
-  const table = new Table(form);
-  let toSkip = form.skippedRows;
-  for await (const records of recordsOf(text, csvCutter(form))) {
-    const rows: FileRow[] = [];
-    for (const { place, record } of records) {
-      // Rows of separators only stand below what a spreadsheet once had.
-      if (toSkip > 0) toSkip--;
-      else if (record.some((cell) => cell !== "")) {
-        rows.push(new TableRow(place, table.fitted(place, record), table));
-      }
-    }
-    yield rows;
-  }
-}
+const DUMP_MEMBERS: ReadonlySet<string> = new Set([
+  "key",
+  "value",
+  "keyEncoding",
+  "valueEncoding",
+  "ttlExpiresAt",
+]);
 
 /** What all rows of a table have in common. */
 class Table {
@@ -182,8 +208,10 @@ class Table {
   readonly #indexes = new Map<string, number>();
   readonly #shownNames: readonly string[];
   readonly #distinctNames: number;
+  readonly hasOwnColumns: boolean;
 
   constructor({ names }: TableForm) {
+    this.hasOwnColumns = names.join() === "key,value";
     this.#names = names;
     this.#distinctNames = new Set(names).size;
     this.#shownNames = names.map((name) => `${JSON.stringify(name)}:`);
@@ -241,9 +269,30 @@ class TableRow implements FileRow {
     return undefined;
   }
 
-  whole(): string {
+  expiresAtMs(): undefined {
+    return undefined;
+  }
+
+  hasOwnColumns(): boolean {
+    return this.#table.hasOwnColumns;
+  }
+
+  whole(maxBytes: number = Infinity): string {
+    if (this.#cells.reduce((sum, cell) => sum + leastJsonLength(cell), 0) > maxBytes) {
+      throw new InputError(`the row exceeds the entry size limit of ${maxBytes} bytes`, this.place);
+    }
     return this.#table.whole(this.#cells);
   }
+}
+
+/** A lower bound that counts control characters, most of which JSON writes as `\u00NN`. */
+function leastJsonLength(cell: string): number {
+  let { length } = cell;
+  for (let at = 0; at < cell.length; at++) {
+    const code = cell.charCodeAt(at);
+    if (code < 0x08 || code === 0x0b || (code > 0x0d && code < 0x20)) length += 5;
+  }
+  return length;
 }
 
 const START_CHARACTERS = 1 << 16;

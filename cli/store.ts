@@ -1,9 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // Where the data commands read and write: raw data, or what transactions see.
 
-import type { Client, Entry, PutOptions, RangeInput, ScanResult, Timestamp } from "../mod.ts";
+import type { Client, Entry, PutOptions, RangeInput, Raw, ScanResult, Timestamp } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
 import { type CommandLine, textOf } from "./options.ts";
+import { commitWrites } from "./txn_write.ts";
+
+/** An entry to write; only raw data can have a TTL. */
+export interface StoredEntry extends Entry {
+  readonly ttlSeconds?: number | undefined;
+}
 
 /** How much of a range is read, and from which end. */
 export interface ScanChoice {
@@ -16,6 +22,8 @@ export interface DataStore {
   get(key: Uint8Array): Promise<Uint8Array | undefined>;
   batchGet(keys: readonly Uint8Array[]): Promise<{ get(key: Uint8Array): Uint8Array | undefined }>;
   batchPut(entries: readonly (readonly [Uint8Array, Uint8Array])[], options: PutOptions): Promise<void>;
+  /** Like `batchPut`, with a TTL per entry, and with empty values in transactions. */
+  restore(entries: readonly StoredEntry[]): Promise<void>;
   batchDelete(keys: readonly Uint8Array[]): Promise<void>;
   deleteRange(range: RangeInput): Promise<void>;
   scan(range: RangeInput, choice: ScanChoice): Promise<ScanResult<Entry>>;
@@ -27,11 +35,12 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
   const columnFamily = textOf(line, "cf");
   if (line.values.txn !== true) {
     if (textOf(line, "ts") !== undefined) throw new UsageError("--ts goes with --txn only");
-    const raw = columnFamily === undefined ? client.raw : client.raw.columnFamily(columnFamily);
+    const raw = rawOf(client, line);
     return {
       get: (key) => raw.get(key),
       batchGet: (keys) => raw.batchGet(keys),
       batchPut: (entries, options) => raw.batchPut(entries, options),
+      restore: (entries) => raw.batchPut(entries),
       batchDelete: (keys) => raw.batchDelete(keys),
       deleteRange: (range) => raw.deleteRange(range),
       scan: (range, choice) => Promise.resolve(raw.scan(range, choice)),
@@ -50,6 +59,7 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
         for (const [key, value] of entries) txn.put(key, value);
       });
     },
+    restore: (entries) => commitWrites(client, entries),
     async batchDelete(keys): Promise<void> {
       refuseTs(ts);
       await client.transaction((txn) => {
@@ -64,6 +74,12 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
     scan: async (range, choice) => (await client.snapshot({ ts })).scan(range, choice),
     scanKeys: async (range, choice) => (await client.snapshot({ ts })).scanKeys(range, choice),
   };
+}
+
+/** Raw data, in the column family of `--cf`. */
+export function rawOf(client: Client, line: CommandLine): Raw {
+  const columnFamily = textOf(line, "cf");
+  return columnFamily === undefined ? client.raw : client.raw.columnFamily(columnFamily);
 }
 
 /** The timestamp of `--ts`. */

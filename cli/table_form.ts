@@ -2,8 +2,9 @@
 // Finds out how a table is written: its separator, and the line with the names of its columns.
 
 import { type CsvForm, type CsvRow, isBlank, rowAt } from "./csv.ts";
+import { quoted } from "./encoding.ts";
 import { InputError } from "./input.ts";
-import { faultIn, TextFault } from "./records.ts";
+import { faultIn, placeIn, TextFault } from "./records.ts";
 
 /** What is known of a table before it is read. */
 export interface TableHints {
@@ -13,50 +14,75 @@ export interface TableHints {
   readonly isUnquoted?: boolean | undefined;
   /** The first line is data, and the columns are called 1, 2, 3. */
   readonly isHeadless?: boolean | undefined;
+  /** The line of the header; default: it is searched for. */
+  readonly headerLine?: number | undefined;
 }
 
 /** How a table is written. */
 export interface TableForm extends CsvForm {
   readonly names: readonly string[];
-  /** Rows in front of the data, with that of the names. */
-  readonly skippedRows: number;
+  /** Undefined without a header. */
+  readonly headerLine: number | undefined;
+  /** The offset of the first data row. */
+  readonly dataAt: number;
 }
 
 /**
  * The form in which the start of a text has the columns that are wanted.
  *
  * They are looked for in the first rows, since exports put titles above a table, and with each separator:
- * so none is guessed by counting.
+ * so none is guessed by counting. If another line could be the header, the table is rejected.
  *
  * @param isWhole whether nothing comes behind the start
  */
 export function tableFormOf(start: string, isWhole: boolean, hints: TableHints): TableForm {
   // A line that tells Excel the separator, and that Excel does not show.
-  const told = /^"?sep=([^"\r\n])"?[\r\n]/i.exec(start)?.[1];
-  const separators = hints.separator ?? told;
-  const tried = Array.from(separators ?? SEPARATORS, (separator) => {
+  const [directive = "", told] = /^"?sep=([^"\r\n])"?(?:\r\n?|\n)/i.exec(start) ?? [];
+  const from = hints.headerLine === undefined ? directive.length : offsetOfLine(start, hints.headerLine);
+  const tried = Array.from(hints.separator ?? told ?? SEPARATORS, (separator): Tried => {
     const form = { separator, isUnquoted: hints.isUnquoted };
-    return { form, ...firstRows(start, { form, isLast: isWhole }) };
+    const rows = firstRows(start, from, { form, isLast: isWhole });
+    return { form, rows: hints.headerLine === undefined ? rows : rows.slice(0, 1) };
   });
-  const skipped = told === undefined ? 0 : 1;
-  if (hints.isHeadless === true) return headless(tried, hints, skipped);
-  // Where no column is known, the separator that there is most of has to do.
-  for (const { form, rows } of hints.columns.length === 0 ? [widestOf(tried)] : tried) {
-    const at = rows.findIndex((row) => hints.columns.every((name) => columnOf(row, name) !== undefined));
-    const names = rows[at];
-    if (names === undefined) continue;
-    const hasSpaces = names.length > 1 && names.slice(1).every((name) => name.startsWith(" "));
-    return { ...form, hasSpaces, names: withoutEmptyEnd(names), skippedRows: at + 1 };
-  }
+  if (hints.isHeadless === true) return { ...headless(tried, hints), headerLine: undefined, dataAt: from };
+  const { columns } = hints;
   const widest = widestOf(tried);
-  if (widest.fault !== undefined && widest.rows.length === skipped) throw faultIn(start, widest.fault);
-  const seen = withoutEmptyEnd(widest.rows[skipped] ?? []).map((name) => `"${name}"`).join(", ");
-  const wanted = hints.columns.map((name) => `"${name}"`).join(" and ");
-  throw new InputError(
-    `saw the columns ${shortened(seen)}, want ${wanted}: say which are yours with --key-column and ` +
-      "--value-column, or --no-header if the first line is data",
-    { line: skipped + 1, column: 1 },
-  );
+  // Where no column is known, the separator that there is most of has to do.
+  const searched = columns.length === 0 ? [{ ...widest, rows: widest.rows.slice(0, 1) }] : tried;
+  const [header, ...others] = searched.flatMap(({ form, rows }) =>
+    rows.filter(({ cells }) => columns.every((name) => columnOf(cells, name) !== undefined))
+      .map((row) => ({ ...row, form, above: rows.filter(({ line }) => line < row.line) }))
+  ).sort((a, b) => a.line - b.line);
+  const first = header ?? widest.rows[0];
+  if (first?.fault !== undefined) throw faultIn(start, first.fault);
+  const names = withoutEmptyEnd(first?.cells ?? []);
+  const wanted = columns.map(quoted).join(" and ");
+  if (header === undefined) {
+    throw new InputError(
+      `saw the columns ${listed(names)}, want ${wanted}: say which are yours with --key-column and ` +
+        "--value-column, or --no-header if the first line is data",
+      { line: first?.line ?? 1, column: 1 },
+    );
+  }
+  // A title is narrower than its table. A line with exactly the wanted names is not a title.
+  const isExact = names.length > 1 && names.length === columns.length;
+  const rival = header.above.find(({ cells }) => withoutEmptyEnd(cells).length >= names.length) ??
+    (isExact
+      ? undefined
+      : others.find(({ line, cells }) => line > header.line && cells.length >= names.length));
+  if (rival !== undefined) {
+    throw new InputError(
+      `ambiguous header: line ${header.line} contains ${wanted}, but line ${rival.line} ` +
+        `(${
+          listed(withoutEmptyEnd(rival.cells))
+        }) could be the header too; check the column names, or pass --header-line N`,
+      { line: header.line, column: 1 },
+    );
+  }
+  const { form, cells, line, next } = header;
+  const hasSpaces = header.hasSpaces ??
+    (cells.length > 1 && cells.slice(1).every((name) => name.startsWith(" ")));
+  return { ...form, hasSpaces, names, headerLine: line, dataAt: next };
 }
 
 /** The index of a column: by its name, else by the only one that differs in case and outer spaces. */
@@ -70,57 +96,79 @@ export function columnOf(names: readonly string[], name: string): number | undef
 
 interface Tried {
   readonly form: CsvForm;
-  readonly rows: readonly (readonly string[])[];
-  readonly fault?: TextFault | undefined;
+  readonly rows: readonly (LooseRow & { readonly line: number })[];
 }
 
-function firstRows(
-  text: string,
-  options: { readonly form: CsvForm; readonly isLast: boolean },
-): Omit<Tried, "form"> {
-  const rows: (readonly string[])[] = [];
-  for (let at = 0; at < text.length && rows.length < HEADER_ROWS;) {
-    let row: CsvRow | undefined;
-    try {
-      row = rowAt(text, at, options);
-    } catch (error) {
-      if (!(error instanceof TextFault)) throw error;
-      // Perhaps of this separator only.
-      return { rows, fault: error };
-    }
+interface LooseRow extends CsvRow {
+  /** It parses only if a space after a separator is skipped. */
+  readonly hasSpaces?: true;
+  /** Why it is not valid CSV, which a title need not be. */
+  readonly fault?: TextFault;
+}
+
+type RowOptions = Parameters<typeof rowAt>[2];
+
+function offsetOfLine(text: string, wanted: number): number {
+  let line = 0;
+  for (const { index } of text.matchAll(/[^\r\n]*(?:\r\n?|\n)|[^\r\n]+$/g)) {
+    if (++line === wanted) return index;
+  }
+  throw new InputError(`--header-line is ${wanted}, but only lines 1 to ${line} can be the header`);
+}
+
+function firstRows(text: string, from: number, options: RowOptions): Tried["rows"] {
+  const rows: Tried["rows"][number][] = [];
+  for (let at = from; at < text.length && rows.length < HEADER_ROWS;) {
+    const row = looseRowAt(text, at, options);
     if (row === undefined) break;
-    if (!isBlank(row.cells)) rows.push(row.cells);
+    if (!isBlank(row.cells)) rows.push({ ...row, line: placeIn(text, at).line });
     at = row.next;
   }
-  return { rows };
+  return rows;
+}
+
+function looseRowAt(text: string, at: number, { form, isLast }: RowOptions): LooseRow | undefined {
+  const attempt = (change: Partial<CsvForm>): CsvRow | TextFault | undefined => {
+    try {
+      return rowAt(text, at, { form: { ...form, ...change }, isLast });
+    } catch (error) {
+      if (error instanceof TextFault) return error;
+      throw error;
+    }
+  };
+  const fault = attempt({});
+  if (!(fault instanceof TextFault)) return fault;
+  const spaced = attempt({ hasSpaces: true });
+  if (!(spaced instanceof TextFault)) return spaced && { ...spaced, hasSpaces: true };
+  const line = attempt({ isUnquoted: true });
+  return line instanceof TextFault ? { cells: [], next: text.length, fault } : line && { ...line, fault };
 }
 
 /** Without names only the data can tell the separator: it has to give each row the same number of cells. */
-function headless(tried: readonly Tried[], { columns }: TableHints, skippedRows: number): TableForm {
-  const needed = Math.max(...columns.map(Number));
-  const fitting = tried.filter(({ rows }) => {
-    const counts = new Set(rows.slice(skippedRows).map(({ length }) => length));
-    return counts.size === 1 && (tried.length === 1 || [...counts][0] !== 1);
-  });
-  const [only = tried[0]] = fitting;
-  const count = only?.rows[skippedRows]?.length ?? 0;
-  if (only === undefined || fitting.length > 1) {
-    throw new InputError("saw rows that have more than one separator, want to know which: --separator", {
-      line: 1,
-      column: 1,
-    });
+function headless(tried: readonly Tried[], { columns }: TableHints): CsvForm & Pick<TableForm, "names"> {
+  const widths = ({ rows }: Tried): number[] =>
+    rows.filter(({ fault }) => fault === undefined).map(({ cells }) => cells.length);
+  const splitting = tried.filter((one) => widths(one).some((width) => width > 1));
+  const even = splitting.filter((one) => new Set(widths(one)).size === 1);
+  // With a separator that gives uneven rows, reading reports the first row that does not fit.
+  const [only = widestOf(tried), other] = even.length > 0 ? even : splitting;
+  const place = { line: only.rows[0]?.line ?? 1, column: 1 };
+  if (other !== undefined) {
+    throw new InputError("the rows contain more than one separator: choose one with --separator", place);
   }
-  if (!(needed <= count)) {
+  const count = only.rows[0]?.cells.length ?? 0;
+  if (!columns.every((name) => /^[1-9]\d*$/.test(name) && Number(name) <= count)) {
     throw new InputError(
       `saw ${count} columns, want column ${columns.join(" and ")}: without a header they are called 1, 2, 3`,
-      { line: skippedRows + 1, column: 1 },
+      place,
     );
   }
-  return { ...only.form, names: Array.from({ length: count }, (_, at) => String(at + 1)), skippedRows };
+  return { ...only.form, names: Array.from({ length: count }, (_, at) => String(at + 1)) };
 }
 
 function widestOf(tried: readonly Tried[]): Tried {
-  const width = ({ rows }: Tried): number => Math.max(0, ...rows.map(({ length }) => length));
+  const width = ({ rows }: Tried): number =>
+    Math.max(0, ...rows.map(({ cells, fault }) => fault === undefined ? cells.length : 0));
   return tried.reduce((widest, one) => (width(one) > width(widest) ? one : widest));
 }
 
@@ -130,7 +178,8 @@ function withoutEmptyEnd(names: readonly string[]): string[] {
   return trimmed;
 }
 
-function shortened(text: string): string {
+function listed(names: readonly string[]): string {
+  const text = names.slice(0, 100).map(quoted).join(", ");
   return text.length <= 200 ? text : `${text.slice(0, 200)}…`;
 }
 

@@ -9,11 +9,12 @@ import { copy } from "./copy.ts";
 import { PD_COMMANDS, type PdCommand } from "./cluster.ts";
 import { DATA_COMMANDS } from "./data.ts";
 import { doctor } from "./doctor.ts";
+import { printable } from "./encoding.ts";
 import { gc } from "./gc.ts";
 import { mvcc } from "./history.ts";
 import { importKv } from "./import_kv.ts";
 import { InputError } from "./input.ts";
-import { INTERRUPTED, InterruptedError } from "./interrupt.ts";
+import { InterruptedError } from "./interrupt.ts";
 import { load } from "./load.ts";
 import { locks } from "./locks.ts";
 import { type CommandLine, connectOptionsOf, parseCommandLine, pdAddressesOf } from "./options.ts";
@@ -170,16 +171,15 @@ export async function main(args: readonly string[], print: Print = printToConsol
     return await run(args, print);
   } catch (error) {
     if (error instanceof OutputClosedError) return OUTPUT_CLOSED;
-    if (error instanceof InputError) {
-      console.error(`tikv: ${error.message}`);
-      return 2;
-    }
+    // Messages quote file contents, keys and server responses.
+    const message = error instanceof Error ? error.message : String(error);
+    console.error(`tikv: ${message.split("\n").map(printable).join("\n")}`);
+    if (error instanceof InputError) return 2;
     if (error instanceof UsageError || error instanceof TypeError || error instanceof RangeError) {
-      console.error(`tikv: ${error.message}\nSee ${args.includes("playground") ? "playground " : ""}--help`);
+      console.error(`See ${args.includes("playground") ? "playground " : ""}--help`);
       return 2;
     }
-    console.error(`tikv: ${error instanceof Error ? error.message : error}`);
-    if (error instanceof InterruptedError) return INTERRUPTED;
+    if (error instanceof InterruptedError) return error.exitCode;
     if (!TikvError.is(error)) return FAILED;
     for (const { reason, count, waitedMs } of error.context.causes ?? []) {
       console.error(`  waited ${count} times for ${reason}, ${Math.round(waitedMs)} ms in all`);

@@ -15,11 +15,15 @@ export interface Write {
  */
 export async function commitWrites(client: Client, writes: readonly Write[]): Promise<void> {
   if (writes.length === 0) return;
+  const mebibytes = writes.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0) /
+    2 ** 20;
+  // The timeout of the client is meant for ordinary batches.
+  const timeoutMs = mebibytes > 16 ? Math.ceil(mebibytes) * 10_000 : undefined;
   await client.transaction((txn) => {
     for (const { key, value } of writes) {
       if (value === undefined) txn.delete(key);
       else if (value.length === 0) putEmpty(txn, key);
       else txn.put(key, value);
     }
-  }, { maxEntryBytes: Infinity, maxTotalBytes: Infinity, maxKeys: Infinity });
+  }, { timeoutMs, maxEntryBytes: Infinity, maxTotalBytes: Infinity, maxKeys: Infinity });
 }

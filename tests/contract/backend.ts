@@ -48,6 +48,7 @@ export const CAPABILITIES = {
   "leaders": "leaders can be moved",
   "leaderless": "regions can be left without a leader",
   "stores": "stores can be stopped, started and moved to other addresses",
+  "command-line": "the CLI can reach the cluster: it has sockets and needs no custom transport",
   "faults": "single calls can be made to fail",
   "own-cluster": "nobody else uses the cluster, and it begins empty",
 } as const;

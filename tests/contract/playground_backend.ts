@@ -32,7 +32,10 @@ export function playgroundBackend(
       hasTls ? " over TLS" : ""
     }${hasServices ? " with services" : ""}${over === undefined ? "" : ` with ${over.name}`}`,
     mode,
-    lacks: LACKS[version],
+    lacks: {
+      ...LACKS[version],
+      ...hasPorts && over === undefined ? {} : { "command-line": "the CLI has its own transport" },
+    },
     async open(): Promise<OpenCluster> {
       const cluster = await Playground.start({
         stores: 3,

@@ -2,6 +2,7 @@
 // Every suite; each backend runs them all, less what it lacks.
 
 import type { Backend } from "./backend.ts";
+import { rawCliSuite, txnCliSuite } from "./cli_suite.ts";
 import { collectionSuite, rawCollectionSuite } from "./collection_suite.ts";
 import { expirySuite } from "./expiry_suite.ts";
 import { kvSuite } from "./kv_suite.ts";
@@ -44,6 +45,7 @@ const RAW_SUITES: readonly ((backend: Backend) => void)[] = [
   movementSuite,
   troubleSuite,
   planSuite,
+  rawCliSuite,
   strictnessSuite,
   strictnessLimitsSuite,
   strictnessPdSuite,
@@ -66,6 +68,7 @@ const TXN_SUITES: readonly ((backend: Backend) => void)[] = [
   txnPipelinedSuite,
   txnTroubleSuite,
   txnAnswersSuite,
+  txnCliSuite,
   txnFeedSuite,
   txnGarbageSuite,
   txnGcSuite,

@@ -9,7 +9,7 @@ import { type Backend, contract, type Scene } from "./backend.ts";
 import { now, text } from "./txn_scene.ts";
 
 /** Commits empty values as a client does that writes them. */
-async function writeEmpty({ client, prefix }: Scene, names: readonly string[]): Promise<Timestamp> {
+export async function writeEmpty({ client, prefix }: Scene, names: readonly string[]): Promise<Timestamp> {
   const keys = names.map((name) => `${prefix}${name}`);
   const startVersion = await client.pd.timestamp();
   const primaryLock = new TextEncoder().encode(keys[0]);

@@ -1,5 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import assert from "node:assert/strict";
 import process from "node:process";
 import { main } from "../../tools/tikv.ts";
 
@@ -31,9 +35,24 @@ export async function tikv(...args: readonly string[]): Promise<Ran> {
 }
 
 /** Ctrl-C for the commands that begin after this call; a test runner listens as well, and would end all tests. */
-export function interruptLater(): () => void {
-  const others = new Set(process.listeners("SIGINT"));
+export function interruptLater(signal: "SIGINT" | "SIGTERM" = "SIGINT"): () => void {
+  const others = new Set(process.listeners(signal));
   return () => {
-    for (const stop of process.listeners("SIGINT")) if (!others.has(stop)) stop("SIGINT");
+    for (const stop of process.listeners(signal)) if (!others.has(stop)) stop(signal);
   };
+}
+
+/** Runs a command line that must exit with 0, and returns its standard output. */
+export async function tikvOk(...args: readonly string[]): Promise<string> {
+  const { code, out, err } = await tikv(...args);
+  assert.equal(code, 0, `${args.join(" ")}\n${out}\n${err}`);
+  return out;
+}
+
+/** A temporary directory, as a function from file names to paths. */
+export async function temporaryFiles(): Promise<((name: string) => string) & AsyncDisposable> {
+  const folder = await mkdtemp(join(tmpdir(), "tikv-cli-"));
+  return Object.assign((name: string) => join(folder, name), {
+    [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }),
+  });
 }

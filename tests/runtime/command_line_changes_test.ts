@@ -94,7 +94,7 @@ test("tikv copy makes another cluster equal, follows it, and goes on after a sto
     cluster.troubleFeeds({});
 
     await put(client, { "a/6": "1" });
-    assert.equal((await tikv(...copy, "--once", "--json")).code, 0);
+    assert.equal((await tikv(...copy, "--once", "--json", "--keep", "0s")).code, 0);
     assert.deepEqual(await contentOf(copied), await contentOf(client));
     const wrong = await tikv("--pd", cluster.pdAddresses.join(), "copy", ...to.with(3, "b/"));
     assert.match(wrong.err, /is about a copy of/);

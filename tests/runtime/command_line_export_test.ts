@@ -123,7 +123,7 @@ test("an export that was stopped goes on at its moment, whatever was written and
 
       await from.put(rows(3_000, "new"));
       const { blocker } = await from.client.gc(await from.client.pd.timestamp(), { waitMs: 0 });
-      assert.match(blocker ?? "", /tikv-export-.*-waits/);
+      assert.match(blocker ?? "", /tikv-export-/);
       const resumed = await from.txn("export", file(name), "--resume", "--json");
       assert.equal(resumed.code, 0, resumed.err);
       const { entries, checksum } = JSON.parse(resumed.out);
@@ -203,7 +203,7 @@ test("what is wrong with a file, or with where it goes, is told before anything 
       const changed = Uint8Array.from(whole);
       changed[whole.lastIndexOf("v")] = 0x77;
       await writeFile(path, changed);
-      await refuses(/checksum \d+, want 50 with \d+: it was changed since the export; nothing is written/);
+      await refuses(/SHA-256 mismatch: it was changed since the export; nothing is written/);
       await writeFile(path, whole);
       await writeFile(`${path}.info`, info.replace('"tikvExport": 1', '"tikvExport": 2'));
       await refuses(/is of version 2, and this program reads version 1/);
@@ -341,5 +341,22 @@ test("tikv txn refuses what it would have to guess", async () => {
       assert.equal(code, 2, err);
       assert.match(err, says);
     }
+  });
+});
+
+test("repeated exports to one file leave one GC barrier, and a complete one leaves none", async () => {
+  await withFolder(async (file) => {
+    await using from = await Stage.open();
+    await from.put(rows(3_000));
+    for (let run = 0; run < 2; run++) {
+      const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.requestError("no more"));
+      assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 3);
+      rule.remove();
+      assert.equal((await from.client.pd.gc.state()).barriers.length, 1);
+      // As after a crash before the first checkpoint.
+      await rm(file("a.tikv.info"));
+    }
+    assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 0);
+    assert.deepEqual((await from.client.pd.gc.state()).barriers, []);
   });
 });

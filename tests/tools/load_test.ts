@@ -119,7 +119,7 @@ test("load says how it took backslashes that may be meant in two ways, and --val
   const guessed = await stage.load("rows.jsonl", line);
   assert.match(guessed.err, /read as an older dump, in which the two backslashes on line 1 are one/);
   assert.deepEqual(await stage.stored(), { re: "\\d+" });
-  assert.deepEqual(await stage.load("rows.jsonl", line, "--values", "utf8"), {
+  assert.deepEqual(await stage.load("rows.jsonl", line, "--values", "utf8", "--format", "json"), {
     code: 0,
     out: "1 rows loaded",
     err: "",
@@ -150,9 +150,9 @@ test("load writes nothing of a file that has a fault anywhere", async () => {
     ["a.jsonl", `${good}\n{"key":"x","value":5}`, /line 3001, column 1: "value" is a number, 5, want a text/],
     ["a.jsonl", `${good}\n{"key":"x","value":null}`, /line 3001, column 1: "value" is null, want a text/],
     [
-      "a.jsonl",
-      `${good}\n{"key":"","value":"v"}`,
-      /line 3001, column 1: "key" is empty, and the key needs it/,
+      "a.csv",
+      "key,value\na,1\n,total\n",
+      /line 3, column 1: "key" is empty, and the key needs it/,
     ],
     [
       "a.jsonl",
@@ -160,7 +160,7 @@ test("load writes nothing of a file that has a fault anywhere", async () => {
       /line 3001, column 10: the bytes 0xea/,
     ],
     ["a.csv", "key,value\na,1\nb,2\na,3\n", /line 4, column 1: the key a is also that of line 2/],
-    ["a.jsonl", "", /^tikv: Cannot load "a\.jsonl": it is empty, want rows; nothing is written$/],
+    ["a.csv", "", /^tikv: Cannot load "a\.csv": it is empty, want rows; nothing is written$/],
     ["a.csv", "key,value\n", /"a\.csv": it has no rows; nothing is written$/],
     [
       "a.jsonl",

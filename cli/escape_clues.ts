@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+// Decides whether the backslashes in a file of keys and values are literal or escapes. Older dumps and CSV
+// exports use escapes without marking them; other programs do not use them at all.
+
+import { hexDigit, type NamedEncoding } from "./encoding.ts";
+import { InputError, type Place } from "./input.ts";
+import type { FileRow } from "./rows.ts";
+
+/** How unmarked text is decoded. */
+export type Reading = "text" | "escaped";
+
+/** What the command line says about the encoding. */
+export interface EncodingChoice {
+  readonly keys?: NamedEncoding | undefined;
+  readonly values?: NamedEncoding | undefined;
+  /** Which command wrote the file. `other`: the options name columns or a format, which a dump does not need. */
+  readonly origin?: "dump" | "export" | "other" | undefined;
+}
+
+/** Collects evidence from the `key` and `value` columns. */
+export class EscapeClues {
+  readonly #choice: EncodingChoice;
+  readonly #isNamed: boolean;
+  /** The first backslash that starts no escape. */
+  #literal: Place | undefined;
+  /** The first `\xNN` that this program would write. */
+  #bytes: Place | undefined;
+  /** The first other escape, such as `\\`. */
+  #doubled: Place | undefined;
+  /** The first unmarked text that `--keys hex` or `--values hex` applies to. */
+  #hex: Place | undefined;
+  #isTable = false;
+  #looksOwn = true;
+
+  constructor(choice: EncodingChoice) {
+    this.#choice = choice;
+    this.#isNamed = choice.keys !== undefined || choice.values !== undefined;
+  }
+
+  /** Inspects one text of a row. */
+  note(row: FileRow, column: "key" | "value", text: string): void {
+    this.#isTable = !row.isObject;
+    this.#looksOwn &&= row.hasOwnColumns() && (!row.isObject || !this.#isNamed || isPrintableAscii(text));
+    if (this.#choice[`${column}s`] === "hex") this.#hex ??= row.place;
+    let [hasBytes, hasOther] = [false, false];
+    for (let at = text.indexOf("\\"); at >= 0; at = text.indexOf("\\", at + 1)) {
+      const byte = text[at + 1] === "x"
+        ? 16 * hexDigit(text.charCodeAt(at + 2)) + hexDigit(text.charCodeAt(at + 3))
+        : NaN;
+      if (byte < 0x20 || byte > 0x7e) hasBytes = true;
+      else if (!row.isObject) hasBytes ||= (at === 0 ? "\\=@+-" : "\\").includes(String.fromCharCode(byte));
+      else if (!Number.isNaN(byte) || text[++at] === "\\") hasOther = true;
+      else return void (this.#literal ??= row.place);
+    }
+    if (hasBytes) this.#bytes ??= row.place;
+    if (hasOther) this.#doubled ??= row.place;
+  }
+
+  /** The reading that fits the rows so far, without the checks of {@linkcode EscapeClues.decide}. */
+  get likely(): Reading {
+    const hasEscapes = this.#bytes !== undefined || this.#doubled !== undefined;
+    return hasEscapes && this.#literal === undefined && !this.#isTable && !this.#isNamed ? "escaped" : "text";
+  }
+
+  /** The reading; undefined while it makes no difference. Throws if it would be a guess. */
+  decide(): Reading | undefined {
+    if (this.#bytes === undefined) {
+      return (this.#literal ?? this.#doubled) === undefined ? undefined : this.likely;
+    }
+    if (this.#isTable && this.#looksOwn && !this.#isNamed) {
+      throw new InputError(
+        "the table contains \\xNN escapes as tikv txn export writes them: pass --format export to decode them, " +
+          "or --values utf8 to store them literally",
+        this.#bytes,
+      );
+    }
+    if (this.contradiction !== undefined) throw new InputError(this.contradiction, this.#bytes);
+    if (this.#literal !== undefined && !this.#isNamed) {
+      throw new InputError(
+        `saw a backslash that stands for itself, and on line ${this.#bytes.line} one of a byte, \\xNN; want to ` +
+          "know how they are meant: --values utf8 if each is a backslash, --values escaped if each begins a byte",
+        this.#literal,
+      );
+    }
+    return this.likely;
+  }
+
+  /** Set if the file looks like a dump, and `--keys` or `--values` decodes it differently. */
+  get contradiction(): string | undefined {
+    const { keys, values, origin } = this.#choice;
+    if (this.#isTable || !this.#looksOwn || this.#literal !== undefined || origin !== undefined) {
+      return undefined;
+    }
+    if ((this.#bytes ?? this.#doubled ?? this.#hex) === undefined) return undefined;
+    const options = Object.entries({ keys, values }).filter(([, name]) => name === "utf8" || name === "hex")
+      .map(([option, name]) => `--${option} ${name}`).join(" ");
+    if (options === "") return undefined;
+    return `the file looks like an older dump, whose bytes ${options} changes: pass --format dump to restore a ` +
+      "dump, or --format json if another program wrote the file";
+  }
+
+  /** A warning for a file that is loaded although it allows another reading. */
+  get warning(): string | undefined {
+    if (this.likely !== "escaped" || this.#bytes !== undefined) return this.contradiction;
+    return `read as an older dump, in which the two backslashes on line ${this.#doubled?.line} are one; if ` +
+      "another program wrote the file, pass --values utf8 --format json";
+  }
+}
+
+function isPrintableAscii(text: string): boolean {
+  return !/[^ -~]/.test(text);
+}

@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { createHash, type Hash } from "node:crypto";
+import { createReadStream } from "node:fs";
+import { type FileHandle, open, rm } from "node:fs/promises";
+import { keyAfter } from "../mod.ts";
+import { withEntries } from "./checksum.ts";
+import { entryWriter, headOf } from "./export_form.ts";
+import { type ExportInfo, infoPathOf, writeInfo } from "./export_info.ts";
+import { InputError } from "./input.ts";
+import type { CommandLine } from "./options.ts";
+
+/** The checkpoint interval: the most work that a crash loses. */
+const SAVE_BYTES = 64_000_000;
+const SAVE_MS = 10_000;
+
+/** An export and its last checkpoint. */
+export interface Job {
+  readonly line: CommandLine;
+  readonly path: string;
+  readonly info: ExportInfo;
+}
+
+/** Hashes what was exported so far; throws if it no longer matches the checkpoint. */
+export async function verifiedHash({ path, info: { fileBytes, sha256 } }: Job): Promise<Hash> {
+  const hash = createHash("sha256");
+  if (fileBytes === 0) return hash;
+  for await (const chunk of createReadStream(path, { end: fileBytes - 1 })) hash.update(chunk);
+  if (sha256 === undefined || sha256 === hash.copy().digest("hex")) return hash;
+  throw new InputError(
+    `"${path}" was modified after the export (SHA-256 mismatch): pass --replace to start over`,
+  );
+}
+
+/** The file, and what is known of it. */
+export class ExportFile {
+  readonly #path: string;
+  readonly #handle: FileHandle;
+  readonly #encode: ReturnType<typeof entryWriter>;
+  readonly #hash: Hash;
+  #savedAt = performance.now();
+  /** What an export can go on with. */
+  saved: ExportInfo;
+  info: ExportInfo;
+  /** Whether there is something to go on with. */
+  hasInfo: boolean;
+
+  private constructor(job: Job, handle: FileHandle, hash: Hash) {
+    this.#path = job.path;
+    this.#hash = hash;
+    this.#handle = handle;
+    this.info = job.info;
+    this.#encode = entryWriter(job.info.form, job.line);
+    this.saved = job.info;
+    this.hasInfo = job.info.fileBytes > 0;
+  }
+
+  static async open(job: Job, hash: Hash): Promise<ExportFile> {
+    const { path, info } = job;
+    const isNew = info.fileBytes === 0;
+    // What an earlier export has left says nothing of this one.
+    if (isNew) await rm(infoPathOf(path), { force: true });
+    const file = new ExportFile(job, await open(path, isNew ? "w" : "r+"), hash);
+    // What is behind came after the last time that somebody wrote down how far it is.
+    if (!isNew) await file.#handle.truncate(info.fileBytes);
+    return file;
+  }
+
+  async add(entries: readonly { readonly key: Uint8Array; readonly value: Uint8Array }[]): Promise<void> {
+    const last = entries.at(-1);
+    if (last === undefined) return;
+    await this.#begin();
+    const { fileBytes, checksum, entries: count } = this.info;
+    const bytes = this.#encode(entries);
+    await this.#write(bytes);
+    this.info = {
+      ...this.info,
+      fileBytes: fileBytes + bytes.length,
+      checksum: withEntries(checksum, entries),
+      entries: count + entries.length,
+      next: keyAfter(last.key),
+    };
+    const isDue = this.info.fileBytes - this.saved.fileBytes >= SAVE_BYTES ||
+      performance.now() - this.#savedAt >= SAVE_MS;
+    if (isDue) await this.save();
+  }
+
+  /** Notes that all is there. */
+  async finish(): Promise<void> {
+    await this.#begin();
+    this.info = { ...this.info, next: undefined };
+    await this.save();
+  }
+
+  /** Writes down how far it is, without what was written in part. */
+  async save(): Promise<void> {
+    await this.#handle.truncate(this.info.fileBytes);
+    await this.#handle.datasync();
+    this.info = { ...this.info, sha256: this.#hash.copy().digest("hex") };
+    await writeInfo(this.#path, this.info);
+    this.saved = this.info;
+    this.#savedAt = performance.now();
+    this.hasInfo = true;
+  }
+
+  async close(): Promise<void> {
+    await this.#handle.close();
+  }
+
+  async #begin(): Promise<void> {
+    if (this.info.entries > 0 || this.info.fileBytes > 0) return;
+    const head = headOf(this.info.form);
+    await this.#write(head);
+    this.info = { ...this.info, fileBytes: head.length };
+  }
+
+  async #write(bytes: Uint8Array): Promise<void> {
+    for (let at = 0; at < bytes.length;) {
+      const { bytesWritten } = await this.#handle.write(
+        bytes,
+        at,
+        bytes.length - at,
+        this.info.fileBytes + at,
+      );
+      at += bytesWritten;
+    }
+    this.#hash.update(bytes);
+  }
+}

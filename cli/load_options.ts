@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+// What the options of `tikv load` say about the file.
+
+import { UsageError } from "./arguments.ts";
+import { ENCODINGS } from "./encoding.ts";
+import type { EntryPlan } from "./entries.ts";
+import { readInfo } from "./export_info.ts";
+import { InputError } from "./input.ts";
+import { type CommandLine, numberOf, textOf } from "./options.ts";
+import type { FileFormat, FileHints } from "./rows.ts";
+
+/** Which columns are stored, and how they are decoded. */
+export async function planOf(line: CommandLine, maxEntryBytes: number): Promise<EntryPlan> {
+  const columns = {
+    keyColumn: textOf(line, "key-column"),
+    keyTemplate: textOf(line, "key-template"),
+    valueColumn: textOf(line, "value-column"),
+  };
+  const format = formatOf(line);
+  const isDescribed = [format, ...Object.values(columns)].some((one) => one !== undefined);
+  return {
+    ...columns,
+    keys: ENCODINGS.find((encoding) => encoding === line.keys),
+    values: ENCODINGS.find((encoding) => encoding === line.valuesAs),
+    origin: format === "dump" || format === "export" ? format : isDescribed ? "other" : await originOf(line),
+    hasEmptyValues: line.values.txn !== true,
+    maxEntryBytes,
+  };
+}
+
+/** An export is recognized by its manifest. */
+async function originOf({ operands: [path = ""] }: CommandLine): Promise<"export" | undefined> {
+  const info = await readInfo(path).catch((error) => {
+    // FILE.info may belong to another program.
+    if (!(error instanceof InputError)) throw error;
+  });
+  if (info?.form === "binary") {
+    throw new InputError(`"${path}" is a binary export: restore it with tikv txn import`);
+  }
+  return info === undefined ? undefined : "export";
+}
+
+/** How the file is parsed. */
+export function hintsOf(line: CommandLine, { origin }: EntryPlan): Omit<FileHints, "columns"> {
+  const format = formatOf(line);
+  const told = textOf(line, "separator");
+  const separator = told === "\\t" || told === "tab" ? "\t" : told;
+  if (separator !== undefined && (separator.length !== 1 || /["\r\n]/.test(separator))) {
+    throw new UsageError(`--separator is "${told}", want one character, or tab`);
+  }
+  const isHeadless = line.values["no-header"] === true;
+  const headerLine = numberOf(line, "header-line");
+  if (isHeadless && headerLine !== undefined) {
+    throw new UsageError("--header-line does not go with --no-header");
+  }
+  return {
+    format: format === undefined ? undefined : FORMATS[format],
+    separator: separator ?? (format === "tsv" ? "\t" : undefined),
+    encoding: textOf(line, "encoding"),
+    isUnquoted: line.values["no-quotes"] === true,
+    isHeadless,
+    headerLine,
+    keepsEmptyRows: origin === "export",
+  };
+}
+
+function formatOf(line: CommandLine): string | undefined {
+  const format = textOf(line, "format")?.toLowerCase();
+  if (format === undefined || Object.hasOwn(FORMATS, format)) return format;
+  throw new UsageError(`--format is "${format}", want ${Object.keys(FORMATS).join(", ")}`);
+}
+
+const FORMATS: Readonly<Record<string, FileFormat | undefined>> = {
+  json: "json",
+  jsonl: "json",
+  csv: "csv",
+  tsv: "csv",
+  dump: "json",
+  // Either JSON or CSV.
+  export: undefined,
+};

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { Place } from "./input.ts";
+import type { DataStore, StoredEntry } from "./store.ts";
+
+/** Rows of one write: few enough for a transaction. */
+const CHUNK_ROWS = 1_024;
+const CHUNK_BYTES = 1 << 20;
+
+/** An entry, and when it expires in Unix milliseconds. */
+export interface LoadedEntry extends StoredEntry {
+  readonly expiresAtMs: number | undefined;
+}
+
+/** Writes entries in batches and in order, so that the last one of a key wins. */
+export class LoadWriter {
+  readonly #store: DataStore;
+  readonly #skippedRows: number;
+  #toSkip: number;
+  #chunk: LoadedEntry[] = [];
+  #bytes = 0;
+  #last: Place | undefined;
+  #writtenTo: Place | undefined;
+
+  /** Rows that are known to be written. */
+  written = 0;
+  /** Rows that were skipped because their TTL had expired. */
+  expired = 0;
+  /** Whether a write has begun. */
+  isUsed = false;
+
+  constructor(store: DataStore, skippedRows: number) {
+    this.#store = store;
+    this.#skippedRows = skippedRows;
+    this.#toSkip = skippedRows;
+  }
+
+  async add(entry: LoadedEntry, place: Place): Promise<void> {
+    if (this.#toSkip-- > 0) return;
+    this.#chunk.push(entry);
+    this.#bytes += entry.key.length + entry.value.length;
+    this.#last = place;
+    if (this.#chunk.length >= CHUNK_ROWS || this.#bytes >= CHUNK_BYTES) await this.flush();
+  }
+
+  async flush(): Promise<void> {
+    if (this.#chunk.length === 0) return;
+    const now = Date.now();
+    const live = this.#chunk.filter(({ expiresAtMs = Infinity }) => expiresAtMs > now)
+      .map(({ key, value, ttlSeconds, expiresAtMs }) => ({
+        key,
+        value,
+        ttlSeconds: expiresAtMs === undefined ? ttlSeconds : Math.ceil((expiresAtMs - now) / 1_000),
+      }));
+    this.isUsed = true;
+    await this.#store.restore(live);
+    this.written += live.length;
+    this.expired += this.#chunk.length - live.length;
+    this.#writtenTo = this.#last;
+    this.#chunk = [];
+    this.#bytes = 0;
+  }
+
+  /** What a user has to know to go on. */
+  get state(): string {
+    if (this.#writtenTo === undefined) {
+      return this.isUsed ? "some of the first rows may be written" : "nothing is written";
+    }
+    const rows = this.#skippedRows + this.written + this.expired;
+    return `${this.written} rows are written, up to line ${this.#writtenTo.line}; ` +
+      `to write the others, load it again with --skip-rows ${rows}`;
+  }
+}
