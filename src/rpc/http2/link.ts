@@ -9,6 +9,7 @@ import type {
   SecureClientSessionOptions,
 } from "node:http2";
 import type { ConnectionLost } from "./connection_lost.ts";
+import { guardAgainstGoaway } from "./goaway_guard.ts";
 
 /** HTTP/2 on one socket. */
 export interface Http2Link {
@@ -28,6 +29,7 @@ export type LinkMaker = (authority: string, options: SecureClientSessionOptions)
 /** The runtime's own module. */
 export function linkOfRuntime(authority: string, options: SecureClientSessionOptions): Http2Link {
   const session = http2.connect(authority, options);
+  guardAgainstGoaway(session);
   return {
     session,
     request: (headers) => session.request(headers),

@@ -11,6 +11,7 @@ import type { TlsOptions } from "node:tls";
 import type { Clock } from "../../async/clock.ts";
 import { systemClock } from "../../async/clock.ts";
 import type { Listener, Service } from "../server.ts";
+import { guardAgainstGoaway } from "./goaway_guard.ts";
 import { codeOf } from "./connection_lost.ts";
 import { http1Acceptor, servePlainStream } from "./http1_server.ts";
 import { serveStream } from "./server_call.ts";
@@ -60,7 +61,7 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
   };
   front.on("connection", keep);
   server.on("sessionError", () => {});
-  server.on("session", (session) => session.on("error", () => {}));
+  server.on("session", (session) => guardAgainstGoaway(session.on("error", () => {})));
   await bind(front, host, port);
   const address = addressOf(front.address() as AddressInfo);
   const plan: ServePlan = {

@@ -6,6 +6,7 @@ import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Session } from
 import type { AddressInfo, Socket } from "node:net";
 import { type Clock, systemClock } from "../../async/clock.ts";
 import { joinBytes } from "../../bytes/concat.ts";
+import { guardAgainstGoaway } from "./goaway_guard.ts";
 import { addressOf, bind, createMixedServer, type ListenOptions } from "./server.ts";
 
 /** Answers a request. Its signal is aborted when the caller is gone, and when the server is to end. */
@@ -57,6 +58,7 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
   http2.on("sessionError", () => {});
   http2.on("session", (session) => {
     session.on("error", () => {});
+    guardAgainstGoaway(session);
     const closed = new Promise<void>((resolve) => void session.once("close", () => resolve()));
     sessions.set(session, closed.then(() => void sessions.delete(session)));
     // It says to the peer that it is about to end, also when the peer has said so first. Deno 2.9.6 ends the process
