@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // `deno task api`: writes what the package exports into `tests/api/current/`, and fails when a program that
 // was written on the last release, `tests/api/released/`, would no longer compile. After a release,
-// `deno task api --release` makes the current report the released one.
+// `deno task api --release` makes the current report the released one. `--check` fails on drift instead
+// of writing.
 
-import { existsSync } from "node:fs";
-import { cp, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { execFileSync } from "node:child_process";
+import { cp, readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { changesBetween, generatedChanges } from "./api/changes.ts";
 import { reportOf } from "./api/declarations.ts";
+import { syncFolder } from "./api/sync_folder.ts";
 
 const ROOT = join(import.meta.dirname ?? ".", "..");
 const REPORTS = join(ROOT, "tests/api");
@@ -22,30 +24,19 @@ Bring back what is gone, as a thin alias where it was replaced, and make new arg
 Where no program can have used it, add the line with the reason to tests/api/accepted.json.`;
 
 /** Writes the report of the sources below `root` into a folder; returns the names of the files that changed. */
-async function writeReport(root: string, folder: string): Promise<string[]> {
+async function writeReport(
+  root: string,
+  folder: string,
+  options: { readonly check: boolean },
+): Promise<string[]> {
   const { exports } = JSON.parse(await readFile(join(root, "deno.json"), "utf8"));
-  const fresh = join(REPORTS, "fresh");
-  await rm(fresh, { recursive: true, force: true });
-  await mkdir(fresh, { recursive: true });
-  await mkdir(folder, { recursive: true });
-  try {
-    const report = reportOf(root, exports);
-    for (const [name, text] of report) await writeFile(join(fresh, name), text);
-    const format = new Deno.Command(Deno.execPath(), { args: ["fmt", "--quiet", fresh], cwd: ROOT });
-    if (!(await format.output()).success) throw new Error("Cannot format the report of the public surface");
-    const changed: string[] = [];
-    for (const name of new Set([...report.keys(), ...await readdir(folder)])) {
-      const text = report.has(name) ? await readFile(join(fresh, name), "utf8") : undefined;
-      const path = join(folder, name);
-      if (text === (existsSync(path) ? await readFile(path, "utf8") : undefined)) continue;
-      changed.push(name);
-      if (text === undefined) await rm(path);
-      else await writeFile(path, text);
-    }
-    return changed.sort();
-  } finally {
-    await rm(fresh, { recursive: true, force: true });
+  const report = new Map<string, string>();
+  for (const [name, input] of reportOf(root, exports)) {
+    const format = (): string =>
+      execFileSync(Deno.execPath(), ["fmt", "-"], { cwd: ROOT, input, encoding: "utf8" });
+    report.set(name, name.endsWith(".ts") ? format() : input);
   }
+  return await syncFolder(folder, report, options);
 }
 
 /** What programs on the released report would miss in the current one, without what is accepted. */
@@ -63,14 +54,18 @@ async function problemsOf(released: string, current: string): Promise<string[]> 
 async function main(): Promise<number> {
   const { values } = parseArgs({
     args: Deno.args,
-    options: { release: { type: "boolean" }, root: { type: "string" } },
+    options: {
+      check: { type: "boolean", default: false },
+      release: { type: "boolean" },
+      root: { type: "string" },
+    },
   });
   if (values.root !== undefined) {
     // The sources of a release, such as a work tree of its tag.
-    await writeReport(values.root, RELEASED);
+    await writeReport(values.root, RELEASED, values);
     return 0;
   }
-  const changed = await writeReport(ROOT, CURRENT);
+  const changed = await writeReport(ROOT, CURRENT, values);
   if (changed.length > 0) {
     console.log(
       `The public surface has changed; commit ${changed.map((name) => `tests/api/current/${name}`)}`,

@@ -9,14 +9,21 @@ import type {
   Deadline,
   DetailedReply,
   Endpoint,
+  GcSteps,
+  HttpReply,
+  HttpRequest,
   Operation,
   PdMeta,
+  Ranges,
   ReadAnswer,
   Reader as Reader2,
+  ResourceBudgets,
   SnapshotBound,
   StreamHandlers,
   TransactionState,
+  TransportMaker,
   UnaryReply,
+  Version2Weights,
   WireOptions,
   WireStream,
 } from "./internal.d.ts";
@@ -24,20 +31,28 @@ import type {
   ApiKeyCodec,
   PdClusterInfo,
   PdConfig,
+  PdGc,
+  PdHotRegion,
+  PdHttpOptions,
   PdKeyspaces,
+  PdLabels,
   PdMember,
   PdOperator,
   PdOptions,
+  PdPlacement,
   PdRegion,
+  PdRegionOptions,
   PdRegionsOptions,
+  PdResourceGroups,
   PdScatter,
   PdScatterOptions,
   PdSplit,
   PdSplitOptions,
+  PdStorage,
   PdStore,
 } from "./pd.d.ts";
 import type { KvCommands } from "./plan.d.ts";
-import type { Locks } from "./txn.d.ts";
+import type { Locks, PipelinedOptions } from "./txn.d.ts";
 import type { Transport as Transport2 } from "@connectrpc/connect";
 export * as codec from "./codec.d.ts";
 
@@ -45,6 +60,7 @@ export type AnyTikvError = {
   [K in ErrorKind]: K extends keyof DataErrors ? DataErrors[K] : TikvError<K>;
 }[ErrorKind];
 export type ApiVersion = 1 | "v1ttl" | 2;
+export type ApiVersionInput = 1 | 2 | "v1" | "v1ttl" | "v2";
 export declare class AssertionFailedError extends TikvError<"assertion-failed"> {
   readonly key: Uint8Array;
   readonly startTs: Timestamp;
@@ -64,6 +80,13 @@ export interface AtomicRaw<K extends KeyCodec<unknown> = ByteKeys, V extends Cod
   extends RawView<K, V> {
   compareAndSwap(key: KeyIn<K>, swap: Swap<V>, options?: CallOptions): Promise<SwapResult<V>>;
   putIfAbsent(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<SwapResult<V>>;
+  update(
+    key: KeyIn<K>,
+    change: (value: ValueOut<V> | undefined) => Changed<V> | Promise<Changed<V>>,
+    options?: PutOptions,
+  ): Promise<ValueOut<V> | undefined>;
+  increment(key: KeyIn<K>, by?: CountOf<V>, options?: PutOptions): Promise<CountOf<V>>;
+  touch(key: KeyIn<K>, ttlSeconds?: number, options?: CallOptions): Promise<boolean>;
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
@@ -81,6 +104,7 @@ export interface BatchScanOptions extends CallOptions {
 }
 export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOptions {
   readonly mode?: "optimistic" | "pessimistic" | undefined;
+  readonly pipelined?: boolean | PipelinedOptions | undefined;
   readonly fairLocking?: boolean | undefined;
   readonly startTs?: Timestamp | undefined;
   readonly commit?: "auto" | "1pc" | "async" | "2pc" | undefined;
@@ -117,22 +141,66 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
   readonly timeoutMs?: number | undefined;
 }
+export type CallStep = "turn" | "timestamp" | "region" | "units";
+export interface Change<K = Uint8Array, V = Uint8Array> {
+  readonly key: K;
+  readonly value: V | undefined;
+  readonly oldValue: V | undefined;
+}
+export interface ChangeEvent<K = Uint8Array, V = Uint8Array> {
+  readonly kind: "transaction" | "resolved";
+  readonly ts: Timestamp;
+  readonly startTs: Timestamp | undefined;
+  readonly changes: readonly Change<K, V>[];
+  readonly cursor: string;
+}
+export type Changed<V> = ValueIn<V> | undefined;
+export interface Changes<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
+  extends AsyncIterable<ChangeEvent<KeyOut<K>, ValueOut<V>>> {
+  sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
+    prefix: KeyInput,
+    codecs?: ViewCodecs<K2, V2>,
+  ): Changes<K2, V2>;
+}
+export interface ChangesOptions {
+  readonly since?: Timestamp | string | undefined;
+  readonly mode?: "raw" | "txn" | undefined;
+  readonly signal?: AbortSignal | undefined;
+  readonly exceptSource?: bigint | undefined;
+  readonly historyTtlMs?: number | undefined;
+  readonly maxBufferedBytes?: number | undefined;
+}
 export interface Client extends AsyncDisposable {
   readonly raw: Raw;
   readonly pd: Pd;
   readonly locks: Locks;
+  readonly ranges: Ranges;
   readonly clusterId: bigint;
   readonly isClosed: boolean;
   transaction<T>(body: (txn: Transaction) => Promise<T> | T, options?: TransactionOptions): Promise<T>;
   begin(options?: BeginOptions): Promise<Transaction>;
   snapshot(options?: SnapshotOptions): Promise<Snapshot>;
+  changes(range?: RangeInput, options?: ChangesOptions): Changes;
+  watch<V extends Codec<unknown> = ByteValues>(
+    target: Iterable<KeyInput> | PrefixInput,
+    options?: WatchOptions<V>,
+  ): AsyncIterable<WatchedState<ValueOut<V>>>;
+  holdHistory(options?: HoldHistoryOptions): Promise<HeldHistory>;
+  keyHistory(key: KeyInput, options?: CallOptions): Promise<KeyHistory>;
+  gc(upTo: Timestamp | GcKeep, options?: GcOptions): Promise<GcResult>;
   plan<I, O>(command: Command<I, O>, body: Partial<I>): PlanStart<I, O>;
   with(options: CallOptions): Client;
   health(options?: CallOptions): Promise<Health>;
+  isHealthy(options?: CallOptions): Promise<boolean>;
   warmUp(options?: WarmUpOptions): Promise<WarmUp>;
-  close(): Promise<void>;
+  close(options?: CloseOptions): Promise<void>;
 }
 export type ClientEvent = {
+  readonly type: "call";
+  readonly operation: string;
+  readonly durationMs: number;
+  readonly error?: ErrorKind | "other" | undefined;
+} | {
   readonly type: "retry";
   readonly operation: string;
   readonly reason: string;
@@ -144,18 +212,165 @@ export type ClientEvent = {
   readonly type: "rpc";
   readonly method: string;
   readonly address: string;
+  readonly peer?: "store" | "pd" | undefined;
   readonly durationMs: number;
   readonly isError: boolean;
+  readonly error?: ErrorKind | "other" | undefined;
+  readonly operation?: string | undefined;
+  readonly storeId?: bigint | undefined;
+  readonly regionId?: bigint | undefined;
+  readonly queueMs?: number | undefined;
+  readonly storeMs?: number | undefined;
+  readonly sentBytes?: number | undefined;
+  readonly answerBytes?: number | undefined;
+  readonly forwardedTo?: string | undefined;
+  readonly source?: string | undefined;
+  readonly reader?: "leader" | "follower" | undefined;
+  readonly isStaleRead?: boolean | undefined;
+  readonly isBatched?: boolean | undefined;
+  readonly isSameZone?: boolean | undefined;
+  readonly keyBytes?: number | undefined;
+  readonly valueBytes?: number | undefined;
+} | {
+  readonly type: "batch";
+  readonly address: string;
+  readonly commands: number;
+  readonly waiting: number;
+} | {
+  readonly type: "late-answer";
+  readonly address: string;
+} | {
+  readonly type: "region-answer";
+  readonly method: string;
+  readonly regionId: bigint;
+  readonly address: string;
+  readonly isLeader: boolean;
+  readonly prefersLeader: boolean;
+  readonly attempts: number;
+  readonly isStaleRead: boolean;
+} | {
+  readonly type: "no-replica";
+  readonly regionId: bigint;
+  readonly reason: "exhausted" | "invalid";
+} | {
+  readonly type: "probe";
+  readonly storeId: bigint;
+  readonly address: string;
+  readonly durationMs: number;
+  readonly isReachable: boolean;
+} | {
+  readonly type: "store-slowness";
+  readonly storeId: bigint;
+  readonly address: string;
+  readonly reported: number;
+  readonly measured: number;
+} | {
+  readonly type: "commit";
+  readonly startTs: bigint;
+  readonly path: "1pc" | "async" | "2pc";
+  readonly hasOnePcFallback: boolean;
+  readonly error?: ErrorKind | "other" | undefined;
+  readonly keys: number;
+  readonly sizeBytes: number;
+  readonly regions: number;
+  readonly asserted: readonly [exist: number, notExist: number];
+  readonly waits: readonly RetryCause[];
+  readonly lagMs?: number | undefined;
+  readonly lagRetries?: number | undefined;
+} | {
+  readonly type: "fair-lock";
+  readonly keys: number;
+  readonly conflicts: number;
+} | {
+  readonly type: "heartbeat-end";
+  readonly durationMs: number;
+  readonly isTooOld: boolean;
+} | {
+  readonly type: "background";
+  readonly kind: "commit" | "clean-up" | "release";
+  readonly durationMs: number;
+  readonly isError: boolean;
+} | {
+  readonly type: "flush";
+  readonly startTs: bigint;
+  readonly keys: number;
+  readonly sizeBytes: number;
+  readonly durationMs: number;
+  readonly pausedMs: number;
+} | {
+  readonly type: "units";
+  readonly group: string;
+  readonly source?: string | undefined;
+  readonly read: number;
+  readonly write: number;
+  readonly version2?: number | undefined;
+  readonly waitMs: number;
+  readonly isRefused?: boolean | undefined;
+} | {
+  readonly type: "latch";
+  readonly waitMs: number;
+} | {
+  readonly type: "safe-ts";
+  readonly storeId: bigint;
+  readonly address: string;
+  readonly result: "newer" | "same" | "none" | "failed";
+  readonly lagMs?: number | undefined;
+} | {
+  readonly type: "slow-call";
+  readonly operation: string;
+  readonly durationMs: number;
+  readonly error?: ErrorKind | "other" | undefined;
+  readonly requests: readonly StoreTimes[];
+  readonly waits: readonly RetryCause[];
+  readonly steps: StepTimes;
+} | {
+  readonly type: "hung-request";
+  readonly method: string;
+  readonly address: string;
+  readonly requests: number;
+  readonly waitedMs: number;
+  readonly operation?: string | undefined;
+  readonly storeId?: bigint | undefined;
+  readonly regionId?: bigint | undefined;
+} | {
+  readonly type: "timestamps";
+  readonly address: string;
+  readonly durationMs: number;
+  readonly waitsMs: readonly number[];
+} | {
+  readonly type: "timestamp-check";
+  readonly operation?: string | undefined;
+} | {
+  readonly type: "slow-timestamp";
+  readonly address: string;
+  readonly durationMs: number;
+  readonly requests: number;
+} | {
+  readonly type: "region-error";
+  readonly reason: string;
+  readonly regionId: bigint;
+  readonly storeId: bigint;
+  readonly address: string;
 } | {
   readonly type: "connection";
   readonly address: string;
   readonly state: "connecting" | "ready" | "draining" | "closed";
   readonly reason?: string | undefined;
+  readonly connection?: number | undefined;
+  readonly durationMs?: number | undefined;
+  readonly outageMs?: number | undefined;
+  readonly isError?: boolean | undefined;
 } | {
   readonly type: "region-load";
   readonly reason: string;
   readonly regions: number;
   readonly durationMs: number;
+  readonly isError?: boolean | undefined;
+  readonly why?: string | undefined;
+} | {
+  readonly type: "region-outdated";
+  readonly regionId: bigint;
+  readonly isBuckets?: boolean | undefined;
 } | {
   readonly type: "region-invalidated";
   readonly regionId: bigint;
@@ -169,6 +384,7 @@ export type ClientEvent = {
   readonly storeId: bigint;
   readonly state: "reachable" | "unreachable" | "moved" | "removed";
   readonly address: string;
+  readonly previousAddress?: string | undefined;
 } | {
   readonly type: "pd-leader";
   readonly address: string;
@@ -191,14 +407,20 @@ export type ClientEvent = {
   readonly cause?: unknown;
 };
 export interface ClientOptions {
-  readonly apiVersion?: ApiVersion | undefined;
+  readonly apiVersion?: ApiVersionInput | undefined;
   readonly keyspace?: string | undefined;
   readonly mode?: "raw" | "txn" | "mixed" | undefined;
   readonly timeoutMs?: number | undefined;
   readonly attemptTimeoutMs?: number | undefined;
   readonly longAttemptTimeoutMs?: number | undefined;
   readonly connectTimeoutMs?: number | undefined;
+  readonly closeTimeoutMs?: number | undefined;
+  readonly waitForPd?: boolean | undefined;
+  readonly allowForwarding?: boolean | undefined;
+  readonly parallelTimestampRequests?: number | undefined;
+  readonly timestampsThroughFollowers?: boolean | undefined;
   readonly pdTimeoutMs?: number | undefined;
+  readonly pdCircuitBreaker?: PdCircuitBreakerOptions | undefined;
   readonly tls?: TlsOptions | undefined;
   readonly addressMap?: Readonly<Record<string, string>> | ReadonlyMap<string, string> | undefined;
   readonly resolveAddress?: ResolveAddress | undefined;
@@ -209,6 +431,7 @@ export interface ClientOptions {
   readonly regionCacheBytes?: number | undefined;
   readonly regionCacheTtlMs?: number | undefined;
   readonly storeLivenessTimeoutMs?: number | undefined;
+  readonly regionsRefreshMs?: number | undefined;
   readonly storesRefreshMs?: number | undefined;
   readonly keepAliveMs?: number | undefined;
   readonly keepAliveTimeoutMs?: number | undefined;
@@ -217,10 +440,17 @@ export interface ClientOptions {
   readonly maxKeyBytes?: number | undefined;
   readonly maxEntryBytes?: number | undefined;
   readonly scanPageBytes?: number | undefined;
+  readonly zone?: string | undefined;
   readonly labels?: Readonly<Record<string, string>> | undefined;
   readonly localLatches?: number | undefined;
+  readonly resourceGroup?: string | undefined;
+  readonly resourceControl?: boolean | ResourceControlOptions | undefined;
   readonly interceptors?: readonly Interceptor[] | undefined;
   readonly tracer?: TracerLike | undefined;
+  readonly requestTrace?: RequestTrace | (() => RequestTrace | undefined) | undefined;
+  readonly meter?: MeterLike | undefined;
+  readonly slowCallMs?: number | undefined;
+  readonly hungRequestMs?: number | undefined;
   readonly observe?: Observer | undefined;
   readonly logger?: LoggerLike | undefined;
   readonly revealKeys?: boolean | undefined;
@@ -235,6 +465,10 @@ export interface Clock {
     readonly background?: boolean;
   }): Timer;
   turn?(callback: () => void): void;
+  afterLife?(object: object, callback: () => void): Timer;
+}
+export interface CloseOptions {
+  readonly timeoutMs?: number | undefined;
 }
 export interface Codec<T> {
   encode(value: T): Uint8Array;
@@ -245,8 +479,13 @@ export interface Command<I, O> {
   readonly path: string;
   readonly batchTag: number | undefined;
   readonly hasContext: boolean;
+  readonly keys?: "raw" | "txn" | "any" | undefined;
   readonly isWrite: boolean;
   readonly isIdempotent: boolean;
+  readonly isLong?: boolean | undefined;
+  readonly mayReadReplica?: boolean | undefined;
+  readonly gone?: string | undefined;
+  readonly since?: string | undefined;
   encode(body: I): Uint8Array;
   decode(bytes: Uint8Array): O;
   meetsItself?(reply: O): boolean;
@@ -278,7 +517,7 @@ export interface CommitWaitOptions {
 }
 export interface ConnectOptions extends ClientOptions {
   readonly signal?: AbortSignal | undefined;
-  readonly transport?: Transport | undefined;
+  readonly transport?: Transport | TransportMaker | undefined;
 }
 export interface ContextOptions {
   readonly priority?: "low" | "normal" | "high" | undefined;
@@ -299,6 +538,7 @@ export interface CoprocessorRequest<K extends KeyCodec<unknown> = ByteKeys> {
   readonly ranges: Iterable<RawRange<K>>;
   readonly data: Uint8Array | ((ranges: readonly CoprocessorRange[]) => Uint8Array);
 }
+export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
 export declare class DeadlockError extends TikvError<"deadlock"> {
   readonly key: Uint8Array;
   readonly lockTs: Timestamp;
@@ -320,6 +560,19 @@ export interface DeadlockWait {
   readonly key: Uint8Array;
   readonly resourceGroupTag: Uint8Array;
 }
+export interface DeleteRangeOptions extends DestroyRangeOptions {
+  readonly notifyOnly?: boolean | undefined;
+}
+export interface DeletedRange {
+  readonly regions: number;
+}
+export interface DestroyRangeOptions extends CallOptions {
+  readonly timeoutMs?: number | undefined;
+  readonly concurrency?: number | undefined;
+}
+export interface DestroyedRange extends DeletedRange {
+  readonly stores: number;
+}
 export interface DialTarget {
   readonly host: string;
   readonly port: number;
@@ -330,7 +583,7 @@ export interface EmbeddedCluster {
     readonly pd: readonly string[];
     readonly transport: Transport;
     readonly environment: Environment;
-    readonly apiVersion: "v1" | "v1ttl" | "v2";
+    readonly apiVersion: ApiVersionInput;
     readonly mode?: "raw" | "txn" | undefined;
   };
 }
@@ -352,6 +605,8 @@ export interface ErrorContext {
   readonly storeId?: bigint | undefined;
   readonly address?: string | undefined;
   readonly causes?: readonly RetryCause[] | undefined;
+  readonly requests?: readonly StoreTimes[] | undefined;
+  readonly steps?: StepTimes | undefined;
 }
 export type ErrorKind =
   | "closed"
@@ -378,6 +633,41 @@ export type ErrorKind =
   | "undetermined"
   | "protocol"
   | "server";
+export interface FlashbackOptions extends ReopenRangeOptions {
+  readonly to: Timestamp;
+  readonly cursor?: string | undefined;
+  readonly onProgress?: ((progress: FlashbackProgress) => void) | undefined;
+}
+export interface FlashbackProgress {
+  readonly step: "close" | "restore";
+  readonly regions: number;
+  readonly cursor: string | undefined;
+}
+export interface FlashbackResult {
+  readonly regions: number;
+  readonly beforeTs: Timestamp;
+}
+export interface GcKeep {
+  readonly keepMs: number;
+}
+export interface GcOptions extends CallOptions {
+  readonly timeoutMs?: number | undefined;
+  readonly waitMs?: number | undefined;
+  readonly concurrency?: number | undefined;
+  readonly onProgress?: ((progress: GcProgress) => void) | undefined;
+}
+export interface GcProgress {
+  readonly step: "wait" | "locks" | "done";
+  readonly safePoint: Timestamp;
+  readonly locks: number;
+  readonly regions: number;
+}
+export interface GcResult {
+  readonly safePoint: Timestamp;
+  readonly blocker: string | undefined;
+  readonly locks: number;
+  readonly regions: number;
+}
 export interface Health {
   readonly pd: {
     readonly isReachable: boolean;
@@ -389,8 +679,26 @@ export interface Health {
   readonly cachedRegions: number;
   readonly cachedRegionBytes: number;
 }
+export interface HeldHistory extends AsyncDisposable {
+  readonly ts: Timestamp;
+  readonly name: string;
+  readonly signal: AbortSignal;
+  release(options?: CallOptions): Promise<void>;
+}
+export interface HoldHistoryOptions extends CallOptions {
+  readonly ts?: Timestamp | undefined;
+  readonly name?: string | undefined;
+  readonly ttlMs?: number | undefined;
+}
 export interface InsertOptions {
   readonly lazy?: boolean | undefined;
+}
+export interface InstrumentOptions {
+  description?: string;
+  unit?: string;
+  advice?: {
+    explicitBucketBoundaries?: number[];
+  };
 }
 export interface InterceptedCall {
   readonly method: string;
@@ -409,7 +717,7 @@ export type Interceptor = (
   next: (call: InterceptedCall) => Promise<unknown>,
 ) => Promise<unknown>;
 export type IsolationLevel = "snapshot" | "read-committed" | "read-committed-check-ts";
-export type KeyArgument<K> = K extends Uint8Array ? KeyInput : K;
+export type KeyArgument<K> = K | (K extends Uint8Array ? KeyInput : never);
 export interface KeyCodec<T> extends Codec<T> {
   readonly ordered: boolean;
 }
@@ -422,8 +730,18 @@ export interface KeyExistsErrorOptions extends TikvErrorOptions {
   readonly key: Uint8Array;
   readonly value?: Uint8Array | undefined;
 }
+export interface KeyHistory {
+  readonly versions: readonly KeyVersion[];
+  readonly lock: KeyLock | undefined;
+}
 export type KeyIn<K> = KeyArgument<ValueOf<K>>;
 export type KeyInput = Uint8Array | string;
+export interface KeyLock {
+  readonly kind: "put" | "delete" | "lock" | "pessimistic" | "shared";
+  readonly startTs: Timestamp;
+  readonly primary: Uint8Array;
+  readonly value: Uint8Array | undefined;
+}
 export declare class KeyMap<V> implements ReadonlyKeyMap<V> {
   constructor(entries?: Iterable<readonly [KeyInput, V]>);
   get size(): number;
@@ -464,11 +782,31 @@ export declare class KeySet implements Iterable<Uint8Array> {
   toJSON(): unknown[];
   get [Symbol.toStringTag](): string;
 }
+export interface KeyVersion {
+  readonly kind: "put" | "delete" | "lock" | "rollback";
+  readonly startTs: Timestamp;
+  readonly commitTs: Timestamp | undefined;
+  readonly value: Uint8Array | undefined;
+}
 export declare const Kv: KvCommands;
 export type Liveness = "reachable" | "unreachable" | "unknown";
+export interface LoadOptions extends PutOptions {
+  readonly onProgress?: ((progress: LoadProgress) => void) | undefined;
+}
+export interface LoadProgress {
+  readonly entries: number;
+  readonly bytes: number;
+}
 export interface LockOptions extends CallOptions {
   readonly waitMs?: number | undefined;
   readonly shared?: boolean | undefined;
+}
+export interface LockScanOptions<K = never> extends CallOptions {
+  readonly limit: number;
+  readonly reverse?: boolean | undefined;
+  readonly after?: K | undefined;
+  readonly waitMs?: number | undefined;
+  readonly skipLocked?: boolean | undefined;
 }
 export declare class LockWaitTimeoutError extends TikvError<"lock-wait-timeout"> {
   readonly key: Uint8Array;
@@ -485,10 +823,26 @@ export interface LoggerLike {
   warn(message: string, ...details: unknown[]): unknown;
   error(message: string, ...details: unknown[]): unknown;
 }
+export interface MeterLike {
+  createHistogram(name: string, options?: InstrumentOptions): {
+    record(value: number, attributes?: Record<string, SpanValue>): void;
+  };
+  createCounter(name: string, options?: InstrumentOptions): {
+    add(value: number, attributes?: Record<string, SpanValue>): void;
+  };
+  createGauge?(name: string, options?: InstrumentOptions): {
+    record(value: number, attributes?: Record<string, SpanValue>): void;
+  };
+}
 export type Observer = (event: ClientEvent) => void;
 export declare class Pd {
   readonly keyspaces: PdKeyspaces;
   readonly config: PdConfig;
+  readonly gc: PdGc;
+  readonly placement: PdPlacement;
+  readonly labels: PdLabels;
+  readonly resourceGroups: PdResourceGroups;
+  readonly storage: PdStorage;
   private constructor();
   static connect(endpoints: string | readonly string[], options?: PdOptions): Promise<Pd>;
   get clusterId(): bigint;
@@ -501,12 +855,14 @@ export declare class Pd {
   timestampWithin(operation: Operation): Promise<Timestamp>;
   get time(): ClusterTime;
   txnSafePointWithin(operation: Operation): Promise<SnapshotBound>;
+  createBudgets(): ResourceBudgets;
+  get gcSteps(): GcSteps;
   minTimestamp(options?: CallOptions): Promise<Timestamp>;
   externalTimestamp(options?: CallOptions): Promise<Timestamp>;
   setExternalTimestamp(timestamp: Timestamp, options?: CallOptions): Promise<void>;
   members(options?: CallOptions): Promise<readonly PdMember[]>;
   clusterInfo(options?: CallOptions): Promise<PdClusterInfo>;
-  region(key: KeyInput, options?: CallOptions): Promise<PdRegion | undefined>;
+  region(key: KeyInput, options?: PdRegionOptions): Promise<PdRegion | undefined>;
   previousRegion(key: KeyInput, options?: CallOptions): Promise<PdRegion | undefined>;
   regionById(id: RegionId, options?: CallOptions): Promise<PdRegion | undefined>;
   regions(range: RangeInput, options?: PdRegionsOptions): AsyncIterable<PdRegion>;
@@ -515,8 +871,19 @@ export declare class Pd {
   split(keys: readonly KeyInput[], options?: PdSplitOptions): Promise<PdSplit>;
   scatter(ids: readonly RegionId[], options?: PdScatterOptions): Promise<PdScatter>;
   operator(regionId: RegionId, options?: CallOptions): Promise<PdOperator | undefined>;
+  hotRegions(kind: "read" | "write", options?: CallOptions): Promise<PdHotRegion[]>;
+  mergeRegions(source: RegionId, target: RegionId, options?: CallOptions): Promise<void>;
+  moveLeader(regionId: RegionId, storeId: StoreId, options?: CallOptions): Promise<void>;
+  http(method: string, path: string, options?: PdHttpOptions): Promise<unknown>;
   close(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
+}
+export interface PdCircuitBreakerOptions {
+  readonly errorPercent: number;
+  readonly windowMs?: number | undefined;
+  readonly minCallsPerSecond?: number | undefined;
+  readonly coolDownMs?: number | undefined;
+  readonly probes?: number | undefined;
 }
 export interface Plan<O, A> {
   retryRegionErrors(): Plan<O, A>;
@@ -568,7 +935,46 @@ export interface PutOptions extends CallOptions {
 export interface Random {
   next(): number;
 }
+export interface RangeChecksum {
+  readonly checksum: bigint;
+  readonly keys: number;
+  readonly bytes: number;
+  readonly ts: Timestamp;
+}
+export interface RangeChecksumOptions extends CallOptions {
+  readonly timeoutMs?: number | undefined;
+  readonly ts?: Timestamp | undefined;
+}
 export type RangeInput = PrefixInput | BoundsInput;
+export interface RangeProgress {
+  readonly regions: number;
+  readonly tasks: number;
+  readonly keys: number;
+  readonly bytes: number;
+  readonly elapsedMs: number;
+  readonly cursor: string | undefined;
+  readonly totalRegions: number | undefined;
+  readonly remainingMs: number | undefined;
+}
+export interface RangeRunOptions extends CallOptions {
+  readonly timeoutMs?: number | undefined;
+  readonly concurrency?: number | undefined;
+  readonly regionsPerTask?: number | undefined;
+  readonly byBuckets?: boolean | undefined;
+  readonly cursor?: string | undefined;
+  readonly countsRegions?: boolean | undefined;
+  readonly onProgress?: ((progress: RangeProgress) => void) | undefined;
+}
+export interface RangeTally {
+  readonly keys?: number | undefined;
+  readonly bytes?: number | undefined;
+}
+export interface RangeTask {
+  readonly range: KeyRange;
+  readonly regions: number;
+  readonly signal: AbortSignal;
+  count(done: RangeTally): void;
+}
 export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends RawView<K, V> {
   atomic(): AtomicRaw<K, V>;
@@ -597,11 +1003,15 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
   delete(key: KeyIn<K>, options?: CallOptions): Promise<void>;
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
   batchPut(entries: Iterable<PutEntry<K, V>>, options?: PutOptions): Promise<void>;
+  load(
+    entries: AsyncIterable<PutEntry<K, V>> | Iterable<PutEntry<K, V>>,
+    options?: LoadOptions,
+  ): Promise<LoadProgress>;
   batchDelete(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<void>;
   deleteRange(range: RawRange<K>, options?: CallOptions): Promise<void>;
   deletePrefix(prefix: PrefixIn<K>, options?: CallOptions): Promise<void>;
-  scan(range: RawRange<K>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  scanKeys(range: RawRange<K>, options?: ScanOptions): ScanResult<KeyOut<K>>;
+  scan(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scanKeys(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
   batchScan(
     ranges: Iterable<RawRange<K>>,
     options: BatchScanOptions,
@@ -620,6 +1030,8 @@ export declare class ReadDetails {
   get time(): TimeTally;
   get pool(): PoolTally;
   get replicas(): ReplicaTally;
+  get units(): UnitTally;
+  get traffic(): TrafficTally;
   merge(other: ReadDetails): void;
   toJSON(): Record<string, unknown>;
   toString(): string;
@@ -630,20 +1042,23 @@ export declare class ReadDetails {
   }): void;
   addWaits(operation: Operation): void;
   readonly addAnswer: (answer: ReadAnswer) => void;
+  addUnits(units: UnitTally): void;
+  addTraffic(traffic: TrafficTally): void;
   addLocks(count: number, durationMs: number): void;
   addCacheHits(count: number): void;
 }
 export interface ReadLockOptions extends CallOptions {
   readonly waitMs?: number | undefined;
   readonly onlyIfExists?: boolean | undefined;
+  readonly skipLocked?: boolean | undefined;
 }
-export type ReadScanOptions = ScanOptions;
+export type ReadScanOptions<K = never> = ScanOptions<K>;
 export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues> {
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
-  scan(range: RawRange<K>, options?: ReadScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  scanKeys(range: RawRange<K>, options?: ReadScanOptions): ScanResult<KeyOut<K>>;
+  scan(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scanKeys(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
@@ -660,6 +1075,13 @@ export interface ReadonlyKeyMap<V, K = Uint8Array, A = KeyArgument<K>> extends I
   [Symbol.iterator](): IterableIterator<[K, V]>;
 }
 export type RegionId = bigint;
+export interface ReopenRangeOptions extends CallOptions {
+  readonly timeoutMs?: number | undefined;
+  readonly concurrency?: number | undefined;
+}
+export interface ReopenedRange {
+  readonly regions: number;
+}
 export type ReplicaRead = "leader" | "follower" | "mixed" | "prefer-leader" | "learner" | "closest";
 export interface ReplicaReadOptions {
   readonly replicaRead?: ReplicaRead | ((keys: number) => ReplicaRead) | undefined;
@@ -673,9 +1095,14 @@ export interface ReplicaTally {
   readonly staleHits: number;
   readonly staleMisses: number;
 }
+export type RequestLog = "requests" | "reads" | "writes" | "immediately";
 export interface RequestTally {
   readonly count: number;
   readonly totalMs: number;
+}
+export interface RequestTrace {
+  readonly id?: string | Uint8Array | undefined;
+  readonly log?: readonly RequestLog[] | undefined;
 }
 export type ResolveAddress = (address: string, about: {
   readonly kind: "pd" | "store";
@@ -696,6 +1123,9 @@ export interface ResolvingLock {
   readonly key: Uint8Array;
   readonly primary: Uint8Array;
 }
+export interface ResourceControlOptions {
+  readonly version2?: Partial<Version2Weights> | undefined;
+}
 export type ResourceTagger = (request: TaggedRequest) => Uint8Array | undefined;
 export type RetryAdvice = "never" | "call" | "transaction";
 export interface RetryCause {
@@ -704,16 +1134,33 @@ export interface RetryCause {
   readonly waitedMs: number;
 }
 export type Savepoint = BufferCheckpoint;
-export interface ScanOptions extends CallOptions {
+export interface ScanLocksOptions extends CallOptions {
+  readonly maxTs?: Timestamp | undefined;
+}
+export interface ScanOptions<K = never> extends CallOptions {
   readonly limit?: number | undefined;
   readonly reverse?: boolean | undefined;
+  readonly after?: K | undefined;
+  readonly cursor?: string | null | undefined;
   readonly batchSize?: number | undefined;
 }
+export interface ScanPage<T> {
+  readonly items: T[];
+  readonly cursor: string | undefined;
+}
 export declare class ScanResult<T> implements AsyncIterable<T> {
-  constructor(start: () => AsyncGenerator<readonly T[], void, undefined>);
+  constructor(
+    start: (timing: "ahead" | "on-demand") => AsyncGenerator<readonly T[], void, undefined>,
+    parts?: {
+      readonly readPage?: (() => Promise<ScanPage<T>>) | undefined;
+      readonly run?: (<R>(work: () => Promise<R>) => Promise<R>) | undefined;
+    },
+  );
   [Symbol.asyncIterator](): AsyncIterableIterator<T>;
   pages(): AsyncGenerator<readonly T[], void, undefined>;
   toArray(): Promise<T[]>;
+  toPage(): Promise<ScanPage<T>>;
+  mapPages<U>(change: (page: readonly T[]) => readonly U[] | Promise<readonly U[]>): ScanResult<U>;
 }
 export interface ScanTally {
   readonly processedVersions: bigint;
@@ -722,6 +1169,15 @@ export interface ScanTally {
   readonly blockReads: bigint;
   readonly blockReadBytes: bigint;
   readonly blockCacheHits: bigint;
+  readonly skippedKeys: bigint;
+  readonly skippedDeletes: bigint;
+}
+export interface ScatterRangeOptions extends CallOptions {
+  readonly timeoutMs?: number | undefined;
+}
+export interface ScatteredRange {
+  readonly regions: number;
+  readonly failedRegionIds: readonly RegionId[];
 }
 export interface SlowestRequest {
   readonly ms: number;
@@ -736,8 +1192,11 @@ export interface Snapshot<K extends KeyCodec<unknown> = ByteKeys, V extends Code
     keys: Iterable<KeyIn<K>>,
     options?: CallOptions,
   ): Promise<ReadonlyKeyMap<VersionedValue<ValueOut<V>>, KeyOut<K>>>;
-  scan(range: RawRange<K>, options?: SnapshotScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  scanKeys(range: RawRange<K>, options?: SnapshotScanOptions): ScanResult<KeyOut<K>>;
+  scan(
+    range: RawRange<K>,
+    options?: SnapshotScanOptions<KeyIn<K>>,
+  ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scanKeys(range: RawRange<K>, options?: SnapshotScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
@@ -757,7 +1216,7 @@ export interface SnapshotOptions extends CallOptions, ReplicaReadOptions, Contex
   readonly cacheBytes?: number | undefined;
   readonly details?: ReadDetails | undefined;
 }
-export interface SnapshotScanOptions extends ReadScanOptions {
+export interface SnapshotScanOptions<K = never> extends ReadScanOptions<K> {
   readonly sampleStep?: number | undefined;
 }
 export declare class SnapshotTooOldError extends TikvError<"snapshot-too-old"> {
@@ -771,15 +1230,37 @@ export interface SnapshotTooOldErrorOptions extends TikvErrorOptions {
 }
 export interface SpanLike {
   setAttribute(name: string, value: SpanValue): unknown;
-  addEvent?(name: string, attributes?: Record<string, SpanValue>): unknown;
+  addEvent?(name: string, attributes?: Record<string, SpanValue>, time?: number): unknown;
   recordException?(error: Error): unknown;
   setStatus?(status: {
     code: number;
     message?: string;
   }): unknown;
-  end(): void;
+  end(time?: number): void;
+  isRecording?(): boolean;
+  spanContext?(): {
+    readonly traceId: string;
+  };
+}
+export interface SpanStart {
+  kind?: number;
+  attributes?: Record<string, SpanValue>;
+  startTime?: number;
 }
 export type SpanValue = string | number | boolean;
+export interface SplitRange extends ScatteredRange {
+  readonly borders: readonly Uint8Array[];
+}
+export interface SplitRangeOptions extends ScatterRangeOptions {
+  readonly scatter?: boolean | undefined;
+}
+export type SplitTarget = {
+  readonly regions: number;
+  readonly regionBytes?: undefined;
+} | {
+  readonly regionBytes: number;
+  readonly regions?: undefined;
+};
 export interface StatementOptions {
   readonly current?: boolean | undefined;
   readonly maxRuns?: number | undefined;
@@ -789,6 +1270,9 @@ export interface StepTally {
   readonly count: number;
   readonly totalMs: number;
 }
+export type StepTimes = {
+  readonly [S in CallStep]?: number;
+};
 export interface StoreHealth {
   readonly id: StoreId;
   readonly address: string;
@@ -796,6 +1280,18 @@ export interface StoreHealth {
   readonly liveness: Liveness;
 }
 export type StoreId = bigint;
+export interface StoreTimes {
+  readonly method: string;
+  readonly storeId?: bigint | undefined;
+  readonly address: string;
+  readonly regionId?: bigint | undefined;
+  readonly count: number;
+  readonly errors: number;
+  readonly totalMs: number;
+  readonly queueMs: number;
+  readonly connectMs: number;
+  readonly storeMs: number;
+}
 export interface Swap<V> {
   readonly expect: ValueIn<V> | null;
   readonly value: ValueIn<V>;
@@ -825,6 +1321,9 @@ export interface TimeTally {
   readonly waitMs: number;
   readonly processMs: number;
   readonly kvReadMs: number;
+  readonly suspendMs: number;
+  readonly snapshotMs: number;
+  readonly blockReadMs: number;
   readonly rpcMs: number;
 }
 export declare class TimeoutError extends TikvError<"timeout"> {
@@ -846,10 +1345,14 @@ export interface TlsOptions extends TlsMaterial {
   readonly reload?: (() => TlsMaterial | Promise<TlsMaterial>) | undefined;
 }
 export interface TracerLike {
-  startSpan(name: string, options?: {
-    kind?: number;
-    attributes?: Record<string, SpanValue>;
-  }): SpanLike;
+  startSpan(name: string, options?: SpanStart): SpanLike;
+  startActiveSpan?<T>(name: string, options: SpanStart, work: (span: SpanLike) => T): T;
+}
+export interface TrafficTally {
+  readonly sentBytes: number;
+  readonly receivedBytes: number;
+  readonly otherZoneSentBytes: number;
+  readonly otherZoneReceivedBytes: number;
 }
 export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends Reader<K, V>, AsyncDisposable {
@@ -874,6 +1377,16 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
     keys: Iterable<KeyIn<K>>,
     options?: ReadLockOptions,
   ): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
+  scanForUpdate(
+    range: RawRange<K>,
+    options: LockScanOptions<KeyIn<K>>,
+  ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]>;
+  update(
+    key: KeyIn<K>,
+    change: (value: ValueOut<V> | undefined) => Changed<V> | Promise<Changed<V>>,
+    options?: UpdateOptions,
+  ): Promise<ValueOut<V> | undefined>;
+  increment(key: KeyIn<K>, by?: CountOf<V>, options?: UpdateOptions): Promise<CountOf<V>>;
   savepoint(): Savepoint;
   rollbackTo(savepoint: Savepoint): void;
   statement<T>(body: (before: Reader<K, V>) => Promise<T> | T, options?: StatementOptions): Promise<T>;
@@ -881,6 +1394,7 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
   ): Transaction<K2, V2>;
+  ready(options?: CallOptions): Promise<void>;
   commitAfter(ts: Timestamp, options?: {
     readonly timeoutMs?: number | undefined;
   }): void;
@@ -895,6 +1409,8 @@ export declare class TransactionDetails {
   get locks(): number;
   get resolveMs(): number;
   get time(): TimeTally;
+  get units(): UnitTally;
+  get traffic(): TrafficTally;
   get writeTime(): WriteTime;
   get attempts(): number;
   get writtenKeys(): number;
@@ -906,6 +1422,8 @@ export declare class TransactionDetails {
   addMutations(keys: number, bytes: number): void;
   addStep(step: TransactionStep, durationMs: number): void;
   addWaits(operation: Operation): void;
+  addUnits(units: UnitTally): void;
+  addTraffic(traffic: TrafficTally): void;
   addLocks(count: number, durationMs: number): void;
   beginRequest(name: string, { regionId, storeId, now }: {
     readonly regionId: bigint;
@@ -922,9 +1440,11 @@ export type TransactionStep = "begin" | "lock" | "latch" | "commit" | "timestamp
 export interface Transport {
   unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryReply>;
   stream(endpoint: Endpoint, path: string, handlers: StreamHandlers, options: WireOptions): WireStream;
+  http?(endpoint: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpReply>;
   connect(endpoint: Endpoint, deadline: Deadline): Promise<void>;
   closeAddress(address: string, version?: number): void;
   close(): Promise<void>;
+  readonly waitsForEnds?: boolean | undefined;
 }
 export declare class TxnAbortedError extends TikvError<"txn-aborted"> {
   readonly startTs: Timestamp | undefined;
@@ -944,6 +1464,23 @@ export interface UndeterminedErrorOptions extends TikvErrorOptions {
   readonly primary?: Uint8Array | undefined;
   readonly resolve?: ((options?: CallOptions) => Promise<WriteFate>) | undefined;
 }
+export declare class UnfinishedFlashbackError extends UndeterminedError {
+  readonly cursor: string;
+  constructor(message: string, { startTs, cursor, ...options }: UnfinishedFlashbackErrorOptions);
+}
+export interface UnfinishedFlashbackErrorOptions extends TikvErrorOptions {
+  readonly startTs: Timestamp;
+  readonly cursor: string;
+}
+export interface UnitTally {
+  readonly read: number;
+  readonly write: number;
+  readonly version2: number;
+  readonly waitMs: number;
+}
+export interface UpdateOptions extends CallOptions {
+  readonly waitMs?: number | undefined;
+}
 export declare const VERSION: string;
 export type ValueIn<V> = KeyArgument<ValueOf<V>>;
 export type ValueOf<C> = C extends Codec<infer T> ? T : never;
@@ -958,6 +1495,8 @@ export interface ViewCodecs<K, V> {
 }
 export interface ViewOptions extends CallOptions {
   readonly columnFamily?: string | undefined;
+  readonly ttlSeconds?: number | undefined;
+  readonly resourceGroup?: string | undefined;
 }
 export interface WarmUp {
   readonly regions: number;
@@ -965,6 +1504,15 @@ export interface WarmUp {
 }
 export interface WarmUpOptions extends CallOptions {
   readonly ranges?: Iterable<RangeInput> | undefined;
+}
+export interface WatchOptions<V extends Codec<unknown> = ByteValues> {
+  readonly value?: V | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+export interface WatchedState<V = Uint8Array> {
+  readonly ts: Timestamp;
+  readonly entries: ReadonlyKeyMap<V>;
+  readonly changed: readonly Uint8Array[];
 }
 export declare class WriteConflictError extends TikvError<"write-conflict"> {
   readonly key: Uint8Array;
@@ -1012,6 +1560,10 @@ export interface WriteTime {
   readonly throttleMs: number;
   readonly logMs: number;
   readonly applyMs: number;
+  readonly logWaitMs: number;
+  readonly logSyncMs: number;
+  readonly applyWaitMs: number;
+  readonly applyWriteMs: number;
 }
 export declare function compareBytes(a: Uint8Array, b: Uint8Array): number;
 export declare function connect(

@@ -34,6 +34,7 @@ export declare const bytes: PrefixKeyCodec<Uint8Array>;
 export declare const float64: KeyCodec<number>;
 export declare const int64: KeyCodec<bigint>;
 export declare function json<T>(): Codec<T>;
+export declare function structured<T>(): Codec<T>;
 export declare function toKeyRange<C extends KeyCodec<unknown>>(codec: C, input: RangeInputOf<C>): KeyRange;
 export declare function tuple<T extends readonly TupleItem[]>(): PrefixKeyCodec<T, TuplePrefix<T>>;
 export declare const uint64: KeyCodec<bigint>;

@@ -87,15 +87,37 @@ import type {
   AssertionFailedError,
   CommandName,
   DeadlockError,
+  DeletedRange,
+  DeleteRangeOptions,
+  DestroyedRange,
+  DestroyRangeOptions,
+  DialTarget,
+  FlashbackOptions,
+  FlashbackResult,
   KeyExistsError,
   LockWaitTimeoutError,
+  RangeChecksum,
+  RangeChecksumOptions,
+  RangeInput,
+  RangeProgress,
+  RangeRunOptions,
+  RangeTask,
+  ReopenedRange,
+  ReopenRangeOptions,
+  ScatteredRange,
+  ScatterRangeOptions,
   SnapshotTooOldError,
+  SplitRange,
+  SplitRangeOptions,
+  SplitTarget,
   TimeoutError,
   Timestamp,
+  Transport,
   TxnAbortedError,
   UndeterminedError,
   WriteConflictError,
 } from "./client.d.ts";
+import type { Http2TransportOptions } from "./connect-node.d.ts";
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 
 export interface DataErrors {
@@ -108,6 +130,20 @@ export interface DataErrors {
   "snapshot-too-old": SnapshotTooOldError;
   "key-exists": KeyExistsError;
   "assertion-failed": AssertionFailedError;
+}
+export interface Ranges {
+  run(
+    range: RangeInput,
+    work: (task: RangeTask) => Promise<unknown> | unknown,
+    options?: RangeRunOptions,
+  ): Promise<RangeProgress>;
+  destroy(range: RangeInput, options?: DestroyRangeOptions): Promise<DestroyedRange>;
+  delete(range: RangeInput, options?: DeleteRangeOptions): Promise<DeletedRange>;
+  split(range: RangeInput, into: SplitTarget, options?: SplitRangeOptions): Promise<SplitRange>;
+  scatter(range: RangeInput, options?: ScatterRangeOptions): Promise<ScatteredRange>;
+  checksum(range: RangeInput, options?: RangeChecksumOptions): Promise<RangeChecksum>;
+  flashback(range: RangeInput, options: FlashbackOptions): Promise<FlashbackResult>;
+  reopen(range: RangeInput, options?: ReopenRangeOptions): Promise<ReopenedRange>;
 }
 export declare class Reader {}
 export interface CommandTypes {
@@ -184,6 +220,7 @@ export interface CommandTypes {
   >;
   Empty: Generated<typeof BatchCommandsEmptyRequestSchema, typeof BatchCommandsEmptyResponseSchema>;
 }
+export type TransportMaker = (options: Http2TransportOptions) => Transport | Promise<Transport>;
 export declare class PdMeta {}
 export declare class Operation {}
 export interface ClusterTime {
@@ -194,6 +231,11 @@ export interface SnapshotBound {
   readonly ts: Timestamp;
   readonly isCollecting: boolean;
 }
+export declare class ResourceBudgets {}
+export interface GcSteps {
+  readonly calls: GcCalls;
+  readonly scope: GcScope;
+}
 export interface DetailedReply extends RegionReply {
   execDetailsV2Bytes: Uint8Array | undefined;
 }
@@ -201,6 +243,17 @@ export interface ReadAnswer {
   readonly isLeader: boolean;
   readonly isStale: boolean;
   readonly isFirst: boolean;
+}
+export interface Version2Weights {
+  readonly scale: number;
+  readonly write: number;
+  readonly writeByte: number;
+  readonly key: number;
+  readonly batchKey: number;
+  readonly cacheMiss: number;
+  readonly round: number;
+  readonly row: number;
+  readonly answerByte: number;
 }
 export interface BufferCheckpoint {
   readonly position: number;
@@ -240,9 +293,22 @@ export interface WireStream {
   end(): void;
   cancel(cause: unknown): void;
 }
+export interface HttpRequest {
+  readonly method: string;
+  readonly target: string;
+  readonly body?: Uint8Array | undefined;
+}
+export interface HttpReply {
+  readonly status: number;
+  readonly body: Uint8Array;
+}
 export declare class Deadline {}
 export type BodyOf<C extends CommandName> = CommandTypes[C]["body"];
 export type ReplyOf<C extends CommandName> = CommandTypes[C]["reply"];
+export interface ListenTlsOptions extends Pick<TlsMaterial, "ca" | "cert" | "key"> {
+  readonly requireClientCertificate?: boolean | undefined;
+}
+export type Callback<T> = (error: unknown, result?: T) => void;
 export type Service = (call: ServerCall) => ServerHandlers | undefined;
 export interface Listener {
   readonly address: string;
@@ -254,6 +320,13 @@ export interface Lag {
   readonly sinceMs: number;
   readonly sinceTs: bigint;
 }
+export interface TlsOptions extends TlsMaterial {
+  readonly reload?: (() => TlsMaterial | Promise<TlsMaterial>) | undefined;
+}
+export type ResolveEndpoint = (address: string, about: {
+  readonly kind: Endpoint["kind"];
+}) => DialTarget | Promise<DialTarget>;
+export type DialWatcher = (address: string) => (failure: Error | undefined) => void;
 export interface Pair<I, O> {
   readonly body: I;
   readonly reply: O;
@@ -404,6 +477,11 @@ export interface RawScanBody {
 export interface RawScanReply extends RegionReply {
   kvs: KvPairReply[];
 }
+export declare class GcCalls {}
+export interface GcScope {
+  readonly keyspaceId: number;
+  readonly isGlobal?: boolean | undefined;
+}
 export interface RegionReply {
   regionError: Error | undefined;
 }
@@ -437,8 +515,16 @@ export interface WireStatus {
   readonly origin: "peer" | "transport" | "caller";
   readonly isMaybeExecuted: boolean;
   readonly isTlsFailure?: boolean | undefined;
+  readonly isAbsent?: boolean | undefined;
   readonly cause?: unknown;
   readonly connection?: ConnectionId | undefined;
+}
+export interface TlsMaterial {
+  readonly ca?: string | Uint8Array | undefined;
+  readonly cert?: string | Uint8Array | undefined;
+  readonly key?: string | Uint8Array | undefined;
+  readonly serverName?: string | undefined;
+  readonly dangerouslyDisableVerification?: boolean | undefined;
 }
 export interface ServerCall {
   readonly path: string;

@@ -3,7 +3,18 @@
 
 import type { Command, CommandName } from "./client.d.ts";
 import type { BodyOf, ReplyOf } from "./internal.d.ts";
-export { Command, CommandName, Kv, Plan, PlanStart, ScanResult } from "./client.d.ts";
+export {
+  Command,
+  CommandName,
+  Kv,
+  Plan,
+  PlanStart,
+  RangeProgress,
+  RangeRunOptions,
+  RangeTally,
+  RangeTask,
+  ScanResult,
+} from "./client.d.ts";
 
 export type Commands = {
   readonly [C in CommandName]: Command<BodyOf<C>, ReplyOf<C>>;

@@ -3,10 +3,10 @@
 
 import type { ErrorSchema } from "../../../gen/errorpb_pb.ts";
 import type { KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
-import type { Clock, Environment, KeyInput, Random, Transport } from "./client.d.ts";
+import type { ApiVersionInput, Clock, Environment, KeyInput, Random, Transport } from "./client.d.ts";
 import type { Lag, Listener, Service } from "./internal.d.ts";
 import type { MessageInitShape } from "@bufbuild/protobuf";
-export { KeyInput } from "./client.d.ts";
+export { ApiVersionInput, KeyInput } from "./client.d.ts";
 export { ManualClock, SeededRandom } from "./testing.d.ts";
 
 export type ApiVersion = "v1" | "v1ttl" | "v2";
@@ -21,6 +21,9 @@ export interface ClusterLimits {
 }
 export type ClusterMode = "raw" | "txn";
 export type CrashAction = "stop" | "restart" | "refuse";
+export interface ElectionOptions {
+  readonly electionMs?: number | undefined;
+}
 export type FaultEffect = {
   readonly type: "delay";
   readonly ms: number;
@@ -96,6 +99,14 @@ export declare class Faults {
   clear(): void;
   plan(target: () => FaultTarget): FaultPlan | undefined;
 }
+export interface FeedTrouble {
+  readonly scanMs?: number | undefined;
+  readonly repeats?: number | undefined;
+  readonly fallbacks?: number | undefined;
+  readonly freezes?: number | undefined;
+  readonly congestions?: number | undefined;
+  readonly busy?: number | undefined;
+}
 export interface KeyOptions {
   readonly isEncoded?: boolean | undefined;
   readonly keyspace?: string | undefined;
@@ -107,6 +118,13 @@ export interface Keyspace {
   readonly createdAt: bigint;
   readonly stateChangedAt: bigint;
   readonly config: Readonly<Record<string, string>>;
+}
+export interface KeyspaceGroup {
+  readonly id: number;
+  readonly keyspaces: ReadonlySet<number>;
+  readonly members: readonly string[];
+  readonly primary: string | undefined;
+  readonly isMerging: boolean;
 }
 export type LinkState = "up" | "refusing" | "silent";
 export type MaxTsAction = "panic" | "error" | "log";
@@ -142,6 +160,7 @@ export interface Peer {
 }
 export type PeerRole = "voter" | "learner";
 export declare class Playground implements AsyncDisposable {
+  readonly services: ServiceControl;
   private constructor();
   static start(options?: PlaygroundOptions): Promise<Playground>;
   get network(): MemoryNetwork;
@@ -164,6 +183,7 @@ export declare class Playground implements AsyncDisposable {
   dropLeader(region: KeyInput | bigint, options?: KeyOptions): Promise<void>;
   addPeer(region: KeyInput | bigint, storeId: bigint, role?: PeerRole): Promise<void>;
   removePeer(region: KeyInput | bigint, storeId: bigint): Promise<void>;
+  cutBuckets(region: KeyInput | bigint, keys: readonly KeyInput[], options?: KeyOptions): Promise<void>;
   freezePdRegions(isFrozen: boolean): void;
   stopStore(id: bigint, options?: {
     readonly electsLeaders?: boolean;
@@ -180,6 +200,7 @@ export declare class Playground implements AsyncDisposable {
   cutStore(id: bigint): void;
   fillDisk(id: bigint, isFull?: boolean): void;
   losePessimisticLocks(region: KeyInput | bigint, options?: KeyOptions): void;
+  troubleFeeds(trouble: FeedTrouble): void;
   setSlowScore(id: bigint, score: number): void;
   setBusy(id: bigint, estimatedWaitMs: number): void;
   lagStore(id: bigint, ms: number): void;
@@ -190,10 +211,12 @@ export declare class Playground implements AsyncDisposable {
   stopPd(name: string): Promise<void>;
   startPd(name: string): Promise<void>;
   cutPd(name: string): void;
+  compactPdStorage(): void;
   stallTso(ms: number): void;
   jumpTso(ms: number): void;
   createKeyspace(name: string, options?: {
     readonly id?: number;
+    readonly config?: Readonly<Record<string, string>>;
   }): Keyspace;
   close(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
@@ -209,10 +232,12 @@ export interface PlaygroundOptions {
   readonly stores?: number | undefined;
   readonly replicas?: number | undefined;
   readonly pdMembers?: 1 | 3 | undefined;
-  readonly apiVersion?: ApiVersion | undefined;
+  readonly services?: PlaygroundServices | undefined;
+  readonly apiVersion?: ApiVersionInput | undefined;
   readonly mode?: ClusterMode | undefined;
   readonly keyspaces?: readonly string[] | undefined;
   readonly splitKeys?: readonly KeyInput[] | undefined;
+  readonly spreadsRegions?: boolean | undefined;
   readonly environment?: Environment | undefined;
   readonly clock?: Clock | undefined;
   readonly seed?: number | undefined;
@@ -223,6 +248,7 @@ export interface PlaygroundOptions {
   readonly crashAction?: CrashAction | undefined;
   readonly onCrash?: ((crash: StoreCrash) => void) | undefined;
   readonly maxTsAction?: MaxTsAction | undefined;
+  readonly feedIntervalMs?: number | undefined;
 }
 export interface PlaygroundPorts {
   readonly pdPort?: number | undefined;
@@ -230,6 +256,11 @@ export interface PlaygroundPorts {
   readonly host?: string | undefined;
   readonly advertiseHost?: string | undefined;
   readonly tls?: PlaygroundTls | undefined;
+}
+export interface PlaygroundServices {
+  readonly tso?: number | undefined;
+  readonly resourceManagers?: number | undefined;
+  readonly routers?: number | undefined;
 }
 export interface PlaygroundTls {
   readonly cert: string | Uint8Array;
@@ -248,6 +279,28 @@ export interface Region {
   readonly term: bigint;
 }
 export type RegionErrorInit = MessageInitShape<typeof ErrorSchema>;
+export declare class ServiceControl {
+  private constructor();
+  servers(): readonly Readonly<ServiceServer>[];
+  groups(): readonly KeyspaceGroup[];
+  stop(name: string, options?: ElectionOptions): Promise<void>;
+  start(name: string): Promise<void>;
+  cut(name: string): void;
+  movePrimary(groupId?: number, to?: string, options?: ElectionOptions): Promise<void>;
+  splitGroup(keyspaces: readonly string[]): number;
+  mergeGroup(groupId: number, options?: {
+    readonly mergeMs?: number;
+  }): Promise<void>;
+}
+export type ServiceKind = "tso" | "resource_manager" | "router";
+export interface ServiceServer {
+  readonly kind: ServiceKind;
+  readonly id: bigint;
+  readonly name: string;
+  url: string;
+  address: string;
+  isRunning: boolean;
+}
 export interface StoreCrash {
   readonly storeId: bigint;
   readonly method: string;

@@ -5,9 +5,11 @@ import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type {
   CallOptions,
   KeyInput,
+  RangeInput,
   ResolvedLocks,
   ResolveLocksOptions,
   ResolvingLock,
+  ScanLocksOptions,
   Timestamp,
   WriteFate,
 } from "./client.d.ts";
@@ -16,17 +18,37 @@ export {
   BeginOptions,
   ByteKeys,
   ByteValues,
+  Change,
+  Changed,
+  ChangeEvent,
+  Changes,
+  ChangesOptions,
   CommitInfo,
   CommitLag,
   CommitPath,
   CommitResult,
   CommitWaitOptions,
   ContextOptions,
+  CountOf,
+  DeletedRange,
+  DeleteRangeOptions,
+  DestroyedRange,
+  DestroyRangeOptions,
+  GcKeep,
+  GcOptions,
+  GcProgress,
+  GcResult,
+  HeldHistory,
+  HoldHistoryOptions,
   InsertOptions,
   IsolationLevel,
+  KeyHistory,
   KeyIn,
+  KeyLock,
   KeyOut,
+  KeyVersion,
   LockOptions,
+  LockScanOptions,
   PlannedWrite,
   PoolTally,
   RawRange,
@@ -43,6 +65,8 @@ export {
   ResolvingLock,
   ResourceTagger,
   Savepoint,
+  ScanLocksOptions,
+  ScanPage,
   ScanResult,
   ScanTally,
   SlowestRequest,
@@ -53,15 +77,20 @@ export {
   StepTally,
   TaggedRequest,
   TimeTally,
+  TrafficTally,
   Transaction,
   TransactionDetails,
   TransactionOptions,
   TransactionStateName,
   TransactionStep,
+  UnitTally,
+  UpdateOptions,
   ValueIn,
   ValueOut,
   VersionedValue,
   ViewCodecs,
+  WatchedState,
+  WatchOptions,
   WriteTally,
   WriteTime,
 } from "./client.d.ts";
@@ -73,4 +102,11 @@ export interface Locks {
     readonly primary: KeyInput;
   }, options?: CallOptions): Promise<WriteFate>;
   resolve(locks: Iterable<LockInfo>, options?: ResolveLocksOptions): Promise<ResolvedLocks>;
+  scan(range: RangeInput, options?: ScanLocksOptions): AsyncGenerator<LockInfo, void, undefined>;
+}
+export interface PipelinedOptions {
+  readonly flushBytes?: number | undefined;
+  readonly flushConcurrency?: number | undefined;
+  readonly resolveConcurrency?: number | undefined;
+  readonly writeThrottleRatio?: number | undefined;
 }

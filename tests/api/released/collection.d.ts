@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+// Written by `deno task api`. Do not edit.
+
+import type {
+  AtomicRaw,
+  CallOptions,
+  Changed,
+  Codec,
+  Entry,
+  KeyCodec,
+  KeyExistsError,
+  KeyExistsErrorOptions,
+  KeyIn,
+  KeyInput,
+  KeyOut,
+  PrefixKeyCodec,
+  Raw,
+  RawRange,
+  Reader,
+  ScanOptions,
+  ScanResult,
+  Transaction,
+  UpdateOptions,
+  ValueIn,
+  ValueOf,
+  ValueOut,
+  ViewCodecs,
+} from "./client.d.ts";
+import type { TupleItem, TuplePrefix } from "./codec.d.ts";
+
+export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> {
+  in(txn: ViewsOf<Transaction>): CollectionWriter<K, V, I, U>;
+  in(raw: WithoutIndexes<I, U, ViewsOf<AtomicRaw>>): AtomicRaw<K, V>;
+  in(raw: WithoutIndexes<I, U, ViewsOf<Raw>>): Raw<K, V>;
+  in(reader: ReaderViews): CollectionReader<K, V, I, U>;
+  reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexProgress>;
+}
+export interface CollectionOptions<K, V, I, U> {
+  readonly prefix: KeyInput;
+  readonly key: K;
+  readonly value: V;
+  readonly indexes?: I | undefined;
+  readonly unique?: U | undefined;
+  readonly indexPrefix?: KeyInput | undefined;
+}
+export type CollectionReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> =
+  & EntryReader<K, V>
+  & IndexReaders<K, V, I, U>;
+export type CollectionWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> =
+  & EntryWriter<K, V>
+  & IndexReaders<K, V, I, U>;
+export type EntryOf<C> = C extends Collection<infer _K, infer V, infer _I, infer _U> ? ValueOf<V> : never;
+export type EntryReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> = Pick<
+  Reader<K, V>,
+  "get" | "has" | "batchGet" | "scan" | "scanKeys"
+>;
+export interface EntryWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>>
+  extends EntryReader<K, V> {
+  put(key: KeyIn<K>, value: ValueIn<V>, options?: UpdateOptions): Promise<void>;
+  insert(key: KeyIn<K>, value: ValueIn<V>, options?: UpdateOptions): Promise<void>;
+  update(
+    key: KeyIn<K>,
+    change: (value: ValueOut<V> | undefined) => Changed<V> | Promise<Changed<V>>,
+    options?: UpdateOptions,
+  ): Promise<ValueOut<V> | undefined>;
+  delete(key: KeyIn<K>, options?: UpdateOptions): Promise<void>;
+}
+export type Given<I> = string extends keyof I ? NoIndexes : I;
+export type IndexRange<F> = PartsOf<F> extends infer P extends readonly TupleItem[]
+  ? RawRange<PrefixKeyCodec<P, TuplePrefix<P>>>
+  : never;
+export interface IndexReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, F> {
+  find(value: IndexedBy<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scan(range: IndexRange<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scanKeys(range: IndexRange<F>, options?: ScanOptions): ScanResult<KeyOut<K>>;
+}
+export type IndexReaders<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> =
+  & {
+    readonly [N in keyof I]: IndexReader<K, V, I[N]>;
+  }
+  & {
+    readonly [N in keyof U]: UniqueIndexReader<K, V, U[N]>;
+  };
+export type IndexValue = TupleItem | readonly [TupleItem, ...TupleItem[]] | undefined;
+export type IndexedBy<F> = F extends (value: never) => infer R ? Exclude<R, undefined> : never;
+export type Indexes<T> = Readonly<Record<string, (value: T) => IndexValue>>;
+export type NoIndexes = Readonly<Record<never, never>>;
+export type PartsOf<F> = IndexedBy<F> extends readonly TupleItem[] ? IndexedBy<F> : [IndexedBy<F>];
+export interface ReaderViews extends ViewsOf<Reader> {
+  readonly checksum?: undefined;
+}
+export interface ReindexOptions extends CallOptions {
+  readonly within?: KeyInput | undefined;
+  readonly onProgress?: ((progress: ReindexProgress) => void) | undefined;
+}
+export interface ReindexProgress {
+  readonly entries: number;
+  readonly added: number;
+  readonly removed: number;
+}
+export interface TransactionRunner {
+  transaction<T>(body: (txn: Transaction) => Promise<T> | T, options?: CallOptions): Promise<T>;
+  snapshot(options?: CallOptions): Promise<Reader>;
+}
+export declare class UniqueIndexError extends KeyExistsError {
+  readonly index: string;
+  constructor(message: string, options: UniqueIndexErrorOptions);
+}
+export interface UniqueIndexErrorOptions extends KeyExistsErrorOptions {
+  readonly index: string;
+}
+export interface UniqueIndexReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, F>
+  extends IndexReader<K, V, F> {
+  get(value: IndexedBy<F>, options?: CallOptions): Promise<Entry<KeyOut<K>, ValueOut<V>> | undefined>;
+}
+export interface ViewsOf<T> {
+  sub(prefix: KeyInput, codecs: ViewCodecs<PrefixKeyCodec<Uint8Array>, Codec<Uint8Array>>): T;
+}
+export type WithoutIndexes<I, U, T> = [keyof I | keyof U] extends [never] ? T : never;
+export declare function defineCollection<
+  K extends KeyCodec<unknown>,
+  V extends Codec<unknown>,
+  I extends Indexes<ValueOf<V>>,
+  U extends Indexes<ValueOf<V>>,
+>(options: CollectionOptions<K, V, I, U>): Collection<K, V, Given<I>, Given<U>>;

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+// Written by `deno task api`. Do not edit.
+
+import type {
+  CallOptions,
+  Codec,
+  Entry,
+  Environment,
+  KeyCodec,
+  KeyIn,
+  KeyInput,
+  KeyOut,
+  RawRange,
+  Reader,
+  ReadonlyKeyMap,
+  ScanResult,
+  Timestamp,
+  Transaction,
+  ValueIn,
+  ValueOut,
+} from "./client.d.ts";
+
+export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
+  in(txn: Transaction): ExpiringWriter<K, V>;
+  in(snapshot: ExpiringViews): ExpiringReader<K, V>;
+  get(client: NewestClient, key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
+  sweep(client: SweepClient, options?: SweepOptions): Promise<SweepResult>;
+  startSweeper(client: SweepClient, options?: SweeperOptions): Sweeper;
+}
+export interface ExpiringOptions<K, V> {
+  readonly prefix: KeyInput;
+  readonly key: K;
+  readonly value: V;
+  readonly indexPrefix?: KeyInput | undefined;
+}
+export interface ExpiringReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
+  get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
+  has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
+  batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
+  scan(range: RawRange<K>, options?: ExpiringScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  expiresAtMs(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined>;
+}
+export interface ExpiringScanOptions extends CallOptions {
+  readonly limit?: number | undefined;
+  readonly reverse?: boolean | undefined;
+  readonly batchSize?: number | undefined;
+}
+export type ExpiringViews = Reader & {
+  readonly ts: Timestamp;
+};
+export interface ExpiringWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>>
+  extends ExpiringReader<K, V> {
+  put(key: KeyIn<K>, value: ValueIn<V>, options?: ExpiryOptions): void;
+  touch(key: KeyIn<K>, options: ExpiryOptions & CallOptions): Promise<boolean>;
+  delete(key: KeyIn<K>): void;
+}
+export interface ExpiryOptions {
+  readonly ttlMs?: number | undefined;
+  readonly expiresAtMs?: number | undefined;
+}
+export interface NewestClient {
+  snapshot(options?: {
+    readonly ts?: "latest" | undefined;
+  }): Promise<ExpiringViews>;
+}
+export interface SweepClient {
+  transaction<T>(
+    body: (txn: Transaction) => Promise<T> | T,
+    options?: CallOptions & {
+      readonly maxAttempts?: number;
+    },
+  ): Promise<T>;
+}
+export interface SweepOptions extends CallOptions {
+  readonly within?: KeyInput | undefined;
+}
+export interface SweepResult {
+  readonly removed: number;
+}
+export interface Sweeper extends AsyncDisposable {
+  close(): Promise<void>;
+}
+export interface SweeperOptions extends SweepOptions {
+  readonly everyMs?: number | undefined;
+  readonly onError?: ((error: unknown) => void) | undefined;
+  readonly environment?: Environment | undefined;
+}
+export declare function defineExpiring<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
+  options: ExpiringOptions<K, V>,
+): Expiring<K, V>;
