@@ -42,7 +42,7 @@ export function txnChangeSuite(backend: Backend): void {
           const sums = await Promise.all([1, 2, 3, 4].map(() => counts.increment("a")));
           assert.deepEqual(sums.toSorted(), [1n, 2n, 3n, 4n]);
           const slowly = async (value: bigint = 0n): Promise<bigint> => {
-            await new Promise((resolve) => setTimeout(resolve, 1));
+            await client.pd.timestamp();
             return value + 1n;
           };
           await Promise.all([1, 2, 3].map(() => counts.update("a", slowly)));

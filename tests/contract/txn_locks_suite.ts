@@ -30,14 +30,12 @@ async function lockingTxn({ client, prefix }: Pick<Scene, "client" | "prefix">):
   return { txn, view: txn.sub(prefix) };
 }
 
-/** Whether a promise is still pending after others had time to settle. */
-async function isPending(promise: Promise<unknown>, ms = 60): Promise<boolean> {
-  const late = Symbol();
-  const first = await Promise.race([
-    promise.then(() => undefined, () => undefined),
-    new Promise((resolve) => setTimeout(() => resolve(late), ms)),
-  ]);
-  return first === late;
+/** Whether a call is still pending after more round trips than it would need if nothing blocked it. */
+async function isPending(scene: Scene, call: Promise<unknown>): Promise<boolean> {
+  let isSettled = false;
+  call.finally(() => isSettled = true).catch(() => {});
+  for (let i = 0; i < 10; i++) await (await scene.client.snapshot()).get(`${scene.prefix}unrelated`);
+  return !isSettled;
 }
 
 /** Registers the tests of locks. */
@@ -76,7 +74,7 @@ export function txnLocksSuite(backend: Backend): void {
       // Reads do not wait for it.
       assert.deepEqual(await allOf(scene), { a: "2", b: "2" });
       const writing = write(scene, { a: "3" });
-      assert.equal(await isPending(writing), true);
+      assert.equal(await isPending(scene, writing), true);
       view.put("a", "mine");
       await txn.commit();
       await writing;
@@ -93,14 +91,23 @@ export function txnLocksSuite(backend: Backend): void {
       await write(scene, { a: "1" });
       const holder = await lockingTxn(scene);
       await holder.view.lock(["a"]);
-      const waiter = await lockingTxn(scene);
-      for (const waitMs of [0, 150]) {
-        const start = performance.now();
+      const waits: bigint[] = [];
+      const client = await scene.connect({
+        interceptors: [(call, next) => {
+          if (call.method === "KvPessimisticLock") {
+            waits.push((call.request as { waitTimeout: bigint }).waitTimeout);
+          }
+          return next(call);
+        }],
+      });
+      const waiter = await lockingTxn({ ...scene, client });
+      await client.warmUp({ ranges: [{ prefix: scene.prefix }] });
+      for (const waitMs of [0, 500]) {
+        waits.length = 0;
         const error = await rejectsKind(waiter.view.getForUpdate("a", { waitMs }), "lock-wait-timeout");
-        const elapsed = performance.now() - start;
-        assert.ok(elapsed >= waitMs - 1, `${waitMs}: ${elapsed}`);
-        // A store that is told to wait 0 waits a second.
-        assert.ok(elapsed < waitMs + 800, `${waitMs}: ${elapsed}`);
+        // -1 means no wait. 0 would select the store's default of one second.
+        assert.ok(waits.length > 0 && waits.every((wait) => wait !== 0n && wait <= waitMs), `${waits}`);
+        assert.equal(waits.some((wait) => wait > 0n), waitMs > 0);
         assert.ok(error instanceof LockWaitTimeoutError);
         assert.equal(text(error.key), `${scene.prefix}a`);
         assert.equal(error.lockTs, holder.txn.startTs);
@@ -124,12 +131,12 @@ export function txnLocksSuite(backend: Backend): void {
       first.view.put("a", "2");
       const second = await lockingTxn(scene);
       const getting = second.view.getForUpdate("a");
-      assert.equal(await isPending(getting), true);
+      assert.equal(await isPending(scene, getting), true);
       await first.txn.commit();
       assert.equal(text(await getting), "2");
       const third = await lockingTxn({ ...scene, client: await scene.connect() });
       const locking = third.view.batchGetForUpdate(["b", "a"], { waitMs: 10_000 });
-      assert.equal(await isPending(locking), true);
+      assert.equal(await isPending(scene, locking), true);
       await second.txn.rollback();
       assert.deepEqual(entriesOf(await locking), { a: "2", b: "1" });
       await third.txn.rollback();
@@ -179,7 +186,7 @@ export function txnLocksSuite(backend: Backend): void {
       await one.view.lock(["a"]);
       await two.view.lock(["z"]);
       const waiting = one.view.getForUpdate("z");
-      assert.equal(await isPending(waiting), true);
+      assert.equal(await isPending(scene, waiting), true);
       const error = await rejectsKind(two.view.getForUpdate("a"), "deadlock");
       assert.ok(error instanceof DeadlockError);
       assert.equal(error.retry, "transaction");
@@ -206,6 +213,7 @@ export function txnLocksSuite(backend: Backend): void {
       await splitAt(scene, "m");
       await write(scene, { a: "0", z: "0" });
       let deadlocks = 0;
+      const taken = new Set<string>();
       const add = (keys: readonly string[]): Promise<void> =>
         scene.client.transaction(async (txn) => {
           const view = txn.sub(scene.prefix);
@@ -216,7 +224,8 @@ export function txnLocksSuite(backend: Backend): void {
             });
             view.put(key, String(Number(text(found)) + 1));
             // The other one gets its first key meanwhile.
-            await new Promise((resolve) => setTimeout(resolve, 20));
+            taken.add(key);
+            await until(() => taken.size === 2, "both keys are locked");
           }
         }, { mode: "pessimistic", maxAttempts: 100 });
       await Promise.all([
@@ -397,9 +406,9 @@ export function txnLocksSuite(backend: Backend): void {
       const writer = await lockingTxn(scene);
       await rejectsKind(writer.view.lock(["a"], { waitMs: 0 }), "lock-wait-timeout");
       const getting = writer.view.getForUpdate("a");
-      assert.equal(await isPending(getting), true);
+      assert.equal(await isPending(scene, getting), true);
       await holders[0]?.txn.rollback();
-      assert.equal(await isPending(getting), true);
+      assert.equal(await isPending(scene, getting), true);
       holders[1]?.view.put("y", "1");
       await holders[1]?.txn.commit();
       assert.equal(text(await getting), "1");
@@ -428,8 +437,8 @@ export function txnLocksSuite(backend: Backend): void {
       await view.lock(["a", "b"]);
       const other = await lockingTxn(scene);
       await until(() => beats >= 3, "heartbeats are sent", 5_000);
-      // It is time that is tested: without the heartbeats the locks would have ended by now.
-      await new Promise((resolve) => setTimeout(resolve, 300));
+      const expiry = txn.startTs + (700n << 18n);
+      await until(async () => await client.pd.timestamp() > expiry, "the locks' initial TTL has expired");
       await rejectsKind(other.view.lock(["b"], { waitMs: 0 }), "lock-wait-timeout");
       view.put("b", "1");
       await txn.commit();

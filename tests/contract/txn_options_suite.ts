@@ -132,11 +132,20 @@ export function txnOptionsSuite(backend: Backend): void {
       await vanish(scene, { before: { KvCommit: 0 }, ttlMs: 60_000 }, async (client) => {
         await client.transaction((txn) => txn.sub(scene.prefix).put("a", "2"), { commit: "2pc" });
       });
-      const start = performance.now();
-      const txn = await scene.client.begin({ onLock: "conflict" });
+      const methods: string[] = [];
+      const client = await scene.connect({
+        interceptors: [(call, next) => {
+          methods.push(call.method);
+          return next(call);
+        }],
+      });
+      const txn = await client.begin({ onLock: "conflict" });
       txn.sub(scene.prefix).put("a", "3");
       await rejectsKind(txn.commit(), "write-conflict");
-      assert.ok(performance.now() - start < 3_000, "the lock was waited for");
+      assert.ok(
+        methods.includes("KvPrewrite") && !methods.includes("KvCheckTxnStatus"),
+        "the lock was waited for",
+      );
       assert.deepEqual(await lockedKeys(scene), ["a"]);
     },
   );

@@ -8,6 +8,7 @@ import {
   advanceSafePoint,
   allOf,
   entriesOf,
+  livingFor,
   lockedKeys,
   namesOf,
   now,
@@ -105,7 +106,7 @@ export function txnReadsSuite(backend: Backend): void {
       await write(scene, { a: "1", z: "1" });
       const held: (() => void)[] = [];
       const slow = await scene.connect({
-        interceptors: [async (call, next) => {
+        interceptors: [livingFor(60_000), async (call, next) => {
           if (call.method === "KvCommit") await new Promise<void>((resolve) => held.push(resolve));
           return await next(call);
         }],
@@ -114,12 +115,11 @@ export function txnReadsSuite(backend: Backend): void {
       for (const key of ["a", "z"]) txn.sub(scene.prefix).put(key, "2");
       const committing = txn.commit();
       await until(() => held.length > 0, "the commit is sent");
-      const start = performance.now();
       const snapshot = await now(scene);
       assert.equal(text(await snapshot.get("a")), "1");
       assert.equal(text(await (await now(scene)).get("z")), "1");
       assert.deepEqual(entriesOf(await (await now(scene)).scan({}).toArray()), { a: "1", z: "1" });
-      assert.ok(performance.now() - start < 2_000, "the readers have waited for the lock");
+      assert.deepEqual(await lockedKeys(scene), ["a", "z"], "the readers have waited for the lock");
       const release = setInterval(() => held.splice(0).forEach((resolve) => resolve()), 5);
       const { commitTs } = await committing;
       assert.ok(commitTs !== undefined && commitTs > snapshot.ts, "it was committed in a reader's past");

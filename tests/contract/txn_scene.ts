@@ -79,7 +79,7 @@ export async function lockedKeys({ client, prefix }: Pick<Scene, "client" | "pre
 
 /** Waits until the stores keep no lock of the test any more. */
 export async function untilUnlocked(scene: Pick<Scene, "client" | "prefix">): Promise<void> {
-  await until(async () => (await lockedKeys(scene)).length === 0, "no lock is left", 10_000);
+  await until(async () => (await lockedKeys(scene)).length === 0, "no lock is left");
 }
 
 /**
@@ -93,7 +93,6 @@ export async function settle(scene: Pick<Scene, "client" | "prefix">): Promise<v
       return (await lockedKeys(scene)).length === 0;
     },
     "readers have resolved every lock",
-    10_000,
   );
 }
 

@@ -104,11 +104,14 @@ export function txnTroubleSuite(backend: Backend): void {
     {},
     async (scene) => {
       await write(scene, OLD);
+      const earlier = await scene.client.pd.timestamp();
       await vanish(scene, { before: { KvCommit: 0 }, ttlMs: 1_500 }, rewrite(scene, "2pc"));
-      const start = performance.now();
       await write(scene, { a: "later" });
-      const elapsed = performance.now() - start;
-      assert.ok(elapsed > 300, `it has waited ${elapsed} ms only`);
+      const expiry = earlier + (1_500n << 18n);
+      assert.ok(
+        await scene.client.pd.timestamp() >> 18n >= expiry >> 18n,
+        "the lock was removed before it expired",
+      );
       assert.deepEqual(await allOf(scene), { ...OLD, a: "later" });
     },
   );
@@ -310,8 +313,10 @@ export function txnTroubleSuite(backend: Backend): void {
           for (const [key, value] of Object.entries(NEW)) txn.sub(scene.prefix).put(key, value);
           const committing = rejectsKind(txn.commit({ signal: stop.signal }), "undetermined");
           await until(() => control.calls(method) > before + skip, "the request arrives");
-          // Time to be executed: nothing tells from outside when it was.
-          await new Promise((resolve) => setTimeout(resolve, 20));
+          if (how === "drop-reply") {
+            const locks = { "1pc": 0, "async": 3, "2pc": 2 }[commit];
+            await until(async () => (await lockedKeys(scene)).length === locks, "the request is executed");
+          }
           stop.abort(reason);
           const error = await committing;
           assert.ok(error instanceof UndeterminedError);
@@ -407,7 +412,7 @@ async function transferMoney(scene: Scene, commit: "2pc" | "auto"): Promise<void
         : (await snapshot.scan({}).toArray()).map(({ value }) => value);
       assert.equal(found.reduce((sum, value) => sum + Number(text(value)), 0), total);
       // In memory nothing else would get a turn.
-      await new Promise((resolve) => setTimeout(resolve, 1));
+      await new Promise((resolve) => setImmediate(resolve));
     }
   };
   const all = Promise.all([0, 1, 2, 3].map(transfer)).finally(() => isOver = true);

@@ -69,8 +69,10 @@ export async function troubleAll({ cluster, client }: Observed): Promise<void> {
   // Another transaction has the key for a moment.
   const holder = await client.begin({ mode: "pessimistic" });
   await holder.getForUpdate("k1");
+  const checks = cluster.calls.get("KvCheckTxnStatus");
   const waiting = client.transaction((txn) => txn.put("k1", "2"));
-  setTimeout(() => void holder.rollback(), 50);
+  await until(() => cluster.calls.get("KvCheckTxnStatus") > checks + 1, "the writer waits for the lock");
+  await holder.rollback();
   await waiting;
 }
 

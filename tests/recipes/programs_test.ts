@@ -43,16 +43,17 @@ test("each thread has a client of its own", async () => {
   assert.deepEqual(counted.sort(), ["counted 1", "counted 2"]);
 });
 
-test(
-  "a bundle runs without the package",
-  { skip: !("Bun" in globalThis) && "Bun is the bundler" },
-  async () => {
-    await using recipe = await openRecipe("docs/recipes/bundling.md");
-    const bundler = recipe.start(["build", "app.ts", "--target=node", "--outfile=app.mjs"]);
-    assert.equal(await bundler.ended, 0, bundler.output());
-    await rm(join(recipe.path, "node_modules"), { recursive: true });
-    const run = recipe.run("app.mjs");
-    assert.equal(await run.ended, 0, run.output());
-    assert.equal(run.output(), "true\n");
-  },
-);
+if ("Bun" in globalThis) {
+  test(
+    "a bundle runs without the package",
+    async () => {
+      await using recipe = await openRecipe("docs/recipes/bundling.md");
+      const bundler = recipe.start(["build", "app.ts", "--target=node", "--outfile=app.mjs"]);
+      assert.equal(await bundler.ended, 0, bundler.output());
+      await rm(join(recipe.path, "node_modules"), { recursive: true });
+      const run = recipe.run("app.mjs");
+      assert.equal(await run.ended, 0, run.output());
+      assert.equal(run.output(), "true\n");
+    },
+  );
+}

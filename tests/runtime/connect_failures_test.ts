@@ -68,25 +68,26 @@ test("connect() says at once that a host name does not exist", async () => {
   assert.match(error.message, /no-such-host\.invalid:2379: the host name does not resolve \(ENOTFOUND\)$/);
 });
 
-test(
-  "connect() says at once that the program may not use the network",
-  { skip: !("Deno" in globalThis) && "Deno alone asks for a permission" },
-  async () => {
-    const program = `import { connect } from "${import.meta.resolve("../../mod.ts")}";
+if ("Deno" in globalThis) {
+  test(
+    "connect() says at once that the program may not use the network",
+    async () => {
+      const program = `import { connect } from "${import.meta.resolve("../../mod.ts")}";
       const connecting = connect("127.0.0.1:${await deadPort()}", ${JSON.stringify(PATIENT)});
       const error = await connecting.catch((error) => error);
       console.log(error.kind, error.context.attempts, error.message);`;
-    // Not by node:child_process, which gives Deno all permissions.
-    const child = new Deno.Command(Deno.execPath(), {
-      args: ["run", "--no-prompt", "--quiet", "-"],
-      stdin: "piped",
-      stdout: "piped",
-    }).spawn();
-    await new Blob([program]).stream().pipeTo(child.stdin);
-    const printed = new TextDecoder().decode((await child.output()).stdout);
-    assert.match(printed, /^connection 1 Cannot connect to PD: .* run again with the --allow-net flag$/m);
-  },
-);
+      // Not by node:child_process, which gives Deno all permissions.
+      const child = new Deno.Command(Deno.execPath(), {
+        args: ["run", "--no-prompt", "--quiet", "-"],
+        stdin: "piped",
+        stdout: "piped",
+      }).spawn();
+      await new Blob([program]).stream().pipeTo(child.stdin);
+      const printed = new TextDecoder().decode((await child.output()).stdout);
+      assert.match(printed, /^connection 1 Cannot connect to PD: .* run again with the --allow-net flag$/m);
+    },
+  );
+}
 
 test("connect() and Pd.connect() wait for a database that starts after them when they are told to", async () => {
   const pdPort = await deadPort();

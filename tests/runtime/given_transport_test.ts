@@ -77,24 +77,27 @@ test("connect() refuses what a function as transport makes when it is none", asy
 
 const isDeno = "Deno" in globalThis;
 
-test(
-  "createConnectNodeTransport() is refused in Deno, before anything is dialled",
-  { skip: !isDeno },
-  async () => {
-    await assert.rejects(connect("127.0.0.1:1", { transport: createConnectNodeTransport }), {
-      kind: "unsupported",
-      message: /Deno.*leave out the option "transport"/,
-    });
-  },
-);
+if (isDeno) {
+  test(
+    "createConnectNodeTransport() is refused in Deno, before anything is dialled",
+    async () => {
+      await assert.rejects(connect("127.0.0.1:1", { transport: createConnectNodeTransport }), {
+        kind: "unsupported",
+        message: /Deno.*leave out the option "transport"/,
+      });
+    },
+  );
+}
 
-test("[RPC-001] clients can share one transport over connect-node", { skip: isDeno }, async () => {
-  await using cluster = await Playground.start({ ports: {} });
-  const transport = await createConnectNodeTransport();
-  const clients = await Promise.all([1, 2].map(() => connect(cluster.pdAddresses, { transport })));
-  await Promise.all(clients.map((client, index) => client.raw.put(`k${index}`, "v")));
-  await clients[0]?.close();
-  assert.deepEqual(await clients[1]?.raw.get("k0"), new TextEncoder().encode("v"));
-  await clients[1]?.close();
-  await transport.close();
-});
+if (!isDeno) {
+  test("[RPC-001] clients can share one transport over connect-node", async () => {
+    await using cluster = await Playground.start({ ports: {} });
+    const transport = await createConnectNodeTransport();
+    const clients = await Promise.all([1, 2].map(() => connect(cluster.pdAddresses, { transport })));
+    await Promise.all(clients.map((client, index) => client.raw.put(`k${index}`, "v")));
+    await clients[0]?.close();
+    assert.deepEqual(await clients[1]?.raw.get("k0"), new TextEncoder().encode("v"));
+    await clients[1]?.close();
+    await transport.close();
+  });
+}

@@ -13,13 +13,15 @@ import { Playground } from "../../src/playground/mod.ts";
 const PROGRAM = fileURLToPath(new URL("../helpers/young_garbage.ts", import.meta.url));
 
 // JavaScriptCore does not tell what is young.
-test("what a call was made of is freed while it is young", { skip: "Bun" in globalThis }, async () => {
-  await using cluster = await Playground.start({ ports: {} });
-  const prefix = "Deno" in globalThis ? ["run", "-A", "--no-check"] : ["--no-warnings"];
-  const args = [...prefix, PROGRAM, cluster.pdAddresses[0] ?? ""];
-  const { stdout } = await promisify(execFile)(process.execPath, args);
-  const left: Record<string, number> = JSON.parse(stdout);
-  assert.equal(Object.keys(left).length, 10);
-  // One that is kept has some thousands.
-  assert.deepEqual(Object.entries(left).filter(([, bytes]) => bytes > 1_000), []);
-});
+if (!("Bun" in globalThis)) {
+  test("what a call was made of is freed while it is young", async () => {
+    await using cluster = await Playground.start({ ports: {} });
+    const prefix = "Deno" in globalThis ? ["run", "-A", "--no-check"] : ["--no-warnings"];
+    const args = [...prefix, PROGRAM, cluster.pdAddresses[0] ?? ""];
+    const { stdout } = await promisify(execFile)(process.execPath, args);
+    const left: Record<string, number> = JSON.parse(stdout);
+    assert.equal(Object.keys(left).length, 10);
+    // One that is kept has some thousands.
+    assert.deepEqual(Object.entries(left).filter(([, bytes]) => bytes > 1_000), []);
+  });
+}
