@@ -104,7 +104,7 @@ async function main(): Promise<void> {
   if (known.size !== rows.length) problems.push("an ID stands in the table twice");
   const passed = values.ran === undefined
     ? undefined
-    : Object.keys(JSON.parse(await readFile(values.ran, "utf8")) as Record<string, number>);
+    : JSON.parse(await readFile(values.ran, "utf8")) as string[];
   const passedIds = passed === undefined ? undefined : new Set(passed.flatMap(idsOf));
   for (const row of rows) {
     const count = counts.get(row.id) ?? 0;

@@ -21,13 +21,16 @@ export type GoProgram =
   | { readonly state: "absent"; readonly reason: string };
 
 /** Builds the Go module in a folder of the project; `absent` only where Go is not installed. */
-export async function goProgram(folder: string): Promise<GoProgram> {
+export async function goProgram(
+  folder: string,
+  args: readonly string[] = ["-ldflags=-s", "."],
+): Promise<GoProgram> {
   const version = await runGo(["version"], ROOT).catch(() => undefined);
   if (version === undefined) return { state: "absent", reason: "Go is not installed" };
   const source = join(ROOT, folder);
-  const name = `${basename(dirname(source))}-${await sourceHash(source, version)}`;
+  const name = `${basename(dirname(source))}-${await sourceHash(source, `${version} ${args}`)}`;
   const path = join(CACHE_DIR, "go", process.platform === "win32" ? `${name}.exe` : name);
-  if (!existsSync(path)) await build(source, path);
+  if (!existsSync(path)) await build(source, path, args);
   return { state: "built", path };
 }
 
@@ -40,11 +43,11 @@ async function sourceHash(source: string, version: string): Promise<string> {
 }
 
 // Two runs may build at once: each writes its own file, and the rename is atomic.
-async function build(source: string, path: string): Promise<void> {
+async function build(source: string, path: string, args: readonly string[]): Promise<void> {
   const part = `${path}.${process.pid}.part`;
   await mkdir(dirname(path), { recursive: true });
   try {
-    await runGo(["build", "-o", part, "."], source);
+    await runGo(["build", "-o", part, "-buildvcs=false", ...args], source);
     await rename(part, path);
   } finally {
     await rm(part, { force: true });

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // `deno task known-bugs`: brings bugs back that were found once, one by one, in a copy of the sources, and
-// runs the one test that has to notice each. `--only a,b` takes some, `--list` names them.
+// runs the one test that has to notice each. `--only a,b` takes some, `--list` names them, `--jobs` sets
+// the concurrency.
 
 import { cp, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -12,9 +13,7 @@ import { CACHE_DIR } from "./runtimes.ts";
 
 const ROOT = join(CACHE_DIR, "..");
 const SOURCES = ["mod.ts", "src", "gen", "cli", "tests", "tools"];
-/** As many as run at the same time: each needs one processor. */
-const AT_ONCE = 2;
-const LIMIT_MS = 90_000;
+const LIMIT_MS = 180_000;
 
 /** What became of a bug. */
 type Verdict =
@@ -38,7 +37,7 @@ async function judge(bug: KnownBug, folder: string): Promise<Verdict> {
 }
 
 async function runTest(
-  { name, caughtBy: { file, filter, seed } }: KnownBug,
+  { name, caughtBy: { file, filter, seed, failure } }: KnownBug,
   folder: string,
 ): Promise<Verdict> {
   const report = join(folder, `${name}.xml`);
@@ -62,8 +61,13 @@ async function runTest(
     signal: AbortSignal.timeout(LIMIT_MS),
   }).output();
   const results = parseJunit(await readFile(report, "utf8").catch(() => ""));
-  const failed = results.find(({ status }) => status === "failed");
-  if (failed !== undefined) return { isCaught: true, test: failed.name };
+  const failed = results.filter(({ status }) => status === "failed");
+  const expected = failed.find(({ message }) => summaryOf(message).includes(failure));
+  if (expected !== undefined) return { isCaught: true, test: expected.name };
+  if (failed.length > 0) {
+    const seen = failed.map(({ message }) => summaryOf(message)).join(" | ");
+    return { isCaught: false, reason: `its test fails for another reason: ${seen}` };
+  }
   if (results.some(({ status }) => status === "passed")) {
     return { isCaught: false, reason: "its test passes" };
   }
@@ -74,8 +78,13 @@ async function runTest(
   return { isCaught: false, reason };
 }
 
+/** A failure message on one line, without stack frames. */
+function summaryOf(message: string): string {
+  return message.replace(/^\s+at .*$/gm, "").replace(/\s+/g, " ").trim();
+}
+
 /** Judges all of them, and prints each as soon as it is known. Returns how many were caught. */
-async function judgeAll(bugs: readonly KnownBug[]): Promise<number> {
+export async function judgeAll(bugs: readonly KnownBug[], jobs: number): Promise<number> {
   const parent = join(CACHE_DIR, "known-bugs");
   await mkdir(parent, { recursive: true });
   const rest = [...bugs];
@@ -99,14 +108,14 @@ async function judgeAll(bugs: readonly KnownBug[]): Promise<number> {
       await rm(folder, { recursive: true, force: true });
     }
   };
-  await Promise.all(Array.from({ length: Math.min(AT_ONCE, bugs.length) }, work));
+  await Promise.all(Array.from({ length: Math.min(jobs, bugs.length) }, work));
   return caught;
 }
 
 async function main(): Promise<number> {
   const { values } = parseArgs({
     args: Deno.args,
-    options: { only: { type: "string" }, list: { type: "boolean" } },
+    options: { jobs: { type: "string", default: "2" }, only: { type: "string" }, list: { type: "boolean" } },
   });
   if (values.list === true) {
     for (const { name, effect, from } of KNOWN_BUGS) console.log(`${name}: ${effect} (${from})`);
@@ -119,9 +128,9 @@ async function main(): Promise<number> {
     return 2;
   }
   const bugs = KNOWN_BUGS.filter(({ name }) => only?.includes(name) ?? true);
-  const caught = await judgeAll(bugs);
+  const caught = await judgeAll(bugs, Number(values.jobs));
   console.log(`\n${caught} of ${bugs.length} caught`);
   return caught === bugs.length ? 0 : 1;
 }
 
-Deno.exit(await main());
+if (import.meta.main) Deno.exit(await main());

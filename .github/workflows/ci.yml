@@ -24,3 +24,17 @@ jobs:
           go-version: "1.26"
           cache-dependency-path: "**/go.sum"
       - run: bash .ci/run
+        env:
+          TIKV_REQUIRE: go,cc,git,jsr
+  tikv:
+    # The latest LTS release of TiKV and PD.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup-tiup
+      - run: npx --yes deno@2.9.6 task cluster test --version v8.5.7
+        env:
+          TIKV_SERVER_PROFILE: v8.5

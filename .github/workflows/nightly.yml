@@ -23,16 +23,20 @@ jobs:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
           persist-credentials: false
-      - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
-        with:
-          node-version: 22
-      - name: Install tiup
-        run: |
-          curl --proto '=https' --tlsv1.2 -sSf https://tiup-mirrors.pingcap.com/install.sh | sh
-          echo "$HOME/.tiup/bin" >> "$GITHUB_PATH"
+      - uses: ./.github/actions/setup-tiup
       - run: npx --yes deno@2.9.6 task cluster smoke --api-version ${{ matrix.api-version }} --mode ${{ matrix.mode }}
+  tikv:
+    # Everything that pull requests run on the LTS release, on the nightly build.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup-tiup
+      - run: npx --yes deno@2.9.6 task cluster test
   simulate:
-    # Other seeds each night. The first one that fails becomes an issue, with the command that plays it again.
+    # Seeds 301 to 2001, then new ones each night. The first one that fails becomes an issue, with the command that plays it again.
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     permissions:
@@ -48,6 +52,7 @@ jobs:
       - name: Simulate
         run: |
           set -o pipefail
+          npx --yes deno@2.9.6 task simulate --seed 301 --seeds 1701 2>&1 | tee simulation.log
           npx --yes deno@2.9.6 task simulate --seed "$((GITHUB_RUN_NUMBER * 100000))" --hours 2 2>&1 | tee simulation.log
       - name: Tell what was found
         if: failure()

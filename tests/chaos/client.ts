@@ -1,26 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
-// One client process of the chaos test: `client.ts PD_ADDRESSES NAME SEED`. It works until its input ends,
-// then prints what each call came to, and what was wrong, as one line of JSON.
+// One client process of the chaos test: `client.ts PD_ADDRESSES NAME SEED API_VERSION`. It works until its input
+// ends, prints a line of JSON for each call, and exits with an error if it has seen a wrong result.
 
+import assert from "node:assert/strict";
 import process from "node:process";
 import { type Client, codec, connect, TikvError } from "../../mod.ts";
 import { SeededRandom } from "../../src/testing/mod.ts";
-import {
-  ACCOUNTS,
-  ACCOUNTS_PREFIX,
-  type CallRecord,
-  type ClientReport,
-  TIMEOUT_MS,
-  TOTAL,
-} from "./report.ts";
+import { ACCOUNTS, ACCOUNTS_PREFIX, type CallRecord, TIMEOUT_MS, TOTAL } from "./report.ts";
 
 const RAW_WORKERS = 4;
 const TXN_WORKERS = 4;
 /** Between two calls, so that the machine is not what is measured. */
 const PAUSE_MS = 20;
 
-const [addresses = "", name = "", seed = "1"] = process.argv.slice(2);
-const calls: CallRecord[] = [];
+const [addresses = "", name = "", seed = "1", apiVersion] = process.argv.slice(2);
+/** Unistore does not isolate 1PC and async commit from concurrent readers. */
+const COMMITS: readonly ("2pc" | "auto")[] = process.env["TIKV_CHAOS_SPEC"] ? ["2pc", "auto"] : ["2pc"];
 const wrong: string[] = [];
 let isEnded = false;
 
@@ -36,7 +31,9 @@ async function call(kind: CallRecord["kind"], work: () => Promise<void>): Promis
     if (outcome === "undetermined") doubt = `${error}, caused by ${(error as Error).cause}`;
     if (outcome === "other") wrong.push(`${kind}: ${error instanceof Error ? error.stack : error}`);
   }
-  calls.push({ kind, startedAt, ms: Date.now() - startedAt, outcome, doubt });
+  console.log(
+    JSON.stringify({ kind, startedAt, ms: Date.now() - startedAt, outcome, doubt } satisfies CallRecord),
+  );
 }
 
 /** A worker with a key of its own, whose value counts up: what it may be is known. */
@@ -75,7 +72,7 @@ async function transfer(client: Client, random: SeededRandom): Promise<void> {
         accounts.put(to, (balances.get(to) ?? 0n) + 1n);
         // A client that is killed leaves locks here.
         await new Promise((resolve) => setTimeout(resolve, random.int(5)));
-      }, { commit: "2pc" }));
+      }, { commit: random.pick(COMMITS) }));
     await pause();
   }
 }
@@ -88,18 +85,16 @@ process.on("unhandledRejection", (error) => wrong.push(`unhandled rejection: ${e
 process.stdin.on("end", () => isEnded = true).resume();
 
 const client = await connect(addresses.split(","), {
-  apiVersion: 2,
+  apiVersion: apiVersion === "v2" ? 2 : 1,
   timeoutMs: TIMEOUT_MS,
   logger: undefined,
 });
-console.log("ready");
 await Promise.all([
-  ...Array.from({ length: RAW_WORKERS }, (_, id) => countUp(client, id)),
+  ...Array.from({ length: apiVersion === "v2" ? RAW_WORKERS : 0 }, (_, id) => countUp(client, id)),
   ...Array.from(
     { length: TXN_WORKERS },
     (_, id) => transfer(client, new SeededRandom(Number(seed) * 100 + id)),
   ),
 ]);
 await client.close();
-const report: ClientReport = { name, calls, wrong };
-console.log(JSON.stringify(report));
+assert.deepEqual(wrong, []);

@@ -1,208 +1,52 @@
 // SPDX-License-Identifier: Apache-2.0
-// Three client processes, one in each runtime, work on real servers whose processes are killed and frozen.
-// It prints how long each kind of call had no success after each of these acts.
+// A client process in each runtime works on servers that are killed, frozen and gracefully restarted. The servers
+// are the Go test servers, or the TiKV binaries that `deno task cluster test` passes in TIKV_CHAOS_SPEC.
 
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { env } from "node:process";
 import { test } from "node:test";
 import { type Client, codec, connect } from "../../mod.ts";
-import { realBinaries } from "../../tools/real_cluster.ts";
-import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
-import {
-  ACCOUNTS,
-  ACCOUNTS_PREFIX,
-  type CallRecord,
-  type ClientReport,
-  EACH,
-  TIMEOUT_MS,
-  TOTAL,
-} from "./report.ts";
-import { ServerProcesses, until } from "./servers.ts";
+import { goBinaries } from "../../tools/cluster/binaries.ts";
+import { poll } from "../../tools/cluster/poll.ts";
+import { withCluster } from "../../tools/cluster/with_cluster.ts";
+import { RUNTIMES } from "../../tools/gate/suite.ts";
+import { actsOn, during } from "./acts.ts";
+import { ACCOUNTS, ACCOUNTS_PREFIX, type CallRecord, EACH, TIMEOUT_MS, TOTAL } from "./report.ts";
+import { Worker } from "./worker.ts";
 
-const RUNTIMES: readonly RuntimeName[] = ["deno", "bun", "node"];
-const KINDS: readonly CallRecord["kind"][] = ["raw read", "raw write", "transaction"];
-const CLIENT = join(import.meta.dirname ?? ".", "client.ts");
+const { binaries = await goBinaries(), apiVersion = "v2" } = JSON.parse(env["TIKV_CHAOS_SPEC"] || "{}");
+/** API V1 cannot mix raw and transactional keys. */
+const KINDS = apiVersion === "v2" ? ["raw read", "raw write", "transaction"] : ["transaction"];
 
-/** What happens to the servers, and how long it lasts. */
-interface Act {
-  readonly name: string;
-  readonly lastsMs: number;
-  /** Whether answers of stores are lost by it; only then may a write be in doubt. */
-  readonly losesAnswers: boolean;
-  readonly begin: () => Promise<() => void>;
-}
-
-interface ActRecord {
-  readonly act: Act;
-  readonly startedAt: number;
-  /** When the servers were left alone again. */
-  readonly endedAt: number;
-  /** When PD had a leader again. */
-  readonly ledAt: number;
-}
-
-/** How long the cluster is left alone after each act, once PD has a leader. */
-const QUIET_MS = 5_000;
-
-function actsOn(servers: ServerProcesses): readonly Act[] {
-  const leader = async () => await servers.leader() ?? servers.members[0];
-  return [
-    {
-      name: "PD's leader is killed",
-      lastsMs: 5_000,
-      losesAnswers: false,
-      begin: async () => {
-        const member = await leader();
-        await member?.kill();
-        return () => member?.restart();
-      },
-    },
-    {
-      name: "PD's leader is frozen",
-      lastsMs: 5_000,
-      losesAnswers: false,
-      begin: async () => {
-        const member = await leader();
-        member?.freeze();
-        return () => member?.thaw();
-      },
-    },
-    {
-      name: "all of PD is killed",
-      lastsMs: 2_000,
-      losesAnswers: false,
-      begin: async () => {
-        await Promise.all(servers.members.map((member) => member.kill()));
-        return () => {
-          for (const member of servers.members) member.restart();
-        };
-      },
-    },
-    {
-      name: "all stores are frozen",
-      lastsMs: 6_000,
-      losesAnswers: true,
-      begin: () => {
-        servers.stores.freeze();
-        return Promise.resolve(() => servers.stores.thaw());
-      },
-    },
-  ];
-}
-
-/** A client process. */
-class Worker {
-  readonly #child: Deno.ChildProcess;
-  readonly #output: Promise<string>;
-  /** Settles when it has connected, or has ended. */
-  readonly ready: Promise<void>;
-
-  private constructor(child: Deno.ChildProcess) {
-    this.#child = child;
-    const [first, all] = child.stdout.tee();
-    this.ready = first.getReader().read().then(() => {});
-    this.#output = new Response(all).text();
-  }
-
-  static async start(runtime: RuntimeName, addresses: string, seed: number): Promise<Worker> {
-    const args = [...SCRIPT_ARGUMENTS[runtime], CLIENT, addresses, `${runtime}${seed}`, `${seed}`];
-    const command = new Deno.Command(await runtimeBinary(runtime), {
-      args,
-      stdin: "piped",
-      stdout: "piped",
-      stderr: "inherit",
-    });
-    return new Worker(command.spawn());
-  }
-
-  /** Lets it finish what it does, and reads what it has seen. */
-  async finish(): Promise<ClientReport> {
-    await this.#child.stdin.close();
-    const output = await this.#output;
-    const { code } = await this.#child.status;
-    assert.equal(code, 0, `the client process ended with code ${code}: ${output.slice(0, 2_000)}`);
-    return JSON.parse(output.split("\n").find((line) => line.startsWith("{")) ?? "{}");
-  }
-
-  async kill(): Promise<void> {
-    this.#child.kill("SIGKILL");
-    await this.#child.status;
-    await this.#output;
-  }
-}
-
-async function pause(ms: number): Promise<void> {
-  await new Promise((resolve) => setTimeout(resolve, ms));
-}
-
-async function play(servers: ServerProcesses, act: Act): Promise<ActRecord> {
-  const startedAt = Date.now();
-  const end = await act.begin();
-  const led = until("PD has a leader", () => servers.leader()).then(() => Date.now());
-  await pause(act.lastsMs);
-  end();
-  const endedAt = Date.now();
-  const ledAt = await led;
-  await pause(QUIET_MS);
-  return { act, startedAt, endedAt, ledAt };
-}
-
-/** The longest time without a success of this kind, from an act until the one after it. */
-function silence(calls: readonly CallRecord[], from: number, to: number): number {
-  const times = calls.filter(({ outcome }) => outcome === "ok").map(({ startedAt, ms }) => startedAt + ms)
-    .filter((time) => time > from && time < to).sort((a, b) => a - b);
-  let longest = 0;
-  let last = from;
-  for (const time of [...times, to]) {
-    longest = Math.max(longest, time - last);
-    last = time;
-  }
-  return longest;
-}
-
-function printRecovery(reports: readonly ClientReport[], acts: readonly ActRecord[]): void {
-  console.log("Longest time without a success, in seconds, in Deno / Bun / Node:");
-  for (const { act, startedAt, endedAt, ledAt } of acts) {
-    const to = Math.max(endedAt, ledAt) + QUIET_MS;
-    const of = (kind: CallRecord["kind"]): string => {
-      const all = reports.map(({ calls }) => {
-        const ofKind = calls.filter((call) => call.kind === kind);
-        return (silence(ofKind, startedAt, to) / 1_000).toFixed(1);
+/** Waits until each worker has started and completed a call of each kind. */
+async function untilCalls(
+  workers: readonly Worker[],
+  what: "return" | "succeed",
+  when: string,
+): Promise<void> {
+  const since = Date.now();
+  const counts = ({ startedAt, outcome }: CallRecord) =>
+    startedAt > since && (what === "return" || outcome === "ok");
+  for (const worker of workers) {
+    for (const kind of KINDS) {
+      await poll(`${kind}s ${what} in ${worker.name} ${when}`, () => {
+        worker.assertRunning();
+        return worker.calls.some((call) => call.kind === kind && counts(call));
       });
-      return `${kind} ${all.join(" / ")}`;
-    };
-    const leaderless = `PD leads after ${((ledAt - startedAt) / 1_000).toFixed(1)}`;
-    console.log(`${act.name} for ${act.lastsMs / 1_000}: ${KINDS.map(of).join(", ")}; ${leaderless}`);
+    }
   }
+  console.log(`calls ${what} ${when}: ${Date.now() - since} ms`);
 }
 
-/** Such as `ok: 1200, timeout: 3`. */
-function outcomesOf({ calls }: ClientReport): string {
-  const counts = new Map<string, number>();
-  for (const { outcome } of calls) counts.set(outcome, (counts.get(outcome) ?? 0) + 1);
-  return [...counts].map(([outcome, count]) => `${outcome}: ${count}`).join(", ");
-}
-
-/** Judges what one process has seen. */
-function judge({ name, calls, wrong }: ClientReport, acts: readonly ActRecord[]): void {
-  assert.deepEqual(wrong, [], `${name} saw what cannot be`);
-  const late = calls.filter(({ ms }) => ms > 2 * TIMEOUT_MS);
-  assert.deepEqual(late, [], `${name}: calls went on after their time limit`);
-  const losses = acts.filter(({ act }) => act.losesAnswers);
-  const isLost = ({ startedAt, ms }: CallRecord): boolean =>
-    losses.some((loss) => startedAt < loss.endedAt && startedAt + ms > loss.startedAt);
-  // At its time limit a call leaves the answer that may be on its way.
-  const doubts = calls.filter((call) =>
-    call.outcome === "undetermined" && call.ms < TIMEOUT_MS && !isLost(call)
+/** Fails if a write was undetermined although it neither timed out nor overlapped a loss of responses. */
+function judge({ name, calls }: Worker, losses: readonly { from: number; to: number }[]): void {
+  const byOutcome = Map.groupBy(calls, ({ outcome }) => outcome);
+  console.log(name, [...byOutcome].map(([outcome, { length }]) => `${outcome}: ${length}`).join(", "));
+  // Timers may fire slightly early.
+  const needless = (byOutcome.get("undetermined") ?? []).filter(({ startedAt, ms }) =>
+    ms < TIMEOUT_MS - 20 && !losses.some(({ from, to }) => startedAt < to && startedAt + ms > from)
   );
-  assert.deepEqual(doubts, [], `${name}: in doubt although no answer was lost`);
-  const last = Math.max(...acts.map(({ endedAt, ledAt }) => Math.max(endedAt, ledAt)));
-  for (const kind of KINDS) {
-    const after = calls.filter((call) => call.kind === kind && call.startedAt > last);
-    assert.ok(after.some(({ outcome }) => outcome === "ok"), `${name}: no ${kind} works after the last act`);
-  }
+  assert.deepEqual(needless, [], `${name}: undetermined although no response was lost`);
 }
 
 async function openAccounts(client: Client): Promise<void> {
@@ -220,39 +64,49 @@ async function moneyOf(client: Client): Promise<bigint> {
   });
 }
 
-const binaries = await realBinaries();
-const skip = binaries.state === "ready" ? false : binaries.reason;
+const skip = binaries === undefined && "Go is not installed";
 
-test("servers are killed and frozen, and no client loses or invents anything", { skip }, async () => {
-  if (binaries.state !== "ready") return;
-  const folder = await mkdtemp(join(tmpdir(), "tikv-chaos-"));
-  const servers = await ServerProcesses.start(folder, binaries.binaries);
-  const workers: Worker[] = [];
-  try {
-    const client = await connect(servers.addresses.split(","), { apiVersion: 2, logger: undefined });
-    await openAccounts(client);
-    const victims: Worker[] = [];
-    for (const [index, runtime] of RUNTIMES.entries()) {
-      workers.push(await Worker.start(runtime, servers.addresses, index + 1));
-      victims.push(await Worker.start(runtime, servers.addresses, index + 11));
-    }
-    await Promise.all([...workers, ...victims].map((worker) => worker.ready));
-    await pause(1_000);
-    // They leave locks that the others meet.
-    await Promise.all(victims.map((victim) => victim.kill()));
-    const acts: ActRecord[] = [];
-    for (const act of actsOn(servers)) acts.push(await play(servers, act));
-    const reports = await Promise.all(workers.splice(0).map((worker) => worker.finish()));
-    printRecovery(reports, acts);
-    for (const report of reports) console.log(`${report.name} ${outcomesOf(report)}`);
-    const doubts = reports.flatMap(({ calls }) => calls.filter(({ outcome }) => outcome === "undetermined"));
-    assert.ok(doubts.length > 0, "the frozen stores left no write in doubt: the test tests too little");
-    for (const report of reports) judge(report, acts);
-    assert.equal(await moneyOf(client), TOTAL);
-    await client.close();
-  } finally {
-    await Promise.all(workers.map((worker) => worker.kill()));
-    await servers.stop();
-    await rm(folder, { recursive: true, force: true });
-  }
-});
+test(
+  "servers are killed, frozen and restarted, and no client loses or invents anything",
+  { skip },
+  async () => {
+    await withCluster({ binaries, apiVersion, stores: 3, members: 3 }, async (cluster) => {
+      await using client = await connect(cluster.pdAddresses, {
+        apiVersion: apiVersion === "v2" ? 2 : 1,
+        mode: "txn",
+        timeoutMs: 60_000,
+        logger: undefined,
+      });
+      await openAccounts(client);
+      await client.pd.split([`${ACCOUNTS_PREFIX}m`]);
+      const start = (seed: number) =>
+        Promise.all(RUNTIMES.map((name, i) => Worker.start(name, cluster, seed + i)));
+      const [workers, victims] = [await start(1), await start(11)];
+      try {
+        await untilCalls([...workers, ...victims], "succeed", "at the start");
+        // They leave locks that the others meet.
+        await Promise.all(victims.map((victim) => victim.kill()));
+        const losses = [];
+        for (const act of actsOn(cluster)) {
+          const from = Date.now();
+          // The fault lasts until calls return, so a call that ignored its timeout would fail the test.
+          await during(act, () => untilCalls(workers, "return", `while ${act.name}`));
+          await cluster.ready();
+          await untilCalls(workers, "succeed", `after ${act.name}`);
+          if (act.losesResponses) losses.push({ from, to: Date.now() });
+        }
+        await Promise.all(workers.map((worker) => worker.finish()));
+        for (const worker of workers) judge(worker, losses);
+        const isInDoubt = workers.some(({ calls }) =>
+          calls.some(({ outcome }) => outcome === "undetermined")
+        );
+        // A raw write to a frozen store always is. A transaction is only if the fault hits its commit.
+        assert.ok(isInDoubt || apiVersion !== "v2", "the frozen stores left no write undetermined");
+        assert.equal(await moneyOf(client), TOTAL);
+        assert.deepEqual(cluster.crashes(), []);
+      } finally {
+        await Promise.all([...workers, ...victims].map((worker) => worker.kill()));
+      }
+    });
+  },
+);

@@ -21,11 +21,3 @@ export interface CallRecord {
   /** The error, when the write is in doubt. */
   readonly doubt?: string | undefined;
 }
-
-/** What a client process says at its end. */
-export interface ClientReport {
-  readonly name: string;
-  readonly calls: readonly CallRecord[];
-  /** Answers that cannot be, and errors that are not of this library. */
-  readonly wrong: readonly string[];
-}

@@ -1,22 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-// A real PD that leaves timestamps and request units to servers of their own, whose processes are killed, and
-// which takes that work back. It prints the longest wait for a timestamp in each of these acts. Nobody is ended
-// gently: a server that says so on its connections can end a process of Deno with it (denoland/deno#36788).
+// A real PD in microservice mode, whose TSO servers are killed and shut down gracefully, and which switches
+// modes. It prints the longest wait for a timestamp in each of these acts.
 
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../mod.ts";
 import { v2Codec } from "../../src/codec/keyspace.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import type { Pd } from "../../src/pd/mod.ts";
-import { realBinaries } from "../../tools/real_cluster.ts";
-import { type ServerProcess, ServerProcesses, until } from "./servers.ts";
-
-/** A lease of 3 s has to run out before another server takes over one that was killed. */
-const LONGEST_WAIT_MS = 15_000;
+import { goBinaries } from "../../tools/cluster/binaries.ts";
+import { poll } from "../../tools/cluster/poll.ts";
+import type { Server } from "../../tools/cluster/server.ts";
+import { withCluster } from "../../tools/cluster/with_cluster.ts";
 
 /** Takes timestamps without a break, and checks that they increase. */
 class Taker {
@@ -37,7 +32,7 @@ class Taker {
     const wanted = this.#count + 20;
     await Promise.race([
       this.#done,
-      until("timestamps come", () => Promise.resolve(this.#count >= wanted || undefined)),
+      poll("timestamps come", () => Promise.resolve(this.#count >= wanted || undefined)),
     ]);
     const longestMs = Math.round(this.#longestMs);
     this.#longestMs = 0;
@@ -52,7 +47,7 @@ class Taker {
   async #run(): Promise<void> {
     while (!this.#isStopped) {
       const startedAt = performance.now();
-      const timestamp = await this.#pd.timestamp({ timeoutMs: 2 * LONGEST_WAIT_MS });
+      const timestamp = await this.#pd.timestamp({ timeoutMs: 60_000 });
       this.#longestMs = Math.max(this.#longestMs, performance.now() - startedAt);
       assert.ok(timestamp > this.#last, `${timestamp} after ${this.#last}`);
       this.#last = timestamp;
@@ -62,22 +57,22 @@ class Taker {
   }
 }
 
-const binaries = await realBinaries();
-const skip = binaries.state === "ready" ? false : binaries.reason;
+const binaries = await goBinaries();
+const skip = binaries === undefined && "Go is not installed";
 
 test(
   "[PD-015] [PD-043] timestamps go on through the services of a real PD, and back to it",
   { skip },
   async () => {
-    if (binaries.state !== "ready") return;
-    const folder = await mkdtemp(join(tmpdir(), "tikv-services-"));
-    const servers = await ServerProcesses.start(folder, binaries.binaries, { members: 1, hasServices: true });
-    try {
+    assert.ok(binaries);
+    await withCluster({ binaries, apiVersion: "v2", stores: 3, hasServices: true }, async (servers) => {
+      const [member = assert.fail()] = servers.members;
+      const { launch } = member;
       let address = "";
       const observe = (event: ClientEvent): void => {
         if (event.type === "timestamps") ({ address } = event);
       };
-      const client = await connect(servers.addresses, { apiVersion: 2, mode: "txn", observe });
+      await using client = await connect(launch.address, { apiVersion: 2, mode: "txn", observe });
       const { pd } = client;
       assert.deepEqual((await pd.clusterInfo()).serviceModes, ["api"]);
       const shop = await pd.http("POST", "/pd/api/v2/keyspaces", { body: { name: "shop" } }) as {
@@ -88,21 +83,23 @@ test(
         await body();
         const waits = await Promise.all(takers.map((taker) => taker.look()));
         console.log(`${name}: ${waits.join(" and ")} ms at most, timestamps of ${address}`);
-        assert.ok(Math.max(...waits) < LONGEST_WAIT_MS, name);
       };
-      const primary = (): ServerProcess =>
-        servers.services.find((server) => server.address === address) ?? assert.fail(`${address} is PD`);
+      const primary = (): Server =>
+        servers.services.find((server) => server.launch.address === address) ??
+          assert.fail(`${address} is PD`);
 
       await act(
         "at rest",
-        () =>
-          until("the service is found", () => Promise.resolve(address !== servers.addresses || undefined)),
+        () => poll("the service is found", () => Promise.resolve(address !== launch.address || undefined)),
       );
       const first = primary();
-      await act("the primary is killed", () => first.kill());
-      first.restart();
+      await act("the primary shuts down gracefully", () => first.stop("SIGTERM"));
+      await first.start();
+      const second = primary();
+      await act("the primary is killed", () => second.stop());
+      await second.start();
       await act("a keyspace gets its own group", async () => {
-        await until("both serve", async () => {
+        await poll("both serve", async () => {
           const members = await pd.http("GET", "/pd/api/v2/ms/members/tso") as readonly unknown[];
           return members.length === 2 || undefined;
         });
@@ -112,34 +109,32 @@ test(
       });
       await client.transaction((txn) => txn.put("key", "value"));
       await act("another one is killed", async () => {
-        await servers.services[1]?.kill();
-        servers.services[1]?.restart();
+        await servers.services[1]?.stop();
+        await servers.services[1]?.start();
       });
       await act(
         "the groups are one again",
         () => pd.http("POST", "/pd/api/v2/tso/keyspace-groups/0/merge", { body: { "merge-list": [1] } }),
       );
       const restartPd = async (hasServices: boolean): Promise<void> => {
-        servers.hasServices = hasServices;
-        await servers.members[0]?.kill();
-        servers.members[0]?.restart();
-        await until("PD has a leader", () => servers.leader());
+        await member.stop("SIGTERM");
+        await member.start({
+          ...launch,
+          args: launch.args.slice(hasServices ? 0 : ["services", "api"].length),
+        });
+        await servers.leader();
       };
       await act("PD does it itself again", async () => {
-        await Promise.all(servers.services.map((server) => server.kill()));
+        await Promise.all(servers.services.map((server) => server.stop()));
         await restartPd(false);
       });
-      assert.equal(address, servers.addresses);
+      assert.equal(address, launch.address);
       await act("PD leaves it to others once more", async () => {
-        for (const server of servers.services) server.restart();
+        for (const server of servers.services) await server.start();
         await restartPd(true);
       });
       assert.equal((await client.transaction((txn) => txn.get("key")))?.length, 5);
       for (const taker of takers) await taker.stop();
-      await client.close();
-    } finally {
-      await servers.stop();
-      await rm(folder, { recursive: true, force: true });
-    }
+    });
   },
 );

@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Client, ConnectOptions, KeyInput } from "../../mod.ts";
 import { assertNoTimers, countingEnvironment } from "../helpers/leaks.ts";
+import { sharding } from "../helpers/shard.ts";
 import { commitInTwoPhases } from "../helpers/two_phases.ts";
 
 /** What not every cluster can do, and what is meant by it. */
@@ -42,7 +43,7 @@ export const CAPABILITIES = {
   "shared-locks": "keys can be locked in share mode",
   "change-feed": "stores tell of changes (TiKV 7.5 or later)",
   "gc": "the safe point of garbage collection can be moved",
-  "new-pd": "PD has the calls of version 8.5: scans of many ranges, GC states, keyspaces by id",
+  "new-pd": "PD has the calls of version 9: scans of many ranges, GC states, keyspaces by id",
   "split": "regions can be split",
   "merge": "regions can be merged",
   "leaders": "leaders can be moved",
@@ -130,12 +131,14 @@ export interface ContractOptions {
   readonly client?: ConnectOptions;
 }
 
-/** What was left out, by the reason. */
-const skipped = new Map<string, string[]>();
+/** The tests that do not apply to a backend, by reason. */
+const omitted = new Map<string, string[]>();
+const applied = new Set<string>();
+const isInShard = sharding();
 let nextPrefix = 0;
 const run = Math.floor(performance.timeOrigin + performance.now()).toString(36);
 
-/** Registers a test on a backend, or counts it as skipped when the backend lacks what it needs. */
+/** Registers a test on a backend, unless the backend lacks what it needs. */
 export function contract(
   backend: Backend,
   name: string,
@@ -146,18 +149,18 @@ export function contract(
   const title = `${name} (${backend.name})`;
   if (missing !== undefined) {
     const reason = `${backend.name} lacks "${missing}": ${backend.lacks[missing]}`;
-    skipped.set(reason, [...skipped.get(reason) ?? [], name]);
-    test(title, { skip: true }, () => {});
+    omitted.set(reason, [...omitted.get(reason) ?? [], name]);
     return;
   }
-  test(title, () => playScene(backend, options, body));
+  applied.add(name);
+  if (isInShard()) test(title, () => playScene(backend, options, body));
 }
 
-/** Registers the test that prints what was skipped; last in each file. */
-export function reportSkipped(): void {
-  test("what these clusters cannot do is said", () => {
-    for (const [reason, names] of skipped) console.log(`skipped ${names.length}: ${reason}`);
-    assert.ok([...skipped.keys()].every((reason) => !reason.endsWith("undefined")));
+/** The tests that apply to none of the backends so far, by reason. */
+export function omittedEverywhere(): [reason: string, names: string[]][] {
+  return [...omitted].flatMap(([reason, all]): [string, string[]][] => {
+    const names = all.filter((name) => !applied.has(name));
+    return names.length === 0 ? [] : [[reason, names]];
   });
 }
 

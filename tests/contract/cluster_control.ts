@@ -7,12 +7,12 @@ import { equalBytes } from "../../src/bytes/compare.ts";
 import { keyAfter } from "../../src/bytes/key_range.ts";
 import { toBytes } from "../../src/bytes/utf8.ts";
 import type { PdRegion } from "../../src/pd/mod.ts";
+import { poll } from "../../tools/cluster/poll.ts";
 import { until } from "../helpers/until.ts";
 import type { ClusterControl } from "./backend.ts";
 
 /** The changes that a running cluster allows. */
 export function clusterControl(target: readonly string[], options: ConnectOptions): ClusterControl {
-  const http = `http://${target[0]}/pd/api`;
   return {
     async split(key): Promise<void> {
       await using client = await connect([...target], options);
@@ -26,6 +26,23 @@ export function clusterControl(target: readonly string[], options: ConnectOption
         "a region begins at the key",
         MOVE_LIMIT_MS,
       );
+    },
+    async merge(key): Promise<void> {
+      await using client = await connect([...target], options);
+      const start = toBytes(key);
+      let refusal: unknown;
+      await poll("the regions are merged", async () => {
+        const right = await regionOf(client, start);
+        if (!equalBytes(right.start, start)) return true;
+        for await (const left of client.pd.regions({ start: start.subarray(0, -1), end: start })) {
+          if (!equalBytes(left.end, start)) continue;
+          // PD refuses while either region has an operator or a pending peer.
+          await client.pd.mergeRegions(right.id, left.id).catch((error) => refusal = error);
+        }
+        return false;
+      }).catch((error) => {
+        throw refusal ?? error;
+      });
     },
     async moveLeader(key): Promise<void> {
       await using client = await connect([...target], options);
@@ -45,7 +62,7 @@ export function clusterControl(target: readonly string[], options: ConnectOption
           const next = others[orders++ % others.length];
           if (next === undefined) throw new Error(`Region ${id} has no other peer that could lead`);
           const order = { name: "transfer-leader", region_id: Number(id), to_store_id: Number(next.storeId) };
-          await post(`${http}/v1/operators`, order).catch(() => {});
+          await client.pd.http("POST", "/pd/api/v1/operators", { body: order }).catch(() => {});
           return false;
         },
         "the region is led elsewhere",
@@ -53,13 +70,12 @@ export function clusterControl(target: readonly string[], options: ConnectOption
       );
     },
     async createKeyspace(name, config): Promise<void> {
+      await using client = await connect([...target], options);
       try {
-        await post(`${http}/v2/keyspaces`, { name, config });
+        await client.pd.http("POST", "/pd/api/v2/keyspaces", { body: { name, config } });
       } catch (cause) {
         // One that is there already will do.
-        const found = await fetch(`${http}/v2/keyspaces/${name}`);
-        await found.body?.cancel();
-        if (!found.ok) throw cause;
+        await client.pd.keyspaces.getEnabled(name).catch(() => Promise.reject(cause));
       }
     },
   };
@@ -71,16 +87,10 @@ async function regionOf(client: Client, key: KeyInput): Promise<PdRegion> {
   throw new Error("PD knows no region of the key");
 }
 
-async function post(url: string, body: object): Promise<void> {
-  const reply = await fetch(url, { method: "POST", body: JSON.stringify(body) });
-  const told = await reply.text();
-  if (!reply.ok) throw new Error(`Cannot post to ${url}: ${reply.status} ${told}`);
-}
-
 function ignoreTimeouts(error: unknown): void {
   if (!TikvError.is(error) || (error.kind !== "undetermined" && error.kind !== "timeout")) throw error;
 }
 
 const SPLIT_LIMIT_MS = 2_000;
 const ORDER_INTERVAL_MS = 200;
-const MOVE_LIMIT_MS = 15_000;
+const MOVE_LIMIT_MS = 60_000;

@@ -4,14 +4,23 @@
 // kind only), TIKV_KEYSPACE, TIKV_TLS_CA, TIKV_TLS_CERT, TIKV_TLS_KEY (paths of
 // PEM files), TIKV_SERVER_PROFILE (a name of server_profiles.ts) and TIKV_LACKS (more capabilities that
 // it does not have, separated by commas), TIKV_HAS (what tests may
-// do to it although it is not theirs: keyspaces, leaders, gc).
+// do to it although it is not theirs: keyspaces, leaders, gc). TIKV_CLUSTER_DIR, which `deno task cluster up`
+// prints, also lets them kill stores and merge regions.
 
 import { readFileSync } from "node:fs";
 import process from "node:process";
 import { test } from "node:test";
 import type { ApiVersion, ConnectOptions } from "../../mod.ts";
-import { type Backend, CAPABILITIES, type Capability, reportSkipped } from "./backend.ts";
+import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
+import {
+  type Backend,
+  CAPABILITIES,
+  type Capability,
+  type ClusterControl,
+  omittedEverywhere,
+} from "./backend.ts";
 import { clusterControl } from "./cluster_control.ts";
+import { processControl, restartStores } from "./process_control.ts";
 import { SERVER_PROFILES } from "./server_profiles.ts";
 import { runSuites } from "./suites.ts";
 
@@ -23,6 +32,7 @@ const {
   TIKV_SERVER_PROFILE: profile,
   TIKV_LACKS: lacks = "",
   TIKV_HAS: grants = "",
+  TIKV_CLUSTER_DIR: folder,
 } = process.env;
 
 const OUTSIDE = "the cluster is not ours to break";
@@ -87,25 +97,34 @@ function clusterBackend(target: string): Backend {
   }
   if (reasons["commit-ts"] === undefined) reasons["no-commit-ts"] = "reads tell when a value was committed";
   if (apiVersion === "v1ttl") reasons["transactions"] = "there are none beside a TTL in API version 1";
-  for (const name of capabilitiesOf("TIKV_LACKS", lacks)) reasons[name] ??= "TIKV_LACKS says so";
   for (const name of capabilitiesOf("TIKV_HAS", grants)) {
     if (name !== "keyspaces" && name !== "leaders" && name !== "gc") {
       throw new RangeError(`Cannot have "${name}" (TIKV_HAS): expected keyspaces, leaders or gc`);
     }
     if (name !== "keyspaces" || apiVersion === 2) delete reasons[name];
   }
+  const local = folder ? new LocalCluster(folder) : undefined;
+  if (local !== undefined) {
+    delete reasons["merge"];
+    if (local.spec.stores >= 3) delete reasons["stores"];
+    else reasons["stores"] = reasons["leaders"] = reasons["followers"] = "it has fewer than three stores";
+  }
+  for (const name of capabilitiesOf("TIKV_LACKS", lacks)) reasons[name] ??= "TIKV_LACKS says so";
+  let processes: ClusterControl | undefined;
   return {
     name: `cluster at ${target}`,
     mode,
     lacks: reasons,
-    open: () =>
-      Promise.resolve({
-        control: clusterControl(target.split(","), options),
+    open: async () => {
+      processes ??= local && await processControl(local, options);
+      return {
+        control: { ...clusterControl(target.split(","), options), ...processes },
         target: target.split(","),
         options,
-        leftovers: () => [],
-        close: () => Promise.resolve(),
-      }),
+        leftovers: () => local?.stores.flatMap((store) => store.panic() ?? []) ?? [],
+        close: async () => local && await restartStores(local),
+      };
+    },
   };
 }
 
@@ -121,5 +140,7 @@ if (addresses === undefined || addresses === "") {
   console.log("skipped: the contract on a real cluster, because TIKV_PD_ADDRS is not set");
 } else {
   runSuites(clusterBackend(addresses));
-  reportSkipped();
+  for (const [reason, names] of omittedEverywhere()) {
+    console.log(`not applicable: ${names.length}, ${reason}`);
+  }
 }

@@ -2,7 +2,6 @@
 // The suites over the HTTP/2 sessions of `@connectrpc/connect-node`, in Node and Bun.
 
 import { createConnectNodeTransport } from "../../src/rpc/connect_node/mod.ts";
-import { reportSkipped } from "./backend.ts";
 import { playgroundBackend, type PlaygroundBackendOptions } from "./playground_backend.ts";
 import { runSuites } from "./suites.ts";
 
@@ -14,5 +13,4 @@ const over: PlaygroundBackendOptions["over"] = {
 if (!("Deno" in globalThis)) {
   runSuites(playgroundBackend({ apiVersion: "v1ttl", hasPorts: true, over }));
   runSuites(playgroundBackend({ apiVersion: 2, mode: "txn", hasPorts: true, hasTls: true, over }));
-  reportSkipped();
 }

@@ -1,9 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { reportSkipped } from "./backend.ts";
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { omittedEverywhere } from "./backend.ts";
 import { playgroundBackend } from "./playground_backend.ts";
 import { runSuites } from "./suites.ts";
 
 for (const apiVersion of [1, "v1ttl", 2] as const) runSuites(playgroundBackend({ apiVersion }));
 for (const apiVersion of [1, 2] as const) runSuites(playgroundBackend({ apiVersion, mode: "txn" }));
-reportSkipped();
+
+test("every contract test applies to a playground, except those for stores without commit timestamps", () => {
+  assert.deepEqual(omittedEverywhere().filter(([reason]) => !reason.includes('"no-commit-ts"')), []);
+});

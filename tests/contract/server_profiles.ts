@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// What well-known servers lack, for TIKV_SERVER_PROFILE. Real TiKV needs no profile: it has it all.
+// What well-known servers lack, for TIKV_SERVER_PROFILE. The latest TiKV and PD need no profile.
 
 import type { Capability } from "./backend.ts";
 
 /** What each kind of server lacks, with the reason. */
 export const SERVER_PROFILES: Readonly<Record<string, Readonly<Partial<Record<Capability, string>>>>> = {
+  "v8.5": { "new-pd": "PD 8.5 has no GC states" },
   // A real placement driver, and a store for tests over an engine without Raft.
   unistore: {
     "no-ttl": "its raw engine keeps a TTL in every API version",

@@ -14,6 +14,8 @@ export interface KnownBug {
     readonly file: string;
     /** A part of the test's name; absent: all tests of the file. */
     readonly filter?: string;
+    /** A part of the failed assertion's message, with whitespace collapsed. Any other failure does not count. */
+    readonly failure: string;
     /** Of a model: the history in which it shows. */
     readonly seed?: number;
   };

@@ -13,7 +13,11 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       text: "if (reply.minCommitTs === 0n) run.fallBack();\n    else run.",
       by: "run.",
     }],
-    caughtBy: { file: "tests/protocol/txn_one_phase_test.ts", filter: "falls back, and so does the commit" },
+    caughtBy: {
+      file: "tests/protocol/txn_one_phase_test.ts",
+      filter: "falls back, and so does the commit",
+      failure: "+ 'async', + 1 - '2pc', - 2",
+    },
   },
   {
     name: "lock-judged-at-zero",
@@ -27,6 +31,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/unit/txn/locks/lock_resolver_test.ts",
       filter: "a live transaction is waited for",
+      failure: "1 !== 0 assert.equal(late.waitMs, 0)",
     },
   },
   {
@@ -41,6 +46,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/unit/txn/locks/lock_resolver_test.ts",
       filter: "an async commit whose owner is gone",
+      failure: '"alive, async commit, expired"',
     },
   },
   {
@@ -55,6 +61,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/unit/txn/locks/lock_resolver_test.ts",
       filter: "an expired pessimistic lock is released",
+      failure: '"over, pessimistic"',
     },
   },
   {
@@ -66,7 +73,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       text: "regions.invalidate(region, this.#reasonOfEnd());",
       by: "",
     }],
-    caughtBy: { file: "tests/unit/region/region_error_test.ts" },
+    caughtBy: { file: "tests/unit/region/region_error_test.ts", failure: "+ [] - [ - 'no-leader' - ]" },
   },
   {
     name: "old-address-kept",
@@ -78,7 +85,10 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
         "client.closeAddress((proxy ?? replica).peer.store.address);\n      stores.markNeedsCheck(store);",
       by: "",
     }],
-    caughtBy: { file: "tests/unit/region/region_error_test.ts" },
+    caughtBy: {
+      file: "tests/unit/region/region_error_test.ts",
+      failure: "+ [] - [ - { - address: 'store-1:20160'",
+    },
   },
   {
     name: "wait-beyond-deadline",
@@ -90,7 +100,11 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
         "const waitMs = fittingWaitMs(Math.min(curveMs, options.maxMs ?? Infinity), deadline.remainingMs());",
       by: "const waitMs: number | undefined = Math.min(curveMs, options.maxMs ?? Infinity);",
     }],
-    caughtBy: { file: "tests/protocol/last_wait_test.ts", filter: "a write gets through" },
+    caughtBy: {
+      file: "tests/protocol/last_wait_test.ts",
+      filter: "a write gets through",
+      failure: "after 4000 ms",
+    },
   },
   {
     name: "retry-without-wait",
@@ -101,7 +115,11 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       text: "const full = Math.min(kind.capMs, base * 2 ** Math.min(state.attempts, 30));",
       by: "const full = 0;",
     }],
-    caughtBy: { file: "tests/unit/async/backoff_test.ts", filter: "without jitter the wait doubles" },
+    caughtBy: {
+      file: "tests/unit/async/backoff_test.ts",
+      filter: "without jitter the wait doubles",
+      failure: "+ 0, + 0 - 2, - 4",
+    },
   },
   {
     name: "one-backoff-for-all-regions",
@@ -113,7 +131,11 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
         "return new Backoffs({ ...this.#options, deadline, budgetMs: this.#budgetMs - this.#totalWaitMs }, this);",
       by: "return deadline === undefined ? this : this;",
     }],
-    caughtBy: { file: "tests/unit/async/backoff_test.ts", filter: "a fork starts its curves anew" },
+    caughtBy: {
+      file: "tests/unit/async/backoff_test.ts",
+      filter: "a fork starts its curves anew",
+      failure: "after 2 waits",
+    },
   },
   {
     name: "last-reason-told",
@@ -124,7 +146,11 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       text: "const { reason, lastCause } = this.longest ?? { reason: name, lastCause: cause };",
       by: "const { reason, lastCause } = { reason: name, lastCause: cause };",
     }],
-    caughtBy: { file: "tests/unit/async/backoff_test.ts", filter: "the reason that took the longest" },
+    caughtBy: {
+      file: "tests/unit/async/backoff_test.ts",
+      filter: "the reason that took the longest",
+      failure: "+ 'region-unavailable' - 'server-busy'",
+    },
   },
   {
     name: "large-page-fails-scan",
@@ -135,7 +161,11 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       text: "if (refused <= 1) return false;",
       by: "if (refused > 0) return false;",
     }],
-    caughtBy: { file: "tests/unit/plan/scan_test.ts", filter: "a page that is too large is asked for again" },
+    caughtBy: {
+      file: "tests/unit/plan/scan_test.ts",
+      filter: "a page that is too large is asked for again",
+      failure: "TikvError: the answer is too large",
+    },
   },
   {
     name: "timestamps-end-with-their-stream",
@@ -146,7 +176,11 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       text: 'if (!isRepeatable && actionOf(error) === "fail" && !isUncoded(error)) {',
       by: "if (!isRepeatable) {",
     }],
-    caughtBy: { file: "tests/protocol/pd_tso_test.ts", filter: "a stream that breaks is opened again" },
+    caughtBy: {
+      file: "tests/protocol/pd_tso_test.ts",
+      filter: "a stream that breaks is opened again",
+      failure: "pd-1:2379: the connection was lost",
+    },
   },
   {
     name: "stale-region-covers-newer-ones",
@@ -157,7 +191,10 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       text: "if (next.version > region.version) return undefined;",
       by: "",
     }],
-    caughtBy: { file: "tests/unit/region/region_index_test.ts" },
+    caughtBy: {
+      file: "tests/unit/region/region_index_test.ts",
+      failure: "- undefined assert.equal(right.insert(",
+    },
   },
   {
     name: "dead-transaction-kept-alive",
@@ -171,6 +208,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/unit/txn/heartbeat_test.ts",
       filter: "nothing keeps a transaction alive that is over",
+      failure: "rollback 2 !== 1",
     },
   },
   {
@@ -182,7 +220,11 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       text: "if (isLost && !command.isIdempotent) {",
       by: "if (false) {",
     }],
-    caughtBy: { file: "tests/protocol/raw_doubt_test.ts", filter: "whose answer was lost is not done again" },
+    caughtBy: {
+      file: "tests/protocol/raw_doubt_test.ts",
+      filter: "whose answer was lost is not done again",
+      failure: "it did not fail",
+    },
   },
   {
     name: "lost-commit-is-a-failure",
@@ -193,6 +235,10 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       text: "if (part.isInDoubt) throw run.undetermined(error, operation);",
       by: "",
     }],
-    caughtBy: { file: "tests/protocol/txn_call_test.ts", filter: "whose answer is lost is not run again" },
+    caughtBy: {
+      file: "tests/protocol/txn_call_test.ts",
+      filter: "whose answer is lost is not run again",
+      failure: "AssertionError: TimeoutError",
+    },
   },
 ];

@@ -20,7 +20,11 @@ export const OWN: readonly KnownBug[] = [
       text: "(deadline.isAbortReason(error) || isMaybeExecuted(error))",
       by: "isMaybeExecuted(error)",
     }],
-    caughtBy: { file: "tests/protocol/raw_doubt_test.ts", filter: "whatever kind of error RawPut" },
+    caughtBy: {
+      file: "tests/protocol/raw_doubt_test.ts",
+      filter: "whatever kind of error RawPut",
+      failure: "AssertionError: TikvError: Something else has failed",
+    },
   },
   {
     name: "lost-proposal-taken-for-refused",
@@ -34,6 +38,7 @@ export const OWN: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/protocol/raw_doubt_test.ts",
       filter: "a swap that has happened is never answered",
+      failure: "expected an error of kind undetermined, got [object Object]",
     },
   },
   {
@@ -45,7 +50,11 @@ export const OWN: readonly KnownBug[] = [
       text: "if (held === undefined || held.size === 0) return undefined;",
       by: "if (held !== null) return undefined;",
     }, LOCKS_NOT_HEARD_OUT],
-    caughtBy: { file: "tests/protocol/txn_given_up_locks_test.ts", filter: "is not overwritten" },
+    caughtBy: {
+      file: "tests/protocol/txn_given_up_locks_test.ts",
+      filter: "is not overwritten",
+      failure: "+ undefined - 'transaction'",
+    },
   },
   {
     name: "stray-lock-trusted-by-chance",
@@ -56,7 +65,12 @@ export const OWN: readonly KnownBug[] = [
       text: "if (held === undefined || held.size === 0) return undefined;",
       by: "if (held !== null) return undefined;",
     }, LOCKS_NOT_HEARD_OUT],
-    caughtBy: { file: "tests/model/given_up_locks_test.ts", filter: "in trouble", seed: 2 },
+    caughtBy: {
+      file: "tests/model/given_up_locks_test.ts",
+      filter: "in trouble",
+      seed: 2,
+      failure: "increments and 0 of unknown fate",
+    },
   },
   {
     name: "one-start-for-two",
@@ -68,7 +82,11 @@ export const OWN: readonly KnownBug[] = [
       by:
         "() => settings.startTs === undefined ? session.oracle.timestamp(operation) : Promise.resolve(settings.startTs),",
     }],
-    caughtBy: { file: "tests/protocol/txn_moment_test.ts", filter: "two transactions that read one moment" },
+    caughtBy: {
+      file: "tests/protocol/txn_moment_test.ts",
+      filter: "two transactions that read one moment",
+      failure: "two.startTs > one.startTs",
+    },
   },
   {
     name: "start-in-the-future",
@@ -79,7 +97,11 @@ export const OWN: readonly KnownBug[] = [
       text: 'await this.#parts.clock.assertPast(readTs, operation, "begin at");',
       by: "",
     }],
-    caughtBy: { file: "tests/protocol/txn_future_test.ts", filter: "with a timestamp of the future" },
+    caughtBy: {
+      file: "tests/protocol/txn_future_test.ts",
+      filter: "with a timestamp of the future",
+      failure: "Missing expected rejection (RangeError)",
+    },
   },
   {
     name: "collected-taken-for-rolled-back",
@@ -90,7 +112,11 @@ export const OWN: readonly KnownBug[] = [
       text: 'if (isUncertain) return { state: "unknown" };',
       by: "",
     }],
-    caughtBy: { file: "tests/protocol/txn_collected_test.ts", filter: "of a transaction that was collected" },
+    caughtBy: {
+      file: "tests/protocol/txn_collected_test.ts",
+      filter: "of a transaction that was collected",
+      failure: "+ 'rolled-back' - 'unknown'",
+    },
   },
   {
     name: "commit-over-collected-deletion",
@@ -101,7 +127,11 @@ export const OWN: readonly KnownBug[] = [
       text: "return this.#check({ ts, maxAgeMs, errorOf: commitError }, operation);",
       by: "return;",
     }],
-    caughtBy: { file: "tests/protocol/txn_collected_test.ts", filter: "who began before the safe point" },
+    caughtBy: {
+      file: "tests/protocol/txn_collected_test.ts",
+      filter: "who began before the safe point",
+      failure: "Missing expected rejection. await assert.rejects(run(txn.commit())",
+    },
   },
   {
     name: "safe-point-of-before-sleep",
@@ -113,7 +143,11 @@ export const OWN: readonly KnownBug[] = [
         "return Math.max(this.#clock.now() - this.#at, this.#clock.wallNow() - this.#wallAt - WALL_STEP_MS);",
       by: "return this.#clock.now() - this.#at;",
     }],
-    caughtBy: { file: "tests/unit/txn/snapshot/safe_point_test.ts", filter: "a machine that has slept" },
+    caughtBy: {
+      file: "tests/unit/txn/snapshot/safe_point_test.ts",
+      filter: "a machine that has slept",
+      failure: "Missing expected rejection (isTooOld)",
+    },
   },
   {
     name: "old-value-under-lock",
@@ -127,6 +161,7 @@ export const OWN: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/protocol/txn_locked_reads_test.ts",
       filter: "an update of a key that was locked",
+      failure: "'2' !== '101'",
     },
   },
   {
@@ -138,7 +173,11 @@ export const OWN: readonly KnownBug[] = [
       text: "!isTiFlash(store));",
       by: '!isTiFlash(store) && store.state === "up");',
     }],
-    caughtBy: { file: "tests/protocol/plan_test.ts", filter: "those that are being removed too" },
+    caughtBy: {
+      file: "tests/protocol/plan_test.ts",
+      filter: "those that are being removed too",
+      failure: "[ 1, - 2, 4 ]",
+    },
   },
   {
     name: "range-without-end",
@@ -149,7 +188,7 @@ export const OWN: readonly KnownBug[] = [
       text: 'isEmpty(startKey) || isEmpty(endKey) ? "its',
       by: 'isEmpty(startKey) && isEmpty(endKey) && false ? "its',
     }],
-    caughtBy: { file: "tests/unit/rpc/store_harm_test.ts" },
+    caughtBy: { file: "tests/unit/rpc/store_harm_test.ts", failure: "AssertionError: UnsafeDestroyRange" },
   },
   {
     name: "lazy-insert-breaks-lock",
@@ -160,7 +199,11 @@ export const OWN: readonly KnownBug[] = [
       text: "if (lockInserts !== undefined) {",
       by: "if (false) {",
     }],
-    caughtBy: { file: "tests/unit/txn/transaction/lazy_insert_test.ts", filter: "waits for a key" },
+    caughtBy: {
+      file: "tests/unit/txn/transaction/lazy_insert_test.ts",
+      filter: "waits for a key",
+      failure: "Uncaught TxnAbortedError",
+    },
   },
   {
     name: "silent-commands-fill-store",
@@ -171,7 +214,7 @@ export const OWN: readonly KnownBug[] = [
       text: "const until = Math.min(deadlineAt, now + LONGEST_MS) + GRACE_MS;",
       by: "const until = Infinity;",
     }],
-    caughtBy: { file: "tests/protocol/stuck_region_test.ts" },
+    caughtBy: { file: "tests/protocol/stuck_region_test.ts", failure: "could not be sent within 500 ms" },
   },
   {
     name: "large-answer-fails-neighbours",
@@ -185,6 +228,7 @@ export const OWN: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/protocol/batch_failure_test.ts",
       filter: "fails its own command, and none of those",
+      failure: "Cannot read the batch: it is too large",
     },
   },
   {
@@ -197,7 +241,11 @@ export const OWN: readonly KnownBug[] = [
       text: "ageMs < 2 * KEYSPACE_LOOK_MS",
       by: "ageMs < Infinity",
     }],
-    caughtBy: { file: "tests/protocol/pd_services_test.ts", filter: "takes no timestamp of another one" },
+    caughtBy: {
+      file: "tests/protocol/pd_services_test.ts",
+      filter: "takes no timestamp of another one",
+      failure: '2 !== 1 assert.equal(cluster.calls.get("Tso"',
+    },
   },
   {
     name: "vague-error-ends-timestamps",
@@ -208,7 +256,7 @@ export const OWN: readonly KnownBug[] = [
       text: 'actionOf(error) === "fail" && !isUncoded(error)',
       by: 'actionOf(error) === "fail"',
     }],
-    caughtBy: { file: "tests/protocol/pd_tso_test.ts" },
+    caughtBy: { file: "tests/protocol/pd_tso_test.ts", failure: "maximum number of retries exceeded" },
   },
   {
     name: "unsure-lock-fails",
@@ -222,6 +270,7 @@ export const OWN: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/unit/txn/pessimistic/lock_failures_test.ts",
       filter: "does not know whether it was written",
+      failure: "undeterminedWrite: undetermined result",
     },
   },
   {
@@ -236,6 +285,7 @@ export const OWN: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/unit/txn/heartbeat_test.ts",
       filter: "a sign of life that failed is sent again",
+      failure: "Missing expected rejection (LockWaitTimeoutError)",
     },
   },
   {
@@ -247,7 +297,7 @@ export const OWN: readonly KnownBug[] = [
       text: "else run.raiseMinCommitTs(reply.minCommitTs);",
       by: "",
     }],
-    caughtBy: { file: "tests/model/everything_test.ts", seed: 1 },
+    caughtBy: { file: "tests/model/everything_test.ts", seed: 1, failure: "one key was committed at" },
   },
   {
     name: "late-sign-of-life-moves-commit",
@@ -258,7 +308,7 @@ export const OWN: readonly KnownBug[] = [
       text: 'if (by === "heartbeat" && this.#isCommitting) return;',
       by: "",
     }],
-    caughtBy: { file: "tests/unit/txn/min_commit_ts_test.ts" },
+    caughtBy: { file: "tests/unit/txn/min_commit_ts_test.ts", failure: "20n !== 10n" },
   },
   {
     name: "changes-of-collected-history",
@@ -269,7 +319,11 @@ export const OWN: readonly KnownBug[] = [
       text: "this.#isUnsure = true;\n          this.#subscribeAll();",
       by: "this.#subscribeAll();",
     }],
-    caughtBy: { file: "tests/protocol/changes_test.ts", filter: "never a gap" },
+    caughtBy: {
+      file: "tests/protocol/changes_test.ts",
+      filter: "never a gap",
+      failure: 'of kind "snapshot-too-old", got AssertionError',
+    },
   },
   {
     name: "region-forgotten-while-memory-is-short",
@@ -280,7 +334,11 @@ export const OWN: readonly KnownBug[] = [
       text: "this.#subscribeAll();\n    this.#tellLater();",
       by: "this.#tellLater();",
     }],
-    caughtBy: { file: "tests/protocol/changes_test.ts", filter: "is not forgotten" },
+    caughtBy: {
+      file: "tests/protocol/changes_test.ts",
+      filter: "is not forgotten",
+      failure: "'' !== '0,1,2,3,4'",
+    },
   },
   {
     name: "keyspace-copied-onto-itself",
@@ -291,7 +349,11 @@ export const OWN: readonly KnownBug[] = [
       text: "if (from === into) {",
       by: 'if (from === into && !from.includes("keyspace")) {',
     }],
-    caughtBy: { file: "tests/runtime/command_line_changes_test.ts", filter: "keyspaces apart" },
+    caughtBy: {
+      file: "tests/runtime/command_line_changes_test.ts",
+      filter: "keyspaces apart",
+      failure: "0 !== 2 assert.equal(itself.code",
+    },
   },
   {
     name: "cut-request-is-served",
@@ -302,7 +364,11 @@ export const OWN: readonly KnownBug[] = [
       text: 'request.on("close", () => resolve("cut"));',
       by: 'request.on("close", () => resolve(joinBytes(chunks)));',
     }],
-    caughtBy: { file: "tests/runtime/web_server_test.ts", filter: "a request whose body is cut off" },
+    caughtBy: {
+      file: "tests/runtime/web_server_test.ts",
+      filter: "a request whose body is cut off",
+      failure: "'whole', + 'part'",
+    },
   },
   {
     name: "old-value-of-a-late-scan",
@@ -316,6 +382,7 @@ export const OWN: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/protocol/changes_test.ts",
       filter: "of what a pipelined transaction writes twice",
+      failure: "+ 'a:->first' - 'a:->second'",
     },
   },
   {
@@ -328,7 +395,11 @@ export const OWN: readonly KnownBug[] = [
       text: "2 ** Math.min(piece.silences, MAX_PATIENCE)",
       by: "2 ** Math.min(piece.failures, MAX_PATIENCE)",
     }],
-    caughtBy: { file: "tests/protocol/changes_test.ts", filter: "refused often, and then falls silent" },
+    caughtBy: {
+      file: "tests/protocol/changes_test.ts",
+      filter: "refused often, and then falls silent",
+      failure: "pending after 600000 ms",
+    },
   },
   {
     name: "raw-writes-of-old-timestamps",
@@ -339,7 +410,11 @@ export const OWN: readonly KnownBug[] = [
       text: 'return keys.mode === "raw" ? ts - RAW_AGE : ts;',
       by: "return keys === undefined ? ts - RAW_AGE : ts;",
     }],
-    caughtBy: { file: "tests/protocol/changes_test.ts", filter: "raw changes have all that is written" },
+    caughtBy: {
+      file: "tests/protocol/changes_test.ts",
+      filter: "raw changes have all that is written",
+      failure: "+ [] - [ - 'a:->1' - ]",
+    },
   },
   {
     name: "locks-outlive-the-wait",
@@ -350,6 +425,6 @@ export const OWN: readonly KnownBug[] = [
       text: "export const MANAGED_LOCK_TTL_MS = 18_000;",
       by: "export const MANAGED_LOCK_TTL_MS = 20_000;",
     }],
-    caughtBy: { file: "tests/protocol/dead_owner_test.ts" },
+    caughtBy: { file: "tests/protocol/dead_owner_test.ts", failure: "Uncaught TimeoutError" },
   },
 ];

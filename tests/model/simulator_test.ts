@@ -14,11 +14,11 @@ const LIMIT_MS = 900_000;
 
 const PROMISE = "whatever a seed draws, nothing that was told is wrong, and all goes on afterwards";
 
-// That a seed is the same run in each runtime shows in `tests/tools/simulate_test.ts`, so each plays others: 2,000
-// in all.
+// That a seed is the same run in each runtime shows in `tests/tools/simulate_test.ts`, so each plays others: 300
+// in all. The nightly workflow continues from there.
 test(`simulator: ${PROMISE}`, { timeout: LIMIT_MS }, async () => {
   const seen = { committed: 0, raw: 0, requests: 0 };
-  const isGate = await forEachSeed(667, async (seed) => {
+  const isGate = await forEachSeed(100, async (seed) => {
     const scenario = scenarioOf(seed);
     const { tally, raw, requests } = await play(scenario).catch(async (error: unknown) => {
       await play(scenario, { hasStacks: true });
@@ -29,7 +29,7 @@ test(`simulator: ${PROMISE}`, { timeout: LIMIT_MS }, async () => {
     seen.requests += requests;
   }, { differByRuntime: true });
   console.log(`simulator: ${JSON.stringify(seen)}`);
-  if (isGate) assert.ok(seen.committed > 7_000 && seen.raw > 2_400);
+  if (isGate) assert.ok(seen.committed > 1_050 && seen.raw > 360);
 });
 
 test("a trace tells apart what differs in a value, a name, a type or the order", () => {

@@ -10,14 +10,14 @@ import { basename, delimiter, dirname, join } from "node:path";
 import { test } from "node:test";
 import { Playground } from "../../src/playground/mod.ts";
 import { pack } from "../../tools/pack/pack.ts";
-import { freePorts } from "../../tools/real_cluster.ts";
+import { freePort } from "../../tools/cluster/ports.ts";
 import { runtimeBinary } from "../../tools/runtimes.ts";
 import { until } from "../helpers/until.ts";
 
 test("the image of serve-kv installs the package, is healthy, and stops when it is asked to", async () => {
   const folder = await mkdtemp(join(tmpdir(), "tikv-image-"));
   const file = await readFile(join(import.meta.dirname ?? ".", "../../tools/Dockerfile"), "utf8");
-  const port = String(await freePorts([0]));
+  const port = String(await freePort());
   const step = (name: string): string =>
     (new RegExp(`^${name} (.*)$`, "m").exec(file)?.[1] ?? "").replaceAll("/tmp/", `${folder}/`)
       .replaceAll("4512", port);

@@ -5,9 +5,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { sharding } from "../helpers/shard.ts";
 import { type EventName, EVENTS, type Fate, PATHS, play, type Point } from "./txn_fault_points.ts";
 
 const fates = new Map<Fate, number>();
+const isInShard = sharding();
 let played = 0;
 let committed = 0;
 
@@ -30,6 +32,7 @@ function stepAfter(distance: number): number {
 
 for (const path of Object.keys(PATHS)) {
   for (const event of Object.keys(EVENTS) as EventName[]) {
+    if (!isInShard()) continue;
     test(`[T-01] [T-02] [T-03] [T-20] [T-21] ${path} is all or nothing wherever the client vanishes (${event})`, async () => {
       const isOfRequest = !("act" in EVENTS[event]);
       const all = await count({ path, diesAfter: Infinity, event: "nothing", eventAt: 0 });

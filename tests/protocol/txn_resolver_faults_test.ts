@@ -4,6 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { sharding } from "../helpers/shard.ts";
 import { type HelperKind, play } from "./txn_fault_points.ts";
 
 const LEAVE_LOCKS = [
@@ -17,10 +18,12 @@ const KINDS: readonly HelperKind[] = ["reads", "writes", "locks"];
 /** Requests that are looked at from both ends. */
 const EDGE = 10;
 
+const isInShard = sharding();
 let played = 0;
 
 for (const path of LEAVE_LOCKS) {
   for (const kind of KINDS) {
+    if (!isInShard()) continue;
     test(`[T-21] [T-28] [T-29] ${path} is all or nothing though who ${kind} next vanishes as well`, async () => {
       const whole = { path, event: "nothing", eventAt: 0 } as const;
       const { requests } = await play({ ...whole, diesAfter: Infinity });

@@ -1,94 +1,110 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task cluster` with a stand-in for tiup that starts the playground on the port it is told.
+// `deno task cluster` on a machine without TiKV: a stand-in `pd-server` runs a whole playground, and a stand-in
+// `tikv-server` only has a process and a log.
 
 import assert from "node:assert/strict";
-import { chmod, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { runOnCluster } from "../../tools/gate/cluster_steps.ts";
+import { execute, ROOT } from "../../tools/gate/execute.ts";
 
-const ROOT = join(import.meta.dirname ?? ".", "..", "..");
-
-/** What tiup is asked for, turned into what the playground is asked for. */
-const STAND_IN = `#!/usr/bin/env bash
-[ "$1" = "--version" ] && exit 0
-for argument in "$@"; do
+const STAND_INS = {
+  "tiup": `if [ "$1" = --binary ]; then echo "$(dirname "$0")/\${2%%:*}-server"; fi`,
+  "tikv-server": `exec -a "$*" sleep 1200`,
+  "pd-server": `for argument in "$@"; do
   case "$argument" in
-    --pd.port=*) port="\${argument#*=}" ;;
-    --kv=*) stores="\${argument#*=}" ;;
-    --kv.config=*) config="\${argument#*=}" ;;
+    --client-urls=*) port="\${argument##*:}" ;;
+    --config=*) folder="$(dirname "\${argument#*=}")" ;;
   esac
 done
 version=v1
-grep -q "enable-ttl = true" "$config" && version=v1ttl
-grep -q "api-version = 2" "$config" && version=v2
-exec "$TIKV_TEST_DENO" run -A "$TIKV_TEST_ROOT/tools/playground.ts" --stores "$stores" --pd-port "$port" --api-version "$version"
-`;
+grep -q "enable-ttl = true" "$folder/tikv.toml" && version=v1ttl
+grep -q "api-version = 2" "$folder/tikv.toml" && version=v2
+exec -a "$*" "${Deno.execPath()}" run -A "${ROOT}/tools/playground.ts" --stores 3 --pd-port "$port" --api-version "$version"`,
+};
 
-interface Ran {
-  readonly code: number;
-  readonly out: string;
-  readonly err: string;
+interface StandIns extends AsyncDisposable {
+  readonly folder: string;
+  run(...args: string[]): ReturnType<typeof execute>;
 }
 
-async function withStandIn(work: (run: (...args: string[]) => Promise<Ran>) => Promise<void>): Promise<void> {
-  const folder = await mkdtemp(join(tmpdir(), "tikv-tiup-"));
-  try {
-    const tiup = join(folder, "tiup");
-    await writeFile(tiup, STAND_IN);
-    await chmod(tiup, 0o755);
-    await work(async (...args) => {
-      const command = new Deno.Command(Deno.execPath(), {
-        args: ["run", "-A", "--no-check", join(ROOT, "tools/cluster.ts"), ...args],
-        env: {
-          PATH: `${folder}:${Deno.env.get("PATH")}`,
-          TIKV_TEST_DENO: Deno.execPath(),
-          TIKV_TEST_ROOT: ROOT,
-          NO_COLOR: "1",
-        },
-        stdin: "null",
-      });
-      const { code, stdout, stderr } = await command.output();
-      const decoder = new TextDecoder();
-      return { code, out: decoder.decode(stdout), err: decoder.decode(stderr) };
-    });
-  } finally {
-    await rm(folder, { recursive: true, force: true });
+async function standIns(env = (folder: string): object => ({ TIKV_BIN: folder })): Promise<StandIns> {
+  const folder = await mkdtemp(join(tmpdir(), "tikv-bin-"));
+  for (const [name, script] of Object.entries(STAND_INS)) {
+    await writeFile(join(folder, name), `#!/usr/bin/env bash\n${script}\n`, { mode: 0o755 });
   }
+  const run = (...args: string[]) =>
+    execute(Deno.execPath(), ["run", "-A", "tools/cluster.ts", ...args], {
+      TIKV_STATE_DIR: folder,
+      // The stand-in stores serve nothing, and the playground's HTTP API has no operators.
+      TIKV_LACKS: "stores,merge,leaders",
+      ...env(folder),
+    });
+  return {
+    folder,
+    run,
+    [Symbol.asyncDispose]: async () => {
+      await run("down");
+      await rm(folder, { recursive: true, force: true });
+    },
+  };
 }
 
-test("cluster up waits until the stores serve and prints where; down ends what it started", async () => {
-  await withStandIn(async (run) => {
-    const started = await run("up", "--stores", "2", "--api-version", "v2");
-    try {
-      assert.equal(started.code, 0, started.err);
-      assert.match(started.out, /^TIKV_PD_ADDRS=127\.0\.0\.1:\d+$/m);
-      assert.match(started.out, /^TIKV_API_VERSION=v2$/m);
-      const again = await run("up");
-      assert.equal(again.code, 2);
-      assert.match(again.err, /a cluster runs already/);
-    } finally {
-      assert.equal((await run("down")).code, 0);
-    }
-    assert.equal((await run("down")).code, 0);
-  });
+test("cluster up starts the binaries of tiup and prints their address, and down stops them", async () => {
+  await using bin = await standIns((folder) => ({ TIKV_BIN: "", PATH: `${folder}:${Deno.env.get("PATH")}` }));
+  const { text } = await bin.run("up", "--stores", "2", "--api-version", "v2");
+  assert.match(text, /^TIKV_API_VERSION=v2$/m);
+  const pd = { hostname: "127.0.0.1", port: Number(/^TIKV_PD_ADDRS=127\.0\.0\.1:(\d+)$/m.exec(text)?.[1]) };
+  (await Deno.connect(pd)).close();
+  const again = await bin.run("up");
+  assert.equal(again.code, 2);
+  assert.match(again.text, /already started/);
+  assert.equal((await bin.run("down")).code, 0);
+  await assert.rejects(Deno.connect(pd), Deno.errors.ConnectionRefused);
+  assert.equal((await bin.run("down")).code, 0);
 });
 
-test("cluster smoke runs the contract suite in each runtime and ends", async () => {
-  await withStandIn(async (run) => {
-    const ran = await run("smoke", "--stores", "3", "--api-version", "v1ttl");
-    assert.equal(ran.code, 0, ran.out.slice(-3_000) + ran.err.slice(-3_000));
-    for (const runtime of ["deno", "bun", "node"]) {
-      assert.ok(ran.out.includes(`contract suite in ${runtime}`));
-    }
-  });
+test("cluster smoke runs the contract suite in each runtime on the binaries of TIKV_BIN", async () => {
+  await using bin = await standIns();
+  const { code, text } = await bin.run("smoke", "--api-version", "v1ttl");
+  assert.equal(code, 0, text);
+  for (const runtime of ["deno", "bun", "node"]) assert.ok(text.includes(`contract (${runtime})`), text);
 });
 
-test("cluster refuses what it does not know", async () => {
-  await withStandIn(async (run) => {
-    assert.equal((await run("up", "--api-version", "v3")).code, 2);
-    assert.equal((await run("up", "--stores", "none")).code, 2);
-    assert.equal((await run("up", "--tls-ca", "ca.pem")).code, 2);
-    assert.equal((await run("sideways")).code, 2);
+for (
+  const [expected, code] of Object.entries({
+    "panicked": `Deno.writeTextFileSync(store + ".log", "[FATAL] [lib.rs] assertion failed")`,
+    "exited unexpectedly": `Deno.kill(JSON.parse(Deno.readTextFileSync(store + ".json")).pid, "SIGKILL")`,
+  })
+) {
+  test(`a run whose tests all pass fails if a store ${expected}`, async () => {
+    await using bin = await standIns();
+    const file = join(bin.folder, "crash_test.ts");
+    const store = `const store = Deno.env.get("TIKV_CLUSTER_DIR") + "/store0";`;
+    await writeFile(file, `${store} Deno.test("passes", () => ${code});`);
+    const binaries = {
+      engine: "tikv",
+      pd: `${bin.folder}/pd-server`,
+      store: `${bin.folder}/tikv-server`,
+    } as const;
+    let output = "";
+    const outcome = await runOnCluster({ binaries, apiVersion: "v1", stores: 1 }, {
+      name: "control",
+      suites: [{ name: "crash", runtime: "deno", files: [file] }],
+      print: (text) => output += text,
+    });
+    assert.deepEqual(outcome, { passed: 1, failed: 1, skipped: 0 });
+    assert.ok(output.includes(`store0 ${expected}`), output);
   });
+}
+
+test("cluster refuses invalid arguments and a folder without binaries", async () => {
+  await using bin = await standIns();
+  for (const args of ["up --api-version v3", "up --stores none", "up --tls-ca ca.pem", "sideways"]) {
+    assert.equal((await bin.run(...args.split(" "))).code, 2, args);
+  }
+  await rm(join(bin.folder, "tikv-server"));
+  assert.match((await bin.run("up")).text, /TIKV_BIN has no tikv-server/);
 });

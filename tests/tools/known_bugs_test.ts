@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
+import { judgeAll } from "../../tools/known_bugs.ts";
 import { KNOWN_BUGS } from "../known_bugs/all.ts";
 import { changed } from "../known_bugs/known_bug.ts";
 
@@ -13,12 +14,23 @@ test("each known bug can be brought back, and has a test that is there", async (
   assert.equal(new Set(KNOWN_BUGS.map(({ name }) => name)).size, KNOWN_BUGS.length);
   for (const { name, changes, caughtBy } of KNOWN_BUGS) {
     const suite = await readFile(new URL(caughtBy.file, ROOT), "utf8");
+    assert.ok(caughtBy.failure.length >= 5, name);
     assert.match(suite, /\btest\(|\bit\(/, name);
     for (const change of changes) {
       const source = await readFile(new URL(change.file, ROOT), "utf8");
       assert.notEqual(changed(source, change), source, name);
     }
   }
+});
+
+test("a known bug is caught only by its expected assertion", async () => {
+  const bug = KNOWN_BUGS.find(({ name }) => name === "abort-reason-decides") ?? assert.fail();
+  const unrelated = {
+    ...bug,
+    changes: bug.changes.map((change) => ({ ...change, by: "noSuchName(error)" })),
+  };
+  assert.equal(await judgeAll([bug], 1), 1);
+  assert.equal(await judgeAll([unrelated], 1), 0);
 });
 
 test("a change says so when its source has moved on", () => {

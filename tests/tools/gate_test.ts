@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+// Negative controls: each check of the gate fails on the fault that it exists to find.
+
+import assert from "node:assert/strict";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { syncFolder } from "../../tools/api/sync_folder.ts";
+import { FAILED, type Outcome, PASSED, runSteps, selectSteps, type Step } from "../../tools/gate/step.ts";
+import { ALL_STEPS, QUICK_STEPS } from "../../tools/gate/steps.ts";
+import { runSuite, RUNTIMES, testFiles } from "../../tools/gate/suite.ts";
+import type { RuntimeName } from "../../tools/runtimes.ts";
+import { sharding } from "../helpers/shard.ts";
+
+async function tempFolder(): Promise<AsyncDisposable & { path: string }> {
+  const path = await mkdtemp(join(tmpdir(), "tikv-gate-"));
+  return { path, [Symbol.asyncDispose]: () => rm(path, { recursive: true }) };
+}
+
+async function runCode(runtime: RuntimeName, code: string): Promise<Outcome & { output: string }> {
+  await using folder = await tempFolder();
+  const file = join(folder.path, "control.mjs");
+  await writeFile(file, `import { test } from "node:test"; import net from "node:net"; ${code}`);
+  let output = "";
+  const outcome = await runSuite({ name: "control", runtime, files: [file] }, (text) => output += text);
+  return { ...outcome, output };
+}
+
+test("every test file belongs to a step", () => {
+  const orphans = (steps: readonly Step[]) =>
+    testFiles(".").filter((file) => !steps.some(({ files }) => files?.includes(file)));
+  assert.deepEqual(orphans(ALL_STEPS), []);
+  assert.deepEqual(orphans(ALL_STEPS.filter(({ name }) => !name.startsWith("chaos"))), testFiles("chaos"));
+  assert.throws(() => testFiles("no-such-folder"), /ENOENT/);
+  assert.throws(() => selectSteps(ALL_STEPS, "unit,typo"), /Unknown step "typo"/);
+});
+
+test("the quick steps have no prerequisites", () => {
+  assert.deepEqual(QUICK_STEPS.flatMap(({ prerequisites }) => prerequisites ?? []), []);
+});
+
+test("a missing prerequisite is a skip with its remedy, or a failure if required", async () => {
+  const prerequisites = [{ name: "go", remedy: "install Go", isPresent: () => Promise.resolve(false) }];
+  const steps = [{ name: "interop", prerequisites, run: () => Promise.resolve(PASSED) }];
+  let output = "";
+  const log = (text: string) => output += text;
+  assert.deepEqual(await runSteps(steps, { log }), { passed: 0, failed: 0, skipped: 1 });
+  assert.match(output, /interop.*\n.*skipped: needs go; install Go/);
+  assert.deepEqual(await runSteps(steps, { log, required: ["go"] }), FAILED);
+});
+
+for (const broken of ["format", "lint", "types"]) {
+  test(`no test starts after a failure of ${broken}`, async () => {
+    const started: Step[] = [];
+    const steps = QUICK_STEPS.map((step) => ({
+      ...step,
+      run: () => {
+        started.push(step);
+        return Promise.resolve(step.name === broken ? FAILED : PASSED);
+      },
+    }));
+    assert.equal((await runSteps(steps, { log: () => {} })).failed, 1);
+    assert.deepEqual(started.filter(({ files }) => files !== undefined), []);
+  });
+}
+
+test("shards cover each test exactly once", () => {
+  const tests = [0, 1, 2, 3, 4, 5, 6];
+  assert.deepEqual(["1/3", "2/3", "3/3"].flatMap((shard) => tests.filter(sharding(shard))).sort(), tests);
+  for (const shard of ["0/3", "4/3", "2"]) assert.throws(() => sharding(shard), RangeError);
+});
+
+test("checking the API report finds drift without rewriting the report", async () => {
+  await using folder = await tempFolder();
+  const report = new Map([["a.d.ts", "a"], ["b.d.ts", "b"]]);
+  await syncFolder(folder.path, report, { check: false });
+  assert.deepEqual(await syncFolder(folder.path, report, { check: true }), []);
+  const drifted = new Map([["a.d.ts", "a, new"], ["c.d.ts", "c"]]);
+  await assert.rejects(syncFolder(folder.path, drifted, { check: true }), /a\.d\.ts, b\.d\.ts, c\.d\.ts/);
+  assert.equal(await readFile(join(folder.path, "a.d.ts"), "utf8"), "a");
+});
+
+for (const runtime of RUNTIMES) {
+  test(`a suite fails on a failed test, a crash, or only skips (${runtime})`, async () => {
+    const good = `test("good", () => {});`;
+    assert.equal((await runCode(runtime, good)).failed, 0);
+    for (
+      const code of [`${good} test("bad", () => bad());`, `${good} bad();`, `test.skip("skip", () => {});`]
+    ) {
+      assert.ok((await runCode(runtime, code)).failed > 0, code);
+    }
+  });
+}
+
+for (const runtime of ["deno", "node"] as const) {
+  test(`a test that leaks a timer or a server fails (${runtime})`, async () => {
+    const { passed, failed, output } = await runCode(
+      runtime,
+      `let timer, server;
+      test("timer", () => { timer = setInterval(() => {}, 1000); });
+      test("server", () => new Promise((resolve) => server = net.createServer().listen(0, "127.0.0.1", resolve)));
+      test("cleanup", () => { clearInterval(timer); server.close(); });`,
+    );
+    assert.deepEqual({ passed, failed }, { passed: 3, failed: 1 }, output);
+    assert.match(output, /"timer" leaked: Timeout\n"server" leaked: TCPServerWrap/);
+  });
+}

@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+// Where the server binaries come from: a folder, tiup, or the Go modules in tests/servers/.
+
+import { execFile } from "node:child_process";
+import { existsSync } from "node:fs";
+import { resolve } from "node:path";
+import { env } from "node:process";
+import { promisify } from "node:util";
+import { goProgram } from "../go_program.ts";
+
+/** The programs of a cluster. With unistore, one process serves all stores from memory. */
+export interface Binaries {
+  readonly engine: "tikv" | "unistore";
+  readonly pd: string;
+  readonly store: string;
+}
+
+/** Returns the binaries in the folder `TIKV_BIN` if that is set, or else installs a release with tiup. */
+export async function tikvBinaries(version: string): Promise<Binaries> {
+  const folder = env["TIKV_BIN"];
+  const find = (component: string): string | Promise<string> =>
+    folder ? inFolder(folder, `${component}-server`) : fromTiup(`${component}:${version}`);
+  return { engine: "tikv", pd: await find("pd"), store: await find("tikv") };
+}
+
+/** Builds PD 8.1 and the unistore server. Returns `undefined` if Go is not installed. */
+export async function goBinaries(): Promise<Binaries | undefined> {
+  const pd = await goProgram("tests/servers/pd", [
+    "-tags=without_dashboard,without_swagger",
+    "-ldflags=-s -X github.com/tikv/pd/pkg/versioninfo.PDReleaseVersion=v8.1.0",
+    "github.com/tikv/pd/cmd/pd-server",
+  ]);
+  const store = await goProgram("tests/servers/store");
+  if (pd.state === "absent" || store.state === "absent") return undefined;
+  return { engine: "unistore", pd: pd.path, store: store.path };
+}
+
+function inFolder(folder: string, name: string): string {
+  const path = resolve(env["INIT_CWD"] ?? ".", folder, name);
+  if (!existsSync(path)) throw new TypeError(`TIKV_BIN has no ${name}: ${path} does not exist`);
+  return path;
+}
+
+async function fromTiup(component: string): Promise<string> {
+  const run = promisify(execFile);
+  await run("tiup", ["--version"]).catch((cause) => {
+    const remedy = "install it, or set TIKV_BIN to a folder with pd-server and tikv-server";
+    throw new TypeError(`tiup is not installed: ${remedy}`, { cause });
+  });
+  await run("tiup", ["install", component]);
+  return (await run("tiup", ["--binary", component])).stdout.trim();
+}

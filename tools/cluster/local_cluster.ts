@@ -1,0 +1,223 @@
+// SPDX-License-Identifier: Apache-2.0
+// PD and stores as processes on loopback, with all their state in one folder. Works in every runtime.
+
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { connect } from "node:net";
+import { join } from "node:path";
+import { Pd } from "../../src/pd/mod.ts";
+import { type ClusterSpec, pdConfig, replicasOf, tikvConfig } from "./config.ts";
+import { poll } from "./poll.ts";
+import { freeAddress } from "./ports.ts";
+import { Server } from "./server.ts";
+
+/** A cluster of local processes. */
+export class LocalCluster {
+  readonly folder: string;
+  readonly spec: ClusterSpec;
+
+  /** Attaches to the cluster that was started in a folder. */
+  constructor(folder: string) {
+    this.folder = folder;
+    this.spec = JSON.parse(readFileSync(join(folder, "spec.json"), "utf8"));
+  }
+
+  /** Starts an empty cluster, and waits until its regions are replicated. */
+  static async start(folder: string, spec: ClusterSpec): Promise<LocalCluster> {
+    mkdirSync(folder, { recursive: true });
+    writeFileSync(join(folder, "spec.json"), JSON.stringify(spec));
+    writeFileSync(join(folder, "pd.toml"), pdConfig(spec));
+    writeFileSync(join(folder, "tikv.toml"), tikvConfig(spec));
+    const cluster = new LocalCluster(folder);
+    try {
+      await cluster.#startMembers();
+      // In microservice mode the members wait for a TSO server.
+      if (spec.hasServices) await cluster.#startServices();
+      await cluster.#waitUntil("PD has a leader", (pd) => pd.http("GET", "/pd/api/v1/leader"));
+      await (spec.binaries.engine === "tikv" ? cluster.#startTikv() : cluster.#startUnistore());
+      await cluster.ready();
+      return cluster;
+    } catch (error) {
+      await cluster.destroy();
+      throw error;
+    }
+  }
+
+  get members(): Server[] {
+    return this.#servers("pd");
+  }
+
+  get services(): Server[] {
+    return this.#servers("service");
+  }
+
+  get stores(): Server[] {
+    return this.#servers("store");
+  }
+
+  get pdAddresses(): string[] {
+    return this.members.map(({ launch }) => launch.address);
+  }
+
+  /** The variables with which tests find the cluster. */
+  get environment(): Record<string, string> {
+    const { apiVersion, tls, binaries } = this.spec;
+    return {
+      TIKV_PD_ADDRS: this.pdAddresses.join(","),
+      TIKV_API_VERSION: apiVersion,
+      TIKV_HAS: "keyspaces,leaders,gc",
+      ...binaries.engine === "tikv" ? { TIKV_CLUSTER_DIR: this.folder } : { TIKV_SERVER_PROFILE: "unistore" },
+      ...tls && { TIKV_TLS_CA: tls.ca, TIKV_TLS_CERT: tls.cert, TIKV_TLS_KEY: tls.key },
+    };
+  }
+
+  /** Waits for the PD leader. */
+  leader(): Promise<Server> {
+    return this.#waitUntil("PD has a leader", async (pd) => {
+      const { name } = await pd.http("GET", "/pd/api/v1/leader") as { readonly name?: string };
+      return this.members.find((_, index) => name === `pd${index}`);
+    });
+  }
+
+  /** Waits until every running store listens, and every region has a leader and all its voters. */
+  async ready(): Promise<void> {
+    await this.#waitUntil("the stores serve", async (pd) => {
+      const stopped = this.stores.filter(({ isStopped }) => isStopped).length;
+      const listening = await Promise.all((await pd.stores()).map(({ address }) => isListening(address)));
+      if (listening.filter(Boolean).length < this.spec.stores - stopped) return false;
+      const { regions } = await pd.http("GET", "/pd/api/v1/regions") as { readonly regions: RegionJson[] };
+      return regions.length > 0 &&
+        regions.every(({ leader, peers }) =>
+          leader?.id !== undefined && peers.filter(({ role }) => !role).length >= replicasOf(this.spec)
+        );
+    });
+  }
+
+  /** Describes every store panic and every unexpected exit so far. */
+  crashes(): string[] {
+    return [
+      ...this.stores.map((store) => store.panic() ?? store.exit()),
+      ...[...this.members, ...this.services].map((server) => server.exit()),
+    ].filter((crash) => crash !== undefined);
+  }
+
+  /** Kills all servers, waits until they have exited, and deletes their data. */
+  async destroy(): Promise<void> {
+    await Promise.all([...this.stores, ...this.services, ...this.members].map((server) => server.stop()));
+    this.kill();
+  }
+
+  /** Like `destroy()`, without waiting. */
+  kill(): void {
+    for (const server of [...this.stores, ...this.services, ...this.members]) server.signal("SIGKILL");
+    rmSync(this.folder, { recursive: true, force: true, maxRetries: 3 });
+  }
+
+  #waitUntil<T>(what: string, probe: (pd: Pd) => Promise<T | undefined | false>): Promise<T> {
+    const files = this.spec.tls;
+    const tls = files &&
+      { ca: readFileSync(files.ca), cert: readFileSync(files.cert), key: readFileSync(files.key) };
+    return poll(what, async () => {
+      const [crash] = this.crashes();
+      if (crash !== undefined) throw new Error(crash);
+      try {
+        await using pd = await Pd.connect(this.pdAddresses, {
+          tls,
+          connectTimeoutMs: 2_000,
+          timeoutMs: 2_000,
+        });
+        return await probe(pd);
+      } catch {
+        return undefined; // PD is starting, or electing a leader
+      }
+    });
+  }
+
+  #servers(kind: string): Server[] {
+    return readdirSync(this.folder).filter((name) => name.startsWith(kind) && name.endsWith(".json")).sort()
+      .map((name) => new Server(join(this.folder, name.slice(0, -".json".length))));
+  }
+
+  #url(address: string): string {
+    return `${this.spec.tls === undefined ? "http" : "https"}://${address}`;
+  }
+
+  async #launch(name: string, argsOf: (path: string, address: string) => readonly string[]): Promise<void> {
+    const path = join(this.folder, name);
+    const address = await freeAddress();
+    const program = this.spec.binaries[name.startsWith("store") ? "store" : "pd"];
+    await new Server(path).start({ program, address, args: argsOf(path, address) });
+  }
+
+  async #startMembers(): Promise<void> {
+    const peers = await Promise.all(Array.from({ length: this.spec.members ?? 1 }, freeAddress));
+    for (const [index, peer] of peers.entries()) {
+      await this.#launch(`pd${index}`, (path, address) => [
+        ...this.spec.hasServices ? ["services", "api"] : [],
+        `--name=pd${index}`,
+        `--config=${join(this.folder, "pd.toml")}`,
+        `--data-dir=${path}`,
+        `--client-urls=${this.#url(address)}`,
+        `--peer-urls=${this.#url(peer)}`,
+        `--initial-cluster=${peers.map((other, i) => `pd${i}=${this.#url(other)}`)}`,
+        "--log-level=warn",
+        `--log-file=${path}.log`,
+      ]);
+    }
+  }
+
+  async #startServices(): Promise<void> {
+    for (const [index, kind] of ["tso", "tso", "resource-manager"].entries()) {
+      await this.#launch(`service${index}`, (path, address) => [
+        "services",
+        kind,
+        `--listen-addr=${this.#url(address)}`,
+        `--backend-endpoints=${this.pdAddresses.map((member) => this.#url(member))}`,
+        `--log-file=${path}.log`,
+      ]);
+    }
+  }
+
+  async #startTikv(): Promise<void> {
+    for (let index = 0; index < this.spec.stores; index++) {
+      const status = await freeAddress();
+      await this.#launch(`store${index}`, (path, address) => [
+        `--addr=${address}`,
+        `--status-addr=${status}`,
+        `--pd-endpoints=${this.pdAddresses}`,
+        `--labels=host=h${index},zone=z${index}`,
+        `--config=${join(this.folder, "tikv.toml")}`,
+        `--data-dir=${path}`,
+        "--log-level=warn",
+        `--log-file=${path}.log`,
+      ]);
+    }
+  }
+
+  async #startUnistore(): Promise<void> {
+    const [status, ...others] = await Promise.all(Array.from({ length: this.spec.stores }, freeAddress));
+    await this.#launch("store0", (path, address) => [
+      `-addr=${[address, ...others]}`,
+      `-status=${status}`,
+      `-pd=${this.pdAddresses}`,
+      `-data=${path}`,
+      `-replicas=${replicasOf(this.spec)}`,
+      `-api-version=${this.spec.apiVersion === "v2" ? 2 : 1}`,
+    ]);
+  }
+}
+
+/** A region in PD's HTTP API. A voter has no `role`. */
+interface RegionJson {
+  readonly leader?: { readonly id?: number };
+  readonly peers: readonly { readonly role?: number }[];
+}
+
+function isListening(address: string): Promise<boolean> {
+  const { hostname, port } = new URL(`tcp://${address}`);
+  return new Promise((resolve) => {
+    const socket = connect(Number(port), hostname, () => {
+      socket.destroy();
+      resolve(true);
+    }).on("error", () => resolve(false));
+  });
+}

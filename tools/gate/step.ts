@@ -1,0 +1,110 @@
+// SPDX-License-Identifier: Apache-2.0
+// Runs steps concurrently, checks their prerequisites, and prints each step's counts and time.
+
+import { availableParallelism } from "node:os";
+import { type Job, runSideBySide } from "../side_by_side.ts";
+
+/** The test counts of a step. */
+export interface Outcome {
+  readonly passed: number;
+  readonly failed: number;
+  readonly skipped: number;
+}
+
+/** Collects a step's output, which is printed when the step ends. */
+export type Print = (text: string) => void;
+
+/** Something that a step needs and cannot install itself. */
+export interface Prerequisite {
+  /** Its name in `--require`. */
+  readonly name: string;
+  readonly remedy: string;
+  readonly isPresent: () => Promise<boolean>;
+}
+
+/** One unit of a test run. */
+export interface Step extends Omit<Job, "run"> {
+  readonly prerequisites?: readonly Prerequisite[] | undefined;
+  /** If it fails, no further step starts. */
+  readonly isFatal?: boolean | undefined;
+  /** The test files that it runs. */
+  readonly files?: readonly string[] | undefined;
+  readonly run: (print: Print) => Promise<Outcome>;
+}
+
+/** Options of {@linkcode runSteps}. */
+export interface RunOptions {
+  /** Prerequisites whose absence is a failure instead of a skip. */
+  readonly required?: readonly string[];
+  readonly log?: Print;
+}
+
+export const PASSED: Outcome = { passed: 1, failed: 0, skipped: 0 };
+export const FAILED: Outcome = { passed: 0, failed: 1, skipped: 0 };
+const SKIPPED: Outcome = { passed: 0, failed: 0, skipped: 1 };
+
+/** Adds up counts. */
+export function sum(outcomes: readonly Outcome[]): Outcome {
+  const total = (field: keyof Outcome): number => outcomes.reduce((count, one) => count + one[field], 0);
+  return { passed: total("passed"), failed: total("failed"), skipped: total("skipped") };
+}
+
+/** Formats counts as the last line of a run. */
+export function summary({ passed, failed, skipped }: Outcome): string {
+  return `${passed} passed, ${failed} failed, ${skipped} skipped`;
+}
+
+/** Returns the steps whose names start with one of the comma-separated prefixes, and the steps they need. */
+export function selectSteps(steps: readonly Step[], only: string): Step[] {
+  const chosen = only.split(",").flatMap((prefix) => {
+    const found = steps.filter(({ name }) => name.startsWith(prefix.trim()));
+    if (found.length === 0) throw new TypeError(`Unknown step "${prefix}": see --list`);
+    return found;
+  });
+  return steps.filter((step) => chosen.some((one) => one === step || one.needs?.includes(step.name)));
+}
+
+/** Runs steps, and returns the sum of their counts. */
+export async function runSteps(
+  steps: readonly Step[],
+  { required = [], log = console.log }: RunOptions = {},
+): Promise<Outcome> {
+  const startedAt = performance.now();
+  const outcomes: Outcome[] = [];
+  const failed: Step[] = [];
+  const run = async (step: Step): Promise<void> => {
+    if (failed.some(({ isFatal }) => isFatal)) return;
+    const start = performance.now();
+    const lines: string[] = [];
+    const outcome = await attempt(step, required, (text) => void lines.push(text.trimEnd()));
+    outcomes.push(outcome);
+    if (outcome.failed > 0) failed.push(step);
+    log(
+      [`== ${step.name}: ${summary(outcome)}, ${secondsSince(start)}`, ...lines].filter(Boolean).join("\n"),
+    );
+  };
+  await runSideBySide(steps.map((step) => ({ ...step, run: () => run(step) })), availableParallelism());
+  log(`\nRan ${outcomes.length} of ${steps.length} steps in ${secondsSince(startedAt)}`);
+  if (failed.length > 0) log(`Failed: ${failed.map(({ name }) => name).join("; ")}`);
+  return sum(outcomes);
+}
+
+/** Formats the time since a value of `performance.now()`. */
+export function secondsSince(start: number): string {
+  return `${((performance.now() - start) / 1_000).toFixed(1)} s`;
+}
+
+async function attempt(step: Step, required: readonly string[], print: Print): Promise<Outcome> {
+  try {
+    for (const { name, remedy, isPresent } of step.prerequisites ?? []) {
+      if (await isPresent()) continue;
+      const isRequired = required.includes(name);
+      print(`  ${isRequired ? "FAILED" : "skipped"}: needs ${name}; ${remedy}`);
+      return isRequired ? FAILED : SKIPPED;
+    }
+    return await step.run(print);
+  } catch (error) {
+    print(error instanceof Error ? error.stack ?? error.message : String(error));
+    return FAILED;
+  }
+}

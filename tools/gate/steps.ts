@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+// The steps of `deno task test` and `deno task ok`. They start in list order, so the long ones come first.
+
+import assert from "node:assert/strict";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { goBinaries } from "../cluster/binaries.ts";
+import { goProgram } from "../go_program.ts";
+import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../runtimes.ts";
+import { adapterSuite, CONFIGURATIONS, contractSuite, runOnCluster } from "./cluster_steps.ts";
+import { execute } from "./execute.ts";
+import { CC, GIT, GO, JSR } from "./prerequisites.ts";
+import { FAILED, PASSED, type Step } from "./step.ts";
+import { passedTests, REPORTS, runSuite, RUNTIMES, type Suite, testFiles } from "./suite.ts";
+
+type Traits = Omit<Step, "name" | "run" | "files">;
+type SuiteTraits = Traits & Pick<Suite, "files" | "env">;
+
+const INSTALLED = "install runtimes";
+const INSTALLED_OLD = "install Node 22";
+const BUILT = "build Go programs";
+const WITH_GO: Traits = { prerequisites: [GO], needs: [INSTALLED, BUILT] };
+
+/** The CPU load of a step that mostly waits for servers or timers. */
+const WAITING = 0.33;
+
+/** A step that is one command. Its output is printed if it fails. */
+function command(
+  name: string,
+  args: readonly string[],
+  { runtime = "deno", ...traits }: Traits & { readonly runtime?: RuntimeName } = {},
+): Step {
+  return {
+    name,
+    ...traits,
+    run: async (print) => {
+      const { success, text } = await execute(await runtimeBinary(runtime), args);
+      if (!success) print(text);
+      return success ? PASSED : FAILED;
+    },
+  };
+}
+
+function suite(title: string, runtime: RuntimeName, { files, env, ...traits }: SuiteTraits): Step {
+  const name = `${title} (${runtime})`;
+  return {
+    name,
+    files,
+    needs: [INSTALLED],
+    ...traits,
+    run: (print) => runSuite({ name, runtime, files, env }, print),
+  };
+}
+
+function everywhere(title: string, traits: SuiteTraits): Step[] {
+  return RUNTIMES.map((runtime) => suite(title, runtime, traits));
+}
+
+function install(name: string, runtimes: readonly RuntimeName[]): Step {
+  return {
+    name,
+    isFatal: true,
+    run: async () => {
+      for (const runtime of runtimes) await runtimeBinary(runtime);
+      return PASSED;
+    },
+  };
+}
+
+function demo(runtime: RuntimeName): Step {
+  const needs = [runtime === "node22" ? INSTALLED_OLD : INSTALLED];
+  return command(`demo (${runtime})`, [...SCRIPT_ARGUMENTS[runtime], "tools/demo.ts", "src/rpc"], {
+    runtime,
+    needs,
+  });
+}
+
+function buildGo(): Step {
+  return {
+    name: BUILT,
+    prerequisites: [GO],
+    // Without a build cache it takes every core for minutes.
+    load: Infinity,
+    run: async () => {
+      await goBinaries();
+      await goProgram("tests/interop/go");
+      await goProgram("tests/judges/go");
+      if (await CC.isPresent()) await goProgram("tests/judges/elle");
+      return PASSED;
+    },
+  };
+}
+
+function goServerSteps(): Step[] {
+  return CONFIGURATIONS.map(([apiVersion, mode]) => {
+    const name = `Go servers, ${apiVersion} ${mode}`;
+    const suites = RUNTIMES.map((runtime) => contractSuite(mode, runtime));
+    if (apiVersion === "v2" && mode === "txn") suites.push(adapterSuite());
+    if (apiVersion === "v1ttl") {
+      suites.push({ name: "client-go", runtime: "deno", files: testFiles("interop/differential_test.ts") });
+    }
+    return {
+      name,
+      ...WITH_GO,
+      load: WAITING,
+      files: suites.flatMap(({ files }) => files),
+      run: async (print) => {
+        const binaries = await goBinaries() ?? assert.fail("Go is not installed");
+        return await runOnCluster({ binaries, apiVersion, stores: 3 }, { name, suites, print });
+      },
+    };
+  });
+}
+
+/** Runs last: it needs the names of all tests that have passed. */
+function parity(): Step {
+  const file = join(REPORTS, "passed.json");
+  const check = command("parity", ["task", "parity", "--ran", file], { isAlone: true, prerequisites: [GO] });
+  return {
+    ...check,
+    run: async (print) => {
+      await writeFile(file, JSON.stringify([...passedTests]));
+      return await check.run(print);
+    },
+  };
+}
+
+function except(files: readonly string[], others: readonly string[]): string[] {
+  return files.filter((file) => !others.includes(file));
+}
+
+const SWEEPS = testFiles("protocol/txn_commit_faults_test.ts", "protocol/txn_resolver_faults_test.ts");
+const SIMULATOR = testFiles("model/simulator_test.ts");
+const CLUSTER_TOOL = testFiles("tools/cluster_test.ts");
+const CHECKERS = testFiles("tools/gate_test.ts", "tools/known_bugs_test.ts");
+const HTTP2 = ["calls", "connections", "peers", "tls"].map((what) => `runtime/http2_${what}_test.ts`);
+const CONNECT = ["connect", "guard", "dashboard"].map((what) => `contract/${what}_test.ts`);
+
+/** Tests of every layer of the client. */
+function layers(runtime: RuntimeName): Step[] {
+  return [
+    ...["1/2", "2/2"].map((shard) =>
+      suite(`contract in memory ${shard}`, runtime, {
+        files: testFiles("contract/playground_test.ts"),
+        env: { TIKV_SHARD: shard },
+        load: WAITING,
+      })
+    ),
+    suite("runtime", runtime, { files: testFiles("runtime"), load: 2 * WAITING }),
+    suite("protocol", runtime, { files: except(testFiles("protocol"), SWEEPS) }),
+    suite("unit", runtime, { files: testFiles("unit", "types") }),
+    suite("model", runtime, { files: except(testFiles("model"), SIMULATOR) }),
+  ];
+}
+
+const SOURCES = ["mod.ts", "src/", "gen/mod.ts", "cli/", "tests/", "tools/", "bench/"];
+
+/** What needs only Node and npm, and takes at most five minutes on two cores. */
+export const QUICK_STEPS: readonly Step[] = [
+  command("types", ["check", "--quiet", ...SOURCES], { isFatal: true }),
+  command("format", ["fmt", "--check"], { isFatal: true }),
+  command("lint", ["lint"], { isFatal: true }),
+  install(INSTALLED, ["bun", "node"]),
+  command("API report", ["task", "api", "--check"]),
+  // No test starts before the checks above have passed.
+  command("manifests", ["run", "-A", "tools/check_manifests.ts"], { isAlone: true }),
+  ...layers("deno"),
+  ...everywhere("smoke", { files: testFiles("compat", ...CONNECT), load: 2 * WAITING }),
+  suite("checkers", "deno", { files: CHECKERS }),
+  ...RUNTIMES.map(demo),
+];
+
+/** The full gate. */
+export const ALL_STEPS: readonly Step[] = [
+  ...QUICK_STEPS,
+  install(INSTALLED_OLD, ["node22", "oldestNode"]),
+  buildGo(),
+  ...goServerSteps(),
+  suite("chaos", "deno", { files: testFiles("chaos"), ...WITH_GO }),
+  ...everywhere("contract on ports", { files: testFiles("contract/ports_test.ts"), load: 2 * WAITING }),
+  suite("connect-node", "node", {
+    files: testFiles(...HTTP2, "contract/connect_node_test.ts"),
+    env: { TIKV_TRANSPORT: "connect-node" },
+    load: 2 * WAITING,
+  }),
+  command("known bugs", ["task", "known-bugs", "--jobs", "1"]),
+  suite("package", "deno", {
+    files: testFiles("pack"),
+    needs: [INSTALLED, INSTALLED_OLD],
+    prerequisites: [GIT],
+  }),
+  suite("cluster tool", "deno", { files: CLUSTER_TOOL, load: 2 * WAITING }),
+  suite("tools", "deno", { files: except(testFiles("tools"), [...CHECKERS, ...CLUSTER_TOOL]) }),
+  suite("interfaces", "deno", { files: testFiles("interfaces"), load: 2 * WAITING }),
+  ...everywhere("interop with client-go", { files: testFiles("interop"), ...WITH_GO, load: WAITING }),
+  ...everywhere("recipes", { files: testFiles("recipes"), load: WAITING }),
+  ...layers("node"),
+  ...layers("bun"),
+  command("documentation", ["task", "docs"]),
+  command("site", ["task", "site"], { needs: [INSTALLED] }),
+  ...RUNTIMES.map((runtime, index) =>
+    suite("fault points", runtime, { files: SWEEPS, env: { TIKV_SHARD: `${index + 1}/${RUNTIMES.length}` } })
+  ),
+  ...everywhere("simulator", { files: SIMULATOR }),
+  command("publish dry run", ["publish", "--dry-run", "--allow-dirty", "--quiet"]),
+  command("generated code", ["task", "gen", "--check"], { prerequisites: [GO] }),
+  ...everywhere("Porcupine and Elle", { files: testFiles("judges"), ...WITH_GO, prerequisites: [GO, CC] }),
+  command("Deno example", ["task", "--config", "examples/deno-test/deno.json", "test"], {
+    prerequisites: [JSR],
+  }),
+  demo("node22"),
+  parity(),
+];
