@@ -9,6 +9,7 @@ import { withInterrupt } from "./interrupt.ts";
 import { type CommandLine, numberOf, textOf } from "./options.ts";
 import { json } from "./output.ts";
 import { rangeOf } from "./range.ts";
+import { spillDirectory } from "./spill_directory.ts";
 import type { ClientWork } from "./work.ts";
 
 /** Prints what is committed in a range until Ctrl-C, or `--limit` transactions. */
@@ -17,7 +18,11 @@ export function changes(line: CommandLine): ClientWork {
   const limit = numberOf(line, "limit") ?? Infinity;
   return async (client, print) => {
     await withInterrupt(async (signal) => {
-      const options = { signal, since: typeof since === "number" ? await ago(client, since) : since };
+      const options = {
+        signal,
+        since: typeof since === "number" ? await ago(client, since) : since,
+        spillDirectory: spillDirectory(),
+      };
       let count = 0;
       for await (const event of client.changes(rangeOf(line), options)) {
         if (event.kind !== "transaction") continue;

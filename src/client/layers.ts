@@ -31,7 +31,7 @@ import type { Liveness } from "../rpc/store/probe.ts";
 import type { TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import type { Settings } from "../settings.ts";
-import type { FeedParts } from "../txn/changes/feed.ts";
+import type { FeedParts } from "../txn/changes/feed_parts.ts";
 import type { GcSpace } from "../txn/gc/collect.ts";
 import { gcSpaceOf } from "./gc_spaces.ts";
 import { keysOf, type Keyspace, storeApis } from "./keys.ts";

@@ -5,6 +5,7 @@ import type { Backend } from "./backend.ts";
 import { rawCliSuite, txnCliSuite } from "./cli_suite.ts";
 import { collectionSuite, rawCollectionSuite } from "./collection_suite.ts";
 import { expirySuite } from "./expiry_suite.ts";
+import { feedSafetySuite, rawFeedSuite } from "./feed_safety_suite.ts";
 import { kvSuite } from "./kv_suite.ts";
 import { movementSuite } from "./movement_suite.ts";
 import { pagingSuite } from "./paging_suite.ts";
@@ -39,6 +40,7 @@ export function runSuites(backend: Backend): void {
 const RAW_SUITES: readonly ((backend: Backend) => void)[] = [
   rawSuite,
   rawChangeSuite,
+  rawFeedSuite,
   rawCollectionSuite,
   scanSuite,
   pagingSuite,
@@ -70,6 +72,7 @@ const TXN_SUITES: readonly ((backend: Backend) => void)[] = [
   txnAnswersSuite,
   txnCliSuite,
   txnFeedSuite,
+  feedSafetySuite,
   txnGarbageSuite,
   txnGcSuite,
   pdSuite,

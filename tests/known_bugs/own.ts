@@ -316,7 +316,7 @@ export const OWN: readonly KnownBug[] = [
     from: "16f5349",
     changes: [{
       file: "src/txn/changes/feed.ts",
-      text: "this.#isUnsure = true;\n          this.#subscribeAll();",
+      text: "this.#isUnsure = true;\n        this.#subscribeAll();",
       by: "this.#subscribeAll();",
     }],
     caughtBy: {

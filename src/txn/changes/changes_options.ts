@@ -1,46 +1,55 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../../bytes/utf8.ts";
-import { assertOfCluster, checkNames, checkNumber, checkOneOf, checkSignal, namesOf } from "../../options.ts";
+import {
+  assertOfCluster,
+  checkNames,
+  checkNumber,
+  checkOneOf,
+  checkSignal,
+  checkText,
+  namesOf,
+} from "../../options.ts";
 import type { Timestamp } from "../../types.ts";
 
 /** Options of `client.changes()`. */
 export interface ChangesOptions {
   /**
-   * Where to begin: behind the `cursor` of an event that was seen, or behind a moment, such as the `ts` of a
-   * snapshot that was read.
+   * Where to start, exclusive: the `cursor` of an event, or a timestamp such as a snapshot's `ts`.
    *
    * @default {undefined} now
    */
   readonly since?: Timestamp | string | undefined;
   /**
-   * Which data is followed. Raw data has timestamps in API version 2 only: each request that has written is then
-   * told like a transaction, 3 seconds later than one, without old values. What was replaced before it was
-   * told may be left out. Stores give raw writes older timestamps, so reading begins 10 seconds before `since`.
+   * Which data to follow. Raw feeds need API version 2. They report each write request as a transaction, 3 seconds
+   * later and without old values, may omit overwritten values, and start 10 seconds before `since`.
    *
-   * @default {"txn"} or that of a client whose `mode` is `raw`
+   * @default {"txn"} or `"raw"` if that is the client's `mode`
    */
   readonly mode?: "raw" | "txn" | undefined;
-  /** Ends the reading when aborted; it then fails with the signal's own reason. */
+  /** Ends the feed: the next read rejects with the signal's reason, and buffered events are discarded. */
   readonly signal?: AbortSignal | undefined;
-  /**
-   * Leaves out transactions with this `txnSource`, such as those that the reader itself writes to the range. Use
-   * numbers from 16 to 255: TiCDC has the others.
-   */
+  /** Skips transactions with this `txnSource`, such as the reader's own. Use 16 to 255; TiCDC reserves the rest. */
   readonly exceptSource?: bigint | undefined;
   /**
-   * How long history is kept for a reader that has gone without a word, in milliseconds: the time that it has to
-   * come back with its cursor.
+   * TTL of the GC barrier in milliseconds: how long a crashed reader has to resume from its cursor. A client's
+   * readers share one barrier, with the longest of their TTLs.
    *
    * @default {300_000} 5 minutes
    */
   readonly historyTtlMs?: number | undefined;
   /**
-   * What may wait in memory for the reader, or for its turn, about. What is more is read again later.
+   * Approximate memory limit for undelivered changes. The excess goes to `spillDirectory`, or is fetched again.
    *
    * @default {67_108_864} 64 MiB
    */
   readonly maxBufferedBytes?: number | undefined;
+  /**
+   * An existing directory in which a backlog larger than the buffer is sorted. Without one, the cost of catching up
+   * is quadratic in the backlog, and the client emits a warning. The files are unencrypted and unlinked on
+   * creation. An I/O error ends the feed with a `misuse` error; its cursors stay valid.
+   */
+  readonly spillDirectory?: string | undefined;
 }
 
 /** Refuses options that cannot be meant. */
@@ -48,6 +57,9 @@ export function checkChangesOptions(options: ChangesOptions): void {
   checkNames("the options of the changes", options, NAMES);
   checkSignal(options.signal);
   if (options.mode !== undefined) checkOneOf("mode", options.mode, { raw: true, txn: true });
+  if (checkText("spillDirectory", options.spillDirectory) === "") {
+    throw new RangeError('"spillDirectory" is empty: expected the path of a directory');
+  }
   const { since, exceptSource, historyTtlMs, maxBufferedBytes } = options;
   if (typeof since === "bigint") assertOfCluster("since", since);
   else if (since !== undefined && typeof since !== "string") {
@@ -69,4 +81,5 @@ const NAMES = namesOf<ChangesOptions>({
   exceptSource: true,
   historyTtlMs: true,
   maxBufferedBytes: true,
+  spillDirectory: true,
 });

@@ -108,7 +108,11 @@ class FeedStream {
     this.#wire = transport.stream({ address, kind: "store", lane }, `/${parent.typeName}/${name}`, {
       onMessage: (message) => this.#onMessage(message),
       onClose: (status) => this.#onClose(status),
-    }, { deadline: new Deadline(clock, Infinity, closing), metadata: { features: "stream-multiplexing" } });
+    }, {
+      deadline: new Deadline(clock, Infinity, closing),
+      metadata: { features: "stream-multiplexing" },
+      maxMessageBytes: MAX_MESSAGE_BYTES,
+    });
   }
 
   has(requestId: bigint, regionId: bigint): boolean {
@@ -201,4 +205,6 @@ function idOf(requestId: bigint, regionId: bigint): string {
 
 /** A version of TiCDC that stores tell everything; without one there are no resolved timestamps. */
 const VERSION = "8.5.0";
+/** The limit of gRPC. The store decides how it batches rows, so a lower one would fail again on every retry. */
+const MAX_MESSAGE_BYTES = 2 ** 31 - 1;
 const IDLE_MS = 2_000;

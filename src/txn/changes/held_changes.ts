@@ -37,13 +37,14 @@ export class HeldChanges {
     const done: CommittedRows[] = [];
     for (const commitTs of this.#sorted()) {
       if (commitTs > ts) break;
-      for (const txn of transactionsOf(this.#remove(commitTs))) {
-        const isSeen = commitTs < seen.commitTs ||
-          (commitTs === seen.commitTs && txn.startTs <= seen.startTs);
-        if (!isSeen) done.push(txn);
-      }
+      for (const txn of transactionsAfter(this.#remove(commitTs), seen)) done.push(txn);
     }
     return done;
+  }
+
+  /** Removes all rows and returns them grouped by ascending commit timestamp. */
+  takeAll(): RowChange[][] {
+    return this.#sorted().map((commitTs) => this.#remove(commitTs));
   }
 
   /** Drops the newest until no more than this is left, but the oldest. Returns the timestamp of the last that stays. */
@@ -68,6 +69,13 @@ export class HeldChanges {
     for (const row of rows) this.#bytes -= sizeOf(row);
     return rows;
   }
+}
+
+/** The transactions in the rows of one commit timestamp that come after a position, without duplicates. */
+export function transactionsAfter(rows: RowChange[], seen: Position): CommittedRows[] {
+  return transactionsOf(rows).filter(({ commitTs, startTs }) =>
+    commitTs > seen.commitTs || (commitTs === seen.commitTs && startTs > seen.startTs)
+  );
 }
 
 /** Several transactions may have the same commit timestamp, where stores have chosen it. */

@@ -2,6 +2,8 @@
 
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { compareEnds, type KeyRange } from "../../bytes/key_range.ts";
+import type { Region } from "../../region/cache/region.ts";
+import type { Subscription } from "./region_feed.ts";
 
 /**
  * What happens about a part of a feed's keys.
@@ -26,13 +28,14 @@ export class Piece {
   silences = 0;
   /** Not tried before this point of the clock. */
   notBefore = 0;
-  /** When it was last heard of, and when it last got on. */
-  heardAt = 0;
+  /** When it last advanced, or began to wait for that. */
   movedAt = 0;
-  /** When locks in it were last looked for. */
-  searchedAt = -Infinity;
-  /** Ends its registration. */
-  leave: (() => void) | undefined;
+  /** Why it last failed, until it advances. */
+  lastError: string | undefined;
+  /** Where it was last found. */
+  region: Region | undefined;
+  /** Set while it is active. */
+  subscription: Subscription | undefined;
 
   constructor({ start, end }: KeyRange, ts: bigint) {
     this.start = start;
@@ -86,6 +89,7 @@ export class Pieces {
     const rest = new Piece({ start: key, end: piece.end }, piece.ts);
     rest.failures = piece.failures;
     rest.silences = piece.silences;
+    rest.movedAt = piece.movedAt;
     piece.end = key;
     this.#all.splice(index + 1, 0, rest);
   }

@@ -1,20 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { onAborted } from "../../async/abort_listeners.ts";
 import { Deadline } from "../../async/deadline.ts";
-import { compareEnds, type KeyRange } from "../../bytes/key_range.ts";
+import { intersect, type KeyRange } from "../../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import { eitherOf } from "../../plan/session.ts";
-import { compareBytes } from "../../bytes/compare.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import type { HeldHistory, HoldHistoryOptions } from "../gc/history.ts";
 import type { SafePointQuery } from "../gc/safe_point_query.ts";
 import { MAX_TS } from "../timestamps.ts";
 import type { ChangesOptions } from "./changes_options.ts";
 import { CursorFormat, type Position } from "./cursor.ts";
-import { ChangeFeed, type FeedParts } from "./feed.ts";
-import { goneError } from "./feed_error.ts";
+import { ChangeFeed } from "./feed.ts";
+import { goneError, RAW_KEYS } from "./feed_error.ts";
+import { hubOf } from "./feed_hub.ts";
+import type { FeedParts } from "./feed_parts.ts";
 import type { Source } from "./lazy_iterator.ts";
 import type { RowChange } from "./row_matcher.ts";
+import { SpillFile } from "./spill_file.ts";
 
 /** What changes are read with. */
 export interface ChangesContext {
@@ -35,12 +38,18 @@ export interface ReaderEvent {
   readonly cursor: string;
 }
 
+/** Options of a reader. */
+export interface ReaderOptions extends ChangesOptions {
+  /** It reads a snapshot whenever `nextOrStall()` returns undefined. */
+  readonly canPoll?: boolean | undefined;
+}
+
 /** Reads changes for one reader. */
 export interface FeedStart {
   /** Takes ranges in order, and apart from each other. `leaving` ends the start, and not the reading. */
   startReader(
     ranges: readonly KeyRange[],
-    options: ChangesOptions,
+    options: ReaderOptions,
     leaving: AbortSignal,
   ): Promise<ChangeReader>;
 }
@@ -56,7 +65,7 @@ async function startReader(
   context: ChangesContext,
   { ranges, options, leaving }: {
     readonly ranges: readonly KeyRange[];
-    readonly options: ChangesOptions;
+    readonly options: ReaderOptions;
     readonly leaving: AbortSignal;
   },
 ): Promise<ChangeReader> {
@@ -65,6 +74,8 @@ async function startReader(
   const signal = eitherOf(defaults.signal, options.signal);
   if (signal?.aborted) throw signal.reason;
   assertServable(feed, ranges);
+  // Fails now, and not at the first large backlog.
+  spillFilesOf(feed, options)?.().close();
   // In the keys of the cluster, so that each keyspace and kind of data has cursors of its own.
   const format = new CursorFormat({ clusterId, ranges: ranges.map((range) => feed.keys.encodeRange(range)) });
   const position = typeof since === "string"
@@ -106,21 +117,23 @@ export class ChangeReader implements Source<ReaderEvent> {
   readonly #format: CursorFormat;
   readonly #exceptSource: bigint | undefined;
   readonly #signal: AbortSignal | undefined;
+  readonly #stopListening: (() => void) | undefined;
   /** When this reading began: a snapshot of that moment is what the changes come on top of. */
   readonly startTs: Timestamp;
   /** What the reader was given last. */
   #given: Position;
+  #released: Promise<void> | undefined;
 
   constructor({ context, held, format, signal, options, ranges, seen }: {
     readonly context: ChangesContext;
     readonly held: HeldHistory;
     readonly format: CursorFormat;
     readonly signal: AbortSignal | undefined;
-    readonly options: ChangesOptions;
+    readonly options: ReaderOptions;
     readonly ranges: readonly KeyRange[];
     readonly seen: Position;
   }) {
-    const { exceptSource, maxBufferedBytes: maxBytes = BUFFERED_BYTES } = options;
+    const { exceptSource, maxBufferedBytes: maxBytes = BUFFERED_BYTES, canPoll = false } = options;
     this.#context = context;
     this.#format = format;
     this.#exceptSource = exceptSource;
@@ -128,11 +141,19 @@ export class ChangeReader implements Source<ReaderEvent> {
     this.#given = seen;
     this.startTs = held.ts;
     const { safePoint } = context;
-    this.#feed = new ChangeFeed(context.feed, { ranges, seen, maxBytes, safePoint });
+    const createSpillFile = spillFilesOf(context.feed, options);
+    this.#feed = new ChangeFeed(context.feed, {
+      ranges,
+      seen,
+      maxBytes,
+      createSpillFile,
+      canPoll,
+      safePoint,
+    });
     this.#history = held;
     held.signal.addEventListener("abort", this.#onLost);
     if (held.signal.aborted) this.#onLost();
-    signal?.addEventListener("abort", this.#onAbort);
+    this.#stopListening = signal && onAborted(signal, this.#onAbort);
     if (signal?.aborted) this.#onAbort();
   }
 
@@ -142,10 +163,22 @@ export class ChangeReader implements Source<ReaderEvent> {
   }
 
   async next(): Promise<ReaderEvent> {
+    for (;;) {
+      const event = await this.nextOrStall();
+      if (event !== undefined) return event;
+    }
+  }
+
+  /** The next event, or undefined once a second while the feed is stalled. */
+  async nextOrStall(): Promise<ReaderEvent | undefined> {
     // Whoever asks for the next one is done with the last one.
     this.#history.advance(beginningOf(this.#given) as Timestamp);
     for (;;) {
       const item = await this.#feed.next();
+      if (item === undefined) {
+        if (this.#feed.isAbandoned) void this.#release();
+        return undefined;
+      }
       if (item.kind === "resolved") {
         const { ts } = item;
         this.#given = { commitTs: ts, startTs: MAX_TS };
@@ -171,21 +204,40 @@ export class ChangeReader implements Source<ReaderEvent> {
     }
   }
 
+  /** Emits a rate-limited warning. */
+  warn(message: string, cause: unknown): void {
+    hubOf(this.#context.feed).warn(message, message, cause);
+  }
+
   async close(): Promise<void> {
-    this.#signal?.removeEventListener("abort", this.#onAbort);
-    this.#feed.close(new TikvError("closed", "Cannot go on reading changes: the reader has left"));
-    const { background, settings: { environment } } = this.#context.feed.session;
-    this.#history.signal.removeEventListener("abort", this.#onLost);
-    const released = Promise.resolve(this.#history[Symbol.asyncDispose]());
-    background.start("release the history of changes", () => released);
+    this.#stopListening?.();
+    this.#feed.close(new TikvError("closed", "The change feed was closed"));
+    const { environment } = this.#context.feed.session.settings;
+    const released = this.#release();
     if (this.#signal?.aborted) return;
     // Once it is over, garbage collection is free. But nobody waits for a PD that is away.
     const deadline = Deadline.after(environment.clock, RELEASE_MS);
     await deadline.race(released, "release the history of changes").catch(() => {});
   }
 
+  #release(): Promise<void> {
+    if (this.#released !== undefined) return this.#released;
+    this.#history.signal.removeEventListener("abort", this.#onLost);
+    const released = this.#released = Promise.resolve(this.#history[Symbol.asyncDispose]());
+    this.#context.feed.session.background.start("release the history of changes", () => released);
+    return released;
+  }
+
   readonly #onLost = (): void => this.#feed.close(asReader(this.#history.signal.reason));
   readonly #onAbort = (): void => this.#feed.close(this.#signal?.reason);
+}
+
+function spillFilesOf(
+  { session }: FeedParts,
+  { spillDirectory }: ChangesOptions,
+): (() => SpillFile) | undefined {
+  if (spillDirectory === undefined) return undefined;
+  return () => new SpillFile(spillDirectory, session.settings.environment.random);
 }
 
 /** A reader knows of no barrier. */
@@ -208,30 +260,22 @@ function beginningOf({ commitTs, startTs }: Position): bigint {
 function assertServable({ session: { settings }, keys }: FeedParts, ranges: readonly KeyRange[]): void {
   if (keys.apiVersion === "v2") return;
   if (keys.mode === "raw") {
-    const why = `it has no timestamps in API version "${keys.apiVersion}"`;
-    throw new TikvError("unsupported", `Cannot read changes of raw data: ${why}, expected API version 2`);
+    const message = `Raw change feeds need API version 2: raw data has no timestamps in "${keys.apiVersion}"`;
+    throw new TikvError("unsupported", message);
   }
   if (settings.mode === "mixed") {
-    const why = "stores take raw data for that of transactions in their feeds, and some of it ends them";
+    const why = "a raw write to a subscribed region can crash TiKV";
     throw new TikvError(
       "unsupported",
-      `Cannot read changes in "mode" "mixed" of API version 1: ${why}; expected transactions only`,
+      `Change feeds are unsupported in "mode" "mixed" of API version 1: ${why}`,
     );
   }
-  // The first byte is taken for the kind of data in every version (`sink_put` in `components/cdc` of TiKV).
-  const isUnsafe = ranges.some(({ start, end }) =>
-    compareBytes(start, AFTER_RAW) < 0 && compareEnds(end, RAW) > 0
-  );
-  if (!isUnsafe) return;
-  const why = 'stores of API version 1 lose changes of keys that begin with "r"';
-  throw new TikvError(
-    "unsupported",
-    `Cannot read changes of the range: ${why}; expected a range without them`,
-  );
+  if (ranges.some((range) => intersect(range, RAW_KEYS) !== undefined)) {
+    const why = "TiKV loses their changes in API version 1";
+    throw new TikvError("unsupported", `The change feed's range includes keys that begin with "r": ${why}`);
+  }
 }
 
-const RAW = new Uint8Array([0x72]);
-const AFTER_RAW = new Uint8Array([0x73]);
 const HISTORY_TTL_MS = 300_000;
 /**
  * Raw writes get timestamps that their store has in stock, which are 3 s old (`causal-ts.alloc-ahead-buffer`), and

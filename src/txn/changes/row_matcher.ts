@@ -41,6 +41,11 @@ export class RowMatcher {
     return this.#early === undefined;
   }
 
+  /** The prewrites that have neither committed nor rolled back. */
+  *pending(): Generator<Pick<RowChange, "key" | "startTs">, void, undefined> {
+    for (const [startTs, ofTxn] of this.#prewrites) for (const key of ofTxn.keys()) yield { key, startTs };
+  }
+
   /** Takes one row. Its bytes may be those of a larger buffer. */
   take(row: Event_Row): RowOutcome {
     switch (row.type) {

@@ -1,26 +1,64 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { Op } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
+import { KeyMap } from "../../bytes/key_map.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
+import { sendToKey } from "../../plan/dispatch.ts";
+import { COMMANDS } from "../../rpc/commands/table.ts";
 import { scanWholeKeys } from "../gc/lock_scan.ts";
-import type { LockResolver } from "../locks/lock_resolver.ts";
-import type { TxnSession } from "../session.ts";
+import { keyErrorOf } from "../locks/key_error.ts";
+import { MAX_TS } from "../timestamps.ts";
+import type { FeedParts } from "./feed_parts.ts";
+import type { RowChange } from "./row_matcher.ts";
 
-/** Takes the locks away whose transactions have ended, or are not heard of any more. Others stay. */
-export async function breakLocksIn(
-  { session, locks }: { readonly session: TxnSession; readonly locks: LockResolver },
-  { range, maxTs }: { readonly range: KeyRange; readonly maxTs: bigint },
+/** Where a resolved timestamp is blocked. */
+export interface StuckRegion {
+  readonly range: KeyRange;
+  /** Those for which the feed has seen neither a commit nor a rollback. */
+  readonly prewrites: Iterable<Pick<RowChange, "key" | "startTs">>;
+}
+
+/**
+ * Resolves the locks of finished or expired transactions, and clears stale entries from the store's lock tracker.
+ * Returns the start timestamp of the oldest write lock found, or `MAX_TS`.
+ */
+export async function clearLocksIn(
+  { session, locks, keys }: FeedParts,
+  { range, prewrites }: StuckRegion,
   operation: Operation,
-): Promise<void> {
-  const space = { routing: session.routing, locks };
+): Promise<bigint> {
+  const { routing, settings: { revealKeys } } = session;
+  const vanished = new KeyMap<bigint[]>();
+  for (const prewrite of prewrites) {
+    const key = keys.decodeKey(prewrite.key);
+    vanished.set(key, [...vanished.get(key) ?? [], prewrite.startTs]);
+  }
+  const maxTs = await session.oracle.timestamp(operation);
+  let oldest: bigint = MAX_TS;
   let rest: KeyRange | undefined = range;
   while (rest !== undefined) {
     const found: Awaited<ReturnType<typeof scanWholeKeys>> = await scanWholeKeys(
-      space,
+      { routing, locks },
       { range: rest, maxTs },
       operation,
     );
+    for (const { key, lockType, lockVersion } of found.locks) {
+      vanished.delete(key);
+      if ((lockType === Op.Put || lockType === Op.Del) && lockVersion < oldest) oldest = lockVersion;
+    }
     if (found.locks.length > 0) await locks.breakLocks(found.locks, { startTs: 0n }, operation);
     rest = found.rest;
   }
+  // The tracker drops a lock only on a write record (`pop_lock` in `delegate.rs`), and an unprotected rollback
+  // that overlaps a commit writes none, nor does a range deletion. CheckSecondaryLocks writes the missing rollback
+  // record. It changes nothing if the key is still prewritten or has been committed.
+  for (const [key, starts] of vanished) {
+    for (const startVersion of starts) {
+      const request = routing.sender.request(COMMANDS.KvCheckSecondaryLocks, { keys: [key], startVersion });
+      const { error } = await sendToKey(routing, key, { request, operation });
+      if (error !== undefined) throw keyErrorOf(error, { method: "KvCheckSecondaryLocks", revealKeys });
+    }
+  }
+  return oldest;
 }

@@ -8,6 +8,7 @@ import { isPrefixInput, keyAfter, type KeyRange, type PrefixInput, toRange } fro
 import { type KeyInput, nameOf, toBytes } from "../../bytes/utf8.ts";
 import type { Codec } from "../../codec/codec.ts";
 import type { ByteValues, ValueOut } from "../../codec/coding.ts";
+import { TikvError } from "../../errors.ts";
 import { checkMethods, checkNames, checkSignal, namesOf } from "../../options.ts";
 import { eitherOf } from "../../plan/session.ts";
 import type { Timestamp } from "../../types.ts";
@@ -37,7 +38,7 @@ export interface WatchedState<V = Uint8Array> {
 export interface WatchContext {
   readonly load: () => Promise<FeedStart>;
   readonly snapshot: (
-    options: { readonly ts: Timestamp; readonly signal?: AbortSignal | undefined },
+    options: { readonly ts: Timestamp | undefined; readonly signal?: AbortSignal | undefined },
   ) => Promise<Snapshot>;
 }
 
@@ -58,7 +59,7 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
     [Symbol.asyncIterator]: () =>
       new LazyIterator<WatchedState<ValueOut<V>>, WatchedState<ValueOut<V>>>(async (leaving) => {
         const { startReader } = await context.load();
-        const reader = await startReader(watched.ranges, { signal }, leaving);
+        const reader = await startReader(watched.ranges, { signal, canPoll: true }, leaving);
         return new Watch({ reader, watched, decode, context, signal });
       }, (state) => state),
   };
@@ -101,26 +102,30 @@ class Watch<V> implements Source<WatchedState<V>> {
   readonly #options: WatchParts<V>;
   readonly #entries = new KeyMap<V>();
   readonly #leaving = new AbortController();
-  #hasBegun = false;
+  /** The encoded values, which a poll compares. */
+  readonly #stored = new KeyMap<Uint8Array>();
+  #changed = new KeyMap<true>();
+  /** Of the last snapshot that was read; it includes all events up to here. */
+  #readTs: Timestamp | undefined;
 
   constructor(options: WatchParts<V>) {
     this.#options = options;
   }
 
   async next(): Promise<WatchedState<V>> {
-    if (!this.#hasBegun) return await this.#first();
-    const { reader, decode } = this.#options;
-    const changed = new KeyMap<true>();
+    const { reader } = this.#options;
+    if (this.#readTs === undefined) return this.#state(await this.#read(reader.startTs));
     for (;;) {
-      const { kind, ts, rows } = await reader.next();
-      for (const { key, value } of rows) {
-        if (value === undefined) this.#entries.delete(key);
-        else this.#entries.set(key, decode(value));
-        changed.set(key, true);
-      }
-      // Only the latest counts: whoever was away for a while does not have to see the rest.
-      if (kind === "resolved" && changed.size > 0 && !reader.hasMore) {
-        return this.#state(ts as Timestamp, [...changed.keys()].sort(compareBytes));
+      const event = await reader.nextOrStall();
+      if (event === undefined) {
+        await this.#poll();
+        if (this.#changed.size > 0) return this.#state(this.#readTs);
+      } else if (event.ts > this.#readTs) {
+        for (const { key, value } of event.rows) this.#apply(key, value);
+        // Only the latest counts: whoever was away for a while does not have to see the rest.
+        if (event.kind === "resolved" && this.#changed.size > 0 && !reader.hasMore) {
+          return this.#state(event.ts as Timestamp);
+        }
       }
     }
   }
@@ -130,22 +135,49 @@ class Watch<V> implements Source<WatchedState<V>> {
     return this.#options.reader.close();
   }
 
-  async #first(): Promise<WatchedState<V>> {
-    const { reader, watched: { keys, ranges }, decode, context, signal } = this.#options;
-    const ts = reader.startTs;
-    const snapshot = await context.snapshot({ ts, signal: eitherOf(signal, this.#leaving.signal) });
-    if (keys !== undefined) {
-      for (const [key, value] of await snapshot.batchGet(keys)) this.#entries.set(key, decode(value));
-    } else {
-      for (const range of ranges) {
-        for await (const { key, value } of snapshot.scan(range)) this.#entries.set(key, decode(value));
-      }
+  async #poll(): Promise<void> {
+    try {
+      await this.#read(undefined);
+    } catch (error) {
+      if (!TikvError.is(error) || error.retry === "never") throw error;
+      this.#options.reader.warn("watch() failed to poll its keys and will retry", error);
     }
-    this.#hasBegun = true;
-    return this.#state(ts, [...this.#entries.keys()].sort(compareBytes));
   }
 
-  #state(ts: Timestamp, changed: readonly Uint8Array[]): WatchedState<V> {
+  /** Replaces the state by a snapshot, or leaves it alone if reading fails. */
+  async #read(ts: Timestamp | undefined): Promise<Timestamp> {
+    const { watched: { keys, ranges }, context, signal } = this.#options;
+    const snapshot = await context.snapshot({ ts, signal: eitherOf(signal, this.#leaving.signal) });
+    const found = new KeyMap<Uint8Array>();
+    if (keys !== undefined) {
+      for (const [key, value] of await snapshot.batchGet(keys)) found.set(key, value);
+    } else {
+      for (const range of ranges) {
+        for await (const { key, value } of snapshot.scan(range)) found.set(key, value);
+      }
+    }
+    for (const key of [...this.#stored.keys()]) if (!found.has(key)) this.#apply(key, undefined);
+    for (const [key, value] of found) {
+      const before = this.#stored.get(key);
+      if (before === undefined || !equalBytes(before, value)) this.#apply(key, value);
+    }
+    return this.#readTs = snapshot.ts;
+  }
+
+  #apply(key: Uint8Array, value: Uint8Array | undefined): void {
+    this.#changed.set(key.slice(), true);
+    if (value === undefined) {
+      this.#entries.delete(key);
+      this.#stored.delete(key);
+    } else {
+      this.#stored.set(key.slice(), value.slice());
+      this.#entries.set(key, this.#options.decode(value));
+    }
+  }
+
+  #state(ts: Timestamp): WatchedState<V> {
+    const changed = [...this.#changed.keys()].sort(compareBytes);
+    this.#changed = new KeyMap();
     return withJson({ ts, entries: this.#entries, changed });
   }
 }

@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+// An external merge sort by commit timestamp. A run is a sequence of records, one per commit timestamp. Each
+// record ends with the timestamp and length of the next, so the merge needs one read per record and no buffers.
+
+import type { RowChange } from "./row_matcher.ts";
+import type { SpillFile } from "./spill_file.ts";
+
+/** The next unread record of a run. */
+interface Run {
+  readonly file: SpillFile;
+  readonly position: number;
+  readonly length: number;
+  readonly commitTs: bigint;
+}
+
+/** Changes on disk. */
+export class SpilledChanges {
+  readonly #createFile: () => SpillFile;
+  /** Latest first. */
+  readonly #runs: Run[] = [];
+  /** Oldest first. A file is closed, which frees its space, when its runs have been read. */
+  readonly #files = new Set<SpillFile>();
+
+  constructor(createFile: () => SpillFile) {
+    this.#createFile = createFile;
+  }
+
+  get isEmpty(): boolean {
+    return this.#runs.length === 0;
+  }
+
+  /** Writes one run. Each group has the rows of one commit timestamp, in ascending order of these. */
+  write(groups: readonly (readonly RowChange[])[]): void {
+    const commitTs = groups[0]?.[0]?.commitTs;
+    if (commitTs === undefined) return;
+    const lengths = groups.map((rows) => rows.reduce((sum, row) => sum + lengthOf(row), LINK_BYTES));
+    const bytes = new Uint8Array(lengths.reduce((sum, length) => sum + length));
+    const view = new DataView(bytes.buffer);
+    let at = 0;
+    for (const [index, rows] of groups.entries()) {
+      for (const { startTs, source, key, value, oldValue } of rows) {
+        view.setBigUint64(at, startTs);
+        view.setBigUint64(at + 8, source);
+        at += 16;
+        for (const field of [key, value, oldValue]) {
+          view.setInt32(at, field?.length ?? -1);
+          if (field !== undefined) bytes.set(field, at + 4);
+          at += 4 + (field?.length ?? 0);
+        }
+      }
+      view.setBigUint64(at, groups[index + 1]?.[0]?.commitTs ?? 0n);
+      view.setFloat64(at + 8, lengths[index + 1] ?? 0);
+      at += LINK_BYTES;
+    }
+    const last = [...this.#files].at(-1);
+    const file = last !== undefined && last.size < FILE_BYTES ? last : this.#createFile();
+    this.#files.add(file);
+    const position = file.size;
+    file.append(bytes);
+    this.#insert({ file, position, length: lengths[0] ?? 0, commitTs });
+  }
+
+  /** Removes and returns the rows of the earliest commit timestamp; none if that is after `maxTs`. */
+  takeOldest(maxTs: bigint): RowChange[] {
+    const rows: RowChange[] = [];
+    for (;;) {
+      const run = this.#runs.at(-1);
+      if (run === undefined || run.commitTs > (rows[0]?.commitTs ?? maxTs)) return rows;
+      this.#runs.pop();
+      const next = readRecord(run, rows);
+      if (next.length > 0) this.#insert(next);
+      else if (!this.#runs.some(({ file }) => file === run.file)) {
+        this.#files.delete(run.file);
+        run.file.close();
+      }
+    }
+  }
+
+  close(): void {
+    for (const file of this.#files) file.close();
+    this.#files.clear();
+    this.#runs.length = 0;
+  }
+
+  #insert(run: Run): void {
+    let low = 0;
+    for (let high = this.#runs.length; low < high;) {
+      const middle = (low + high) >>> 1;
+      if ((this.#runs[middle]?.commitTs ?? 0n) >= run.commitTs) low = middle + 1;
+      else high = middle;
+    }
+    this.#runs.splice(low, 0, run);
+  }
+}
+
+function lengthOf({ key, value, oldValue }: RowChange): number {
+  return ROW_BYTES + key.length + (value?.length ?? 0) + (oldValue?.length ?? 0);
+}
+
+/** Appends the record's rows and returns the rest of the run. */
+function readRecord({ file, position, length, commitTs }: Run, rows: RowChange[]): Run {
+  const bytes = file.read(position, length);
+  const view = new DataView(bytes.buffer);
+  let at = 0;
+  const field = (): Uint8Array | undefined => {
+    const size = view.getInt32(at);
+    at += 4;
+    return size < 0 ? undefined : bytes.slice(at, at += size);
+  };
+  while (at < length - LINK_BYTES) {
+    const startTs = view.getBigUint64(at);
+    const source = view.getBigUint64(at + 8);
+    at += 16;
+    rows.push({
+      key: field() ?? new Uint8Array(),
+      value: field(),
+      oldValue: field(),
+      startTs,
+      commitTs,
+      source,
+    });
+  }
+  return {
+    file,
+    position: position + length,
+    commitTs: view.getBigUint64(at),
+    length: view.getFloat64(at + 8),
+  };
+}
+
+const ROW_BYTES = 2 * 8 + 3 * 4;
+const LINK_BYTES = 2 * 8;
+const FILE_BYTES = 1024 * 1024 * 1024;

@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+// A change feed never skips a change, leaves its range, or stalls.
+
+import assert from "node:assert/strict";
+import { tmpdir } from "node:os";
+import { codec } from "../../mod.ts";
+import { changesUpTo, leaveStaleLock, started } from "../helpers/feed_events.ts";
+import { type Backend, contract } from "./backend.ts";
+import { namesOf, splitAt, text, write } from "./txn_scene.ts";
+
+const needs = ["change-feed"] as const;
+
+/** Registers the tests of transactional feeds. */
+export function feedSafetySuite(backend: Backend): void {
+  contract(backend, "feed: a range without an end has no key before its start", { needs }, async (scene) => {
+    const { client } = scene;
+    // In the last region, where TiKV ignores both bounds.
+    const prefix = `~${scene.prefix}`;
+    const { ts } = await client.snapshot();
+    const live = await started(client.changes({ start: `${prefix}z` }));
+    await write({ client, prefix }, { y: "1", z: "1" });
+    const end = await client.pd.timestamp();
+    for (const feed of [live, client.changes({ start: `${prefix}z` }, { since: ts })]) {
+      assert.deepEqual(await changesUpTo(feed, end), [`${prefix}z=1`]);
+    }
+  });
+
+  contract(backend, "feed: a rollback without a record does not stall it", { needs }, async (scene) => {
+    const { client, prefix } = scene;
+    // Keeps the store's lock tracker alive, so that subscribing again does not help.
+    const other = await scene.connect();
+    const [feed] = await Promise.all([
+      started(client.changes({ prefix: `${prefix}s` }).sub(prefix)),
+      started(other.changes({ prefix: `${prefix}t` })),
+    ]);
+    await leaveStaleLock(client, `${prefix}s`);
+    await write(scene, { s2: "2" });
+    assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), ["s=1", "s2=2"]);
+    assert.equal(text(await (await client.snapshot()).get(`${prefix}s`)), "1");
+  });
+
+  contract(backend, "feed: a slow flashback reaches readers of a part of its range", {
+    needs: ["change-feed", "split"],
+  }, async (scene) => {
+    const { client, prefix } = scene;
+    await splitAt(scene, "p", "q");
+    await write(scene, { pa: "1", pz: "1" });
+    const { ts: to } = await client.snapshot();
+    await write(scene, { pa: "2", pz: "2" });
+    const [feed, watch] = await Promise.all([
+      started(client.changes({ prefix: `${prefix}pz` }).sub(prefix)),
+      started(client.watch([`${prefix}pz`], { value: codec.utf8 })),
+    ]);
+    const slow = await scene.connect({
+      interceptors: [async (call, next) => {
+        if (call.method === "KvFlashbackToVersion") {
+          // Until every store has sent a resolved timestamp later than the flashback's commit.
+          const { commitTs } = call.request as { readonly commitTs: bigint };
+          await changesUpTo(
+            client.changes({ prefix: `${prefix}q` }, { since: to }),
+            commitTs + (1_100n << 18n),
+          );
+        }
+        return await next(call);
+      }],
+    });
+    await slow.ranges.flashback({ prefix: `${prefix}p` }, { to });
+    assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), ["pz=1"]);
+    assert.equal((await watch.next()).value.entries.get(`${prefix}pz`), "1");
+  });
+
+  contract(
+    backend,
+    "feed: a backlog above maxResponseBytes and the buffer arrives whole",
+    { needs },
+    async (scene) => {
+      const { prefix } = scene;
+      const client = await scene.connect({ maxResponseBytes: 65_536 });
+      const { ts: since } = await client.snapshot();
+      const entries = namesOf(4).reverse().map((key) => [key, key.repeat(40_000)] as const);
+      for (const [key, value] of entries) await write(scene, { [key]: value });
+      const feed = client.changes({ prefix }, { since, maxBufferedBytes: 10_000, spillDirectory: tmpdir() });
+      const seen = await changesUpTo(feed.sub(prefix), await client.pd.timestamp());
+      assert.deepEqual(seen, entries.map((entry) => entry.join("=")));
+    },
+  );
+
+  contract(backend, "feed: an abort discards buffered events", { needs }, async (scene) => {
+    const { client, prefix } = scene;
+    const { ts: since } = await client.snapshot();
+    for (const a of ["1", "2"]) await write(scene, { a });
+    const stop = new AbortController();
+    const feed = await started(client.changes({ prefix }, { since, signal: stop.signal }));
+    stop.abort(new Error("lease lost"));
+    await assert.rejects(feed.next(), stop.signal.reason);
+  });
+
+  contract(backend, "feed: deleting a missing key is a change without values", { needs }, async (scene) => {
+    const { client, prefix } = scene;
+    const { ts: since } = await client.snapshot();
+    await client.transaction((txn) => txn.delete(`${prefix}a`));
+    for await (const { changes } of client.changes({ prefix }, { since }).sub(prefix, { key: codec.utf8 })) {
+      if (changes.length === 0) continue;
+      return assert.deepEqual(changes, [{ key: "a", value: undefined, oldValue: undefined }]);
+    }
+  });
+
+  contract(backend, "feed: killing each store in turn loses and repeats nothing", {
+    needs: ["change-feed", "split", "stores"],
+    client: { timeoutMs: 120_000 },
+  }, async (scene) => {
+    const { client, control, prefix } = scene;
+    await splitAt(scene, "m");
+    const [feed, watch] = await Promise.all([
+      started(client.changes({ prefix }).sub(prefix)),
+      started(client.watch([`${prefix}z`], { value: codec.utf8 })),
+    ]);
+    for (const id of control.storeIds()) {
+      await write(scene, { a: "up", z: "up" });
+      await control.stopStore(id);
+      try {
+        await write(scene, { a: `${id}`, z: `${id}` });
+        const seen = await changesUpTo(feed, await client.pd.timestamp());
+        assert.deepEqual(seen, ["a=up", "z=up", `a=${id}`, `z=${id}`]);
+        while ((await watch.next()).value.entries.get(`${prefix}z`) !== `${id}`);
+      } finally {
+        await control.startStore(id);
+      }
+    }
+  });
+}
+
+/** Registers the tests of raw feeds. */
+export function rawFeedSuite(backend: Backend): void {
+  contract(backend, "feed: raw keys that deletePrefix() removed are not replayed", {
+    needs: ["change-feed", "prefixes"],
+  }, async ({ client, prefix }) => {
+    const since = await client.pd.timestamp();
+    await client.raw.put(`${prefix}gone`, "1");
+    await client.raw.deletePrefix(`${prefix}g`);
+    await client.raw.put(`${prefix}kept`, "1");
+    for await (const { changes } of client.changes({ prefix }, { since, mode: "raw" }).sub(prefix)) {
+      if (changes.length > 0) return assert.deepEqual(changes.map(({ key }) => text(key)), ["kept"]);
+    }
+  });
+}
