@@ -3,22 +3,30 @@
 
 import type { Client } from "../client/client.ts";
 import type { Codec, PrefixKeyCodec } from "../codec/codec.ts";
-import { utf8 } from "../codec/scalars.ts";
+import { ROOT_CODING, subCoding } from "../codec/coding.ts";
+import { bytes, utf8 } from "../codec/scalars.ts";
 import { structured } from "../codec/structured.ts";
-import { defineExpiring } from "../expiry/definition.ts";
-import type { Expiring, ExpiryOptions, Sweeper } from "../expiry/types.ts";
+import { layoutOf } from "../expiry/definition.ts";
+import { ExpiringEntries, ExpiringWrites, readNewest } from "../expiry/entries.ts";
+import type { ExpiringLayout, LastingValue } from "../expiry/layout.ts";
+import { liveKeys } from "../expiry/live_keys.ts";
+import { startSweeper } from "../expiry/sweeper.ts";
+import type { ExpiryOptions, Sweeper } from "../expiry/types.ts";
 import { checkMethods, checkNames, checkNumber, namesOf } from "../options.ts";
-import type { Entry } from "../types.ts";
+import type { Transaction } from "../txn/transaction/api.ts";
+import type { Entry, Timestamp } from "../types.ts";
+import { writesOf, writesSettled } from "./writes.ts";
 
-/** Where a store keeps its entries. */
+/** Options common to the adapters. */
 export interface StoreOptions {
   /**
-   * What its keys begin with, in TiKV. Stores know nothing of each other when neither of their prefixes begins with
-   * the other one, so end it with a separator.
+   * The key prefix in TiKV. Two adapters are isolated if neither prefix starts with the other, so end it with
+   * a separator.
    */
   readonly prefix?: string | undefined;
   /**
-   * The time from one removal of expired entries to the next; a part of it is chance. 0 for none in this process.
+   * The mean interval between sweeps of expired entries, in milliseconds. 0 disables the sweeper in this
+   * process.
    *
    * @default {30000}
    */
@@ -31,11 +39,15 @@ export interface NewEntry<T> extends ExpiryOptions {
   readonly value: T;
 }
 
-/** Entries under a prefix. */
+type Keys = PrefixKeyCodec<string>;
+
+/** Entries under a prefix. Writes of a key apply in call order, and reads wait for earlier writes of their keys. */
 export class EntryStore<T> {
   readonly client: Client;
   readonly prefix: string;
-  readonly entries: Expiring<PrefixKeyCodec<string>, Codec<T>>;
+  readonly #layout: ExpiringLayout<Keys, Codec<T>>;
+  /** The same entries, with values that are already encoded. */
+  readonly #encoded: ExpiringLayout<Keys, typeof bytes>;
   readonly #sweeper: Sweeper | undefined;
 
   constructor(client: Client, { prefix = "", sweepEveryMs = 30_000 }: StoreOptions) {
@@ -43,64 +55,121 @@ export class EntryStore<T> {
     checkNumber("sweepEveryMs", sweepEveryMs, { min: 0, max: 1_000_000_000 });
     this.client = client;
     this.prefix = prefix;
-    this.entries = defineExpiring({ prefix, key: utf8, value: structured<T>() });
+    this.#layout = layoutOf({ prefix, key: utf8, value: structured<T>() });
+    this.#encoded = { ...this.#layout, coding: subCoding(ROOT_CODING, "", { key: utf8, value: bytes }) };
     this.#sweeper = sweepEveryMs === 0
       ? undefined
-      : this.entries.startSweeper(client, { everyMs: sweepEveryMs });
+      : startSweeper(this.#layout, client, { everyMs: sweepEveryMs });
   }
 
-  /** Reads one entry, for which no timestamp has to be asked for. */
+  /** Reads one value, usually without a timestamp request. */
   async get(key: string): Promise<T | undefined> {
-    return await this.entries.get(this.client, key);
+    return (await this.getEntry(key))?.value;
   }
 
-  /** Reads entries of one moment, in the order of their keys here. */
+  /** Like `get()`, with the expiry time. */
+  async getEntry(key: string): Promise<LastingValue<T> | undefined> {
+    await this.#settled([key]);
+    return await readNewest(this.#layout, this.client, { key });
+  }
+
+  /** Reads values from one snapshot, in the order of `keys`. */
   async getMany(keys: readonly string[]): Promise<(T | undefined)[]> {
     if (keys.length === 0) return [];
-    const found = await this.entries.in(await this.client.snapshot()).batchGet(keys);
+    const found = await (await this.snapshot(keys)).batchGet(keys);
     return keys.map((key) => found.get(key));
   }
 
-  /** Writes entries at once. */
-  async set(entries: readonly NewEntry<T>[]): Promise<void> {
-    await this.client.transaction((txn) => {
-      const all = this.entries.in(txn);
-      for (const { key, value, ...expiry } of entries) all.put(key, value, expiry);
-    });
+  /** Takes a snapshot that includes the queued writes of `keys` (default: all). */
+  async snapshot(keys?: readonly string[]): Promise<ExpiringEntries<Keys, Codec<T>>> {
+    await this.#settled(keys);
+    const snapshot = await this.client.snapshot();
+    return new ExpiringEntries(snapshot, snapshot.ts, this.#layout);
   }
 
-  /** Removes entries at once; tells of each whether it was there. */
-  async delete(keys: readonly string[]): Promise<boolean[]> {
-    if (keys.length === 0) return [];
-    return await this.client.transaction(async (txn) => {
-      const all = this.entries.in(txn);
-      const found = await all.batchGet(keys);
-      for (const [key] of found) all.delete(key);
-      return keys.map((key) => found.has(key));
-    });
+  /** The entries in a transaction. */
+  in(txn: Transaction): ExpiringWrites<Keys, Codec<T>> {
+    return new ExpiringWrites(txn, this.#layout);
   }
 
-  /** Reads the entries whose keys begin with a text, in their order. */
+  /** Queues a write of `keys`. */
+  write<R>(
+    keys: readonly string[],
+    apply: (txn: Transaction) => R | Promise<R>,
+    sizeBytes: number = 0,
+  ): Promise<R> {
+    return writesOf(this.client).submit(keys.map((key) => this.prefix + key), {
+      apply,
+      sizeBytes,
+    }) as Promise<R>;
+  }
+
+  /**
+   * Writes entries atomically, together with whatever `also` writes. Returns the commit timestamp, unless the
+   * response to the commit was lost.
+   */
+  async set(
+    entries: readonly NewEntry<T>[],
+    also?: (txn: Transaction) => unknown,
+  ): Promise<Timestamp | undefined> {
+    // Encoded before the first await, since the caller may modify a value after the call.
+    const encoded = entries.map((entry) => ({
+      ...entry,
+      value: this.#layout.coding.values.encode(entry.value),
+    }));
+    const apply = async (txn: Transaction): Promise<Transaction> => {
+      await also?.(txn);
+      const all = new ExpiringWrites(txn, this.#encoded);
+      for (const { key, value, ttlMs = Infinity, expiresAtMs } of encoded) {
+        if (ttlMs <= 0 || (expiresAtMs ?? Infinity) <= all.nowMs) all.delete(key);
+        else all.put(key, value, ttlMs >= FOREVER_MS ? { expiresAtMs } : { ttlMs });
+      }
+      return txn;
+    };
+    const sizeBytes = encoded.reduce((sum, { value }) => sum + value.length, 0);
+    return (await this.write(encoded.map(({ key }) => key), apply, sizeBytes)).commitTs;
+  }
+
+  /** Deletes entries atomically without reading them. Returns the same as `set()`. */
+  async delete(keys: readonly string[]): Promise<Timestamp | undefined> {
+    const committed = await this.write(keys, (txn) => {
+      const all = this.in(txn);
+      for (const key of keys) all.delete(key);
+      return txn;
+    });
+    return committed.commitTs;
+  }
+
+  /** Reads the entries with a prefix, in key order. */
   async *list(prefix: string): AsyncGenerator<Entry<string, T>, void, undefined> {
-    yield* this.entries.in(await this.client.snapshot()).scan({ prefix });
+    yield* (await this.snapshot()).scan({ prefix });
   }
 
-  /** Removes the entries whose keys begin with a text; those that are written meanwhile may stay. */
+  /** Lists the keys with a prefix, in order. */
+  async keys(prefix: string): Promise<string[]> {
+    await this.#settled();
+    return (await liveKeys(this.#layout, await this.client.snapshot(), prefix)).map((key) =>
+      utf8.decode(key)
+    );
+  }
+
+  /** Deletes the entries with a prefix, expired ones included. Concurrent writes may or may not survive. */
   async clear(prefix: string): Promise<void> {
+    await this.#settled();
     const now = await this.client.snapshot();
-    // By keys only, and with those that are over: what is removed need not be read.
     const keys = now.sub(this.prefix, { key: utf8 }).scanKeys({ prefix }, { batchSize: CLEAR_KEYS });
-    for await (const page of keys.pages()) {
-      await this.client.transaction((txn) => {
-        const all = this.entries.in(txn);
-        for (const key of page) all.delete(key);
-      });
-    }
+    for await (const page of keys.pages()) await this.delete(page);
   }
 
-  /** Ends the sweeper. The client stays the caller's. */
+  /** Stops the sweeper and waits for queued writes. The client stays open. */
   async close(): Promise<void> {
     await this.#sweeper?.close();
+    await this.#settled();
+  }
+
+  #settled(keys?: readonly string[]): Promise<void> {
+    if (keys === undefined) return writesSettled(this.client, this.prefix);
+    return writesOf(this.client).settled(keys.map((key) => this.prefix + key));
   }
 }
 
@@ -110,6 +179,8 @@ export function storeOptions(options: StoreOptions, defaultPrefix: string): Stor
   return { ...options, prefix: options.prefix ?? defaultPrefix };
 }
 
+/** Callers pass `Infinity` or `Number.MAX_SAFE_INTEGER` for no TTL. */
+const FOREVER_MS = 8e15;
 const CLEAR_KEYS = 1_000;
 /** Names of {@linkcode StoreOptions}. */
 export const STORE_NAMES: ReadonlySet<string> = namesOf<StoreOptions>({ prefix: true, sweepEveryMs: true });

@@ -21,6 +21,7 @@
  */
 
 import type { Client } from "../client/client.ts";
+import { internalsOf } from "../client/internals.ts";
 import { checkNames, checkNumber } from "../options.ts";
 import { EntryStore, STORE_NAMES, type StoreOptions } from "./entry_store.ts";
 
@@ -40,6 +41,13 @@ export interface SessionStoreOptions extends StoreOptions {
    * @default {86400000} a day
    */
   readonly ttlMs?: number | undefined;
+  /**
+   * `touch()` is skipped if it would extend a session by less than this many milliseconds and by less than 1% of its
+   * TTL, so a session can expire that much before its cookie. 0 writes every touch.
+   *
+   * @default {60000}
+   */
+  readonly touchAfterMs?: number | undefined;
 }
 
 /** The fields of a session that the store looks at. */
@@ -76,55 +84,121 @@ export type SessionStoreClass<P extends SessionPackage> = new (
   options?: SessionStoreOptions,
 ) => InstanceType<P["Store"]> & SessionStore;
 
+/** The part of a stored session that `touch()` updates. */
+interface Lifetime {
+  readonly expiresAtMs: number;
+  /** The cookie without its times, as JSON. */
+  readonly attributes: string;
+}
+
 /** Makes the class of stores. The keys of one begin with `session/` unless a `prefix` is given. */
 export function defineSessionStore<P extends SessionPackage>({ Store }: P): SessionStoreClass<P> {
   class TikvSessionStore extends Store implements SessionStore {
     readonly #sessions: EntryStore<string>;
     readonly #ttlMs: number;
+    readonly #touchAfterMs: number;
+    /** What recent `get()` calls saw, so that the `touch()` of the same request needs no read. */
+    readonly #seen = new Map<string, { atMs: number; lifetime: Lifetime | undefined }>();
 
     constructor(client: Client, options: SessionStoreOptions = {}) {
       super();
-      const { ttlMs = 86_400_000, ...own } = options;
-      checkNames("the options of the store", own, STORE_NAMES);
+      const { ttlMs = 86_400_000, touchAfterMs = 60_000, ...own } = options;
+      checkNames("the options of the store", options, OPTION_NAMES);
+      this.#touchAfterMs = checkNumber("touchAfterMs", touchAfterMs, { min: 0, max: 1e15 });
       this.#ttlMs = checkNumber("ttlMs", ttlMs, { min: 1, max: 1e15 });
       this.#sessions = new EntryStore(client, { ...own, prefix: own.prefix ?? "session/" });
     }
 
     get(sid: string, callback: Callback<StoredSession | null>): void {
-      const found = this.#sessions.get(sid);
-      answer(found.then((text) => text === undefined ? null : JSON.parse(text)), callback);
+      this.#answer(this.#get(sid), callback);
     }
 
     set(sid: string, session: StoredSession, callback?: Callback<void>): void {
+      this.#seen.delete(sid);
       const entry = { key: sid, value: JSON.stringify(session), ...this.#endOf(session) };
-      answer(this.#sessions.set([entry]), callback);
+      this.#answer(this.#sessions.set([entry]).then(() => {}), callback);
     }
 
     touch(sid: string, session: StoredSession, callback?: Callback<void>): void {
-      const { client, entries } = this.#sessions;
-      const touching = client.transaction((txn) => entries.in(txn).touch(sid, this.#endOf(session)));
-      // One that was destroyed meanwhile does not come back.
-      answer(touching.then(() => {}), callback);
+      this.#answer(this.#touch(sid, session), callback);
     }
 
     destroy(sid: string, callback?: Callback<void>): void {
-      answer(this.#sessions.delete([sid]).then(() => {}), callback);
+      this.#seen.delete(sid);
+      this.#answer(this.#sessions.delete([sid]).then(() => {}), callback);
     }
 
     all(callback: Callback<StoredSession[]>): void {
-      answer(this.#all(), callback);
+      this.#answer(this.#all(), callback);
     }
 
     length(callback: Callback<number>): void {
-      answer(this.#all().then((all) => all.length), callback);
+      this.#answer(this.#sessions.keys("").then((keys) => keys.length), callback);
     }
 
     clear(callback?: Callback<void>): void {
-      answer(this.#sessions.clear(""), callback);
+      this.#answer(this.#sessions.clear(""), callback);
     }
 
     close(): Promise<void> {
       return this.#sessions.close();
+    }
+
+    async #get(sid: string): Promise<StoredSession | null> {
+      if (this.#seen.size >= MAX_SEEN) this.#seen.clear();
+      // Registered before the read, so that a write that overtakes the read invalidates it.
+      const seen = this.#seen.get(sid) ?? { atMs: 0, lifetime: undefined };
+      this.#seen.set(sid, seen);
+      const found = await this.#sessions.getEntry(sid);
+      const session: StoredSession | null = found === undefined ? null : JSON.parse(found.value);
+      seen.atMs = this.#nowMs();
+      seen.lifetime = found && { expiresAtMs: found.expiresAtMs, attributes: attributesOf(session) };
+      return session;
+    }
+
+    async #touch(sid: string, { cookie }: StoredSession): Promise<void> {
+      const update: StoredSession = JSON.parse(JSON.stringify({ cookie }));
+      const end = this.#endOf(update);
+      const isRedundant = (stored: Lifetime, nowMs: number): boolean => {
+        const wantedMs = "ttlMs" in end ? nowMs + end.ttlMs : end.expiresAtMs;
+        // `nowMs` is an estimate, so a TTL can appear slightly shorter than the stored one.
+        const gainMs = "ttlMs" in end
+          ? Math.abs(wantedMs - stored.expiresAtMs)
+          : wantedMs - stored.expiresAtMs;
+        return gainMs >= 0 && gainMs < Math.min(this.#touchAfterMs, (wantedMs - nowMs) / 100) &&
+          stored.attributes === attributesOf(update);
+      };
+      const { atMs = 0, lifetime } = this.#seen.get(sid) ?? {};
+      const nowMs = this.#nowMs();
+      if (lifetime !== undefined && nowMs - atMs < this.#touchAfterMs && isRedundant(lifetime, nowMs)) return;
+      this.#seen.delete(sid);
+      await this.#sessions.write([sid], async (txn) => {
+        const sessions = this.#sessions.in(txn);
+        const found = await sessions.getEntry(sid);
+        // A session that was destroyed in the meantime does not come back.
+        if (found === undefined) return;
+        const stored: StoredSession = JSON.parse(found.value);
+        if (
+          isRedundant({ expiresAtMs: found.expiresAtMs, attributes: attributesOf(stored) }, sessions.nowMs)
+        ) return;
+        await sessions.replace(sid, JSON.stringify({ ...stored, ...update }), end);
+      });
+    }
+
+    #nowMs(): number {
+      const { clusterTimeMs, environment } = internalsOf(this.#sessions.client);
+      return clusterTimeMs() ?? environment.clock.wallNow();
+    }
+
+    #answer<T>(work: Promise<T>, callback: Callback<T> | undefined): void {
+      // An exception in the callback is the caller's, and must not become a store error.
+      work.then((result) => queueMicrotask(() => callback?.(null, result)), (error) => {
+        if (typeof callback === "function") queueMicrotask(() => callback(error));
+        else {internalsOf(this.#sessions.client).warn(
+            "Error in a session store call without a callback",
+            error,
+          );}
+      });
     }
 
     async #all(): Promise<StoredSession[]> {
@@ -142,10 +216,15 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
   return TikvSessionStore as unknown as SessionStoreClass<P>;
 }
 
-function answer<T>(work: Promise<T>, callback: Callback<T> = () => {}): void {
-  // What the callback throws is its own business, and no error of the store.
-  work.then(
-    (result) => queueMicrotask(() => callback(null, result)),
-    (error) => queueMicrotask(() => callback(error)),
-  );
+/** express-session recomputes `originalMaxAge` from the clock, so it drifts between requests. */
+function attributesOf(session: StoredSession | null): string {
+  const cookie = {
+    ...session?.cookie,
+    expires: Boolean(session?.cookie?.expires),
+    originalMaxAge: undefined,
+  };
+  return JSON.stringify(cookie, Object.keys(cookie).sort());
 }
+
+const MAX_SEEN = 10_000;
+const OPTION_NAMES: ReadonlySet<string> = new Set([...STORE_NAMES, "ttlMs", "touchAfterMs"]);

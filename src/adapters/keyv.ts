@@ -33,6 +33,9 @@
  */
 
 import type { Client } from "../client/client.ts";
+import { internalsOf } from "../client/internals.ts";
+import { TikvError } from "../errors.ts";
+import type { Transaction } from "../txn/transaction/api.ts";
 import { EntryStore, type StoreOptions, storeOptions } from "./entry_store.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
@@ -53,7 +56,10 @@ export interface KeyvStore {
   setMany(entries: { key: string; value: unknown; ttl?: number }[]): Promise<boolean[]>;
   /** Removes an entry; `false` if there was none. */
   delete(key: string): Promise<boolean>;
-  /** Removes entries at once; `false` if there was none of them. */
+  /**
+   * Deletes entries atomically and returns whether any existed. Behind Keyv it returns what Keyv specifies:
+   * whether all existed in version 5, one result per key in version 6.
+   */
   deleteMany(keys: string[]): Promise<boolean>;
   /** Tells whether there is an entry. */
   has(key: string): Promise<boolean>;
@@ -70,61 +76,177 @@ export function createKeyvStore(client: Client, options: StoreOptions = {}): Key
   return new KeyvAdapter(new EntryStore(client, storeOptions(options, "keyv/")));
 }
 
+/**
+ * Keyv normally prefixes keys with the namespace. Keyv 5 with `useKeyPrefix: false` passes bare keys, which are stored
+ * under the namespace and `BARE`. Earlier releases stored them as they came; such legacy entries belong to no
+ * namespace, so each namespace reads them until its first `clear()`, which stores a marker.
+ *
+ * There is no `hasMany()` on purpose: with it Keyv 6 would stop prefixing keys, and could no longer share a store.
+ */
 class KeyvAdapter implements KeyvStore {
   namespace: string | undefined;
   // Version 5 iterates over stores with the name of a known database only.
   readonly opts = { dialect: "etcd", url: "" };
   readonly #store: EntryStore<unknown>;
+  /** The key prefixes of Keyv instances that attached before the last one. */
+  readonly #earlier = new Set<string>();
+  #version: 5 | 6 | undefined;
+  /** Undefined until the first key. */
+  #hasBareKeys: boolean | undefined;
 
   constructor(store: EntryStore<unknown>) {
     this.#store = store;
   }
 
+  /** Only Keyv 6 reads this, before it attaches. */
+  get capabilities(): undefined {
+    this.#version = 6;
+    return undefined;
+  }
+
+  /** Each Keyv calls this when it attaches, before it sets `namespace`. The store emits no events. */
+  on(): this {
+    if (this.#version !== undefined) this.#earlier.add(prefixOf(this.namespace));
+    this.#version ??= 5;
+    return this;
+  }
+
   async get<T>(key: string): Promise<T | undefined> {
+    if (this.#storedKey(key) !== key) return (await this.getMany<T>([key]))[0];
     // What comes out is what the caller has put in.
     return await this.#store.get(key) as T | undefined;
   }
 
   async getMany<T>(keys: string[]): Promise<(T | undefined)[]> {
-    return await this.#store.getMany(keys) as (T | undefined)[];
+    if (keys.length === 0) return [];
+    const { places, stored, legacy, marker } = this.#locate(keys);
+    const found = await (await this.#store.snapshot(stored)).batchGet([...stored, ...legacy]);
+    return places.map(({ key, at }) =>
+      found.get(found.has(at) || found.has(marker) ? at : key) as T | undefined
+    );
   }
 
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
-    await this.#store.set([{ key, value, ttlMs: ttl }]);
+    await this.setMany([{ key, value, ttl }]);
     return true;
   }
 
-  async setMany(entries: { key: string; value: unknown; ttl?: number }[]): Promise<boolean[]> {
-    await this.#store.set(entries.map(({ key, value, ttl }) => ({ key, value, ttlMs: ttl })));
+  async setMany(entries: { key: string; value: unknown; ttl?: number | undefined }[]): Promise<boolean[]> {
+    const location = this.#locate(entries.map(({ key }) => key));
+    await this.#store.set(
+      entries.map(({ key, value, ttl }) => ({ key: this.#storedKey(key), value, ttlMs: ttl ?? undefined })),
+      // A legacy entry would reappear when its replacement expires.
+      (txn) => this.#deleteLegacy(txn, location),
+    );
     return entries.map(() => true);
   }
 
   async delete(key: string): Promise<boolean> {
-    return (await this.#store.delete([key]))[0] === true;
+    return (await this.#delete([key]))[0] === true;
   }
 
   async deleteMany(keys: string[]): Promise<boolean> {
-    return (await this.#store.delete(keys)).includes(true);
+    const results = await this.#delete(keys);
+    // The declared type has to satisfy Keyv 5.
+    if (this.#version === 6) return results as unknown as boolean;
+    return this.#version === 5 ? !results.includes(false) : results.includes(true);
   }
 
   async has(key: string): Promise<boolean> {
-    return await this.#store.get(key) !== undefined;
+    return await this.get(key) !== undefined;
   }
 
   async clear(): Promise<void> {
-    await this.#store.clear(prefixOf(this.namespace));
+    this.#assertNotShared("clear");
+    const prefix = prefixOf(this.namespace);
+    if (this.#version === 5 && prefix !== "" && this.#hasBareKeys !== false) {
+      await this.#store.set([{ key: BARE + prefix, value: true }]);
+    }
+    await this.#store.clear(prefix);
   }
 
   async *iterator<T>(namespace?: string): AsyncGenerator<[string, T], void, undefined> {
-    for await (const { key, value } of this.#store.list(prefixOf(namespace))) yield [key, value as T];
+    this.#assertNotShared("iterator");
+    const bare = prefixOf(namespace) + BARE;
+    for await (const { key, value } of this.#store.list(prefixOf(namespace))) {
+      if (!key.startsWith(BARE)) yield [key.startsWith(bare) ? key.slice(bare.length) : key, value as T];
+    }
   }
 
   disconnect(): Promise<void> {
     return this.#store.close();
   }
+
+  async #delete(keys: readonly string[]): Promise<boolean[]> {
+    if (keys.length === 0) return [];
+    const location = this.#locate(keys);
+    return await this.#store.write(location.stored, async (txn) => {
+      const all = this.#store.in(txn);
+      const found = new Set((await all.batchGet(location.stored)).keys());
+      for (const key of found) all.delete(key);
+      const legacy = await this.#deleteLegacy(txn, location);
+      return location.places.map(({ key, at }) => found.delete(at) || legacy.delete(key));
+    });
+  }
+
+  /** Returns the keys that existed. */
+  async #deleteLegacy(txn: Transaction, { legacy, marker }: Location): Promise<Set<string>> {
+    if (legacy.length === 0) return new Set();
+    const all = this.#store.in(txn);
+    const found = new Set((await all.batchGet(legacy)).keys());
+    if (found.has(marker)) return new Set();
+    for (const key of found) all.delete(key);
+    return found;
+  }
+
+  #locate(keys: readonly string[]): Location {
+    const places = keys.map((key) => ({ key, at: this.#storedKey(key) }));
+    const bare = places.filter(({ key, at }) => key !== at).map(({ key }) => key);
+    const marker = BARE + prefixOf(this.namespace);
+    return {
+      places,
+      stored: places.map(({ at }) => at),
+      legacy: bare.length === 0 ? [] : [...bare, marker],
+      marker,
+    };
+  }
+
+  #storedKey(key: string): string {
+    const prefix = prefixOf(this.namespace);
+    // Only Keyv 5 hands the namespace to the store.
+    const isBare = this.#version === 5 && !key.startsWith(prefix) && !this.#isShared();
+    this.#hasBareKeys ||= isBare;
+    return isBare ? prefix + BARE + key : key;
+  }
+
+  /** Keyv 5 instances that share a store overwrite each other's `namespace`. */
+  #isShared(): boolean {
+    return this.#version === 5 && this.#earlier.size > (this.#earlier.has(prefixOf(this.namespace)) ? 1 : 0);
+  }
+
+  #assertNotShared(method: string): void {
+    if (!this.#isShared()) return;
+    const message =
+      `Keyv instances with different namespaces share this store, so ${method}() is ambiguous: ` +
+      "call createKeyvStore() once for each";
+    // By default Keyv 5 only emits an event, which is easy to miss.
+    internalsOf(this.#store.client).warn(message);
+    throw new TikvError("misuse", message);
+  }
 }
 
-/** Keyv puts the namespace in front of the keys by itself. */
+/** Where the entries of some keys are stored. */
+interface Location {
+  readonly places: readonly { readonly key: string; readonly at: string }[];
+  readonly stored: readonly string[];
+  /** The keys of possible legacy entries, and `marker`; empty if no key is bare. */
+  readonly legacy: readonly string[];
+  readonly marker: string;
+}
+
 function prefixOf(namespace: string | undefined): string {
   return namespace === undefined || namespace === "" ? "" : `${namespace}:`;
 }
+
+/** Starts with a Unicode noncharacter, so that it does not occur in application keys. */
+const BARE = "\uffffbare:";

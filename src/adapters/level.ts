@@ -21,13 +21,16 @@
  */
 
 import { compareBytes } from "../bytes/compare.ts";
-import { concatBytes } from "../bytes/concat.ts";
+import { concatBytes, copyBytes, EMPTY } from "../bytes/concat.ts";
+import { hex } from "../bytes/hex.ts";
 import { keyAfter } from "../bytes/key_range.ts";
 import type { Client } from "../client/client.ts";
 import { bytes } from "../codec/scalars.ts";
 import { checkMethods } from "../options.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { Entry } from "../types.ts";
+import { DEFAULT_PREFIX, MARK, migrateIgnoredPrefix } from "./level_migration.ts";
+import { writesOf, writesSettled } from "./writes.ts";
 
 /** What {@linkcode defineLevel} needs of the package `abstract-level`, version 3. */
 export interface AbstractLevelPackage {
@@ -45,7 +48,14 @@ export interface AbstractLevelPackage {
 
 /** Options of a database. */
 export interface LevelOptions {
-  /** What its keys begin with, in TiKV. @default {"level/"} */
+  /**
+   * The key prefix in TiKV. Earlier releases ignored it, so the first `open()` copies the entries that they stored
+   * under `level/`.
+   *
+   * @default {"level/"}
+   */
+  readonly prefix?: string | undefined;
+  /** The key prefix in TiKV, without that migration. It takes precedence over `prefix`. */
   readonly keysBeginWith?: string | undefined;
   /** As in `abstract-level`. @default {"utf8"} */
   readonly keyEncoding?: unknown;
@@ -67,6 +77,7 @@ interface RangeOptions {
   readonly lte?: Uint8Array;
   readonly reverse: boolean;
   readonly limit: number;
+  readonly values?: boolean;
   readonly snapshot?: { readonly data: Promise<Snapshot> };
 }
 
@@ -96,12 +107,22 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     readonly #client: Client;
     // Not `prefix`: by that name the package knows a sublevel.
     readonly #keysBeginWith: string;
+    readonly #needsMigration: boolean;
 
-    constructor(client: Client, { keysBeginWith = "level/", ...options }: LevelOptions = {}) {
+    constructor(client: Client, { keysBeginWith, prefix, ...options }: LevelOptions = {}) {
       checkMethods("client", client, ["transaction", "snapshot"]);
       super(MANIFEST, options);
       this.#client = client;
-      this.#keysBeginWith = keysBeginWith;
+      this.#keysBeginWith = keysBeginWith ?? (prefix || DEFAULT_PREFIX);
+      this.#needsMigration = keysBeginWith === undefined && this.#keysBeginWith !== DEFAULT_PREFIX;
+    }
+
+    async _open(): Promise<void> {
+      if (this.#needsMigration) await migrateIgnoredPrefix(this.#client, this.#keysBeginWith);
+    }
+
+    async _close(): Promise<void> {
+      await writesSettled(this.#client, this.#keysBeginWith);
     }
 
     async _get(
@@ -137,17 +158,25 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     }
 
     async _batch(operations: readonly Operation[]): Promise<void> {
-      await this.#client.transaction((txn) => {
-        const data = txn.sub(this.#keysBeginWith, BYTES);
-        for (const operation of operations) {
-          // TiKV takes no empty values in transactions.
-          if (operation.type === "put") data.put(operation.key, concatBytes(MARK, operation.value));
-          else data.delete(operation.key);
-        }
+      // Copied before the first await, since the caller may reuse its buffers.
+      const writes = operations.map((operation) => ({
+        key: copyBytes(operation.key),
+        value: operation.type === "put" ? concatBytes(MARK, operation.value) : undefined,
+      }));
+      await writesOf(this.#client).submit(writes.map(({ key }) => this.#keysBeginWith + hex(key)), {
+        sizeBytes: writes.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0),
+        apply: (txn) => {
+          const data = txn.sub(this.#keysBeginWith, BYTES);
+          for (const { key, value } of writes) {
+            if (value === undefined) data.delete(key);
+            else data.put(key, value);
+          }
+        },
       });
     }
 
     async _clear(options: RangeOptions): Promise<void> {
+      await writesSettled(this.#client, this.#keysBeginWith);
       const data = await (options.snapshot?.data ?? this.#now());
       const { reverse, limit } = options;
       const keys = data.scanKeys(boundsOf(options), {
@@ -163,11 +192,11 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     }
 
     _keys(options: RangeOptions): object {
-      return new KeyIterator(this, options, options.snapshot?.data ?? this.#now());
+      return new KeyIterator(this, { ...options, values: false }, options.snapshot?.data ?? this.#now());
     }
 
     _values(options: RangeOptions): object {
-      return new ValueIterator(this, options, options.snapshot?.data ?? this.#now());
+      return new ValueIterator(this, { ...options, values: true }, options.snapshot?.data ?? this.#now());
     }
 
     _snapshot(options: unknown): LevelSnapshot {
@@ -224,6 +253,8 @@ class Cursor {
   readonly #data: Promise<Snapshot>;
   readonly #range: Bounds;
   readonly #isReverse: boolean;
+  readonly #limit: number;
+  readonly #keysOnly: boolean;
   #from: Bounds;
   #entries: AsyncIterator<Entry> | undefined;
 
@@ -232,11 +263,12 @@ class Cursor {
     this.#range = boundsOf(options);
     this.#from = this.#range;
     this.#isReverse = options.reverse;
+    this.#limit = Number.isSafeInteger(options.limit) && options.limit > 0 ? options.limit : Infinity;
+    this.#keysOnly = options.values === false;
   }
 
   async take(count: number): Promise<Entry[]> {
-    this.#entries ??= (await this.#data).scan(this.#from, { reverse: this.#isReverse })
-      [Symbol.asyncIterator]();
+    this.#entries ??= this.#scan(await this.#data)[Symbol.asyncIterator]();
     const taken: Entry[] = [];
     while (taken.length < count) {
       const next = await this.#entries.next();
@@ -260,6 +292,12 @@ class Cursor {
   async close(): Promise<void> {
     await this.#entries?.return?.();
   }
+
+  #scan(data: Snapshot): AsyncIterable<Entry> {
+    const options = { reverse: this.#isReverse, limit: this.#limit };
+    if (!this.#keysOnly) return data.scan(this.#from, options);
+    return data.scanKeys(this.#from, options).mapPages((keys) => keys.map((key) => ({ key, value: EMPTY })));
+  }
 }
 
 interface Bounds {
@@ -279,7 +317,6 @@ function valueOf(stored: Uint8Array | undefined): Uint8Array | undefined {
 }
 
 const BYTES = { key: bytes, value: bytes };
-const MARK = Uint8Array.of(1);
 const CLEAR_KEYS = 1_000;
 /** A range without keys. Two bounds without bytes would be all of them. */
 const NOTHING: Bounds = { start: Uint8Array.of(0), end: Uint8Array.of(0) };

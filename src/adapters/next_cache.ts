@@ -20,10 +20,23 @@ import { joinBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
 import { utf8Encode } from "../bytes/utf8.ts";
 import type { Client } from "../client/client.ts";
+import { internalsOf } from "../client/internals.ts";
 import { TikvError } from "../errors.ts";
-import { EntryStore, type StoreOptions, storeOptions } from "./entry_store.ts";
+import { checkNames, checkNumber } from "../options.ts";
+import { EntryStore, STORE_NAMES, type StoreOptions } from "./entry_store.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
+
+/** Options of a cache handler. */
+export interface NextCacheOptions extends StoreOptions {
+  /**
+   * The maximum TTL of an entry, in milliseconds. Next.js leaves eviction to the handler, and entries of its default
+   * profile never expire.
+   *
+   * @default {2592000000} 30 days
+   */
+  readonly maxTtlMs?: number | undefined;
+}
 
 /** An entry as Next.js has it. */
 export interface NextCacheEntry {
@@ -72,20 +85,30 @@ interface TagState {
 }
 
 /** Makes a handler. Its keys begin with `next/` unless a `prefix` is given. */
-export function createNextCacheHandler(client: Client, options: StoreOptions = {}): NextCacheHandler {
+export function createNextCacheHandler(client: Client, options: NextCacheOptions = {}): NextCacheHandler {
+  checkNames("the options of the store", options, OPTION_NAMES);
+  const { prefix = "next/", sweepEveryMs, maxTtlMs = 30 * 86_400_000 } = options;
+  checkNumber("maxTtlMs", maxTtlMs, { min: 1, max: Infinity });
   // Entries are below "e" and "h", and what has happened to tags below "t".
-  const store = new EntryStore<StoredEntry | TagState>(client, storeOptions(options, "next/"));
+  const store = new EntryStore<StoredEntry | TagState>(client, { prefix, sweepEveryMs });
   const writing = new Map<string, Promise<void>>();
-  const stateOf = async (tags: readonly string[]): Promise<TagState> => {
-    const nowMs = systemClock.wallNow();
+  // After a hit, Next.js calls `getExpiration()` with the same per-request array that `get()` has just checked.
+  let expirations = new WeakMap<readonly string[], number>();
+  const statesOf = async (tags: readonly string[]): Promise<TagState[]> => {
     const states = await store.getMany(tags.map((tag) => `t${tag}`));
-    return newest(states.map((state) => settled(state as TagState | undefined, nowMs)));
+    const nowMs = systemClock.wallNow();
+    return states.map((state) => settled(state as TagState | undefined, nowMs));
+  };
+  // Next.js would answer a rejection with an error page, whereas it renders the page after a miss.
+  const asMiss = (error: unknown): undefined => {
+    if (!TikvError.is(error)) throw error;
+    internalsOf(client).warn("A read of the Next.js cache failed and is treated as a miss", error);
   };
   const write = async (key: string, pending: Promise<NextCacheEntry>): Promise<void> => {
     const { value, ...entry } = await pending;
     const parts: Uint8Array[] = [];
     for await (const part of value) parts.push(part);
-    const expiresAtMs = Math.min(entry.timestamp + entry.expire * 1_000, MOST_MS);
+    const expiresAtMs = Math.min(entry.timestamp + Math.min(entry.expire * 1_000, maxTtlMs), MOST_MS);
     await store.set([{
       key: storedKey(key),
       value: { ...entry, key, bytes: joinBytes(parts) },
@@ -95,21 +118,28 @@ export function createNextCacheHandler(client: Client, options: StoreOptions = {
   const read = async (key: string, softTags: string[]): Promise<NextCacheEntry | undefined> => {
     const found = await store.get(storedKey(key)) as StoredEntry | undefined;
     if (found?.key !== key) return undefined;
-    const { endedAtMs, staleAtMs } = await stateOf([...found.tags, ...softTags]);
+    const known = expirations;
+    const states = await statesOf([...found.tags, ...softTags]);
+    const { endedAtMs, staleAtMs } = newest(states);
     if (endedAtMs > found.timestamp) return undefined;
+    known.set(softTags, newest(states.slice(found.tags.length)).endedAtMs);
     const { bytes, key: _, ...entry } = found;
     const value = new Response(bytes as Uint8Array<ArrayBuffer>).body ?? new ReadableStream();
     // Less than 0 is over at once: it is used once more, and made anew in the background.
     return { ...entry, revalidate: staleAtMs > found.timestamp ? -1 : entry.revalidate, value };
   };
   return {
-    // When it is not known, Next.js leaves it to `get()`.
-    getExpiration: async (tags) => (await stateOf(tags).catch(unlessAway))?.endedAtMs ?? Infinity,
+    getExpiration: async (tags) => {
+      const known = expirations.get(tags);
+      expirations.delete(tags);
+      // With `Infinity`, Next.js leaves the check to `get()`.
+      return known ?? (await statesOf(tags).then(newest, asMiss))?.endedAtMs ?? Infinity;
+    },
     refreshTags: () => Promise.resolve(),
     get: async (key, softTags) => {
       // Whoever writes it tells the caller when that fails.
       await writing.get(key)?.catch(() => {});
-      return await read(key, softTags).catch(unlessAway);
+      return await read(key, softTags).catch(asMiss);
     },
     set: async (key, pending) => {
       const written = write(key, pending);
@@ -123,29 +153,24 @@ export function createNextCacheHandler(client: Client, options: StoreOptions = {
     updateTags: async (tags, durations) => {
       const nowMs = systemClock.wallNow();
       const keys = tags.map((tag) => `t${tag}`);
-      // Optimistic, as the new states are made of those before.
-      await client.transaction(async (txn) => {
-        const all = store.entries.in(txn);
+      expirations = new WeakMap();
+      await store.write(keys, async (txn) => {
+        const all = store.in(txn);
         const before = await all.batchGet(keys);
         for (const key of keys) {
           const { endedAtMs, ...later } = settled(before.get(key) as TagState | undefined, nowMs);
           all.put(
             key,
-            durations === undefined ? { ...later, endedAtMs: nowMs } : {
+            durations === undefined ? { ...later, endedAtMs: Math.max(endedAtMs, nowMs) } : {
               endedAtMs,
-              staleAtMs: nowMs,
+              staleAtMs: Math.max(later.staleAtMs, nowMs),
               endsAtMs: durations.expire === undefined ? later.endsAtMs : nowMs + durations.expire * 1_000,
             },
           );
         }
-      }, { mode: "optimistic", maxAttempts: Infinity });
+      });
     },
   };
-}
-
-/** Without an answer of the cluster a page is made anew. Next.js would show an error in its place. */
-function unlessAway(error: unknown): undefined {
-  if (!TikvError.is(error)) throw error;
 }
 
 /** The key of an entry. Theirs have the arguments of a function in them, and TiKV takes no more than 8 KiB. */
@@ -171,3 +196,4 @@ function newest(states: readonly TagState[]): TagState {
 const NOTHING: TagState = { endedAtMs: 0, staleAtMs: 0, endsAtMs: 0 };
 const LONGEST_KEY = 1_000;
 const MOST_MS = 8e15;
+const OPTION_NAMES: ReadonlySet<string> = new Set([...STORE_NAMES, "maxTtlMs"]);

@@ -20,7 +20,9 @@
  */
 
 import type { Client } from "../client/client.ts";
-import { physicalMsOf } from "../types.ts";
+import type { LastingValue } from "../expiry/layout.ts";
+import { checkNumber } from "../options.ts";
+import type { Transaction } from "../txn/transaction/api.ts";
 import { EntryStore } from "./entry_store.ts";
 
 /** What {@linkcode defineRateLimiter} needs of the package `rate-limiter-flexible`: all that it exports will do. */
@@ -40,6 +42,11 @@ export interface RateLimiterTikvOptions {
   readonly storeClient: Client;
   /** What its keys begin with, in TiKV. @default {"limit/"} */
   readonly storePrefix?: string | undefined;
+  /**
+   * Like `storePrefix`, which takes precedence. Earlier releases ignored it, so a key without a counter under this
+   * prefix continues from its counter under `limit/`, if there is one.
+   */
+  readonly prefix?: string | undefined;
   /** As in `createKeyvStore()`. @default {30000} */
   readonly sweepEveryMs?: number | undefined;
   readonly [option: string]: unknown;
@@ -57,6 +64,8 @@ interface Count {
   readonly points: number;
   /** Milliseconds that are left; -1 for ever. */
   readonly leftMs: number;
+  /** The call started a new window. */
+  readonly isFirst: boolean;
 }
 
 /** Makes the class of limiters. */
@@ -67,45 +76,73 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
   const RateLimiterStoreAbstract = baseOf(limiters);
   class RateLimiterTikv extends RateLimiterStoreAbstract {
     readonly #counts: EntryStore<number>;
+    /** Where earlier releases kept the counters and blocks of a limiter with `prefix`. */
+    readonly #legacy: EntryStore<number> | undefined;
 
     constructor(options: RateLimiterTikvOptions) {
-      const { storeClient, storePrefix = "limit/", sweepEveryMs, ...others } = options;
+      const { storeClient, storePrefix, prefix, sweepEveryMs, ...others } = options;
       super(others);
-      this.#counts = new EntryStore(storeClient, { prefix: storePrefix, sweepEveryMs });
+      this.#counts = new EntryStore(storeClient, {
+        prefix: storePrefix ?? (prefix || DEFAULT_PREFIX),
+        sweepEveryMs,
+      });
+      this.#legacy = storePrefix === undefined && this.#counts.prefix !== DEFAULT_PREFIX
+        ? new EntryStore(storeClient, { prefix: DEFAULT_PREFIX, sweepEveryMs })
+        : undefined;
     }
 
-    _getRateLimiterRes(_key: string, changedPoints: number, { points, leftMs }: Count): object {
-      // A first one changes as much as there is then.
-      return new RateLimiterRes(Math.max(this.points - points, 0), leftMs, points, points === changedPoints);
+    _getRateLimiterRes(_key: string, _changedPoints: number, { points, leftMs, isFirst }: Count): object {
+      return new RateLimiterRes(Math.max(this.points - points, 0), leftMs, points, isFirst);
     }
 
-    async _get(key: string): Promise<Count | null> {
-      const snapshot = await this.#counts.client.snapshot();
-      const counts = this.#counts.entries.in(snapshot);
-      const [points, endsAtMs] = [await counts.get(key), await counts.expiresAtMs(key)];
-      return points === undefined ? null : { points, leftMs: leftOf(endsAtMs, physicalMsOf(snapshot.ts)) };
+    // With an empty `keyPrefix` the package passes numeric keys on as they are.
+    async _get(id: string | number): Promise<Count | null> {
+      const key = String(id);
+      const counts = await this.#counts.snapshot([key]);
+      const found = await counts.getEntry(key) ?? await this.#legacy?.getEntry(key);
+      if (found === undefined) return null;
+      return { points: found.value, leftMs: leftOf(found.expiresAtMs, counts.nowMs), isFirst: false };
     }
 
-    async _delete(key: string): Promise<boolean> {
-      return (await this.#counts.delete([key]))[0] === true;
-    }
-
-    async _upsert(key: string, points: number, durationMs: number, forceExpire = false): Promise<Count> {
-      return await this.#counts.client.transaction(async (txn) => {
-        const counts = this.#counts.entries.in(txn);
-        const nowMs = physicalMsOf(txn.readTs);
-        const before = forceExpire ? undefined : await counts.get(key);
-        const endsAtMs = before === undefined
-          ? durationMs > 0 ? nowMs + durationMs : Infinity
-          : await counts.expiresAtMs(key) ?? Infinity;
-        const sum = (before ?? 0) + points;
-        counts.put(key, sum, { expiresAtMs: endsAtMs });
-        return { points: sum, leftMs: leftOf(endsAtMs, nowMs) };
+    async _delete(id: string | number): Promise<boolean> {
+      const key = String(id);
+      return await this.#counts.write([key], async (txn) => {
+        if (await this.#read(txn, key) === undefined) return false;
+        this.#counts.in(txn).delete(key);
+        this.#legacy?.in(txn).delete(key);
+        return true;
       });
     }
 
-    close(): Promise<void> {
-      return this.#counts.close();
+    async _upsert(
+      id: string | number,
+      points: number,
+      durationMs: number,
+      forceExpire = false,
+    ): Promise<Count> {
+      const key = String(id);
+      // A counter that became NaN or a string would never reach its limit.
+      const added = checkNumber("points", Number(points), { min: -Infinity, max: Infinity });
+      return await this.#counts.write([key], async (txn) => {
+        const counts = this.#counts.in(txn);
+        const before = forceExpire ? undefined : await this.#read(txn, key);
+        const expiresAtMs = before?.expiresAtMs ?? (durationMs > 0 ? counts.nowMs + durationMs : Infinity);
+        const sum = (before?.value ?? 0) + added;
+        if (forceExpire) {
+          counts.put(key, sum, { expiresAtMs });
+          this.#legacy?.in(txn).delete(key);
+        } else await counts.replace(key, sum, { expiresAtMs });
+        return { points: sum, leftMs: leftOf(expiresAtMs, counts.nowMs), isFirst: before === undefined };
+      });
+    }
+
+    async close(): Promise<void> {
+      await this.#counts.close();
+      await this.#legacy?.close();
+    }
+
+    async #read(txn: Transaction, key: string): Promise<LastingValue<number> | undefined> {
+      return await this.#counts.in(txn).getEntry(key) ?? await this.#legacy?.in(txn).getEntry(key);
     }
   }
 
@@ -120,6 +157,8 @@ function baseOf(
   throw new TypeError('Cannot define the limiter: expected what the package "rate-limiter-flexible" exports');
 }
 
-function leftOf(endsAtMs: number | undefined, nowMs: number): number {
-  return endsAtMs === undefined || endsAtMs === Infinity ? -1 : Math.max(Math.ceil(endsAtMs - nowMs), 0);
+function leftOf(endsAtMs: number, nowMs: number): number {
+  return endsAtMs === Infinity ? -1 : Math.max(Math.ceil(endsAtMs - nowMs), 0);
 }
+
+const DEFAULT_PREFIX = "limit/";

@@ -33,9 +33,10 @@
  */
 
 import type { Client } from "../client/client.ts";
-import { utf8 } from "../codec/scalars.ts";
-import { physicalMsOf } from "../types.ts";
+import { checkNumber } from "../options.ts";
+import type { Timestamp } from "../types.ts";
 import { EntryStore, type StoreOptions, storeOptions } from "./entry_store.ts";
+import { type KeyEvent, KeyWatch } from "./key_watch.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
 
@@ -84,9 +85,23 @@ export interface UnstorageDriver {
 /** Makes a driver. Its keys begin with `storage/` unless a `prefix` is given. */
 export function createUnstorageDriver(client: Client, options: StoreOptions = {}): UnstorageDriver {
   const store = new EntryStore<unknown>(client, storeOptions(options, "storage/"));
-  const watches = new Set<() => Promise<void>>();
-  const set = async (key: string, value: unknown, { ttl }: ItemOptions = {}): Promise<void> => {
-    await store.set([{ key, value, ttlMs: msOf(ttl) }]);
+  const watches = new Set<KeyWatch>();
+  const notify = (event: KeyEvent, key: string, commitTs: Timestamp | undefined): void => {
+    if (commitTs === undefined) return;
+    for (const watch of watches) watch.notify(event, key, commitTs);
+  };
+  const setItems = async (
+    items: { key: string; value: unknown; options?: ItemOptions | undefined }[],
+  ): Promise<void> => {
+    const entries = items.map(({ key, value, options }) => ({ key, value, ttlMs: msOf(options?.ttl) }));
+    const commitTs = await store.set(entries);
+    for (const { key } of entries) notify("update", key, commitTs);
+  };
+  const set = (key: string, value: unknown, options?: ItemOptions): Promise<void> =>
+    setItems([{ key, value, options }]);
+  const stop = async (watch: KeyWatch): Promise<void> => {
+    watches.delete(watch);
+    await watch.stop();
   };
   return {
     name: "tikv",
@@ -99,79 +114,44 @@ export function createUnstorageDriver(client: Client, options: StoreOptions = {}
       return items.map(({ key }, i) => ({ key, value: textOf(values[i]) }));
     },
     setItem: set,
-    setItems: (items) =>
-      store.set(items.map(({ key, value, options }) => ({ key, value, ttlMs: msOf(options?.ttl) }))),
+    setItems,
     getItemRaw: async (key) => await store.get(key) ?? null,
     setItemRaw: set,
-    removeItem: async (key) => void await store.delete([key]),
+    removeItem: async (key) => notify("remove", key, await store.delete([key])),
     getMeta: async (key) => {
-      const snapshot = await client.snapshot();
-      const endsAtMs = await store.entries.in(snapshot).expiresAtMs(key);
+      const snapshot = await store.snapshot([key]);
+      const endsAtMs = await snapshot.expiresAtMs(key);
       if (endsAtMs === undefined) return null;
-      return endsAtMs === Infinity ? {} : { ttl: Math.ceil((endsAtMs - physicalMsOf(snapshot.ts)) / 1_000) };
+      return endsAtMs === Infinity ? {} : { ttl: Math.ceil((endsAtMs - snapshot.nowMs) / 1_000) };
     },
-    getKeys: async (base = "") => {
-      const keys: string[] = [];
-      for await (const { key } of store.list(base)) keys.push(key);
-      return keys;
-    },
+    getKeys: (base = "") => store.keys(base),
     clear: (base = "") => store.clear(base),
     watch: async (callback) => {
-      const end = new AbortController();
-      const { ts } = await client.snapshot();
-      const changes = client.changes({ prefix: store.prefix }, { since: ts, signal: end.signal })
-        .sub(store.prefix, { key: utf8 })[Symbol.asyncIterator]();
-      // The first one says that there is a feed; a later end is told to who stops.
-      const following = follow(changes, await changes.next(), { callback, signal: end.signal });
-      following.catch(() => {});
-      const stop = async (): Promise<void> => {
-        watches.delete(stop);
-        end.abort();
-        await following;
-      };
-      watches.add(stop);
-      return stop;
+      const watch = new KeyWatch(client, store.prefix, callback);
+      watches.add(watch);
+      try {
+        await watch.start();
+      } catch (error) {
+        await stop(watch);
+        throw error;
+      }
+      return () => stop(watch);
     },
     dispose: async () => {
-      await Promise.all([...watches].map((stop) => stop()));
+      await Promise.all([...watches].map(stop));
       await store.close();
     },
   };
 }
 
-interface KeyChanges {
-  readonly changes: readonly { readonly key: string; readonly value?: unknown }[];
-}
-
-async function follow(
-  changes: AsyncIterator<KeyChanges>,
-  first: IteratorResult<KeyChanges>,
-  { callback, signal }: {
-    readonly callback: (event: "update" | "remove", key: string) => unknown;
-    readonly signal: AbortSignal;
-  },
-): Promise<void> {
-  try {
-    for (let next = first; next.done !== true; next = await changes.next()) {
-      for (const { key, value } of next.value.changes) {
-        await callback(value === undefined ? "remove" : "update", key);
-      }
-    }
-  } catch (error) {
-    if (!signal.aborted) throw error;
-  }
-}
-
 function msOf(ttlSeconds: number | undefined): number | undefined {
   // As for its other drivers, 0 is no end.
-  return ttlSeconds ? ttlSeconds * 1_000 : undefined;
+  return ttlSeconds ? checkNumber("ttl", Number(ttlSeconds), { min: 0, max: Infinity }) * 1_000 : undefined;
 }
 
-/** Items of `setItem()` are texts; unstorage reads others as such, too. */
+/** Raw bytes are read as text, as in the file and Redis drivers. unstorage passes other raw objects through. */
 function textOf(value: unknown): string | null {
-  return value === undefined
-    ? null
-    : value instanceof Uint8Array
-    ? new TextDecoder().decode(value)
-    : String(value);
+  if (value === undefined) return null;
+  if (value instanceof Uint8Array) return new TextDecoder().decode(value);
+  return typeof value === "object" ? value as string | null : String(value);
 }

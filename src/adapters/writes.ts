@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+// The write queue that all adapters of a client share, so that two limiters on one key do not conflict either.
+
+import type { Client } from "../client/client.ts";
+import type { Transaction } from "../txn/transaction/api.ts";
+import { WriteQueue } from "../txn/write_queue.ts";
+
+/** A write of an adapter. `apply` may run several times, and in one transaction with other writes. */
+export interface Write {
+  readonly apply: (txn: Transaction) => unknown;
+  readonly sizeBytes: number;
+}
+
+/** Returns the queue of a client. */
+export function writesOf(client: Client): WriteQueue<Write, unknown> {
+  const queue = QUEUES.get(client) ?? new WriteQueue<Write, unknown>(client, {
+    apply: applyInOrder,
+    bytesOf: ({ sizeBytes }) => sizeBytes,
+    // Conflicts with other processes are retried until the timeout.
+    transaction: { maxAttempts: Infinity },
+  });
+  QUEUES.set(client, queue);
+  return queue;
+}
+
+/** Resolves when the writes queued so far under a prefix have finished. */
+export function writesSettled(client: Client, prefix: string): Promise<void> {
+  const queue = writesOf(client);
+  return queue.settled([...queue.keys()].filter((key) => key.startsWith(prefix)));
+}
+
+async function applyInOrder(txn: Transaction, writes: readonly Write[]): Promise<unknown[]> {
+  const results: unknown[] = [];
+  for (const { apply } of writes) results.push(await apply(txn));
+  return results;
+}
+
+const QUEUES = new WeakMap<Client, WriteQueue<Write, unknown>>();
