@@ -16,7 +16,7 @@ import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import { commonFields, type ContextOptions, usedFields } from "../context_options.ts";
 import { MAX_TS } from "../timestamps.ts";
-import { ReadDetails } from "./read_details.ts";
+import type { ReadDetails } from "./read_details.ts";
 import type { ReadScanOptions } from "./reader.ts";
 import { checkRoutes, type ReplicaReadOptions, ROUTE_NAMES, type Routes } from "./read_route.ts";
 
@@ -140,7 +140,8 @@ export function checkSnapshotOptions(
   checkNames("the options of the snapshot", options, SNAPSHOT_NAMES);
   checkCallEnd(options);
   const { firstAttemptTimeoutMs, cacheBytes = DEFAULT_CACHE_BYTES, details } = options;
-  if (details !== undefined && !(details instanceof ReadDetails)) {
+  // Not `instanceof`: after a hot reload the class belongs to another copy of the module.
+  if (details !== undefined && typeof details?.addReply !== "function") {
     throw new TypeError(`Cannot use ${nameOf(details)} as "details": expected a ReadDetails`);
   }
   return {

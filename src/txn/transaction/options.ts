@@ -16,7 +16,7 @@ import type { CallOptions, Timestamp } from "../../types.ts";
 import type { BufferLimits } from "../buffer/buffer_limits.ts";
 import type { BackgroundTask } from "../identity.ts";
 import { commonFields, type ContextOptions, usedFields } from "../context_options.ts";
-import { TransactionDetails } from "./details.ts";
+import type { TransactionDetails } from "./details.ts";
 import { checkPipelined, type PipelinedOptions, type PipelinedSettings } from "../pipelined/options.ts";
 import type { CommitLag, CommitPath, CommitWait } from "../commit/run.ts";
 import { checkRoutes, type ReplicaReadOptions, ROUTE_NAMES, type Routes } from "../snapshot/read_route.ts";
@@ -240,7 +240,8 @@ export function checkBeginOptions(
   checkNames("the options of the transaction", options, known);
   checkCallEnd(options);
   for (const name of FUNCTIONS) checkFunction(name, options[name]);
-  if (options.details !== undefined && !(options.details instanceof TransactionDetails)) {
+  // Not `instanceof`: after a hot reload the class belongs to another copy of the module.
+  if (options.details !== undefined && typeof options.details?.addAttempt !== "function") {
     throw new TypeError(`Cannot use ${nameOf(options.details)} as "details": expected TransactionDetails`);
   }
   const limits = {
