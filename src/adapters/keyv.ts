@@ -157,7 +157,7 @@ class KeyvAdapter implements KeyvStore {
   }
 
   async clear(): Promise<void> {
-    this.#assertNotShared("clear");
+    this.#assertNotShared();
     const prefix = prefixOf(this.namespace);
     if (this.#version === 5 && prefix !== "" && this.#hasBareKeys !== false) {
       await this.#store.set([{ key: BARE + prefix, value: true }]);
@@ -166,7 +166,6 @@ class KeyvAdapter implements KeyvStore {
   }
 
   async *iterator<T>(namespace?: string): AsyncGenerator<[string, T], void, undefined> {
-    this.#assertNotShared("iterator");
     const bare = prefixOf(namespace) + BARE;
     for await (const { key, value } of this.#store.list(prefixOf(namespace))) {
       if (!key.startsWith(BARE)) yield [key.startsWith(bare) ? key.slice(bare.length) : key, value as T];
@@ -224,10 +223,9 @@ class KeyvAdapter implements KeyvStore {
     return this.#version === 5 && this.#earlier.size > (this.#earlier.has(prefixOf(this.namespace)) ? 1 : 0);
   }
 
-  #assertNotShared(method: string): void {
+  #assertNotShared(): void {
     if (!this.#isShared()) return;
-    const message =
-      `Keyv instances with different namespaces share this store, so ${method}() is ambiguous: ` +
+    const message = "Keyv instances with different namespaces share this store, so clear() is ambiguous: " +
       "call createKeyvStore() once for each";
     // By default Keyv 5 only emits an event, which is easy to miss.
     internalsOf(this.#store.client).warn(message);

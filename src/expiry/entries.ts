@@ -153,9 +153,8 @@ export async function readNewest<K extends KeyCodec<unknown>, V extends Codec<un
   const stored = await newest.get(coding.encodeKey(key), options);
   if (stored === undefined || stored.length === 0) return undefined;
   const { value, expiresAtMs } = decodeLasting(stored);
-  const { environment, clusterTimeMs } = internalsOf(client);
   // The wall clock may be behind PD's, and the estimate stands still while the machine is suspended.
-  const estimateMs = Math.max(environment.clock.wallNow(), clusterTimeMs() ?? Infinity);
+  const estimateMs = Math.max(systemClock.wallNow(), internalsOf(client).clusterTimeMs() ?? Infinity);
   if (expiresAtMs !== Infinity && expiresAtMs <= estimateMs) {
     const now = await client.snapshot(options);
     // It may have been replaced between the read and its expiry.

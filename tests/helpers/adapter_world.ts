@@ -22,7 +22,8 @@ export async function inWorld(
   body: (world: AdapterWorld) => Promise<void>,
   options: ConnectOptions = {},
 ): Promise<void> {
-  const clock = new ManualClock(1_800_000_000_000);
+  // Ahead of the real clock, by which `get()` would suspect every entry of having expired.
+  const clock = new ManualClock(Date.UTC(2200, 0));
   const warnings: string[] = [];
   let [timestamps, requests] = [0, 0];
   const run = async (): Promise<void> => {

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs the suite that Keyv has for its storage adapters. `PACKAGES` says where the packages are.
 
+import assert from "node:assert/strict";
 import { createRequire } from "node:module";
-import { after } from "node:test";
+import { after, test } from "node:test";
 import process from "node:process";
 import { createKeyvStore, type KeyvStore } from "../../src/adapters/keyv.ts";
 import { openCluster } from "./cluster.ts";
 import { framework } from "./expectations.ts";
+import { compareKeyv } from "./keyv_differential.ts";
 
 const require = createRequire(`${process.env["PACKAGES"]}/`);
 const { default: Keyv } = require("keyv");
@@ -17,3 +19,41 @@ const store = (): KeyvStore => createKeyvStore(client, { prefix, sweepEveryMs: 0
 suite(framework, Keyv, store);
 keyvIteratorTests(framework, Keyv, store);
 after(close);
+
+for (const variant of [{}, { useKeyPrefix: false, ttl: 3_600_000, throwOnErrors: true }]) {
+  compareKeyv(Keyv, { client, prefix }, variant);
+}
+
+test("entries that were stored without their namespace stay readable until it is cleared", async () => {
+  const open = (namespace: string): typeof Keyv =>
+    new Keyv({ store: store(), namespace, useKeyPrefix: false });
+  const [a, b] = [open("a"), open("b")];
+  const keys = ["kept", "replaced", "deleted", "expired"];
+  for (const key of keys) await store().set(key, '{"value":"old"}');
+  await a.set("replaced", "new");
+  await a.set("expired", "new", -1);
+  assert.equal(await a.delete("deleted"), true);
+  assert.deepEqual(await a.getMany(keys), ["old", "new", undefined, undefined]);
+  await open("a").clear();
+  assert.deepEqual([await a.has("kept"), await a.has("replaced"), await a.delete("kept")], [
+    false,
+    false,
+    false,
+  ]);
+  assert.equal(await b.get("kept"), "old");
+});
+
+test("a store that two namespaces share refuses clear(), but a renamed namespace is cleared", async () => {
+  const shared = store();
+  const [a, b] = ["one", "two"].map((namespace) =>
+    new Keyv({ store: shared, namespace, throwOnErrors: true })
+  );
+  await a.set("k", 1);
+  await b.set("k", 2);
+  await assert.rejects(a.clear(), { kind: "misuse" });
+  assert.deepEqual([await a.get("k"), await b.get("k")], [1, 2]);
+  const renamed = new Keyv({ store: store(), throwOnErrors: true });
+  renamed.namespace = "one";
+  await renamed.clear();
+  assert.deepEqual([await a.get("k"), await b.get("k")], [undefined, 2]);
+});

@@ -7,13 +7,18 @@ import { createRequire } from "node:module";
 import type { AddressInfo } from "node:net";
 import process from "node:process";
 import { after, test } from "node:test";
+import { promisify } from "node:util";
+import { defineLevel } from "../../src/adapters/level.ts";
 import { defineSessionStore } from "../../src/adapters/express_session.ts";
 import { createKeyvStore } from "../../src/adapters/keyv.ts";
 import { defineRateLimiter } from "../../src/adapters/rate_limiter.ts";
 import { createNextCacheHandler } from "../../src/adapters/next_cache.ts";
 import { createUnstorageDriver } from "../../src/adapters/unstorage.ts";
+import { fault } from "../../src/playground/mod.ts";
+import { inWorld } from "../helpers/adapter_world.ts";
 import { until } from "../helpers/until.ts";
 import { lacks, openCluster } from "./cluster.ts";
+import type { Untyped } from "./differential.ts";
 
 const require = createRequire(`${process.env["PACKAGES"]}/`);
 const { client, prefix, close } = await openCluster();
@@ -69,7 +74,7 @@ test("unstorage hears of changes", { skip: lacks("change-feed") }, async () => {
   await storage.setItem("a", "text");
   const seen: unknown[] = [];
   const unwatch = await storage.watch((event: string, key: string) => void seen.push([event, key]));
-  await storage.removeItem("a");
+  await createUnstorageDriver(client, { prefix: `${prefix}watched/`, sweepEveryMs: 0 }).removeItem("a");
   await until(() => seen.length > 0, "the change is told", 10_000);
   assert.deepEqual(seen, [["remove", "a"]]);
   await unwatch();
@@ -153,6 +158,111 @@ test("rate-limiter-flexible counts for all at once", async () => {
   assert.equal(await here.delete("ada"), true);
   assert.equal(await there.get("ada"), null);
   for (const one of [here, there]) await one.close();
+});
+
+test("a limiter with a prefix keeps the counters and blocks stored while that option was ignored", async () => {
+  const Limiter: Untyped = defineRateLimiter(require("rate-limiter-flexible"));
+  const options = { storeClient: client, points: 3, duration: 3_600, keyPrefix: prefix, sweepEveryMs: 0 };
+  const old = new Limiter(options);
+  await old.consume("ada");
+  await old.block("eve", 0);
+  const [a, b] = ["a/", "b/"].map((name) => new Limiter({ ...options, prefix: prefix + name }));
+  for (const limiter of [a, b]) assert.equal((await limiter.consume("ada")).consumedPoints, 2);
+  await assert.rejects(a.consume("eve"), { msBeforeNext: -1 });
+  assert.deepEqual([await a.delete("eve"), await a.get("eve")], [true, null]);
+});
+
+test("100 concurrent calls of two limiters are merged, also when a response is lost", () =>
+  inWorld(async ({ client, cluster, cost }) => {
+    const Limiter: Untyped = defineRateLimiter(require("rate-limiter-flexible"));
+    const both = [0, 1].map(() =>
+      new Limiter({ storeClient: client, points: 999, duration: 3_600, sweepEveryMs: 0 })
+    );
+    const burst = async (before: number): Promise<void> => {
+      const results = await Promise.all(Array.from({ length: 100 }, (_, i) => both[i % 2].consume("ada")));
+      assert.deepEqual(
+        results.map(({ consumedPoints }) => consumedPoints),
+        results.map((_, i) => before + i + 1),
+      );
+    };
+    assert.deepEqual(await cost(() => burst(0)), [4, 4]);
+    const rule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
+    await burst(100);
+    rule.remove();
+    assert.equal((await both[0].get("ada")).consumedPoints, 200);
+  }));
+
+test("a read-only request costs one read until its touch extends the session by 1%", () =>
+  inWorld(async ({ client, cost, elapse }) => {
+    const store: Untyped = new (defineSessionStore(require("express-session")))(client, {
+      ttlMs: 100_000,
+      sweepEveryMs: 0,
+    });
+    const call = (method: string, ...args: unknown[]): Promise<unknown> =>
+      promisify(store[method]).call(store, "sid", ...args);
+    const request = async (): Promise<unknown> => await call("touch", await call("get"));
+    const session = { cookie: { path: "/" } };
+    await call("set", session);
+    await elapse(500);
+    assert.deepEqual(await cost(request), [0, 1]);
+    await elapse(2_000);
+    assert.deepEqual(
+      await cost(() => Promise.all(Array.from({ length: 100 }, () => call("touch", session)))),
+      [3, 3],
+    );
+    await elapse(99_000);
+    assert.deepEqual(await call("get"), session);
+    await elapse(2_000);
+    assert.equal(await call("get"), null);
+  }));
+
+test("a Level database with a prefix gets the entries stored while that option was ignored, once", () =>
+  inWorld(async ({ client }) => {
+    const Level: Untyped = defineLevel(require("abstract-level"));
+    const count = async (options: object): Promise<number> =>
+      (await new Level(client, options).keys().all()).length;
+    await client.transaction((txn) => {
+      for (let i = 0; i < 1_100; i++) txn.put(`level/${i}`, "\x01old");
+      txn.put("taken/key", "other data");
+    });
+    await new Level(client).put("new", "belongs to the default database");
+    let pages = 0;
+    const crashing = {
+      snapshot: () => client.snapshot(),
+      transaction: (body: never) =>
+        pages++ === 0 ? client.transaction(body) : Promise.reject(new Error("crash")),
+    };
+    await assert.rejects(new Level(crashing, { prefix: "a/" }).open());
+    assert.deepEqual(await Promise.all(["a/", "a/", "b/"].map((prefix) => count({ prefix }))), [
+      1_100,
+      1_100,
+      1_100,
+    ]);
+    await new Level(client, { prefix: "b/" }).clear();
+    assert.deepEqual([await count({ prefix: "b/" }), await count({ keysBeginWith: "c/" }), await count({})], [
+      0,
+      0,
+      1_101,
+    ]);
+    assert.equal(await new Level(client, { prefix: "a/" }).get("999"), "old");
+    await assert.rejects(
+      new Level(client, { prefix: "taken/" }).open(),
+      (error: Error) => /keysBeginWith/.test(`${error.cause}`),
+    );
+  }));
+
+test("Level's keys() requests no values and no more keys than its limit", () => {
+  const scans: unknown[] = [];
+  return inWorld(async ({ client }) => {
+    const db: Untyped = new (defineLevel(require("abstract-level")))(client);
+    await db.batch(["a", "b"].map((key) => ({ type: "put", key, value: "x" })));
+    assert.deepEqual([await db.keys({ limit: 1 }).all(), scans], [["a"], [[1, true]]]);
+  }, {
+    interceptors: [(call: Untyped, next) => {
+      if (call.method === "KvScan") scans.push([call.request.limit, call.request.keyOnly]);
+      return next(call);
+    }],
+  });
 });
 
 test("two handlers of Next.js share entries and the ends of tags", async () => {

@@ -17,22 +17,37 @@ interface Suite {
 }
 
 const SUITES: Readonly<Record<string, Suite>> = {
-  keyv: { packages: { "keyv": "5.6.0", "@keyv/test-suite": "2.1.2" }, passed: /^# pass (\d+)$/m, least: 42 },
+  keyv: { packages: { "keyv": "5.6.0", "@keyv/test-suite": "2.1.2" }, passed: /^# pass (\d+)$/m, least: 46 },
   level: {
     packages: { "abstract-level": "3.1.1", "tape": "5.9.0" },
     passed: /^# pass +(\d+)$/m,
     least: 4_000,
     needs: "missing-keys",
   },
-  others: {
+  differential: {
     packages: {
+      "abstract-level": "3.1.1",
+      "memory-level": "3.1.0",
       "express-session": "1.19.0",
       "keyv": "6.1.0",
       "rate-limiter-flexible": "11.6.2",
       "unstorage": "1.17.6",
     },
     passed: /^# pass (\d+)$/m,
-    least: 4,
+    least: 11,
+    needs: "missing-keys",
+  },
+  next: { packages: { "next": "16.5.3" }, passed: /^# pass (\d+)$/m, least: 2 },
+  others: {
+    packages: {
+      "abstract-level": "3.1.1",
+      "express-session": "1.19.0",
+      "keyv": "6.1.0",
+      "rate-limiter-flexible": "11.6.2",
+      "unstorage": "1.17.6",
+    },
+    passed: /^# pass (\d+)$/m,
+    least: 10,
   },
 };
 

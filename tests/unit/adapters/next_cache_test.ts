@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { connect } from "../../../mod.ts";
 import { createNextCacheHandler, type NextCacheEntry } from "../../../src/adapters/next_cache.ts";
 import { Playground } from "../../../src/playground/mod.ts";
+import { inWorld } from "../../helpers/adapter_world.ts";
 
 function entry(text: string, fields: Partial<NextCacheEntry> = {}): Promise<NextCacheEntry> {
   const value = new Response(text).body ?? new ReadableStream();
@@ -111,3 +112,28 @@ test("pages are made without the cache while the cluster is away", async () => {
   assert.equal(await handler.getExpiration(["posts"]), Infinity);
   await assert.rejects(handler.updateTags(["posts"]));
 });
+
+test("an entry of the default profile is evicted after 30 days", () =>
+  inWorld(async ({ client, clock, cluster }) => {
+    const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
+    await handler.set("a", entry("page", { timestamp: clock.wallNow(), expire: 0xffff_fffe }));
+    for (const [days, expire] of [[29, 0xffff_fffe], [2, undefined]] as const) {
+      cluster.jumpTso(days * 86_400_000);
+      await client.snapshot();
+      assert.equal((await handler.get("a", []))?.expire, expire);
+    }
+  }));
+
+test("a hit reads its soft tags once", () =>
+  inWorld(async ({ client, clock, cost }) => {
+    const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
+    await handler.set("a", entry("page", { timestamp: clock.wallNow() }));
+    const softTags = ["/page"];
+    assert.deepEqual(
+      await cost(() => handler.get("a", softTags).then(() => handler.getExpiration(softTags))),
+      [1, 2],
+    );
+    await handler.get("a", softTags);
+    await handler.updateTags(softTags);
+    assert.ok(await handler.getExpiration(softTags) > 0);
+  }));

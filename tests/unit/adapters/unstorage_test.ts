@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, TikvError } from "../../../mod.ts";
+import { createUnstorageDriver, type UnstorageDriver } from "../../../src/adapters/unstorage.ts";
+import { inWorld } from "../../helpers/adapter_world.ts";
+
+function open(client: Client): UnstorageDriver {
+  return createUnstorageDriver(client, { sweepEveryMs: 0 });
+}
+
+test("a watch survives a throwing callback and an outage, and logs the exception", () =>
+  inWorld(async ({ client, cluster, elapse, warnings }) => {
+    const [here, there] = [open(client), open(client)];
+    const seen: string[] = [];
+    await here.watch((_, key) => {
+      seen.push(key);
+      throw new Error("a bug in the callback");
+    });
+    await there.setItem("a", "1");
+    await elapse(3_000);
+    await cluster.stopStore(1n);
+    await elapse(30_000);
+    await cluster.startStore(1n);
+    await there.setItem("b", "1");
+    await elapse(20_000);
+    assert.deepEqual(seen, ["a", "b"]);
+    assert.equal(warnings.filter((message) => message.includes("watch callback")).length, 2);
+    await here.dispose();
+  }));
+
+test("a watch resumes from its cursor when the feed fails", () =>
+  inWorld(async ({ client, elapse, warnings }) => {
+    const failure = new AbortController();
+    const changes = client.changes.bind(client);
+    client.changes = (range, options) =>
+      changes(range, failure.signal.aborted ? options : { ...options, signal: failure.signal });
+    const here = open(client);
+    const seen: string[] = [];
+    await here.watch((_, key) => seen.push(key));
+    await open(client).setItem("a", "1");
+    await elapse(3_000);
+    failure.abort(new TikvError("connection", "The feed broke"));
+    await open(client).setItem("b", "1");
+    await elapse(5_000);
+    assert.deepEqual(seen, ["a", "b"]);
+    assert.match(warnings.join(), /will resume/);
+    await here.dispose();
+  }));
+
+test("a local write is reported at once, and the last event of a key is its current state", () =>
+  inWorld(async ({ client, elapse }) => {
+    const here = open(client);
+    const seen: string[] = [];
+    await here.watch((event) => seen.push(event));
+    await here.setItem("a", "1");
+    await here.removeItem("a");
+    assert.deepEqual(seen.splice(0), ["update", "remove"]);
+    await elapse(3_000);
+    assert.equal(seen.length, 0);
+    await open(client).setItem("a", "2");
+    await here.removeItem("a");
+    await elapse(3_000);
+    assert.deepEqual(seen.slice(-2), ["update", "remove"]);
+    await here.dispose();
+  }));
+
+test("writes of a key are merged in call order and keep the value they were called with", () =>
+  inWorld(async ({ client, cost }) => {
+    const driver = open(client);
+    const value = new Uint8Array(1);
+    const writing = cost(() =>
+      Promise.all(Array.from({ length: 100 }, (_, i) => driver.setItemRaw("a", value.fill(i))))
+    );
+    value.fill(0);
+    assert.deepEqual(await writing, [4, 2]);
+    assert.deepEqual(await driver.getItemRaw("a"), Uint8Array.of(99));
+    assert.deepEqual(await cost(() => driver.removeItem("a")), [2, 1]);
+  }));
+
+test("getKeys() omits expired items and reads only the values that may have expired", () => {
+  let values = 0;
+  return inWorld(async ({ client, elapse }) => {
+    const driver = open(client);
+    const items = Array.from(
+      { length: 900 },
+      (_, i) => ({ key: `${i}`, value: "x", options: { ttl: [0, 1, 3_600][i % 3] } }),
+    );
+    await driver.setItems(items);
+    await driver.setItem("1", "no longer expires");
+    await elapse(2_000);
+    const live = items.filter(({ key, options }) => options.ttl !== 1 || key === "1").map(({ key }) => key);
+    assert.deepEqual([await driver.getKeys(), values], [live.sort(), 300]);
+    assert.deepEqual([await driver.getKeys("100"), await driver.getKeys("101")], [[], ["101"]]);
+  }, {
+    interceptors: [(call, next) => {
+      const request = call.request as { keys: unknown[]; keyOnly: boolean };
+      if (call.method === "KvBatchGet") values += request.keys.length;
+      if (call.method === "KvScan" && !request.keyOnly) values = Infinity;
+      return next(call);
+    }],
+  });
+});
