@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { resolveSettings } from "../../src/settings.ts";
+import { referencePages } from "../../tools/reference/generate.ts";
+import { optionsPage } from "../../tools/reference/options_page.ts";
+
+test("the options and metrics pages match the source", { timeout: 120_000 }, async () => {
+  for (const [path, text] of referencePages()) {
+    assert.ok(await readFile(path, "utf8") === text, `${path} is out of date: run "deno task reference"`);
+  }
+});
+
+test("the documented defaults of the client are the real ones", async () => {
+  const page = await readFile(new URL("../../docs/options.md", import.meta.url), "utf8");
+  const items = page.split("\n## ").find((section) => section.startsWith("ClientOptions\n"))?.split("\n- ");
+  for (const [name, value] of Object.entries(resolveSettings())) {
+    // 0 and Infinity switch a feature off, which the page says in words.
+    if (!["number", "boolean"].includes(typeof value) || value === 0 || value === Infinity) continue;
+    const item = items?.find((text) => text.startsWith(`**\`${name}\``)) ?? "";
+    assert.equal(/Default: `(\w+)`/.exec(item)?.[1], String(value), name);
+  }
+});
+
+test("optionsPage() lists reachable options and omits internal ones", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "reference-"));
+  try {
+    await writeFile(join(folder, "mod.ts"), SOURCE);
+    assert.deepEqual(optionsPage([join(folder, "mod.ts")]).split("\n\n").slice(2), [
+      "## Base",
+      "- **`name`** (required): `string`",
+      "## RunOptions",
+      "Includes [`Base`](#base).",
+      "- **`limit`**: `number`",
+      "  Limit of `Job.run`.",
+      "  Default: `3` (as in TiDB)",
+    ]);
+  } finally {
+    await rm(folder, { recursive: true });
+  }
+});
+
+const SOURCE = `
+interface Base { name: string }
+interface HiddenOptions { secret: string }
+interface RunOptions extends Base {
+  /** Limit of {@linkcode Job.run}. @default {3} as in TiDB */
+  limit?: number | undefined;
+  /** @internal */
+  hidden?: HiddenOptions;
+}
+export class Job {
+  #options?: HiddenOptions;
+  run(options: RunOptions): void { let local: HiddenOptions; }
+}`;
