@@ -18,7 +18,10 @@ const CONSTANT = /^TS9010\b/;
  *
  * @param entries sources, from the current folder
  */
-export async function declarationsOf(entries: readonly string[]): Promise<Map<string, string>> {
+export async function declarationsOf(
+  entries: readonly string[],
+  { stripInternal = false } = {},
+): Promise<Map<string, string>> {
   const declarations = new Map<string, string>();
   /** Constants that say no type → where. They are declared as `unknown`. */
   const untyped = new Map<string, string>();
@@ -26,7 +29,7 @@ export async function declarationsOf(entries: readonly string[]): Promise<Map<st
   const paths = new Set(seen);
   for (const path of paths) {
     const source = await readFile(path, "utf8");
-    const { code, errors } = isolatedDeclarationSync(path, source, {});
+    const { code, errors } = isolatedDeclarationSync(path, source, { stripInternal });
     for (const { labels, codeframe, message } of errors) {
       const where = codeframe ?? `${path}: ${message}`;
       const name = CONSTANT.test(message) ? /^\w+/.exec(source.slice(labels[0]?.start))?.[0] : undefined;

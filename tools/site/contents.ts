@@ -1,95 +1,108 @@
 // SPDX-License-Identifier: Apache-2.0
-// The pages of the site, in the order in which one may read them. A new document gets its line here: the
-// build fails without it.
+// The site's sidebar. Page titles come from each file's first heading.
 
-/** Whom a page is for. */
-export type Area = "manual" | "contributing";
-
-/** A heading in the table of contents, and the files below it. Their titles are their own. */
+/** A sidebar group. */
 export interface Chapter {
-  readonly area: Area;
   readonly title: string;
+  /** Paths relative to the repository root. */
   readonly files: readonly string[];
+}
+
+function docs(...names: string[]): string[] {
+  return names.map((name) => `docs/${name}.md`);
 }
 
 export const CONTENTS: readonly Chapter[] = [
   {
-    area: "manual",
-    title: "First steps",
-    files: [
-      "README.md",
-      "docs/getting-started.md",
-      "docs/installation.md",
-      "docs/connecting.md",
-      "docs/data.md",
-      "docs/finding-data.md",
-      "docs/collections.md",
-      "docs/raw-or-txn.md",
-      "docs/transactions.md",
-      "docs/changes.md",
-    ],
+    title: "Start",
+    files: ["README.md", ...docs("getting-started", "installation", "connecting", "raw-or-txn")],
   },
   {
-    area: "manual",
-    title: "Interfaces that you know",
-    files: [
-      "docs/deno-kv.md",
-      "docs/stores.md",
-      "docs/recipes/guest-book.md",
-    ],
+    title: "Guides",
+    files: docs(
+      "data",
+      "finding-data",
+      "transactions",
+      "isolation",
+      "collections",
+      "expiry",
+      "changes",
+      "replicas",
+      "testing",
+    ),
   },
+  { title: "Integrations", files: docs("deno-kv", "stores") },
   {
-    area: "manual",
     title: "Recipes",
-    files: [
-      "docs/recipes/http-service.md",
-      "docs/recipes/job-queue.md",
-      "docs/recipes/sessions.md",
-      "docs/recipes/rate-limiter.md",
-      "docs/recipes/lease.md",
-      "docs/recipes/following-changes.md",
-      "docs/testing.md",
-      "docs/recipes/serverless-and-threads.md",
-      "docs/recipes/bundling.md",
-    ],
+    files: docs(
+      "recipes/http-service",
+      "recipes/job-queue",
+      "recipes/sessions",
+      "recipes/rate-limiter",
+      "recipes/lease",
+      "recipes/following-changes",
+      "recipes/guest-book",
+      "recipes/serverless-and-threads",
+      "recipes/bundling",
+    ),
   },
   {
-    area: "manual",
-    title: "In production",
-    files: [
-      "docs/troubleshooting.md",
-      "docs/production.md",
-      "docs/operations.md",
-      "docs/errors.md",
-      "docs/retries-and-timeouts.md",
-      "docs/command-line.md",
-    ],
+    title: "Production",
+    files: docs(
+      "production",
+      "retries-and-timeouts",
+      "errors",
+      "troubleshooting",
+      "observability",
+      "tracing",
+      "backup",
+    ),
   },
   {
-    area: "manual",
-    title: "To look up",
-    files: [
-      "docs/transactions-reference.md",
-      "docs/replicas.md",
-      "docs/runtimes.md",
-      "docs/structured-values.md",
-      "docs/tools-and-libraries.md",
-      "docs/trust.md",
-      "docs/migrating-from-client-go.md",
-      "bench/README.md",
-      "CHANGELOG.md",
-    ],
+    title: "Administration",
+    files: docs(
+      "operations",
+      "command-line",
+      "garbage-collection",
+      "ranges",
+      "flashback",
+      "locks",
+      "pd",
+      "resource-groups",
+    ),
   },
   {
-    area: "contributing",
-    title: "Working on the client",
+    title: "Reference",
+    files: docs(
+      "options",
+      "metrics",
+      "command-reference",
+      "transactions-reference",
+      "compatibility",
+      "runtimes",
+      "stability",
+      "structured-values",
+      "tools-and-libraries",
+      "migrating-from-client-go",
+    ),
+  },
+  {
+    title: "Project",
+    files: ["docs/trust.md", "bench/README.md", "SECURITY.md", "CHANGELOG.md", "CONTRIBUTING.md"],
+  },
+  {
+    title: "Internals",
     files: [
-      "CONTRIBUTING.md",
-      "docs/contributing/development.md",
-      "docs/contributing/architecture.md",
-      "docs/contributing/style.md",
-      "docs/contributing/transport.md",
-      "docs/parity.md",
+      ...docs(
+        "contributing/development",
+        "contributing/tests",
+        "contributing/real-tikv",
+        "contributing/architecture",
+        "contributing/style",
+        "contributing/transport",
+        "contributing/site",
+        "parity",
+      ),
       "tests/compat/README.md",
       "tests/interop/README.md",
       "proto/README.md",
@@ -97,7 +110,7 @@ export const CONTENTS: readonly Chapter[] = [
   },
 ];
 
-/** Says what the contents lack, name twice, or name although it is not there. */
+/** Reports pages that are unlisted, listed twice, or listed but missing. */
 export function contentsProblems(contents: readonly Chapter[], files: readonly string[]): string[] {
   const listed = contents.flatMap((chapter) => chapter.files);
   return [

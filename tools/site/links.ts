@@ -1,29 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-// Follows the links of the finished site, also to parts of pages.
+// Checks the built site's links, including the anchors that VitePress does not check.
 
-import { dirname, join } from "node:path/posix";
-
-/** Lists the links that lead nowhere; `files` has the text of every file of the site. */
+/** Lists dead links. `files` maps the URL path of every file of the site to its HTML, if it is a page. */
 export function deadLinks(files: ReadonlyMap<string, string>): string[] {
-  const ids = new Map(Array.from(files, ([path, html]) => [path, valuesOf(html, "id")]));
-  const dead: string[] = [];
-  for (const [path, html] of files) {
-    if (!path.endsWith(".html")) continue;
-    for (const href of new Set(valuesOf(html, "href"))) {
-      if (/^(https?|mailto):/.test(href)) continue;
-      const [file = "", anchor] = href.split("#");
-      const target = file === "" ? path : join(dirname(path), file);
-      const found = ids.get(target);
-      if (found === undefined) dead.push(`"${path}" links to "${href}": there is no such page`);
-      else if (anchor !== undefined && !found.includes(anchor)) {
-        dead.push(`"${path}" links to "${href}": the page has no such part`);
-      }
-    }
-  }
-  return dead;
+  const ids = new Map(Array.from(files, ([path, html]) => [path, new Set(valuesOf(html, "id"))]));
+  return [...files].flatMap(([path, html]) =>
+    [...new Set(valuesOf(html, "href"))].filter((href) => !/^[a-z]+:/.test(href)).flatMap((href) => {
+      const { pathname, hash } = new URL(href, `file://${path}`);
+      const anchors = ids.get(decodeURIComponent(pathname).replace(/\/$/, "/index.html"));
+      if (anchors === undefined) return [`Missing page "${href}" linked from ${path}`];
+      const isFound = hash === "" || anchors.has(decodeURIComponent(hash.slice(1)));
+      return isFound ? [] : [`Missing anchor "${href}" linked from ${path}`];
+    })
+  );
 }
 
-/** Text is escaped, so what looks like an attribute is one. */
 function valuesOf(html: string, attribute: string): string[] {
   return Array.from(html.matchAll(new RegExp(` ${attribute}="([^"]*)"`, "g")), ([, value = ""]) => value);
 }
