@@ -57,3 +57,12 @@ if ("Bun" in globalThis) {
     },
   );
 }
+
+if ("Deno" in globalThis) {
+  test("the README's test passes in deno test without permissions", async () => {
+    await using recipe = await openRecipe("README.md");
+    const run = recipe.start(["test", "--no-check", "hello_test.ts"]);
+    assert.equal(await run.ended, 0, run.output());
+    assert.match(run.output(), /1 passed/);
+  });
+}
