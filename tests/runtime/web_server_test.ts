@@ -6,6 +6,8 @@ import http2 from "node:http2";
 import net from "node:net";
 import { test } from "node:test";
 import { listenWeb } from "../../src/rpc/http2/web_server.ts";
+import { ManualClock } from "../../src/testing/manual_clock.ts";
+import { until } from "../helpers/until.ts";
 
 /** Sends a request over HTTP/2; resolves to the status and the text. */
 async function post(
@@ -124,4 +126,36 @@ test("who is refused is told so before the body is kept", async () => {
   assert.match(await taken.text(), /^http:\/\/localhost\/+a\/b x$/);
   assert.equal((await fetch(url, { method: "POST", body, headers })).status, 413);
   await server.close(1_000);
+});
+
+test("connections without a complete request are closed, and busy ones stay open", async () => {
+  const clock = new ManualClock();
+  const release = Promise.withResolvers<void>();
+  let running = 0;
+  const server = await listenWeb(async () => {
+    running++;
+    await release.promise;
+    return new Response("done");
+  }, { maxBodyBytes: 10, clock });
+  const url = new URL(`http://${server.address}`);
+  const head = "POST / HTTP/1.1\r\nhost: a\r\n";
+  const closed = ["", head, `${head}content-length: 5\r\n\r\na`].map((text) => {
+    const socket = net.connect(Number(url.port), url.hostname).on("error", () => {}).resume();
+    if (text !== "") socket.write(text);
+    return new Promise((resolve) => socket.once("close", resolve));
+  });
+  const session = http2.connect(url);
+  const responses = Promise.all([post(session, "/", ""), fetch(url).then((response) => response.text())]);
+  try {
+    await until(() => running === 2 && clock.pendingTimers === 3, "all are connected", 30_000);
+    await clock.advance(120_000);
+    await Promise.all(closed);
+    release.resolve();
+    assert.deepEqual(await responses, [[200, "done"], "done"]);
+  } finally {
+    session.destroy();
+    let isClosed = false;
+    void server.close(0).then(() => isClosed = true);
+    await until(() => clock.advance(1_000).then(() => isClosed), "the server has closed", 30_000);
+  }
 });

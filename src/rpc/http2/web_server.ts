@@ -7,6 +7,7 @@ import type { AddressInfo, Socket } from "node:net";
 import { type Clock, systemClock } from "../../async/clock.ts";
 import { joinBytes } from "../../bytes/concat.ts";
 import { guardAgainstGoaway } from "./goaway_guard.ts";
+import { IdleSockets } from "./idle_sockets.ts";
 import { addressOf, bind, createMixedServer, type ListenOptions } from "./server.ts";
 
 /** Answers a request. Its signal is aborted when the caller is gone, and when the server is to end. */
@@ -42,8 +43,9 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
   const running = new Set<Promise<void>>();
   const sockets = new Set<Socket>();
   const sessions = new Map<ServerHttp2Session, Promise<void>>();
+  const idle = new IdleSockets(clock);
   const serve = (request: AnyRequest, response: AnyResponse): void => {
-    const plan = { handler, maxBodyBytes, refuse, ending: ending.signal };
+    const plan = { handler, maxBodyBytes, refuse, idle, ending: ending.signal };
     // What breaks behind the head of an answer is told by cutting it off.
     const answered = exchange(request, response, plan).catch(() => void response.destroy())
       .finally(() => running.delete(answered));
@@ -67,6 +69,7 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
   });
   front.on("connection", (socket) => {
     sockets.add(socket);
+    idle.add(socket);
     socket.setNoDelay(true);
     socket.on("error", () => {});
     socket.once("close", () => sockets.delete(socket));
@@ -100,6 +103,7 @@ interface ExchangePlan {
   readonly handler: WebHandler;
   readonly maxBodyBytes: number;
   readonly refuse: WebListenOptions["refuse"];
+  readonly idle: IdleSockets;
   readonly ending: AbortSignal;
 }
 
@@ -120,6 +124,11 @@ async function exchange(request: AnyRequest, response: AnyResponse, plan: Exchan
   // What is refused is read as well, but not kept: the connection goes on behind it.
   const body = await readBody(request, refusal === undefined ? plan.maxBodyBytes : 0);
   if (body === "cut" || gone.signal.aborted) return;
+  if (refusal === undefined) {
+    const release = plan.idle.hold(request.socket);
+    // An HTTP/2 client keeps its one connection, and closing it could race with a write.
+    if (request.httpVersionMajor === 1) void closed.then(release);
+  }
   const answer = refusal !== undefined
     ? refusal
     : plan.ending.aborted
