@@ -92,13 +92,9 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
     }
     const { coding } = this.layout;
     const { start, end } = coding.encodeRange(range);
-    // What is over does not count for the limit, so that is kept here; a page need not be larger.
-    const batchSize = others.batchSize ?? (limit < SMALL_PAGE ? Math.max(limit, 1) + 1 : undefined);
-    const found = this.#entries.scan(
-      { start, end: end.length === 0 ? undefined : end },
-      { ...others, batchSize },
-    );
-    const scan = { found, coding, nowMs: this.nowMs, limit };
+    const read: LivingScan<K, V>["read"] = (part) =>
+      this.#entries.scan({ start, end: end.length === 0 ? undefined : end }, { ...others, ...part });
+    const scan = { read, coding, nowMs: this.nowMs, limit };
     return new ScanResult(() => livingPages(scan));
   }
 
@@ -118,18 +114,35 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
 }
 
 interface LivingScan<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
-  readonly found: ScanResult<Entry>;
+  readonly read: (
+    part: { readonly limit?: number; readonly after?: Uint8Array | undefined },
+  ) => ScanResult<Entry>;
   readonly coding: Coding<K, V>;
   readonly nowMs: number;
   readonly limit: number;
 }
 
+/** Expired entries do not count for the limit, so the rest of the range follows if the caller asks for it. */
+async function* storedPages(
+  read: LivingScan<KeyCodec<unknown>, Codec<unknown>>["read"],
+  limit: number,
+): AsyncGenerator<readonly Entry[], void, undefined> {
+  let after: Uint8Array | undefined;
+  let count = 0;
+  for await (const page of read(limit === Infinity ? {} : { limit }).pages()) {
+    count += page.length;
+    after = page.at(-1)?.key.slice();
+    yield page;
+  }
+  if (count === limit) yield* read({ after }).pages();
+}
+
 async function* livingPages<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
-  { found, coding, nowMs, limit }: LivingScan<K, V>,
+  { read, coding, nowMs, limit }: LivingScan<K, V>,
 ): AsyncGenerator<Entry<KeyOut<K>, ValueOut<V>>[], void, undefined> {
   let left = limit;
   if (left === 0) return;
-  for await (const page of found.pages()) {
+  for await (const page of storedPages(read, limit)) {
     const living: Entry<KeyOut<K>, ValueOut<V>>[] = [];
     for (const { key, value: stored } of page) {
       const { value, expiresAtMs } = decodeLasting(stored);
@@ -232,7 +245,6 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
   }
 }
 
-const SMALL_PAGE = 256;
 const LATEST = (1n << 64n) - 1n;
 /** The last moment of a `Date`. */
 const MOST_MS = 8.64e15;
