@@ -461,7 +461,7 @@ class ConnectedClient implements Client {
     this.#parts = parts;
     this.#defaults = defaults;
     this.raw = createRaw(parts.session, defaults);
-    Object.defineProperty(this, INTERNALS, { value: createInternals(parts) });
+    Object.defineProperty(this, INTERNALS, { value: createInternals(parts, () => this.#startFeeds("txn")) });
   }
 
   get pd(): Pd {

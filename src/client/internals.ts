@@ -2,12 +2,20 @@
 // What the layers on top of a client (expiry, KV, adapters) need of it beyond its public interface.
 
 import { type Environment, systemEnvironment } from "../async/clock.ts";
+import { sessionOfBegun } from "../plan/session.ts";
+import type { FeedStart } from "../txn/changes/reader.ts";
+import { Transactions } from "../txn/transactions.ts";
+import type { WriteQueueClient } from "../txn/write_queue.ts";
 import { physicalMsOf } from "../types.ts";
 import type { ClientParts } from "./layers.ts";
 
 /** A client's logger and clocks. */
 export interface ClientInternals {
   readonly environment: Environment;
+  /** Runs transactions during a graceful `close()`, for writes that were accepted before it. */
+  readonly draining?: WriteQueueClient | undefined;
+  /** The change feed of transactional data, for readers that can fall back to polling. */
+  readonly feeds?: (() => Promise<FeedStart>) | undefined;
   /** Reports a background failure to the client's `logger` and `observe`. Never throws. */
   warn(message: string, cause?: unknown): void;
   /** Estimates PD's clock from the last timestamp received, without a request; undefined before the first. */
@@ -18,10 +26,17 @@ export interface ClientInternals {
 export const INTERNALS: unique symbol = Symbol.for("@tikv/client/internals");
 
 /** Creates the internals of a connected client. */
-export function createInternals(parts: ClientParts): ClientInternals {
+export function createInternals(parts: ClientParts, feeds: () => Promise<FeedStart>): ClientInternals {
   const { environment, observe } = parts.session.settings;
   return {
     environment,
+    feeds,
+    draining: {
+      transaction: (body, options) => {
+        const txn = parts.txn();
+        return new Transactions({ ...txn, session: sessionOfBegun(txn.session) }, {}).run(body, options);
+      },
+    },
     warn: (message, cause) => void observe({ type: "warning", message, cause }),
     clusterTimeMs: () => {
       const { last } = parts.txn().clock;

@@ -8,6 +8,7 @@ import type { TransactionOptions } from "./transactions.ts";
 
 /** The part of a client that a {@linkcode WriteQueue} uses. */
 export interface WriteQueueClient {
+  readonly isClosed?: boolean | undefined;
   transaction<T>(body: (txn: Transaction) => Promise<T> | T, options?: TransactionOptions): Promise<T>;
 }
 
@@ -22,6 +23,10 @@ export interface WriteQueueOptions<W, R> {
   readonly bytesOf?: ((write: W) => number) | undefined;
   /** Whether a result means that the write changed nothing. Such a write is never reported as undetermined. */
   readonly isNoOp?: ((result: R) => boolean) | undefined;
+  /** Whether to run `apply` again after an error that left nothing written. */
+  readonly retriesOn?: ((error: unknown) => boolean) | undefined;
+  /** Commits the writes that are still queued while the client closes. */
+  readonly draining?: WriteQueueClient | undefined;
   readonly transaction?: TransactionOptions | undefined;
 }
 
@@ -61,6 +66,9 @@ export class WriteQueue<W, R> {
    * is applied exactly once, or rejects with `undetermined` if the cluster cannot report the outcome.
    */
   submit(keys: readonly string[], write: W): Promise<R> {
+    if (this.#client.isClosed === true) {
+      return Promise.reject(new TikvError("closed", "The client is closed"));
+    }
     const pending: Pending<W, R> = {
       sequence: ++this.#sequence,
       keys,
@@ -83,6 +91,11 @@ export class WriteQueue<W, R> {
   /** The keys that have unfinished writes. */
   keys(): Iterable<string> {
     return this.#tails.keys();
+  }
+
+  /** Whether a key has an unfinished write. */
+  has(key: string): boolean {
+    return this.#tails.has(key);
   }
 
   /** Resolves when the writes submitted so far for these keys (default: all) have finished. Never rejects. */
@@ -149,18 +162,20 @@ export class WriteQueue<W, R> {
 
   /** Throws only if nothing was written. */
   async #commit(batch: readonly Pending<W, R>[]): Promise<void> {
-    const { apply, isNoOp, transaction } = this.#options;
+    const { apply, isNoOp, retriesOn, draining = this.#client, transaction } = this.#options;
     const writes = batch.map(({ write }) => write);
     let results: readonly R[] = [];
     let doubt: UndeterminedError | undefined;
     for (let attempt = 1;; attempt++) {
       try {
-        await this.#client.transaction(async (txn) => void (results = await apply(txn, writes)), transaction);
+        const client = this.#client.isClosed === true ? draining : this.#client;
+        await client.transaction(async (txn) => void (results = await apply(txn, writes)), transaction);
       } catch (error) {
+        if (attempt < MAX_ATTEMPTS && retriesOn?.(error) === true) continue;
         if (!TikvError.is(error) || error.kind !== "undetermined") throw error;
         const state = await fateOf(error);
         if (state === "rolled-back") {
-          if (attempt < MAX_LOST_COMMITS) continue;
+          if (attempt < MAX_ATTEMPTS) continue;
           throw notApplied(`${attempt} commits in a row got no response and were rolled back`);
         }
         if (state === "unknown") doubt = error;
@@ -170,13 +185,14 @@ export class WriteQueue<W, R> {
     for (const [i, { result }] of batch.entries()) {
       const value = results[i] as R;
       if (doubt === undefined) result.resolve(value);
-      else if (isNoOp?.(value) !== true) result.reject(doubt);
+      else if (i >= results.length || isNoOp?.(value) !== true) result.reject(doubt);
       else result.reject(notApplied("its result depends on a concurrent write whose outcome is unknown"));
     }
   }
 }
 
-async function fateOf(error: UndeterminedError): Promise<WriteFate["state"]> {
+/** Asks the cluster for the outcome of an undetermined commit. Never rejects. */
+export async function fateOf(error: UndeterminedError): Promise<WriteFate["state"]> {
   try {
     return (await error.resolve()).state;
   } catch {
@@ -191,4 +207,4 @@ function notApplied(reason: string): TikvError {
 
 const MAX_BATCH_WRITES = 1_000;
 const MAX_BATCH_BYTES = 1024 * 1024;
-const MAX_LOST_COMMITS = 5;
+const MAX_ATTEMPTS = 5;
