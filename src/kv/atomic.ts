@@ -2,11 +2,10 @@
 
 import { parseHex } from "../bytes/hex.ts";
 import { nameOf } from "../bytes/utf8.ts";
-import { checkNumber } from "../options.ts";
 import { packEntryKey } from "./key.ts";
-import { MOST_DELAY_MS } from "./limits.ts";
+import { checkKeyTotal, checkSchedule } from "./limits.ts";
 import type { AtomicWrite, Check, Message, Mutation } from "./request.ts";
-import { packU64, packValue, stampText } from "./row.ts";
+import { packValue, stampText } from "./row.ts";
 import type {
   AtomicCheck,
   AtomicOperation,
@@ -19,22 +18,30 @@ import type {
 import { KvU64 } from "./u64.ts";
 import { encodeV8 } from "./v8_write.ts";
 
-/** Collects what is written at once. Values are taken as they are when they are given. */
+/** As the last part of a key, it stands for the versionstamp of the commit. */
+export const COMMIT_VERSIONSTAMP: symbol = Symbol.for("@tikv/client/commitVersionstamp");
+
+/** Collects an atomic write. Keys and values are copied when they are added. */
 export class AtomicBatch implements AtomicOperation {
+  /** Hides the throwing `then()` of Deno's class, so that an async function can return an operation. */
+  readonly then = undefined;
   readonly #checks: Check[] = [];
   readonly #mutations: Mutation[] = [];
   readonly #enqueues: Message[] = [];
-  readonly #stampSymbol: symbol;
+  readonly #blobReads: Promise<void>[] = [];
+  readonly #calls: Call[] = [];
   readonly #write: (write: AtomicWrite) => Promise<bigint | undefined>;
+  #error: unknown;
 
-  constructor(stampSymbol: symbol, write: (write: AtomicWrite) => Promise<bigint | undefined>) {
-    this.#stampSymbol = stampSymbol;
+  constructor(write: (write: AtomicWrite) => Promise<bigint | undefined>) {
     this.#write = write;
   }
 
   check(...checks: AtomicCheck[]): this {
     for (const { key, versionstamp } of checks) {
-      this.#checks.push({ key: packEntryKey(key), versionstamp: readStamp(versionstamp) });
+      this.#add(["check", { key, versionstamp }], () => {
+        this.#checks.push({ key: packEntryKey(key), versionstamp: readStamp(versionstamp) });
+      });
     }
     return this;
   }
@@ -42,12 +49,17 @@ export class AtomicBatch implements AtomicOperation {
   mutate(...mutations: KvMutation[]): this {
     for (const mutation of mutations) {
       const { key, type } = mutation;
-      if (type === "set") this.set(key, mutation.value, { expireIn: mutation.expireIn });
+      if (!MUTATION_TYPES.includes(type)) {
+        throw new TypeError(`Invalid mutation type "${type}": expected one of ${MUTATION_TYPES.join(", ")}`);
+      }
+      if (type === "delete" ? Reflect.get(mutation, "value") : !Reflect.has(mutation, "value")) {
+        throw new TypeError(
+          `Invalid mutation: "${type}" ${type === "delete" ? "takes no" : "needs a"} value`,
+        );
+      }
+      if (type === "set") this.set(key, mutation.value, { expireIn: mutation.expireIn ?? undefined });
       else if (type === "delete") this.delete(key);
-      else if (type === "sum" || type === "min" || type === "max") this.#calculate(type, key, mutation.value);
-      else {throw new TypeError(
-          `Cannot do the mutation "${type}": expected "set", "delete", "sum", "min" or "max"`,
-        );}
+      else this.#calculate(type, key, mutation.value);
     }
     return this;
   }
@@ -64,60 +76,88 @@ export class AtomicBatch implements AtomicOperation {
     return this.#calculate("max", key, new KvU64(n));
   }
 
-  set(key: KvKey, value: unknown, { expireIn }: { expireIn?: number | undefined } = {}): this {
-    const isStamped = Array.isArray(key) && key.at(-1) === this.#stampSymbol;
-    if (expireIn !== undefined && !(expireIn > 0 && expireIn <= MOST_EXPIRE_MS)) {
-      throw new RangeError(
-        `Cannot use ${expireIn} as "expireIn": expected a positive number of milliseconds`,
-      );
+  set(key: KvKey, value: unknown, options?: { expireIn?: number | undefined }): this {
+    const ttlMs = options?.expireIn;
+    if (ttlMs !== undefined && !(Number.isInteger(ttlMs) && ttlMs >= 0)) {
+      throw new TypeError(`expireIn must be a non-negative integer: received ${ttlMs}`);
     }
-    const packed = packEntryKey(isStamped ? key.slice(0, -1) : key);
-    this.#mutations.push({
-      type: "set",
-      key: packed,
-      value: packValue(value),
-      expiry: { ttlMs: expireIn },
-      isStamped,
+    const data = packValue(value, this.#blobReads);
+    return this.#add(["set", key, value, ...ttlMs === undefined ? [] : [options]], () => {
+      if ((ttlMs ?? 0) > MOST_EXPIRE_MS) throw new TypeError(`expireIn is too large: received ${ttlMs}`);
+      const isStamped = Array.isArray(key) && key.at(-1) === COMMIT_VERSIONSTAMP;
+      const packed = packEntryKey(isStamped ? key.slice(0, -1) : key);
+      this.#mutations.push({ type: "set", key: packed, value: data, expiry: { ttlMs }, isStamped });
     });
-    return this;
   }
 
   delete(key: KvKey): this {
-    this.#mutations.push({ type: "delete", key: packEntryKey(key) });
-    return this;
+    return this.#add(["delete", key], () => this.#mutations.push({ type: "delete", key: packEntryKey(key) }));
   }
 
-  enqueue(value: unknown, options: KvEnqueueOptions = {}): this {
-    const { delay = 0, keysIfUndelivered = [], backoffSchedule } = options;
-    this.#enqueues.push({
-      payload: encodeV8(value),
-      delayMs: checkNumber("delay", delay, { min: 0, max: MOST_DELAY_MS }),
-      keysIfUndelivered: keysIfUndelivered.map(packEntryKey),
-      backoffMs: backoffSchedule?.map((ms) => checkNumber("backoffSchedule", ms, { min: 0, max: Infinity })),
+  enqueue(value: unknown, options?: KvEnqueueOptions): this {
+    const delayMs = options?.delay ?? 0;
+    const backoffMs = options?.backoffSchedule?.slice();
+    checkSchedule(delayMs, backoffMs);
+    const payload = encodeV8(value, this.#blobReads);
+    return this.#add(["enqueue", value, ...options === undefined ? [] : [options]], () => {
+      const keysIfUndelivered = options?.keysIfUndelivered?.map(packEntryKey) ?? [];
+      this.#enqueues.push({ payload, delayMs, keysIfUndelivered, backoffMs });
     });
-    return this;
   }
 
   async commit(): Promise<KvCommitResult | KvCommitError> {
-    const write = { checks: this.#checks, mutations: this.#mutations, enqueues: this.#enqueues };
+    if (this.#error !== undefined) throw this.#error;
+    const write = {
+      checks: [...this.#checks],
+      mutations: [...this.#mutations],
+      enqueues: [...this.#enqueues],
+      blobReads: [...this.#blobReads],
+    };
+    checkKeyTotal(write);
     const stamp = await this.#write(write);
     return stamp === undefined ? { ok: false } : { ok: true, versionstamp: stampText(stamp) };
   }
 
-  #calculate(type: "sum" | "min" | "max", key: KvKey, value: { readonly value: bigint }): this {
-    const u64 = KvU64.valueOf(value);
-    if (u64 === undefined) throw new TypeError(`Cannot use ${nameOf(value)} for "${type}": expected a KvU64`);
-    this.#mutations.push({ type, key: packEntryKey(key), value: packU64(u64) });
+  /** Overrides the method of Deno's class, which would throw on an instance of this one. */
+  [Symbol.for("Deno.privateCustomInspect")](
+    inspect: (value: unknown, options: object) => string,
+    options: object,
+  ): string {
+    const show = (value: unknown): string => inspect(value, { ...options, breakLength: Infinity });
+    const lines = this.#calls.map(([name, ...values]) => `\n  ${name}(${values.map(show).join(", ")})`);
+    return `AtomicOperation${lines.join("") || " (empty)"}`;
+  }
+
+  #calculate(type: "sum" | "min" | "max", key: KvKey, operand: unknown): this {
+    const value = packValue(operand, this.#blobReads);
+    return this.#add(
+      [type, key, operand],
+      () => this.#mutations.push({ type, key: packEntryKey(key), value }),
+    );
+  }
+
+  /** As in Deno, an invalid key or versionstamp rejects `commit()` instead of throwing here. */
+  #add(call: Call, add: () => void): this {
+    this.#calls.push(call);
+    try {
+      add();
+    } catch (error) {
+      this.#error ??= error;
+    }
     return this;
   }
 }
 
-function readStamp(versionstamp: string | null): Uint8Array | undefined {
-  if (versionstamp === null) return undefined;
-  if (typeof versionstamp === "string" && /^[\da-f]{20}$/.test(versionstamp)) return parseHex(versionstamp);
+type Call = readonly [method: string, ...values: unknown[]];
+
+function readStamp(versionstamp: string | null | undefined): Uint8Array | undefined {
+  if (versionstamp === null || versionstamp === undefined) return undefined;
+  if (typeof versionstamp === "string" && /^[\da-f]{20}$/i.test(versionstamp)) return parseHex(versionstamp);
   throw new TypeError(
-    `Cannot check for ${nameOf(versionstamp)}: expected the versionstamp of an entry, or null`,
+    `Invalid versionstamp: expected 20 hex digits or null, received ${nameOf(versionstamp)}`,
   );
 }
 
-const MOST_EXPIRE_MS = 1e15;
+const MUTATION_TYPES: readonly string[] = ["set", "delete", "sum", "min", "max"];
+/** About the end of Deno's calendar, the year 262,142. */
+const MOST_EXPIRE_MS = 8.2e15;

@@ -1,29 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 // Sums, least and greatest values.
 
+import type { Calculation } from "./request.ts";
 import { ENCODING, type KvData, packU64, unpackU64 } from "./row.ts";
 import { decodeV8 } from "./v8_read.ts";
 import { encodeV8 } from "./v8_write.ts";
-
-/** A change that needs to know the value before it. */
-export interface Calculation {
-  readonly type: "sum" | "min" | "max";
-  readonly value: KvData;
-  /** Bounds of a sum of numbers or bigints, as V8 writes them; empty for none. */
-  readonly least?: Uint8Array | undefined;
-  readonly most?: Uint8Array | undefined;
-  /** Whether a sum outside the bounds is the bound, and not an error. */
-  readonly isClamped?: boolean | undefined;
-}
 
 /** What comes of a value; without one it is the operand. */
 export function calculate(current: KvData | undefined, calculation: Calculation): KvData {
   const { type, value } = calculation;
   if (type === "sum" && value.encoding === ENCODING.v8) return sumV8(current, calculation);
-  if (value.encoding !== ENCODING.u64) throw mismatch(type, "with something else than a KvU64");
+  if (value.encoding !== ENCODING.u64) throw mismatch(type, "with an operand that is not a KvU64");
   const operand = unpackU64(value.data);
   if (current === undefined) return packU64(operand);
-  if (current.encoding !== ENCODING.u64) throw mismatch(type, "on a value that is no KvU64");
+  if (current.encoding !== ENCODING.u64) throw mismatch(type, "on a value that is not a KvU64");
   const before = unpackU64(current.data);
   if (type === "sum") return packU64(BigInt.asUintN(64, before + operand));
   return packU64((type === "min") === (operand < before) ? operand : before);
@@ -51,8 +41,8 @@ function sumV8(current: KvData | undefined, { value, least, most, isClamped }: C
   else throw mismatch("sum", `of a ${typeof before} and a ${typeof operand}`);
   const [low, high] = bounds;
   const inside = low !== undefined && sum < low ? low : high !== undefined && sum > high ? high : sum;
-  if (inside !== sum && isClamped !== true) {
-    throw new RangeError(`Cannot write the sum: it would be ${sum}, which is outside its bounds`);
+  if (!Object.is(inside, sum) && isClamped !== true) {
+    throw new RangeError(`Sum is out of bounds: the result would be ${sum}`);
   }
   return packNumeric(inside);
 }
@@ -68,5 +58,5 @@ function packNumeric(value: number | bigint): KvData {
 }
 
 function mismatch(type: string, why: string): TypeError {
-  return new TypeError(`Cannot do the "${type}" ${why}`);
+  return new TypeError(`Invalid "${type}" ${why}`);
 }

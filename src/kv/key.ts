@@ -1,40 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { startsWith } from "../bytes/compare.ts";
-import { concatBytes } from "../bytes/concat.ts";
 import { nameOf } from "../bytes/utf8.ts";
 import { tuple, type TupleItem } from "../codec/tuple.ts";
-import type { KvKey, KvListSelector } from "./types.ts";
-
-/** Where a range begins and ends. */
-export interface KeyBounds {
-  readonly start: Uint8Array;
-  readonly end: Uint8Array;
-}
+import type { KvKey } from "./types.ts";
 
 /** The bytes of a key, which have the order of keys. */
 export function packKey(key: KvKey): Uint8Array {
-  if (!Array.isArray(key)) {
-    throw new TypeError(`Cannot use ${nameOf(key)} as a key: expected an array of its parts`);
-  }
-  for (const part of key) {
-    // The codec of tuples takes more than the interface has.
-    const isPart = part instanceof Uint8Array || PART_TYPES.has(typeof part);
-    if (!isPart) {
-      throw new TypeError(
-        `Cannot use ${
-          nameOf(part)
-        } as a part of a key: expected a Uint8Array, string, number, bigint or boolean`,
-      );
-    }
-  }
-  return TUPLE.encode(key as readonly TupleItem[]);
+  if (!Array.isArray(key)) throw new TypeError(`Key must be an array: received ${nameOf(key)}`);
+  return TUPLE.encode(Array.from(key, itemOf));
 }
 
 /** The bytes of a key that an entry can have. */
 export function packEntryKey(key: KvKey): Uint8Array {
   const packed = packKey(key);
-  if (packed.length === 0) throw new TypeError("Cannot use a key without parts: expected at least one");
+  if (packed.length === 0) throw new TypeError("Key cannot be empty");
   return packed;
 }
 
@@ -43,30 +22,18 @@ export function unpackKey(packed: Uint8Array): KvKey {
   return TUPLE.decode(packed) as KvKey;
 }
 
-/** The range of a selector. */
-export function boundsOf(selector: KvListSelector): KeyBounds {
-  if (typeof selector !== "object" || selector === null) {
-    throw new TypeError(`Cannot list ${nameOf(selector)}: expected { prefix } or { start, end }`);
+function itemOf(part: unknown): TupleItem {
+  if (typeof part === "string") return part.toWellFormed();
+  if (typeof part === "number" || typeof part === "boolean") return part;
+  if (ArrayBuffer.isView(part)) return new Uint8Array(part.buffer, part.byteOffset, part.byteLength);
+  if (typeof part === "bigint") {
+    if (-BIGINT_BOUND < part && part < BIGINT_BOUND) return part;
+    throw new TypeError("Invalid key part: a bigint must fit in 255 bytes");
   }
-  const { prefix, start, end } = selector as { readonly [N in "prefix" | "start" | "end"]?: KvKey };
-  if (prefix === undefined) {
-    if (start !== undefined && end !== undefined) return { start: packKey(start), end: packKey(end) };
-    throw new TypeError('Cannot list the entries: expected "prefix", or "start" and "end"');
-  }
-  if (start !== undefined && end !== undefined) {
-    throw new TypeError('Cannot use "start" together with "end" beside "prefix": expected one of them');
-  }
-  const packed = packKey(prefix);
-  const within = (name: string, key: KvKey): Uint8Array => {
-    const bound = packKey(key);
-    if (startsWith(bound, packed)) return bound;
-    throw new TypeError(`Cannot use "${name}": expected a key that begins with "prefix"`);
-  };
-  return {
-    start: start === undefined ? concatBytes(packed, Uint8Array.of(0x00)) : within("start", start),
-    end: end === undefined ? concatBytes(packed, Uint8Array.of(0xff)) : within("end", end),
-  };
+  throw new TypeError(
+    `Invalid key part: expected a Uint8Array, string, number, bigint or boolean, received ${nameOf(part)}`,
+  );
 }
 
 const TUPLE = tuple();
-const PART_TYPES: ReadonlySet<string> = new Set(["string", "number", "bigint", "boolean"]);
+const BIGINT_BOUND = 1n << 255n * 8n;

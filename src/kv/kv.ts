@@ -1,14 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { keyAfter } from "../bytes/key_range.ts";
 import { nameOf } from "../bytes/utf8.ts";
 import type { Client } from "../client/client.ts";
 import type { Sweeper } from "../expiry/types.ts";
 import { checkMethods, checkNames, checkNumber, namesOf } from "../options.ts";
-import { AtomicBatch } from "./atomic.ts";
+import { AtomicBatch, COMMIT_VERSIONSTAMP } from "./atomic.ts";
 import { type KvState, statesOf } from "./changes.ts";
-import { packEntryKey } from "./key.ts";
+import { packKey, unpackKey } from "./key.ts";
 import { checkRead, checkWatch } from "./limits.ts";
 import { checkConsistency, EntryList } from "./list.ts";
+import { extendNative, nativeClasses } from "./native.ts";
+import { QueueListener } from "./queue_listener.ts";
 import { type KvRow, stampText, unpackValue } from "./row.ts";
 import { KvStore } from "./store.ts";
 import type {
@@ -30,7 +33,7 @@ import { decodeV8 } from "./v8_read.ts";
  * Opens a KV database on a cluster. It has the interface of `Deno.Kv`, in every runtime, and no server in between.
  * Any number of processes may open the same one; `@tikv/client/kv-connect` serves it to programs without a client.
  *
- * The client stays the caller's: close the database first, and then the client.
+ * It does not own the client: close the database first, then the client.
  *
  * @example Count visits
  * ```ts
@@ -51,6 +54,9 @@ export function openKv(client: Client, options: OpenKvOptions = {}): Kv {
   checkMethods("client", client, ["transaction", "snapshot"]);
   const { prefix = DEFAULT_PREFIX, sweepEveryMs = 30_000 } = options;
   checkNumber("sweepEveryMs", sweepEveryMs, { min: 0, max: 1_000_000_000 });
+  extendNative(Database, "Kv");
+  extendNative(AtomicBatch, "AtomicOperation");
+  extendNative(EntryList, "KvListIterator");
   const store = new KvStore(client, prefix);
   return new Database(
     store,
@@ -62,7 +68,6 @@ class Database implements Kv {
   readonly #store: KvStore;
   readonly #sweeper: Sweeper | undefined;
   readonly #end = new AbortController();
-  readonly #stampSymbol = Symbol("the versionstamp of the commit");
 
   constructor(store: KvStore, sweeper: Sweeper | undefined) {
     this.#store = store;
@@ -73,22 +78,15 @@ class Database implements Kv {
     key: KvKey,
     options?: { consistency?: KvConsistencyLevel | undefined },
   ): Promise<KvEntryMaybe<T>> {
-    this.#assertOpen();
-    checkConsistency(options?.consistency);
-    const packed = packEntryKey(key);
-    checkRead([{ start: packed, end: packed, limit: 1 }]);
-    return entryOf<T>(key, await this.#store.get(packed));
+    const [entry] = await this.#read<[T]>([key], options?.consistency);
+    return entry;
   }
 
   async getMany<T extends readonly unknown[]>(
     keys: readonly [...{ [K in keyof T]: KvKey }],
     options?: { consistency?: KvConsistencyLevel | undefined },
   ): Promise<{ [K in keyof T]: KvEntryMaybe<T[K]> }> {
-    this.#assertOpen();
-    checkConsistency(options?.consistency);
-    const packed = keys.map(packEntryKey);
-    checkRead(packed.map((key) => ({ start: key, end: key, limit: 1 })));
-    return this.#entriesOf<T>(keys, packed.length === 0 ? [] : await (await this.#store.view()).get(packed));
+    return await this.#read<T>(keys, options?.consistency);
   }
 
   async set(
@@ -113,22 +111,18 @@ class Database implements Kv {
 
   // deno-lint-ignore no-explicit-any
   async listenQueue(handler: (value: any) => Promise<void> | void): Promise<void> {
-    this.#assertOpen();
+    if (this.#end.signal.aborted) throw new Error("Queue already closed");
     if (typeof handler !== "function") {
-      throw new TypeError(`Cannot use ${nameOf(handler)} as the handler: expected a function`);
+      throw new TypeError(`Queue handler must be a function: received ${nameOf(handler)}`);
     }
-    await this.#store.queue.listen(
-      async (payload) => void await handler(decodeV8(payload)),
-      this.#end.signal,
-    );
+    const deliver = async (payload: Uint8Array): Promise<void> => await handler(decodeV8(payload));
+    await new QueueListener(this.#store, deliver, this.#end.signal).run();
   }
 
   atomic(): AtomicOperation {
-    return new AtomicBatch(this.#stampSymbol, async (write) => {
+    return new AtomicBatch((write) => {
       this.#assertOpen();
-      const stamp = await this.#store.write(write);
-      if (write.enqueues.length > 0) this.#store.queue.wake();
-      return stamp;
+      return this.#store.write(write);
     });
   }
 
@@ -137,24 +131,28 @@ class Database implements Kv {
     _options?: { raw?: boolean | undefined },
   ): ReadableStream<{ [K in keyof T]: KvEntryMaybe<T[K]> }> {
     this.#assertOpen();
-    const packed = keys.map(packEntryKey);
-    if (packed.length === 0) throw new TypeError("Cannot watch no keys: expected at least one");
+    const packed = keys.map(packKey);
     checkWatch(packed);
     const end = new AbortController();
     const states = statesOf(this.#store, packed, AbortSignal.any([this.#end.signal, end.signal]));
     return new ReadableStream({
       pull: async (controller) => {
-        const { done, value } = await states.next();
-        if (done === true) controller.close();
-        else controller.enqueue(this.#entriesOf<T>(keys, value));
+        try {
+          const { done, value } = await states.next();
+          if (end.signal.aborted) return;
+          if (done === true) controller.close();
+          else controller.enqueue(this.#entriesOf<T>(packed, value));
+        } catch (error) {
+          end.abort();
+          throw error;
+        }
       },
       cancel: () => end.abort(),
-      // Nothing is read ahead: who asks gets the present state.
-    }, { highWaterMark: 0 });
+    });
   }
 
   commitVersionstamp(): symbol {
-    return this.#stampSymbol;
+    return COMMIT_VERSIONSTAMP;
   }
 
   close(): void {
@@ -167,16 +165,35 @@ class Database implements Kv {
     if (!this.#end.signal.aborted) this.close();
   }
 
+  async #read<T extends readonly unknown[]>(
+    keys: readonly KvKey[],
+    consistency: KvConsistencyLevel | undefined,
+  ): Promise<{ [K in keyof T]: KvEntryMaybe<T[K]> }> {
+    this.#assertOpen();
+    checkConsistency(consistency);
+    const store = this.#store;
+    const packed = keys.map(packKey);
+    checkRead(packed.map((key) => ({ start: key, end: keyAfter(key), limit: 1 })));
+    // As in Deno, a read sees the writes that were called before it, awaited or not.
+    const pending = store.pendingWrites(packed);
+    if (pending !== undefined) await pending;
+    const rows = packed.length <= 1
+      ? await Promise.all(packed.map((key) => store.get(key)))
+      : await (await store.view(consistency === "eventual" ? EVENTUAL_MS : 0)).get(packed);
+    return this.#entriesOf<T>(packed, rows);
+  }
+
   #assertOpen(): void {
-    if (this.#end.signal.aborted) throw new Error("Cannot use the KV database: it is closed");
+    if (!this.#end.signal.aborted) return;
+    throw new (nativeClasses().errors?.BadResource ?? Error)("The KV database is closed");
   }
 
   #entriesOf<T extends readonly unknown[]>(
-    keys: readonly KvKey[],
+    keys: readonly Uint8Array[],
     rows: KvState,
   ): { [K in keyof T]: KvEntryMaybe<T[K]> } {
     // As long as `keys`, which has the length of `T`.
-    return keys.map((key, i) => entryOf(key, rows[i])) as { [K in keyof T]: KvEntryMaybe<T[K]> };
+    return keys.map((key, i) => entryOf(unpackKey(key), rows[i])) as { [K in keyof T]: KvEntryMaybe<T[K]> };
   }
 }
 
@@ -188,10 +205,12 @@ function entryOf<T>(key: KvKey, row: KvRow | undefined): KvEntryMaybe<T> {
 /** Without checks it happens, or fails. */
 async function done(operation: AtomicOperation): Promise<KvCommitResult> {
   const result = await operation.commit();
-  if (!result.ok) throw new Error("Cannot write the entry: a check has failed that was never made");
+  if (!result.ok) throw new Error("A write without checks reported a failed check");
   return result;
 }
 
 /** What the keys of a database begin with unless it is said. */
 export const DEFAULT_PREFIX = "kv/";
+/** The maximum staleness of an "eventual" read. */
+const EVENTUAL_MS = 1_000;
 const OPTION_NAMES: ReadonlySet<string> = namesOf<OpenKvOptions>({ prefix: true, sweepEveryMs: true });

@@ -1,65 +1,92 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the interface allows. TiKV would take more; a program that keeps to this runs on every backend of it.
+// The limits of Deno KV. TiKV would accept more; a program that stays within these runs on every backend.
 
 import type { AtomicWrite, ReadRange } from "./request.ts";
 
-/** Refuses a read that is too large. */
+/** Rejects a read that is too large. */
 export function checkRead(ranges: readonly ReadRange[]): void {
-  atMost(ranges.length, MOST_RANGES, "ranges or keys in one read");
+  atMost(ranges.length, MOST_RANGES, "Too many ranges");
   let entries = 0;
   for (const { start, end, limit } of ranges) {
     if (!(Number.isInteger(limit) && limit > 0)) {
-      throw new RangeError(
-        `Cannot read a range with the limit ${limit}: expected a whole number of at least 1`,
-      );
+      throw new TypeError(`Limit must be a positive integer: received ${limit}`);
     }
-    atMost(Math.max(start.length, end.length), MOST_KEY_BYTES + 1, "bytes in a key");
+    checkReadKey(start);
+    checkReadKey(end);
     entries += limit;
   }
-  atMost(entries, MOST_ENTRIES, "entries in one read");
+  atMost(entries, MOST_ENTRIES, "Too many entries");
 }
 
-/** Refuses a write that is too large. */
-export function checkWrite({ checks, mutations, enqueues }: AtomicWrite): void {
-  atMost(checks.length, MOST_CHECKS, "checks in one write");
-  atMost(mutations.length + enqueues.length, MOST_MUTATIONS, "changes in one write");
+/** Rejects a write that is too large for a KV Connect server, and returns its size in bytes. */
+export function checkWrite({ checks, mutations, enqueues }: AtomicWrite): number {
+  atMost(checks.length, MOST_CHECKS, "Too many checks");
+  atMost(mutations.length + enqueues.length, MOST_MUTATIONS, "Too many mutations");
   let total = 0;
-  const count = (bytes: number, most: number, what: string): void => {
-    atMost(bytes, most, what);
-    total += bytes;
-  };
-  for (const { key } of checks) count(key.length, MOST_KEY_BYTES + 1, "bytes in a key");
+  for (const { key } of checks) total += checkWriteKey(key.length);
   for (const mutation of mutations) {
     const isStamped = mutation.type === "set" && mutation.isStamped === true;
     // With its stamp: a longer one could not be read.
-    count(mutation.key.length + (isStamped ? STAMP_BYTES : 0), MOST_KEY_BYTES, "bytes in a key");
-    if ("value" in mutation) count(mutation.value.data.length, MOST_VALUE_BYTES, "bytes in a value");
+    checkWriteKey(mutation.key.length + (isStamped ? STAMP_BYTES : 0));
+    total += mutation.key.length + ("value" in mutation ? checkValueSize(mutation.value.data.length) : 0);
   }
   for (const { payload, keysIfUndelivered, backoffMs = [] } of enqueues) {
-    count(payload.length, MOST_VALUE_BYTES, "bytes in a message");
-    atMost(keysIfUndelivered.length, MOST_UNDELIVERED_KEYS, "keys for a message that is not delivered");
-    for (const key of keysIfUndelivered) count(key.length, MOST_KEY_BYTES, "bytes in a key");
-    atMost(backoffMs.length, MOST_BACKOFFS, "waits in the schedule of a message");
-    for (const ms of backoffMs) {
-      atMost(ms, MOST_BACKOFF_MS, "milliseconds before a message is delivered again");
-    }
+    total += checkValueSize(payload.length) + 4 * backoffMs.length;
+    for (const key of keysIfUndelivered) total += checkWriteKey(key.length);
   }
-  atMost(total, MOST_WRITE_BYTES, "bytes in one write");
+  return checkTotal(total);
 }
 
-/** Refuses to watch too many keys. */
+/** The further limits of `Deno.Kv` itself: the keys that get a value have their own total, and count twice. */
+export function checkKeyTotal(write: AtomicWrite): void {
+  const keyBytes = write.mutations.reduce((sum, each) => sum + ("value" in each ? each.key.length : 0), 0);
+  checkTotal(checkWrite(write) + keyBytes);
+  atMost(keyBytes, MOST_TOTAL_KEY_BYTES, "Total key size too large", " bytes");
+}
+
+/** Rejects a value that is too large. */
+export function checkValueSize(bytes: number): number {
+  return atMost(bytes, MOST_VALUE_BYTES, "Value too large", " bytes");
+}
+
+/** Rejects a watch of too many keys. */
 export function checkWatch(keys: readonly Uint8Array[]): void {
-  atMost(keys.length, MOST_WATCHED_KEYS, "watched keys");
-  for (const key of keys) atMost(key.length, MOST_KEY_BYTES, "bytes in a key");
+  atMost(keys.length, MOST_WATCHED_KEYS, "Too many keys");
+  keys.forEach(checkReadKey);
 }
 
-function atMost(seen: number, most: number, what: string): void {
-  if (!(seen <= most)) throw new RangeError(`Cannot have ${seen} ${what}: expected at most ${most}`);
+/** Rejects a delay or backoff schedule that is out of range. */
+export function checkSchedule(delayMs: number, backoffMs: readonly number[] = []): void {
+  const isWithin = (ms: number, most: number): boolean => typeof ms === "number" && ms >= 0 && ms <= most;
+  if (!isWithin(delayMs, MOST_DELAY_MS)) {
+    throw new TypeError(`Delay must be between 0 ms and 30 days: received ${delayMs}`);
+  }
+  if (backoffMs.length > MOST_BACKOFFS || !backoffMs.every((ms) => isWithin(ms, MOST_BACKOFF_MS))) {
+    throw new TypeError(
+      `Invalid backoffSchedule: expected at most ${MOST_BACKOFFS} intervals, each between 0 ms and 1 hour`,
+    );
+  }
 }
 
-/** The most entries that are read at once. */
-export const MOST_ENTRIES = 1_000;
-export const MOST_DELAY_MS = 30 * 86_400_000;
+function checkReadKey(key: Uint8Array): void {
+  atMost(key.length, MOST_KEY_BYTES + 1, "Key too large for read", " bytes");
+}
+
+function checkWriteKey(bytes: number): number {
+  return atMost(bytes, MOST_KEY_BYTES, "Key too large for write", " bytes");
+}
+
+function checkTotal(bytes: number): number {
+  return atMost(bytes, MOST_WRITE_BYTES, "Total mutation size too large", " bytes");
+}
+
+function atMost(seen: number, most: number, condition: string, unit: string = ""): number {
+  if (seen <= most) return seen;
+  throw new TypeError(`${condition} (max ${most}${unit}): received ${seen}`);
+}
+
+const MOST_ENTRIES = 1_000;
+const MOST_DELAY_MS = 30 * 86_400_000;
 const MOST_KEY_BYTES = 2_048;
 /** A string of 20 digits, with its type and its end. */
 const STAMP_BYTES = 22;
@@ -69,7 +96,7 @@ const MOST_RANGES = 10;
 const MOST_CHECKS = 100;
 const MOST_MUTATIONS = 1_000;
 const MOST_WRITE_BYTES = 819_200;
+const MOST_TOTAL_KEY_BYTES = 81_920;
 const MOST_WATCHED_KEYS = 10;
-const MOST_UNDELIVERED_KEYS = 10;
-const MOST_BACKOFFS = 10;
+const MOST_BACKOFFS = 5;
 const MOST_BACKOFF_MS = 3_600_000;

@@ -1,13 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { compareBytes } from "../bytes/compare.ts";
-import { concatBytes } from "../bytes/concat.ts";
 import { nameOf } from "../bytes/utf8.ts";
-import { SnapshotTooOldError } from "../errors.ts";
-import { boundsOf, type KeyBounds, unpackKey } from "./key.ts";
-import { MOST_ENTRIES } from "./limits.ts";
+import { kindOf } from "../errors.ts";
+import { unpackKey } from "./key.ts";
+import { checkRead } from "./limits.ts";
 import type { KeyedRow, ReadRange } from "./request.ts";
 import { stampText, unpackValue } from "./row.ts";
+import {
+  checkSelector,
+  cursorOf,
+  keyOfCursor,
+  remainderOf,
+  type Selection,
+  selectionOf,
+} from "./selector.ts";
 import type { KvStore, KvView } from "./store.ts";
 import type { KvEntry, KvListIterator, KvListOptions, KvListSelector } from "./types.ts";
 
@@ -15,35 +21,47 @@ import type { KvEntry, KvListIterator, KvListOptions, KvListSelector } from "./t
 export class EntryList<T> implements KvListIterator<T> {
   readonly #store: KvStore;
   readonly #assertOpen: () => void;
+  readonly #selection: () => Selection;
   readonly #batchSize: number;
   readonly #isReverse: boolean;
-  #bounds: KeyBounds;
+  readonly #firstCursor: string | undefined;
   #left: number;
   #view: KvView | undefined;
   #batch: readonly KeyedRow[] = [];
   #at = 0;
-  #isOver = false;
+  #isLastBatch = false;
+  #isExhausted = false;
   #lastKey: Uint8Array | undefined;
   #running: Promise<unknown> = Promise.resolve();
 
   constructor(store: KvStore, selector: KvListSelector, options: KvListOptions, assertOpen: () => void) {
-    const { limit = Infinity, cursor, reverse, consistency, batchSize } = options;
-    if (limit !== Infinity) checkCount("limit", limit, Number.MAX_SAFE_INTEGER);
-    checkConsistency(consistency);
+    const { limit, cursor, reverse, consistency, batchSize } = options;
+    this.#left = limit === undefined || limit === Infinity ? Infinity : checkCount("Limit", limit);
+    this.#batchSize = checkCount("batchSize", batchSize ?? Math.min(limit ?? USUAL_BATCH, LARGE_BATCH));
+    checkSelector(selector);
     this.#store = store;
     this.#assertOpen = assertOpen;
-    this.#batchSize = batchSize === undefined
-      ? USUAL_BATCH
-      : checkCount("batchSize", batchSize, MOST_ENTRIES);
     this.#isReverse = reverse === true;
-    this.#bounds = boundsOf(selector);
-    this.#left = limit;
-    if (cursor !== undefined) this.#continueAt(readCursor(cursor, this.#bounds));
+    this.#firstCursor = cursor || undefined;
+    // Keys are copied at once, but as in Deno an invalid one rejects `next()`.
+    try {
+      checkConsistency(consistency);
+      const selection = selectionOf(selector);
+      this.#selection = () => selection;
+    } catch (error) {
+      this.#selection = () => {
+        throw error;
+      };
+    }
   }
 
   get cursor(): string {
-    if (this.#lastKey === undefined) throw new Error("Cannot tell the cursor: no entry was read yet");
-    return btoa(String.fromCharCode(...this.#lastKey));
+    if (this.#isExhausted) return "";
+    const cursor = this.#lastKey === undefined
+      ? this.#firstCursor
+      : cursorOf(this.#selection(), this.#lastKey);
+    if (cursor === undefined) throw new Error("The cursor is not available before the first iteration");
+    return cursor;
   }
 
   /** One after the other, also when the caller does not wait. */
@@ -53,10 +71,8 @@ export class EntryList<T> implements KvListIterator<T> {
     return next;
   }
 
+  /** There is nothing to release, and iteration can resume after a `break`. */
   return(): Promise<IteratorResult<KvEntry<T>, undefined>> {
-    this.#isOver = true;
-    this.#batch = [];
-    this.#at = 0;
     return Promise.resolve({ done: true, value: undefined });
   }
 
@@ -65,11 +81,13 @@ export class EntryList<T> implements KvListIterator<T> {
   }
 
   async #next(): Promise<IteratorResult<KvEntry<T>, undefined>> {
-    this.#assertOpen();
-    if (this.#at === this.#batch.length && !this.#isOver) await this.#load();
+    if (this.#left === 0) return { done: true, value: undefined };
+    if (this.#at === this.#batch.length && !this.#isLastBatch) await this.#load();
     const next = this.#batch[this.#at];
+    this.#isExhausted = next === undefined;
     if (next === undefined) return { done: true, value: undefined };
     this.#at++;
+    this.#left--;
     this.#lastKey = next.key;
     const versionstamp = stampText(next.row.stamp);
     return {
@@ -79,54 +97,40 @@ export class EntryList<T> implements KvListIterator<T> {
   }
 
   async #load(): Promise<void> {
+    this.#assertOpen();
+    const [all, reverse, cursor] = [this.#selection(), this.#isReverse, this.#firstCursor];
+    const after = this.#lastKey ?? (cursor === undefined ? undefined : keyOfCursor(all, cursor));
+    const { start, end } = after === undefined ? all : remainderOf(all, after, { reverse });
+    checkRead([{ start, end, limit: this.#batchSize }]);
     const limit = Math.min(this.#left, this.#batchSize);
-    const range = { ...this.#bounds, limit, reverse: this.#isReverse };
-    this.#batch = await this.#read(range);
+    this.#batch = await this.#read({ start, end, limit, reverse });
     this.#at = 0;
-    this.#left -= this.#batch.length;
-    this.#isOver = this.#left === 0 || this.#batch.length < limit;
-    const last = this.#batch.at(-1);
-    if (last !== undefined) this.#continueAt(last.key);
+    this.#isLastBatch = this.#batch.length < limit;
   }
 
   async #read(range: ReadRange): Promise<readonly KeyedRow[]> {
     try {
+      if (this.#view === undefined) await this.#store.pendingWritesIn(range);
       this.#view ??= await this.#store.view();
       return (await this.#view.read([range]))[0] ?? [];
     } catch (error) {
-      if (!(error instanceof SnapshotTooOldError)) throw error;
-      // Who takes so long goes on with what there is by now.
+      if (kindOf(error) !== "snapshot-too-old") throw error;
+      // A reader that GC has overtaken continues on a new snapshot.
       this.#view = await this.#store.view();
       return (await this.#view.read([range]))[0] ?? [];
     }
   }
-
-  #continueAt(key: Uint8Array): void {
-    const { start, end } = this.#bounds;
-    this.#bounds = this.#isReverse ? { start, end: key } : { start: concatBytes(key, Uint8Array.of(0)), end };
-  }
 }
 
-/** Refuses what is no consistency; reads are all alike. */
+/** Rejects an unknown consistency level. */
 export function checkConsistency(consistency: unknown): void {
-  if (consistency === undefined || consistency === "strong" || consistency === "eventual") return;
-  throw new TypeError(`Cannot use ${shown(consistency)} as "consistency": expected "strong" or "eventual"`);
+  if ((consistency ?? "strong") === "strong" || consistency === "eventual") return;
+  throw new TypeError(`Consistency must be "strong" or "eventual": received ${shown(consistency)}`);
 }
 
-function checkCount(name: string, value: unknown, most: number): number {
-  if (typeof value === "number" && Number.isInteger(value) && value > 0 && value <= most) return value;
-  throw new TypeError(`Cannot use ${shown(value)} as "${name}": expected a whole number from 1 to ${most}`);
-}
-
-function readCursor(cursor: unknown, { start, end }: KeyBounds): Uint8Array {
-  try {
-    const key = Uint8Array.from(atob(cursor as string), (char) => char.charCodeAt(0));
-    unpackKey(key);
-    if (typeof cursor === "string" && compareBytes(start, key) <= 0 && compareBytes(key, end) < 0) return key;
-  } catch {
-    // Told below, as any other one that is none of this list.
-  }
-  throw new TypeError(`Cannot use ${shown(cursor)} as "cursor": expected that of a list of the same entries`);
+function checkCount(name: string, value: number): number {
+  if (Number.isInteger(value) && value > 0) return value;
+  throw new TypeError(`${name} must be a positive integer: received ${shown(value)}`);
 }
 
 function shown(value: unknown): string {
@@ -134,3 +138,4 @@ function shown(value: unknown): string {
 }
 
 const USUAL_BATCH = 100;
+const LARGE_BATCH = 500;

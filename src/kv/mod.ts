@@ -3,14 +3,14 @@
 /**
  * The interface of `Deno.Kv` on a TiKV cluster, for every runtime. {@linkcode openKv} opens a database.
  *
- * What it stores, for other programs that read or write it. It does not change.
+ * The storage format is stable, so other programs can read and write it:
  *
  * - Entries are those of `@tikv/client/expiry`, with the prefix `kv/` unless another one is given. The key has the
  *   bytes of `codec.tuple()`, as in the KV Connect protocol.
  * - The value is a byte for its encoding, the versionstamp in 8 bytes, and its data: 1 is the serialization of V8, 2
  *   an integer in 8 bytes, little endian, and 3 bytes as they are.
- * - A versionstamp is the start timestamp of the transaction, and two bytes 0. Of two writes, one that began when the
- *   other one was over has the greater one. Of two at the same time either may.
+ * - A versionstamp is a PD timestamp taken during the transaction, followed by two zero bytes. A write that starts
+ *   after another has finished has the greater one. Concurrent writes to different keys may have either order.
  * - Messages have the prefix `queue/` before that of the database.
  *
  * @example Write, list and check

@@ -1,29 +1,36 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { systemClock } from "../async/clock.ts";
+import type { Clock } from "../async/clock.ts";
 
-/** Waits that can be cut short. */
+/** The interruptible sleep of one loop. */
 export class Pause {
-  readonly #waiting = new Set<() => void>();
+  readonly #clock: Clock;
+  #interrupt: (() => void) | undefined;
+  #isWoken = false;
 
-  /** Resolves when the time is over, at {@linkcode Pause.end}, or when the signal is aborted. */
-  wait(ms: number, signal: AbortSignal): Promise<void> {
-    if (signal.aborted) return Promise.resolve();
-    return new Promise((resolve) => {
-      const done = (): void => {
-        timer.cancel();
-        signal.removeEventListener("abort", done);
-        this.#waiting.delete(done);
-        resolve();
-      };
-      const timer = systemClock.timer(ms, done);
-      signal.addEventListener("abort", done);
-      this.#waiting.add(done);
-    });
+  constructor(clock: Clock) {
+    this.#clock = clock;
   }
 
-  /** Ends those that run. */
-  end(): void {
-    for (const done of [...this.#waiting]) done();
+  /** Sleeps until the timeout, {@linkcode Pause.wake} or an abort. Returns whether it was woken. */
+  async wait(ms: number, signal?: AbortSignal): Promise<boolean> {
+    if (!this.#isWoken && signal?.aborted !== true) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const done = this.#interrupt = (): void => resolve();
+      const timer = this.#clock.timer(ms, done);
+      signal?.addEventListener("abort", done);
+      await promise;
+      timer.cancel();
+      signal?.removeEventListener("abort", done);
+    }
+    const isWoken = this.#isWoken;
+    this.#isWoken = false;
+    return isWoken;
+  }
+
+  /** Ends the current wait, or the next one if the loop is busy. */
+  wake(): void {
+    this.#isWoken = true;
+    this.#interrupt?.();
   }
 }

@@ -1,175 +1,161 @@
 // SPDX-License-Identifier: Apache-2.0
-// Messages that are delivered at least once. The key of one begins with the time from which on it may be taken; who
-// takes it moves it to when somebody else may have it, should this process end.
+// The stored messages of a queue. A message's key begins with the time at which it is due. A listener leases it by
+// moving it into the future, so it becomes due again if that listener crashes.
 
 import { concatBytes } from "../bytes/concat.ts";
+import { toRange } from "../bytes/key_range.ts";
 import { utf8Encode } from "../bytes/utf8.ts";
 import type { Client } from "../client/client.ts";
+import { internalsOf } from "../client/internals.ts";
 import { structured } from "../codec/structured.ts";
 import { tuple } from "../codec/tuple.ts";
 import { TikvError } from "../errors.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { physicalMsOf } from "../types.ts";
-import { Pause } from "./pause.ts";
+import { fateOf } from "../txn/write_queue.ts";
+import { physicalMsOf, type Timestamp } from "../types.ts";
 import type { Message } from "./request.ts";
-import { ENCODING, type KvData } from "./row.ts";
+import { ENCODING, type KvEntries } from "./row.ts";
 
-/** When it may be taken, by which transaction it was written, and its number there. */
-type MessageKey = readonly [readyMs: bigint, stamp: bigint, number: bigint];
+/** The database that a queue belongs to. */
+export interface QueueOwner {
+  readonly client: Client;
+  readonly entries: KvEntries;
+  readonly local: { publish(topics: readonly string[], stamp: Timestamp): void };
+  readonly queueTopic: string;
+  topicOf(key: Uint8Array): string;
+}
+
+/** When it is due, the stamp of the write that enqueued it, and its number in that write. */
+type MessageKey = readonly [dueMs: bigint, stamp: bigint, number: bigint];
 
 interface Stored {
   readonly payload: Uint8Array;
   readonly keysIfUndelivered: readonly Uint8Array[];
-  /** The waits that are left. */
+  /** The remaining backoff intervals. */
   readonly backoffMs: readonly number[];
+  /** A message that is due and still leased has lost its listener. */
+  readonly isLeased?: boolean | undefined;
 }
 
-interface Taken {
-  /** Where it is; another one after each renewal. */
-  key: MessageKey;
+/** A message that this process holds. */
+export interface Lease {
+  /** Its key, or the candidates after an undetermined renewal. */
+  keys: MessageKey[];
+  /** The message as it was before this lease. */
   readonly message: Stored;
 }
 
+/** The result of a poll. Times are PD's. */
+export interface Poll {
+  readonly leases: readonly Lease[];
+  readonly nowMs: number;
+  /** When the first message in the scanned range is or was due; `Infinity` if there is none. */
+  readonly firstDueMs: number;
+}
+
+/** Extend the lease, delete the message, count a failed attempt, or return it without counting one. */
+export type LeaseAction = "renew" | "ack" | "fail" | "release";
+
 /** The messages of a database. */
 export class MessageQueue {
-  readonly #client: Client;
+  readonly #store: QueueOwner;
   readonly #prefix: Uint8Array;
-  readonly #put: (txn: Transaction, key: Uint8Array, value: KvData) => void;
-  readonly #pause = new Pause();
 
-  /** `put` writes an entry of the database. */
-  constructor(
-    client: Client,
-    prefix: Uint8Array,
-    put: (txn: Transaction, key: Uint8Array, value: KvData) => void,
-  ) {
-    this.#client = client;
+  constructor(store: QueueOwner, prefix: Uint8Array) {
+    this.#store = store;
     this.#prefix = concatBytes(utf8Encode("queue/"), prefix);
-    this.#put = put;
   }
 
   /** Adds messages, if the transaction is committed. */
-  add(txn: Transaction, messages: readonly Message[]): void {
-    const nowMs = physicalMsOf(txn.readTs);
-    for (
-      const [i, { payload, keysIfUndelivered, delayMs, backoffMs = DEFAULT_BACKOFF_MS }] of messages.entries()
-    ) {
-      const key = [BigInt(Math.ceil(nowMs + delayMs)), txn.startTs, BigInt(i)] as const;
-      this.#in(txn).put(key, { payload, keysIfUndelivered, backoffMs });
+  add(txn: Transaction, messages: readonly Message[], stamp: Timestamp): void {
+    for (const [i, { delayMs, backoffMs = DEFAULT_BACKOFF_MS, ...message }] of messages.entries()) {
+      this.#in(txn).put([after(stamp, delayMs), stamp, BigInt(i)], { ...message, backoffMs });
     }
   }
 
-  /** Has listeners in this process look at once. */
-  wake(): void {
-    this.#pause.end();
-  }
-
-  /**
-   * Delivers messages until the signal is aborted, several at a time. One whose handler fails is delivered again
-   * after each of its waits. Resolves when no handler runs any more.
-   */
-  async listen(handler: (payload: Uint8Array) => Promise<void>, signal: AbortSignal): Promise<void> {
-    const running = new Set<Promise<void>>();
-    while (!signal.aborted) {
-      const { taken, waitMs } = await this.#take(MOST_RUNNING - running.size);
-      for (const one of taken) {
-        const run = this.#deliver(one, handler).finally(() => {
-          running.delete(run);
-          if (running.size === MOST_RUNNING - 1) this.wake();
-        });
-        running.add(run);
-      }
-      if (taken.length === 0) await this.#pause.wait(waitMs, signal);
-    }
-    await Promise.all(running);
-  }
-
-  async #take(limit: number): Promise<{ readonly taken: readonly Taken[]; readonly waitMs: number }> {
-    if (limit === 0) return { taken: [], waitMs: POLL_MS };
+  /** Yields the time of each change feed event, and the earliest due time that it wrote or `Infinity`. */
+  async *events(signal: AbortSignal): AsyncGenerator<{ atMs: number; dueMs: number }, void, undefined> {
+    const feeds = await internalsOf(this.#store.client).feeds?.();
+    if (feeds === undefined) return;
+    // With `canPoll`, the feed stays silent on store versions that it could crash.
+    const reader = await feeds.startReader(
+      [toRange({ prefix: this.#prefix })],
+      { signal, canPoll: true },
+      signal,
+    );
     try {
-      return await this.#client.transaction(async (txn) => {
+      while (!signal.aborted) {
+        const { ts, rows } = await reader.next();
+        const key = rows.find(({ value }) => value !== undefined)?.key.subarray(this.#prefix.length);
+        yield {
+          atMs: physicalMsOf(ts as Timestamp),
+          dueMs: key === undefined ? Infinity : Number(KEY.decode(key)[0]),
+        };
+      }
+    } finally {
+      await reader.close();
+    }
+  }
+
+  /** Leases up to `limit` messages that became due at or after `fromMs`, and looks `aheadMs` into the future. */
+  async poll(
+    { fromMs, aheadMs, limit }: { readonly fromMs: number; readonly aheadMs: number; readonly limit: number },
+  ): Promise<Poll> {
+    let poll: Poll | undefined;
+    try {
+      return await this.#store.client.transaction(async (txn) => {
         const messages = this.#in(txn);
         const nowMs = physicalMsOf(txn.readTs);
-        const due = await messages.scanForUpdate({ end: [BigInt(nowMs + 1)] }, { limit, skipLocked: true });
-        if (due.length === 0) {
-          const [next] = await messages.scanKeys({}, { limit: 1 }).toArray();
-          const untilNextMs = next === undefined ? POLL_MS : Math.max(Number(next[0]) - nowMs, 1);
-          return { taken: [], waitMs: Math.min(untilNextMs, POLL_MS) };
-        }
-        const taken = due.map(({ key, value }) => {
-          const held: MessageKey = [BigInt(nowMs + LEASE_MS), key[1], key[2]];
+        const start = [BigInt(Math.min(fromMs, nowMs))] as const;
+        const end = aheadMs === Infinity ? undefined : [after(txn.readTs, aheadMs)] as const;
+        const [first] = await messages.scanKeys({ start, end }, { limit: 1 }).toArray();
+        const firstDueMs = Number(first?.[0] ?? Infinity);
+        const range = { start: first, end: [after(txn.readTs, 1)] as const };
+        const due = firstDueMs > nowMs
+          ? []
+          : await messages.scanForUpdate(range, { limit, skipLocked: true });
+        const leases = due.map(({ key, value }): Lease => {
+          const held: MessageKey = [after(txn.readTs, LEASE_MS), key[1], key[2]];
           messages.delete(key);
-          messages.put(held, value);
-          return { key: held, message: value };
+          messages.put(held, { ...value, isLeased: true });
+          return { keys: [held], message: value };
         });
-        return { taken, waitMs: 0 };
+        return poll = { leases, nowMs, firstDueMs };
       }, { mode: "pessimistic" });
     } catch (error) {
-      // What is in doubt comes again when its lease is over.
-      if (!TikvError.is(error) || (error.retry === "never" && error.kind !== "undetermined")) throw error;
-      return { taken: [], waitMs: POLL_MS };
+      if (poll === undefined || !TikvError.is(error) || error.kind !== "undetermined") throw error;
+      if (await fateOf(error) === "rolled-back") throw error;
+      // A duplicate is allowed. Dropping the leases would use up an attempt without a delivery.
+      return poll;
     }
   }
 
-  async #deliver(taken: Taken, handler: (payload: Uint8Array) => Promise<void>): Promise<void> {
-    const end = new AbortController();
-    const renewing = this.#renew(taken, end.signal);
-    let isDone = true;
-    try {
-      await handler(taken.message.payload);
-    } catch {
-      // The handler's own business; it is called again.
-      isDone = false;
-    }
-    end.abort();
-    await renewing;
-    await this.#settle(taken, isDone);
-  }
-
-  async #renew(taken: Taken, signal: AbortSignal): Promise<void> {
-    const pause = new Pause();
-    for (;;) {
-      await pause.wait(LEASE_MS / 3, signal);
-      if (signal.aborted) return;
-      await this.#change(taken, (txn) => {
-        const next: MessageKey = [BigInt(physicalMsOf(txn.readTs) + LEASE_MS), taken.key[1], taken.key[2]];
-        this.#in(txn).put(next, taken.message);
-        return next;
-      });
-    }
-  }
-
-  async #settle(taken: Taken, isDone: boolean): Promise<void> {
-    const { payload, keysIfUndelivered, backoffMs: [waitMs, ...backoffMs] } = taken.message;
-    await this.#change(taken, (txn) => {
-      if (isDone) return;
-      if (waitMs !== undefined) {
-        const next = [
-          BigInt(physicalMsOf(txn.readTs) + Math.ceil(waitMs)),
-          taken.key[1],
-          taken.key[2],
-        ] as const;
-        this.#in(txn).put(next, { payload, keysIfUndelivered, backoffMs });
-        return;
+  /** Acts on a lease, unless another listener has taken the message over. Idempotent. */
+  async update(lease: Lease, action: LeaseAction): Promise<void> {
+    const store = this.#store;
+    const { message } = lease;
+    const [waitMs, ...backoffMs] = message.backoffMs;
+    const undelivered = action === "fail" && waitMs === undefined ? message.keysIfUndelivered : [];
+    const stamp = await store.client.transaction(async (txn) => {
+      const messages = this.#in(txn);
+      const [key] = (await messages.batchGet(lease.keys)).keys();
+      if (key === undefined) return txn.startTs;
+      messages.delete(key);
+      const keyIn = (ms: number): MessageKey => [after(txn.readTs, ms), key[1], key[2]];
+      if (action === "renew") {
+        lease.keys = [key, keyIn(LEASE_MS)];
+        messages.put(keyIn(LEASE_MS), { ...message, isLeased: true });
+      } else if (action === "release") messages.put(keyIn(0), message);
+      else if (action === "fail" && waitMs !== undefined) {
+        messages.put(keyIn(waitMs), { ...message, backoffMs, isLeased: false });
       }
-      for (const key of keysIfUndelivered) this.#put(txn, key, { encoding: ENCODING.v8, data: payload });
-    });
-    this.wake();
-  }
-
-  /** Takes a message away from where it is and does something else with it, unless somebody else has it by now. */
-  async #change(taken: Taken, change: (txn: Transaction) => MessageKey | void): Promise<void> {
-    try {
-      const moved = await this.#client.transaction(async (txn) => {
-        if (!await this.#in(txn).has(taken.key)) return undefined;
-        this.#in(txn).delete(taken.key);
-        return change(txn);
-      });
-      if (moved !== undefined) taken.key = moved;
-    } catch (error) {
-      // It is delivered again when its lease is over: at least once is what is promised.
-      if (!TikvError.is(error)) throw error;
-    }
+      for (const each of undelivered) {
+        store.entries.in(txn).put(each, { encoding: ENCODING.v8, data: message.payload, stamp: txn.startTs });
+      }
+      return txn.startTs;
+    }, { mode: "optimistic" });
+    if (action === "renew" || action === "ack") return;
+    store.local.publish([store.queueTopic, ...undelivered.map((key) => store.topicOf(key))], stamp);
   }
 
   #in(txn: Transaction): Transaction<typeof KEY, typeof MESSAGE> {
@@ -177,9 +163,12 @@ export class MessageQueue {
   }
 }
 
+function after(ts: Timestamp, ms: number): bigint {
+  return BigInt(Math.ceil(physicalMsOf(ts) + ms));
+}
+
+/** How long a message stays with a listener that has stopped renewing. */
+export const LEASE_MS = 15_000;
 const KEY = tuple<MessageKey>();
 const MESSAGE = structured<Stored>();
-const MOST_RUNNING = 100;
-const POLL_MS = 250;
-const LEASE_MS = 15_000;
 const DEFAULT_BACKOFF_MS = [100, 1_000, 5_000, 30_000, 60_000];

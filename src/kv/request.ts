@@ -2,8 +2,30 @@
 // What is read and written, in bytes.
 
 import type { ExpiryOptions } from "../expiry/types.ts";
-import type { Calculation } from "./calculate.ts";
-import type { KvData, KvRow } from "./row.ts";
+
+/** A value in bytes. */
+export interface KvData {
+  /** One of `ENCODING`. */
+  readonly encoding: number;
+  readonly data: Uint8Array;
+}
+
+/** A value and the transaction that has written it. */
+export interface KvRow extends KvData {
+  /** A timestamp taken during that transaction. */
+  readonly stamp: bigint;
+}
+
+/** A change that needs to know the value before it. */
+export interface Calculation {
+  readonly type: "sum" | "min" | "max";
+  readonly value: KvData;
+  /** Bounds of a sum of numbers or bigints, as V8 writes them; empty for none. */
+  readonly least?: Uint8Array | undefined;
+  readonly most?: Uint8Array | undefined;
+  /** Whether a sum outside the bounds is the bound, and not an error. */
+  readonly isClamped?: boolean | undefined;
+}
 
 /** A part of the keys. */
 export interface ReadRange {
@@ -57,4 +79,6 @@ export interface AtomicWrite {
   readonly checks: readonly Check[];
   readonly mutations: readonly Mutation[];
   readonly enqueues: readonly Message[];
+  /** Pending reads of blobs, which complete the values in place. */
+  readonly blobReads?: readonly Promise<void>[] | undefined;
 }

@@ -3,8 +3,11 @@
 
 import { concatBytes } from "../bytes/concat.ts";
 import { hex, parseHex } from "../bytes/hex.ts";
-import type { Codec } from "../codec/codec.ts";
+import { asBytes } from "../bytes/utf8.ts";
+import type { Codec, PrefixKeyCodec } from "../codec/codec.ts";
 import { TikvError } from "../errors.ts";
+import type { Expiring } from "../expiry/types.ts";
+import type { KvData, KvRow } from "./request.ts";
 import { KvU64 } from "./u64.ts";
 import { decodeV8 } from "./v8_read.ts";
 import { encodeV8 } from "./v8_write.ts";
@@ -12,18 +15,10 @@ import { encodeV8 } from "./v8_write.ts";
 /** How the bytes of a value are to be read. The numbers are those of the KV Connect protocol. */
 export const ENCODING = { v8: 1, u64: 2, bytes: 3 } as const;
 
-/** A value in bytes. */
-export interface KvData {
-  /** One of {@linkcode ENCODING}. */
-  readonly encoding: number;
-  readonly data: Uint8Array;
-}
+export type { KvData, KvRow };
 
-/** A value and the transaction that has written it. */
-export interface KvRow extends KvData {
-  /** The start timestamp of that transaction. */
-  readonly stamp: bigint;
-}
+/** The rows of a database. */
+export type KvEntries = Expiring<PrefixKeyCodec<Uint8Array>, Codec<KvRow>>;
 
 /** The stored form of a row. */
 export const ROW: Codec<KvRow> = {
@@ -31,7 +26,7 @@ export const ROW: Codec<KvRow> = {
   decode: (bytes) => {
     const encoding = bytes[0] ?? 0;
     if (bytes.length < 1 + STAMP_BYTES || encoding < ENCODING.v8 || encoding > ENCODING.bytes) {
-      throw new TikvError("codec", "Cannot read the entry: it was not written as one of a KV database");
+      throw new TikvError("codec", "Stored value is not a KV entry: other data may share the prefix");
     }
     const stamp = new DataView(bytes.buffer, bytes.byteOffset + 1, STAMP_BYTES).getBigUint64(0);
     return { encoding, stamp, data: bytes.subarray(1 + STAMP_BYTES) };
@@ -39,11 +34,12 @@ export const ROW: Codec<KvRow> = {
 };
 
 /** Packs a value as it is stored and as it travels. */
-export function packValue(value: unknown): KvData {
+export function packValue(value: unknown, blobReads?: Promise<void>[]): KvData {
   const u64 = KvU64.valueOf(value);
   if (u64 !== undefined) return packU64(u64);
-  if (value instanceof Uint8Array) return { encoding: ENCODING.bytes, data: value.slice() };
-  return { encoding: ENCODING.v8, data: encodeV8(value) };
+  const bytes = asBytes(value);
+  if (bytes !== undefined) return { encoding: ENCODING.bytes, data: new Uint8Array(bytes) };
+  return { encoding: ENCODING.v8, data: encodeV8(value, blobReads) };
 }
 
 /** Packs an unsigned integer of 64 bits. */
@@ -63,7 +59,7 @@ export function unpackValue({ encoding, data }: KvData): unknown {
 /** Reads an unsigned integer of 64 bits. */
 export function unpackU64(data: Uint8Array): bigint {
   if (data.length !== 8) {
-    throw new RangeError(`Cannot use ${data.length} bytes as a KvU64: expected 8`);
+    throw new RangeError(`A KvU64 must have 8 bytes: received ${data.length}`);
   }
   return new DataView(data.buffer, data.byteOffset, 8).getBigUint64(0, true);
 }

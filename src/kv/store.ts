@@ -1,23 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 // The database in bytes, as the interface in this process and the server both use it.
 
-import { concatBytes } from "../bytes/concat.ts";
-import { compareBytes, equalBytes, startsWith } from "../bytes/compare.ts";
-import { KeyMap } from "../bytes/key_map.ts";
-import { type KeyInput, toBytes, utf8Encode } from "../bytes/utf8.ts";
+import { concatBytes, copyBytes } from "../bytes/concat.ts";
+import { compareBytes, startsWith } from "../bytes/compare.ts";
+import { hex } from "../bytes/hex.ts";
+import { type KeyInput, toBytes } from "../bytes/utf8.ts";
 import type { Client } from "../client/client.ts";
 import type { Codec, PrefixKeyCodec } from "../codec/codec.ts";
 import { bytes } from "../codec/scalars.ts";
-import { UndeterminedError, type WriteFate } from "../errors.ts";
 import { defineExpiring } from "../expiry/definition.ts";
-import type { Expiring, ExpiringReader } from "../expiry/types.ts";
-import type { Transaction } from "../txn/transaction/api.ts";
+import type { ExpiringReader } from "../expiry/types.ts";
 import type { Timestamp } from "../types.ts";
-import { calculate } from "./calculate.ts";
 import { checkRead, checkWrite } from "./limits.ts";
+import { LocalState } from "./local.ts";
 import { MessageQueue } from "./queue.ts";
-import type { AtomicWrite, KeyedRow, Mutation, ReadRange } from "./request.ts";
-import { type KvData, type KvRow, ROW, stampText, versionstampOf } from "./row.ts";
+import type { AtomicWrite, KeyedRow, ReadRange } from "./request.ts";
+import { type KvEntries, type KvRow, ROW } from "./row.ts";
 
 /** Reads of one moment. */
 export interface KvView {
@@ -29,17 +27,39 @@ export interface KvView {
 /** The entries of a KV database. */
 export class KvStore {
   readonly client: Client;
-  readonly entries: Expiring<PrefixKeyCodec<Uint8Array>, Codec<KvRow>>;
+  readonly entries: KvEntries;
   readonly queue: MessageQueue;
+  readonly local: LocalState;
+  /** The topic of its messages, and the prefix of the topics of its keys. */
+  readonly queueTopic: string;
   readonly #prefix: Uint8Array;
 
   constructor(client: Client, prefix: KeyInput) {
     this.client = client;
-    this.#prefix = toBytes(prefix);
+    this.#prefix = copyBytes(toBytes(prefix));
     this.entries = defineExpiring({ prefix: this.#prefix, key: bytes, value: ROW });
-    this.queue = new MessageQueue(client, this.#prefix, (txn, key, value) => {
-      this.entries.in(txn).put(key, { ...value, stamp: txn.startTs });
-    });
+    this.queue = new MessageQueue(this, this.#prefix);
+    this.local = LocalState.of(client);
+    this.queueTopic = `${hex(this.#prefix)}/`;
+  }
+
+  /** Identifies a key in the write queue and in local notifications. Topics sort like their keys. */
+  topicOf(key: Uint8Array): string {
+    return this.queueTopic + hex(key);
+  }
+
+  /** Waits for this client's pending writes of the keys; undefined if there are none. */
+  pendingWrites(keys: readonly Uint8Array[]): Promise<void> | undefined {
+    const { writes } = this.local;
+    const topics = keys.map((key) => this.topicOf(key)).filter((topic) => writes.has(topic));
+    return topics.length === 0 ? undefined : writes.settled(topics);
+  }
+
+  /** Waits for this client's pending writes in a range. */
+  pendingWritesIn({ start, end }: ReadRange): Promise<void> {
+    const { writes } = this.local;
+    const [from, to] = [this.topicOf(start), this.topicOf(end)];
+    return writes.settled([...writes.keys()].filter((topic) => from <= topic && topic < to));
   }
 
   /** A key as TiKV has it. */
@@ -47,9 +67,9 @@ export class KvStore {
     return concatBytes(this.#prefix, key);
   }
 
-  /** A view of the data as it is now. */
-  async view(): Promise<KvView> {
-    return new SnapshotView(this.entries.in(await this.client.snapshot()));
+  /** A view of the data that may miss other clients' writes of the last `maxAgeMs`. */
+  async view(maxAgeMs: number = 0): Promise<KvView> {
+    return new SnapshotView(this.entries.in(await this.local.snapshot(maxAgeMs)));
   }
 
   /** Reads ranges of one moment. */
@@ -74,58 +94,20 @@ export class KvStore {
    * A write whose answer was lost is asked for: it is done once, or it fails.
    */
   async write(write: AtomicWrite): Promise<Timestamp | undefined> {
-    checkWrite(write);
-    for (;;) {
-      let startTs: Timestamp | undefined;
-      try {
-        // Never pessimistic: such a transaction may overwrite what began after it, and stamps would go back.
-        return await this.client.transaction((txn) => {
-          startTs = txn.startTs;
-          return this.#apply(txn, write);
-        }, { mode: "optimistic", maxAttempts: Infinity });
-      } catch (error) {
-        if (!(error instanceof UndeterminedError)) throw error;
-        const state = await fateOf(error);
-        if (state === "committed") return startTs;
-        if (state === "unknown") throw error;
-      }
-    }
-  }
-
-  async #apply(
-    txn: Transaction,
-    { checks, mutations, enqueues }: AtomicWrite,
-  ): Promise<Timestamp | undefined> {
-    const entries = this.entries.in(txn);
-    const needed = [...checks, ...mutations.filter(isCalculation)].map(({ key }) => key);
-    const current = new KeyMap<KvData | undefined>();
-    if (needed.length > 0) {
-      const found = await entries.batchGet(needed);
-      for (const { key, versionstamp } of checks) {
-        const row = found.get(key);
-        const isSame = row === undefined || versionstamp === undefined
-          ? row === versionstamp
-          : equalBytes(versionstampOf(row.stamp), versionstamp);
-        if (!isSame) return undefined;
-      }
-      for (const [key, row] of found) current.set(key, row);
-    }
-    const stamp = txn.startTs;
-    if (mutations.length + enqueues.length === 0) return stamp;
-    if (checks.length > 0) await txn.lock(checks.map(({ key }) => this.storedKey(key)));
-    for (const mutation of mutations) {
-      if (mutation.type === "delete") {
-        entries.delete(mutation.key);
-        current.set(mutation.key, undefined);
-        continue;
-      }
-      const isSet = mutation.type === "set";
-      const value = isSet ? mutation.value : calculate(current.get(mutation.key), mutation);
-      const key = isSet && mutation.isStamped === true ? stampedKey(mutation.key, stamp) : mutation.key;
-      entries.put(key, { ...value, stamp }, isSet ? mutation.expiry : undefined);
-      current.set(key, value);
-    }
-    this.queue.add(txn, enqueues);
+    const bytes = checkWrite(write);
+    // All stamped keys under one prefix share a topic, which sorts among them.
+    const written = write.mutations.map((each) =>
+      this.topicOf(each.key) + (each.type === "set" && each.isStamped === true ? "02" : "")
+    );
+    const topics = [...written, ...write.checks.map(({ key }) => this.topicOf(key))];
+    const queued = { store: this, write, bytes, hasTriedInsert: false };
+    const { stamp, error } = await this.local.writes.submit(
+      topics.length > 0 ? topics : [this.queueTopic],
+      queued,
+    );
+    if (error !== undefined) throw error;
+    if (write.enqueues.length > 0) written.push(this.queueTopic);
+    if (stamp !== undefined) this.local.publish(written, stamp);
     return stamp;
   }
 }
@@ -154,18 +136,14 @@ class SnapshotView implements KvView {
       }
       const isEmpty = end.length === 0 || compareBytes(start, end) >= 0;
       if (isEmpty) return [];
-      const rows = await this.#entries.scan({ start, end }, { limit, reverse }).toArray();
+      const rows = await this.#entries.scan({ start, end }, {
+        limit,
+        reverse,
+        batchSize: Math.max(limit, SCAN_BATCH),
+      })
+        .toArray();
       return rows.map(({ key, value }) => ({ key, row: value }));
     }));
-  }
-}
-
-async function fateOf(error: UndeterminedError): Promise<WriteFate["state"]> {
-  try {
-    return (await error.resolve()).state;
-  } catch {
-    // Nobody could be asked. The error that says so would look as if nothing had been written.
-    return "unknown";
   }
 }
 
@@ -174,14 +152,5 @@ function isPoint({ start, end }: ReadRange): boolean {
   return end.length === start.length + 1 && end[start.length] === 0 && startsWith(end, start);
 }
 
-function isCalculation(mutation: Mutation): boolean {
-  return mutation.type !== "set" && mutation.type !== "delete";
-}
-
-/** The key with the versionstamp as its last part, a string. */
-function stampedKey(key: Uint8Array, stamp: bigint): Uint8Array {
-  return concatBytes(key, Uint8Array.of(STRING), utf8Encode(stampText(stamp)), Uint8Array.of(0));
-}
-
-/** How a string begins in a key. */
-const STRING = 0x02;
+/** Skipping expired entries must not take a request for each. */
+const SCAN_BATCH = 100;

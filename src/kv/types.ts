@@ -10,7 +10,7 @@ export type KvKeyPart = Uint8Array | string | number | bigint | boolean | symbol
 /** A key: its parts, from the outermost on. */
 export type KvKey = readonly KvKeyPart[];
 
-/** Whether a read has to see all that was written before. Here all reads do. */
+/** Reads are strong, except that an "eventual" `getMany()` may miss other clients' writes of the last second. */
 export type KvConsistencyLevel = "strong" | "eventual";
 
 /** An entry. */
@@ -19,11 +19,11 @@ export interface KvEntry<T> {
   key: KvKey;
   /** Its value. */
   value: T;
-  /** Who has written it: different after each write, and greater. */
+  /** Its version, which increases with every write. */
   versionstamp: string;
 }
 
-/** An entry, or that there is none. */
+/** An entry, or nulls for a missing key. */
 export type KvEntryMaybe<T> = KvEntry<T> | {
   /** The key that was asked for. */
   key: KvKey;
@@ -40,29 +40,29 @@ export type KvListSelector =
 
 /** Options of {@linkcode Kv.list}. */
 export interface KvListOptions {
-  /** The most entries that come out. */
+  /** The maximum number of entries. */
   limit?: number | undefined;
-  /** Where to go on: `cursor` of an iterator before. */
+  /** The `cursor` of an earlier list with the same selector. `""` starts at the beginning. */
   cursor?: string | undefined;
   /** Whether to begin at the end. */
   reverse?: boolean | undefined;
-  /** See there. */
+  /** Lists are strongly consistent at either level. */
   consistency?: KvConsistencyLevel | undefined;
-  /** How many entries are read at once, up to 1000. @default {100} */
+  /** Entries per request, up to 1000. @default `limit` up to 500, or 100 without one */
   batchSize?: number | undefined;
 }
 
 /** Entries in the order of their keys. */
 export interface KvListIterator<T> extends AsyncIterableIterator<KvEntry<T>, undefined> {
-  /** Where to go on behind the last entry that came out. It throws before the first. */
+  /** The position after the last entry returned; `""` once the range is exhausted. Throws before `next()`. */
   readonly cursor: string;
   next(): Promise<IteratorResult<KvEntry<T>, undefined>>;
   [Symbol.asyncIterator](): AsyncIterableIterator<KvEntry<T>, undefined>;
 }
 
-/** What must be so for an atomic operation to happen. */
+/** A precondition of an atomic operation. */
 export interface AtomicCheck {
-  /** The key that is looked at. */
+  /** The key to check. */
   key: KvKey;
   /** The versionstamp that it must have, or null where there must be no entry. */
   versionstamp: string | null;
@@ -85,29 +85,29 @@ export interface KvEnqueueOptions {
   delay?: number | undefined;
   /** Entries that get the message when it could not be delivered. */
   keysIfUndelivered?: KvKey[] | undefined;
-  /** Milliseconds between the attempts. @default {[100, 1000, 5000, 30000, 60000]} */
+  /** Up to five retry delays in milliseconds. @default {[100, 1000, 5000, 30000, 60000]} */
   backoffSchedule?: number[] | undefined;
 }
 
-/** A write that has happened. */
+/** A committed write. */
 export interface KvCommitResult {
   ok: true;
   /** The versionstamp that its entries have. */
   versionstamp: string;
 }
 
-/** An atomic operation of which a check has failed. Nothing of it has happened. */
+/** The result of a failed check. Nothing was written. */
 export interface KvCommitError {
   ok: false;
 }
 
-/** Checks and changes that happen at once, or not at all. */
+/** Checks and mutations that commit atomically. */
 export interface AtomicOperation {
   /** Adds checks. */
   check(...checks: AtomicCheck[]): this;
-  /** Adds changes. */
+  /** Adds mutations. */
   mutate(...mutations: KvMutation[]): this;
-  /** Adds to a `KvU64`; above 2^64 - 1 it begins at 0 again. */
+  /** Adds to a `KvU64`, wrapping around at 2^64. */
   sum(key: KvKey, n: bigint): this;
   /** Writes the lesser of a `KvU64` and `n`. */
   min(key: KvKey, n: bigint): this;
@@ -119,7 +119,7 @@ export interface AtomicOperation {
   delete(key: KvKey): this;
   /** Sends a message. */
   enqueue(value: unknown, options?: KvEnqueueOptions): this;
-  /** Does all of it. */
+  /** Commits the mutations if all checks pass. */
   commit(): Promise<KvCommitResult | KvCommitError>;
 }
 
@@ -130,49 +130,49 @@ export interface Kv extends Disposable {
     key: KvKey,
     options?: { consistency?: KvConsistencyLevel | undefined },
   ): Promise<KvEntryMaybe<T>>;
-  /** Reads up to ten entries of one moment. */
+  /** Reads up to ten entries from one snapshot. */
   getMany<T extends readonly unknown[]>(
     keys: readonly [...{ [K in keyof T]: KvKey }],
     options?: { consistency?: KvConsistencyLevel | undefined },
   ): Promise<{ [K in keyof T]: KvEntryMaybe<T[K]> }>;
-  /** Writes a value, which is there for `expireIn` milliseconds, if that is given. */
+  /** Writes a value, with an optional TTL of `expireIn` whole milliseconds. */
   set(key: KvKey, value: unknown, options?: { expireIn?: number | undefined }): Promise<KvCommitResult>;
   /** Removes an entry, whether it is there or not. */
   delete(key: KvKey): Promise<void>;
-  /** Reads entries in the order of their keys, as they are at the first. */
+  /** Reads entries in key order from one snapshot. */
   list<T = unknown>(selector: KvListSelector, options?: KvListOptions): KvListIterator<T>;
   /** Sends a message to a listener. */
   enqueue(value: unknown, options?: KvEnqueueOptions): Promise<KvCommitResult>;
   /**
-   * Receives messages until the database is closed. Each comes at least once, to one of the listeners of all
-   * processes; one whose handler fails comes again.
+   * Receives messages until the database is closed. Each is delivered at least once, to one of the listeners of all
+   * processes; one whose handler throws is retried.
    */
   // deno-lint-ignore no-explicit-any
   listenQueue(handler: (value: any) => Promise<void> | void): Promise<void>;
-  /** Begins checks and changes that happen at once. */
+  /** Starts an atomic operation. */
   atomic(): AtomicOperation;
   /** The state of up to ten entries, now and whenever one of them has changed. */
   watch<T extends readonly unknown[]>(
     keys: readonly [...{ [K in keyof T]: KvKey }],
     options?: { raw?: boolean | undefined },
   ): ReadableStream<{ [K in keyof T]: KvEntryMaybe<T[K]> }>;
-  /** Ends what runs. The client stays open. */
+  /** Stops watches, queue listeners and the sweeper. The client stays open. */
   close(): void;
-  /** As the last part of the key of a `set()`, it stands for the versionstamp of that. */
+  /** As the last part of the key of a `set()`, it stands for the versionstamp of the commit. */
   commitVersionstamp(): symbol;
 }
 
 /** Options of {@linkcode openKv}. */
 export interface OpenKvOptions {
   /**
-   * What all keys of the database begin with, in TiKV. Databases know nothing of each other when neither of their
-   * prefixes begins with the other one, so end it with a separator.
+   * The key prefix of the database in TiKV. Two databases are independent if neither prefix begins with the
+   * other, so end it with a separator.
    *
    * @default {"kv/"}
    */
   readonly prefix?: KeyInput | undefined;
   /**
-   * The time from one removal of expired entries to the next; a part of it is chance. 0 for none in this process.
+   * The interval between sweeps of expired entries, with jitter. 0 disables sweeping in this process.
    *
    * @default {30000}
    */

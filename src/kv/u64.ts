@@ -1,21 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../bytes/utf8.ts";
+import { nativeClasses } from "./native.ts";
 
-/** An unsigned integer of 64 bits: what `sum()`, `min()` and `max()` change. */
+/** An unsigned 64-bit integer, for `sum()`, `min()` and `max()`. Where `Deno.KvU64` exists, instances are of both. */
 export class KvU64 {
   /** From 0 to 2^64 - 1. */
   readonly value: bigint;
 
-  /** Anything but such an integer is refused. */
+  /** Throws unless the value is a bigint in that range. */
   constructor(value: bigint) {
     if (typeof value !== "bigint") {
-      throw new TypeError(`Cannot use ${nameOf(value)} as a KvU64: expected a bigint`);
+      throw new TypeError(`KvU64 value must be a bigint: received ${nameOf(value)}`);
     }
     if (BigInt.asUintN(64, value) !== value) {
-      throw new RangeError(`Cannot use ${value} as a KvU64: expected an integer from 0 to 2^64 - 1`);
+      throw new RangeError(`KvU64 value must be between 0 and 2^64 - 1: received ${value}`);
     }
     this.value = value;
+    const native = nativeClasses().KvU64;
+    if (new.target === KvU64 && native !== undefined && native !== KvU64) return new native(value);
+  }
+
+  /** Also true for a `Deno.KvU64`. */
+  static [Symbol.hasInstance](value: unknown): boolean {
+    const classes = this === KvU64 ? [this, nativeClasses().KvU64] : [this];
+    return classes.some((each) => Function.prototype[Symbol.hasInstance].call(each, value));
   }
 
   /** The integer itself. */

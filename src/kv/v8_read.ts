@@ -4,7 +4,18 @@ import { hex } from "../bytes/hex.ts";
 import { utf8Decode } from "../bytes/utf8.ts";
 import { Reader } from "../bytes/reader.ts";
 import { TikvError } from "../errors.ts";
-import { ERROR_KINDS, ERROR_TAG, NEWEST_V8_VERSION, REG_EXP_FLAGS, TAG, VIEW_KINDS } from "./v8_tags.ts";
+import { fromHostRecord, type HostRecord } from "./v8_host.ts";
+import {
+  DENO_HOST_OBJECT,
+  ERROR_KINDS,
+  ERROR_TAG,
+  NEWEST_V8_VERSION,
+  NODE_VIEWS,
+  REG_EXP_FLAGS,
+  TAG,
+  VIEW_FLAG,
+  VIEW_KINDS,
+} from "./v8_tags.ts";
 
 /** Reads a value as V8 writes it. What nothing that can be stored has is a `codec` error. */
 export function decodeV8(bytes: Uint8Array): unknown {
@@ -23,7 +34,8 @@ class V8Reader {
   #version = 0;
 
   constructor(bytes: Uint8Array) {
-    this.#bytes = bytes;
+    // Not a Buffer, whose `slice()` does not copy.
+    this.#bytes = new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
     this.#in = new Reader(bytes);
   }
 
@@ -71,6 +83,7 @@ class V8Reader {
         return this.#twoByteString();
       case TAG.reference: {
         const known = this.#objects[this.#in.varint32()];
+        if (known === undefined) throw unreadable("it refers to an unknown object");
         return known instanceof ArrayBuffer ? this.#viewOf(known) : known;
       }
       default:
@@ -136,11 +149,17 @@ class V8Reader {
         return this.#buffer(this.#in.varint32());
       case TAG.resizableArrayBuffer: {
         const length = this.#in.varint32();
-        this.#in.varint32();
-        return this.#buffer(length);
+        const maxByteLength = this.#in.varint32();
+        const contents = this.#take(length);
+        const buffer = new ArrayBuffer(length, { maxByteLength });
+        new Uint8Array(buffer).set(contents);
+        return this.#viewOf(this.#keep(buffer));
       }
+      case TAG.hostObject:
+      case TAG.inlineBlob:
+        return this.#hostObject();
       default:
-        throw unreadable(`it has the tag 0x${tag.toString(16)}, which nothing has that can be stored`);
+        throw unreadable(`it has the unknown tag 0x${tag.toString(16)}`);
     }
   }
 
@@ -219,8 +238,18 @@ class V8Reader {
     if (kind === undefined) throw unreadable("it has an array of an unknown kind");
     const offset = this.#in.varint32();
     const length = this.#in.varint32();
-    if (this.#version >= FIRST_WITH_VIEW_FLAGS) this.#in.varint32();
-    return this.#keep(new kind.make(buffer, offset, length / kind.elementBytes));
+    const flags = this.#version >= FIRST_WITH_VIEW_FLAGS ? this.#in.varint32() : 0;
+    const tracksLength = buffer.resizable && (flags & VIEW_FLAG.tracksLength) !== 0;
+    return this.#keep(new kind.make(buffer, offset, tracksLength ? undefined : length / kind.elementBytes));
+  }
+
+  #hostObject(): unknown {
+    const at = this.#objects.push(undefined) - 1;
+    const index = this.#in.varint32();
+    if (index === DENO_HOST_OBJECT) return this.#objects[at] = fromHostRecord(this.#read() as HostRecord);
+    const kind = VIEW_KINDS.get(NODE_VIEWS.charCodeAt(index));
+    if (kind === undefined) throw unreadable("it has a host object of an unknown kind");
+    return this.#objects[at] = new kind.make(this.#take(this.#in.varint32()).slice().buffer, 0);
   }
 
   #error(): Error {
@@ -230,6 +259,7 @@ class V8Reader {
     const make = ERROR_KINDS.get(tag);
     if (make !== undefined) tag = this.#byte();
     const error = new (make ?? Error)();
+    Object.defineProperty(error, "stack", { value: undefined, writable: true, configurable: true });
     this.#objects[at] = error;
     for (; tag !== ERROR_TAG.end; tag = this.#byte()) {
       const name = ERROR_FIELDS.get(tag);
@@ -250,7 +280,7 @@ function textOf(units: Uint8Array | Uint16Array): string {
 }
 
 function unreadable(why: string, cause?: unknown): TikvError {
-  return new TikvError("codec", `Cannot read the value: ${why}`, { cause });
+  return new TikvError("codec", `Stored value is unreadable: ${why}`, { cause });
 }
 
 /** Older ones are from before there was anything to store such values in. */

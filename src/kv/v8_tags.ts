@@ -48,7 +48,17 @@ export const TAG = {
   resizableArrayBuffer: 0x7e, // ~
   arrayBufferView: 0x56, // V
   error: 0x72, // r
+  hostObject: 0x5c, // \
+  /** Our own. V8 rejects an unknown tag with an exception, whereas an unknown host object crashes Deno. */
+  inlineBlob: 0x7f,
 } as const;
+
+/** Begins a host object of Deno. One of Node begins with an index into {@linkcode NODE_VIEWS}. */
+export const DENO_HOST_OBJECT = 0xffff_ffff;
+/** The letters of the views that Node's `v8.serialize()` writes as host objects. The second B is `Buffer`. */
+export const NODE_VIEWS = "bBCwWdDfF?BqQh";
+/** Flags of a view of a resizable buffer. */
+export const VIEW_FLAG = { tracksLength: 1, isResizable: 2 } as const;
 
 /** What an error has, each behind its letter. */
 export const ERROR_TAG = { message: 0x6d, cause: 0x63, stack: 0x73, end: 0x2e } as const;
@@ -65,7 +75,7 @@ export const ERROR_KINDS: ReadonlyMap<number, ErrorMaker> = new Map<number, Erro
   [0x55, URIError], // U
 ]);
 
-type ViewMaker = new (buffer: ArrayBuffer, byteOffset: number, length: number) => ArrayBufferView;
+type ViewMaker = new (buffer: ArrayBuffer, byteOffset: number, length?: number) => ArrayBufferView;
 
 /** The letters of views of an `ArrayBuffer`, with the bytes of an element. */
 export const VIEW_KINDS: ReadonlyMap<number, { readonly make: ViewMaker; readonly elementBytes: number }> =
@@ -78,12 +88,15 @@ export const VIEW_KINDS: ReadonlyMap<number, { readonly make: ViewMaker; readonl
       [0x57, Uint16Array, 2], // W
       [0x64, Int32Array, 4], // d
       [0x44, Uint32Array, 4], // D
+      [0x68, globalThis.Float16Array, 2], // h, not in Node 22
       [0x66, Float32Array, 4], // f
       [0x46, Float64Array, 8], // F
       [0x71, BigInt64Array, 8], // q
       [0x51, BigUint64Array, 8], // Q
       [0x3f, DataView, 1], // ?
-    ] as const).map(([letter, make, elementBytes]) => [letter, { make: make as ViewMaker, elementBytes }]),
+    ] as const).filter(([, make]) => make !== undefined).map((
+      [letter, make, elementBytes],
+    ) => [letter, { make: make as ViewMaker, elementBytes }]),
   );
 
 /** The flags of a regular expression, from the lowest bit on; the seventh has no letter. */

@@ -2,24 +2,51 @@
 
 import { nameOf } from "../bytes/utf8.ts";
 import { Writer } from "../bytes/writer.ts";
-import { ERROR_KINDS, ERROR_TAG, REG_EXP_FLAGS, TAG, V8_VERSION, VIEW_KINDS } from "./v8_tags.ts";
+import { checkValueSize } from "./limits.ts";
+import { isOpaque, toHostRecord } from "./v8_host.ts";
+import {
+  DENO_HOST_OBJECT,
+  ERROR_KINDS,
+  ERROR_TAG,
+  REG_EXP_FLAGS,
+  TAG,
+  V8_VERSION,
+  VIEW_FLAG,
+  VIEW_KINDS,
+} from "./v8_tags.ts";
 
 /**
- * Writes a value as V8 does, to be read in every runtime. What `structuredClone()` refuses is a `TypeError`, and so
- * is memory that is shared.
+ * Serializes a value in V8's format. A value that would not round-trip is a `TypeError`.
+ *
+ * A blob can only be read asynchronously: the result is complete once the promises added to `blobReads` resolve.
  */
-export function encodeV8(value: unknown): Uint8Array {
-  return new V8Writer().finish(value);
+export function encodeV8(value: unknown, blobReads?: Promise<void>[]): Uint8Array {
+  return new V8Writer().finish(value, blobReads);
 }
 
 class V8Writer {
   readonly #out = new Writer(FIRST_BYTES);
   readonly #ids = new Map<object, number>();
+  /** Blobs by their placeholders, with the offset of their contents. */
+  readonly #blobs = new Map<ArrayBuffer, { readonly blob: Blob; at: number }>();
 
-  finish(value: unknown): Uint8Array {
+  finish(value: unknown, blobReads: Promise<void>[] | undefined): Uint8Array {
     this.#out.raw(HEADER);
     this.#write(value);
-    return this.#out.finish();
+    const bytes = this.#out.finish();
+    for (const [{ byteLength }, { blob, at }] of this.#blobs) {
+      if (blobReads === undefined) refuse(blob);
+      const read = blob.arrayBuffer().then((contents) => {
+        if (contents.byteLength !== byteLength) {
+          throw new TypeError("The blob changed size while it was read");
+        }
+        bytes.set(new Uint8Array(contents), at);
+      });
+      // The commit reports a failure; without a commit it does not matter.
+      read.catch(() => {});
+      blobReads.push(read);
+    }
+    return bytes;
   }
 
   #write(value: unknown): void {
@@ -92,33 +119,54 @@ class V8Writer {
       this.#out.varint(known);
       return;
     }
-    // A view follows its memory, which has the number before.
-    if (ArrayBuffer.isView(value)) this.#object(value.buffer);
+    if (ArrayBuffer.isView(value)) return this.#view(value);
     this.#ids.set(value, this.#ids.size);
     if (Array.isArray(value)) return this.#array(value);
-    if (ArrayBuffer.isView(value)) return this.#view(value);
-    if (value instanceof ArrayBuffer) {
-      this.#tag(TAG.arrayBuffer);
-      this.#out.bytes(new Uint8Array(value));
-    } else if (value instanceof Date) this.#double(TAG.date, value.getTime());
-    else if (value instanceof Map) this.#members(TAG.map, TAG.endMap, [...value].flat(1));
-    else if (value instanceof Set) this.#members(TAG.set, TAG.endSet, [...value]);
-    else if (value instanceof RegExp) this.#regExp(value);
-    else if (value instanceof Error) this.#error(value);
-    else if (value instanceof Boolean) this.#tag(value.valueOf() ? TAG.trueObject : TAG.falseObject);
-    else if (value instanceof Number) this.#double(TAG.numberObject, value.valueOf());
-    else if (value instanceof BigInt) this.#bigInt(TAG.bigIntObject, value.valueOf());
-    else if (value instanceof String) {
+    const prototype = Object.getPrototypeOf(value);
+    if (prototype === Object.prototype || prototype === null) return this.#record(value);
+    const host = toHostRecord(value, (blob) => {
+      const placeholder = new ArrayBuffer(checkValueSize(blob.size));
+      this.#blobs.set(placeholder, { blob, at: 0 });
+      return placeholder;
+    });
+    if (host === undefined) return this.#instance(value);
+    this.#tag(host.type === "InlineBlob" ? TAG.inlineBlob : TAG.hostObject);
+    this.#out.varint(DENO_HOST_OBJECT);
+    this.#object(host);
+  }
+
+  #instance(value: object): void {
+    if (is(value, ArrayBuffer, "ArrayBuffer")) this.#buffer(value);
+    else if (is(value, Date, "Date")) this.#double(TAG.date, value.getTime());
+    else if (is(value, Map, "Map")) this.#members(TAG.map, TAG.endMap, [...value].flat(1));
+    else if (is(value, Set, "Set")) this.#members(TAG.set, TAG.endSet, [...value]);
+    else if (is(value, RegExp, "RegExp")) this.#regExp(value);
+    else if (is(value, Error, "Error")) this.#error(value);
+    else if (is(value, Boolean, "Boolean")) this.#tag(value.valueOf() ? TAG.trueObject : TAG.falseObject);
+    else if (is(value, Number, "Number")) this.#double(TAG.numberObject, value.valueOf());
+    else if (is(value, BigInt, "BigInt")) this.#bigInt(TAG.bigIntObject, value.valueOf());
+    else if (is(value, String, "String")) {
       this.#tag(TAG.stringObject);
       this.#string(value.valueOf());
-    } else if (Object.prototype.toString.call(value) !== "[object Object]" && hasOwnClass(value)) {
-      refuse(value);
-    } else {
-      this.#tag(TAG.object);
-      const count = this.#properties(value, Object.keys(value));
-      this.#tag(TAG.endObject);
-      this.#out.varint(count);
-    }
+    } else if (isOpaque(value)) refuse(value);
+    else this.#record(value);
+  }
+
+  #record(value: object): void {
+    this.#tag(TAG.object);
+    const count = this.#properties(value, Object.keys(value));
+    this.#tag(TAG.endObject);
+    this.#out.varint(count);
+  }
+
+  #buffer(value: ArrayBuffer): void {
+    const contents = new Uint8Array(value);
+    this.#tag(value.resizable ? TAG.resizableArrayBuffer : TAG.arrayBuffer);
+    this.#out.varint(contents.length);
+    if (value.resizable) this.#out.varint(value.maxByteLength);
+    const reserved = this.#blobs.get(value);
+    if (reserved !== undefined) reserved.at = this.#out.length;
+    this.#out.raw(contents);
   }
 
   #array(value: readonly unknown[]): void {
@@ -152,14 +200,17 @@ class V8Writer {
   }
 
   #view(value: ArrayBufferView): void {
-    // Of a subclass, such as those of Node, the memory is what counts.
-    for (const [letter, { make }] of VIEW_KINDS) {
-      if (!(value instanceof make)) continue;
-      this.#tag(TAG.arrayBufferView);
-      this.#out.varint(letter).varint(value.byteOffset).varint(value.byteLength).varint(0);
-      return;
-    }
-    refuse(value);
+    const [letter] = [...VIEW_KINDS].find(([, { make }]) => is(value, make, make.name)) ?? refuse(value);
+    // A Buffer is a slice of a pool that holds unrelated data.
+    const { buffer, byteOffset, byteLength } = "readUInt8" in value
+      ? new Uint8Array(new Uint8Array(value.buffer, value.byteOffset, value.byteLength))
+      : value;
+    // A view follows its memory, which has the number before.
+    this.#object(buffer);
+    this.#ids.set(value, this.#ids.size);
+    this.#tag(TAG.arrayBufferView);
+    const flags = "resizable" in buffer && buffer.resizable ? VIEW_FLAG.isResizable : 0;
+    this.#out.varint(letter).varint(byteOffset).varint(byteLength).varint(flags);
   }
 
   #regExp(value: RegExp): void {
@@ -177,27 +228,26 @@ class V8Writer {
       this.#tag(ERROR_TAG.message);
       this.#string(String(value.message));
     }
-    if (Object.hasOwn(value, "cause")) {
-      this.#tag(ERROR_TAG.cause);
-      this.#write(value.cause);
-    }
     if (typeof value.stack === "string") {
       this.#tag(ERROR_TAG.stack);
       this.#string(value.stack);
+    }
+    if (Object.hasOwn(value, "cause")) {
+      this.#tag(ERROR_TAG.cause);
+      this.#write(value.cause);
     }
     this.#tag(ERROR_TAG.end);
   }
 }
 
-/** An object may call itself what it wants; one of the engine or the runtime has a class without a source. */
-function hasOwnClass(value: object): boolean {
-  const { constructor } = value;
-  return typeof constructor === "function" &&
-    /\{\s*\[native code\]\s*\}$/.test(Function.prototype.toString.call(constructor));
+/** The tag identifies built-ins of other realms; the prototype identifies subclasses that have their own tag. */
+function is<T>(value: unknown, { prototype }: { readonly prototype: T }, tag: string): value is T {
+  return Object.prototype.isPrototypeOf.call(prototype, value as object) ||
+    Object.prototype.toString.call(value) === `[object ${tag}]`;
 }
 
 function refuse(value: unknown): never {
-  throw new TypeError(`Cannot store ${nameOf(value)}: expected what structuredClone() takes`);
+  throw new TypeError(`Value is not serializable: it contains ${nameOf(value)}`);
 }
 
 const HEADER = Uint8Array.of(TAG.version, V8_VERSION);

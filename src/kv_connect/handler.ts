@@ -7,6 +7,7 @@ import { concatBytes, joinBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
 import { type KeyInput, nameOf, toBytes, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import type { Client } from "../client/client.ts";
+import { internalsOf } from "../client/internals.ts";
 import { type ErrorKind, TikvError } from "../errors.ts";
 import { statesOf } from "../kv/changes.ts";
 import { DEFAULT_PREFIX } from "../kv/kv.ts";
@@ -26,8 +27,7 @@ import {
 /** Options of {@linkcode createKvHandler}. */
 export interface KvHandlerOptions {
   /**
-   * What clients have to show, `DENO_KV_ACCESS_TOKEN` of their environment. Of several each is taken, so that one can
-   * be replaced by another.
+   * The token that clients send, from their `DENO_KV_ACCESS_TOKEN`. Pass several to rotate it.
    */
   readonly accessToken: string | readonly string[];
   /** As in `openKv()`. @default {"kv/"} */
@@ -35,8 +35,8 @@ export interface KvHandlerOptions {
 }
 
 /**
- * Makes the answers of a KV Connect server, for a server of your own: the runtime's, or a route of a framework. That
- * server has to speak HTTP/2 without TLS, or be behind one that has TLS. {@linkcode serveKv} has all of it.
+ * Creates a KV Connect request handler for your own HTTP server or framework route. That server must support
+ * cleartext HTTP/2 or be behind a TLS proxy. {@linkcode serveKv} is a complete server.
  */
 export function createKvHandler(
   client: Client,
@@ -56,6 +56,7 @@ export function createKvHandler(
     } catch (error) {
       if (error instanceof Refusal) return error.response();
       if (error instanceof TypeError || error instanceof RangeError) return textResponse(400, error.message);
+      internalsOf(client).warn("A KV Connect request failed", error);
       if (!TikvError.is(error)) throw error;
       // Whoever gets a 503 sends the same again, which a write that may have happened must not meet.
       return textResponse(FINAL.has(error.kind) ? 400 : 503, error.message);
@@ -106,11 +107,11 @@ async function answer(plan: Plan, request: Request): Promise<Response> {
   if (method === undefined) return await metadata(plan, { request, pathname, token });
   const version = request.headers.get("x-denokv-version");
   if (version !== "2" && version !== "3") {
-    throw new Refusal(400, `Cannot speak version "${version}" of the protocol: expected 2 or 3`);
+    throw new Refusal(400, `Unsupported protocol version "${version}": expected 2 or 3`);
   }
   const databaseId = request.headers.get("x-denokv-database-id");
   if (databaseId !== plan.databaseId) {
-    throw new Refusal(400, `Cannot use the database "${databaseId}": this is "${plan.databaseId}"`);
+    throw new Refusal(400, `Unknown database "${databaseId}": this server has "${plan.databaseId}"`);
   }
   const body = await bodyOf(request);
   switch (method) {
@@ -120,14 +121,14 @@ async function answer(plan: Plan, request: Request): Promise<Response> {
     case "atomic_write": {
       const { messages, ...write } = readAtomicWrite(body);
       if (messages > 0) {
-        throw new Refusal(400, "Cannot send the message: the protocol has no way to receive it");
+        throw new Refusal(400, "Queues are not supported over KV Connect: the protocol cannot dequeue");
       }
       return protobufResponse(writeAtomicWriteOutput(await plan.store.write(write)));
     }
     case "watch":
       return watch(plan, readWatch(body), request.signal);
     default:
-      throw new Refusal(404, `Cannot find the method "${method}"`);
+      throw new Refusal(404, `Unknown method "${method}"`);
   }
 }
 
@@ -137,16 +138,16 @@ function authorize(
   { method, headers }: Pick<Request, "method" | "headers">,
 ): string {
   if (method !== "POST") {
-    throw new Refusal(404, "Cannot find this: every call of the protocol is a POST");
+    throw new Refusal(404, "Not found: KV Connect uses POST only");
   }
   const shown = /^bearer (.+)$/i.exec(headers.get("authorization") ?? "")?.[1];
   if (shown === undefined) {
-    throw new Refusal(401, 'Cannot let you in: expected "authorization: Bearer" and a token');
+    throw new Refusal(401, 'Missing access token: expected "authorization: Bearer" and a token');
   }
   const bytes = utf8Encode(shown.toWellFormed());
   // All are compared to their end: the time says nothing of them.
   if (tokens.map((token) => isSame(token, bytes)).includes(true)) return shown;
-  throw new Refusal(401, "Cannot let you in: the token is none of this database");
+  throw new Refusal(401, "Invalid access token");
 }
 
 function isSame(token: Uint8Array, shown: Uint8Array): boolean {
@@ -163,7 +164,7 @@ async function bodyOf(request: Request): Promise<Uint8Array> {
   for await (const part of request.body ?? []) {
     length += part.length;
     if (length > MOST_BODY_BYTES) {
-      throw new Refusal(413, `Cannot read the body: expected at most ${MOST_BODY_BYTES} bytes`);
+      throw new Refusal(413, `Request body too large: expected at most ${MOST_BODY_BYTES} bytes`);
     }
     parts.push(part);
   }
@@ -180,13 +181,13 @@ async function metadata(
   },
 ): Promise<Response> {
   const type = request.headers.get("content-type") ?? "";
-  if (!type.startsWith("application/json")) throw new Refusal(404, `Cannot find "${pathname}"`);
+  if (!type.startsWith("application/json")) throw new Refusal(404, `Not found: "${pathname}"`);
   const wanted = supportedVersions(utf8Decode(await bodyOf(request)));
   const version = [3, 2].find((one) => wanted.includes(one));
   if (version === undefined) {
     throw new Refusal(
       400,
-      `Cannot agree upon a version: you speak ${wanted.join() || "none"}, expected 2 or 3`,
+      `No common protocol version: the client supports ${wanted.join() || "none"}, expected 2 or 3`,
     );
   }
   const body = JSON.stringify({
@@ -253,13 +254,13 @@ function textResponse(status: number, text: string): Response {
 
 function tokensOf(accessToken: unknown): readonly Uint8Array[] {
   const tokens = Array.isArray(accessToken) ? accessToken : [accessToken];
-  if (tokens.length === 0) throw new RangeError('Cannot serve the database without an "accessToken"');
+  if (tokens.length === 0) throw new RangeError('At least one "accessToken" is required');
   return tokens.map((token) => {
     if (typeof token !== "string") {
-      throw new TypeError(`Cannot use ${nameOf(token)} as "accessToken": expected a string`);
+      throw new TypeError(`"accessToken" must be a string: received ${nameOf(token)}`);
     }
     if (isAccessToken(token)) return utf8Encode(token);
-    throw new RangeError(`Cannot use the "accessToken": expected ${TOKEN_FORM}`);
+    throw new RangeError(`Invalid "accessToken": expected ${TOKEN_FORM}`);
   });
 }
 

@@ -121,7 +121,7 @@ function readCheck(reader: Reader): Check {
   if (versionstamp === undefined || versionstamp.length === 0) return { key, versionstamp: undefined };
   if (versionstamp.length === STAMP_BYTES) return { key, versionstamp };
   throw new RangeError(
-    `Cannot check a versionstamp of ${versionstamp.length} bytes: expected ${STAMP_BYTES}`,
+    `Invalid versionstamp of ${versionstamp.length} bytes: expected ${STAMP_BYTES}`,
   );
 }
 
@@ -142,16 +142,16 @@ function readMutation(reader: Reader): Mutation {
     [bytesField(6)]: () => most = reader.ownBytes(),
     [varintField(7)]: () => isClamped = reader.bool(),
   });
-  if (key.length === 0) throw new RangeError("Cannot write an entry without a key");
+  if (key.length === 0) throw new RangeError("Key cannot be empty");
   if (type === MUTATION.delete) return { type: "delete", key };
   const name = MUTATION_NAMES.get(type);
   if (name === undefined || value === undefined) {
     throw new RangeError(
-      `Cannot do a mutation of type ${type}${value === undefined ? " without a value" : ""}`,
+      `Invalid mutation of type ${type}${value === undefined ? " without a value" : ""}`,
     );
   }
   if (name !== "set") return { type: name, key, value, least, most, isClamped };
-  if (expiresAtMs < -1n) throw new RangeError(`Cannot write an entry that expires at ${expiresAtMs}`);
+  if (expiresAtMs < -1n) throw new RangeError(`Invalid expiry time ${expiresAtMs}`);
   const expiry = expiresAtMs > 0n ? { expiresAtMs: Number(expiresAtMs) } : undefined;
   return { type: name, key, value, expiry, isStamped: type === MUTATION.setStamped };
 }
@@ -164,10 +164,10 @@ function readValue(reader: Reader): KvData {
     [varintField(2)]: () => encoding = reader.varint32(),
   });
   if (!(encoding >= ENCODING.v8 && encoding <= ENCODING.bytes)) {
-    throw new RangeError(`Cannot store a value with the encoding ${encoding}: expected 1, 2 or 3`);
+    throw new RangeError(`Unknown value encoding ${encoding}: expected 1, 2 or 3`);
   }
   if (encoding === ENCODING.u64 && data.length !== 8) {
-    throw new RangeError(`Cannot store an integer of ${data.length} bytes: expected 8`);
+    throw new RangeError(`Invalid KvU64 of ${data.length} bytes: expected 8`);
   }
   return { encoding, data };
 }

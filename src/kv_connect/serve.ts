@@ -10,9 +10,9 @@ import { createKvGuard, createKvHandler, type KvHandlerOptions, MOST_BODY_BYTES 
 
 /** Options of {@linkcode serveKv}. */
 export interface ServeKvOptions extends KvHandlerOptions {
-  /** The address to listen at. @default {"127.0.0.1"} this machine only */
+  /** The address to listen on. @default {"127.0.0.1"} this machine only */
   readonly host?: string | undefined;
-  /** 0 takes a free one. @default {4512} */
+  /** The port; 0 picks a free one. @default {4512} */
   readonly port?: number | undefined;
   /** A certificate, for `https`. */
   readonly tls?: ListenTlsOptions | undefined;
@@ -20,20 +20,19 @@ export interface ServeKvOptions extends KvHandlerOptions {
   readonly sweepEveryMs?: number | undefined;
 }
 
-/** A KV Connect server that runs. */
+/** A running KV Connect server. */
 export interface KvServer extends AsyncDisposable {
-  /** What `Deno.openKv()` is called with on this machine. */
+  /** The URL for `Deno.openKv()` on this machine. */
   readonly url: string;
   /**
-   * Takes no more requests, answers those that it has, and ends. Clients go on with another server, or with this one
-   * when it is back.
+   * Stops accepting requests and finishes those in flight. Clients retry on another server, or after a restart.
    */
   close(options?: { readonly timeoutMs?: number | undefined }): Promise<void>;
 }
 
 /**
  * Serves a KV database to `Deno.openKv("http://…")` and to `@deno/kv`. It keeps no state: run as many as you like for
- * one database, behind any load balancer. The client stays the caller's.
+ * one database, behind any load balancer. It does not own the client.
  *
  * @example Serve it, and read through it
  * ```ts

@@ -83,6 +83,45 @@ export function kvSuite(backend: Backend): void {
     },
   );
 
+  contract(
+    backend,
+    "concurrent KV writes to one key apply in call order, each with its own result",
+    {},
+    async ({ client, prefix }) => {
+      using kv = open(client, prefix);
+      const add = () => kv.atomic().sum(["n"], 1n).set(["log", kv.commitVersionstamp()], 0).commit();
+      const before = [add(), add()];
+      const stale = kv.atomic().check({ key: ["n"], versionstamp: null }).delete(["n"]).commit();
+      const invalid = assert.rejects(kv.atomic().set(["n"], "text").sum(["n"], 1n).commit(), TypeError);
+      const stamps = (await Promise.all([...before, add(), add()])).map((each) =>
+        each.ok && each.versionstamp
+      );
+      await invalid;
+      assert.deepEqual(await stale, { ok: false });
+      assert.deepEqual(await keysOf(kv, ["log"]), stamps.map((stamp) => ["log", stamp]));
+      assert.deepEqual(await kv.get(["n"]), { key: ["n"], value: new KvU64(4n), versionstamp: stamps[3] });
+    },
+  );
+
+  contract(
+    backend,
+    "a KV check for a missing key passes once across clients",
+    { hasRivals: true },
+    async ({ client, prefix, connect }) => {
+      using one = open(client, prefix);
+      using other = open(await connect(), prefix);
+      const claim = async (kv: Kv, who: number): Promise<boolean> =>
+        (await kv.atomic().check({ key: ["seat"], versionstamp: null }).set(["seat"], who).set(["by", who], 0)
+          .commit()).ok;
+      const won = await Promise.all([one, other].map(claim));
+      assert.equal(await claim(one, 2), false);
+      assert.deepEqual(won.toSorted(), [false, true]);
+      assert.deepEqual(await keysOf(one, ["by"]), [["by", won.indexOf(true)]]);
+      await other.delete(["seat"]);
+      assert.equal(await claim(one, 3), true);
+    },
+  );
+
   contract(backend, "entries of a KV database expire", {}, async ({ client, prefix }) => {
     using kv = open(client, prefix);
     await kv.set(["a"], 1, { expireIn: 200 });
@@ -138,18 +177,18 @@ export function kvSuite(backend: Backend): void {
 
   contract(backend, "what is too large or of the wrong type is refused", {}, async ({ client, prefix }) => {
     const kv = open(client, prefix);
-    await assert.rejects(kv.set(["a".repeat(2_048)], 1), RangeError);
-    await assert.rejects(kv.set(["a"], new Uint8Array(65_537)), RangeError);
-    await assert.rejects(kv.getMany(Array.from({ length: 11 }, (_, i) => [i])), RangeError);
+    await assert.rejects(kv.set(["a".repeat(2_048)], 1), TypeError);
+    await assert.rejects(kv.set(["a"], new Uint8Array(65_537)), TypeError);
+    await assert.rejects(kv.getMany(Array.from({ length: 11 }, (_, i) => [i])), TypeError);
     await assert.rejects(kv.set([], 1), TypeError);
     await assert.rejects(kv.set([null as never], 1), TypeError);
     await assert.rejects(kv.set(["a"], () => 1), TypeError);
-    await assert.rejects(kv.set(["a"], 1, { expireIn: 0 }), RangeError);
+    await assert.rejects(kv.set(["a"], 1, { expireIn: -1 }), TypeError);
     await kv.set(["a"], "text");
     await assert.rejects(kv.atomic().set(["b"], 1).sum(["a"], 1n).commit(), TypeError);
     assert.equal((await kv.get(["b"])).value, null);
     assert.throws(() => kv.atomic().sum(["a"], -1n), RangeError);
-    assert.throws(() => kv.list({ prefix: ["a"], start: ["b"] }), TypeError);
+    await assert.rejects(kv.list({ prefix: ["a"], start: ["b"] }).next(), TypeError);
     kv.close();
     await assert.rejects(kv.get(["a"]), /closed/);
   });

@@ -8,7 +8,6 @@ import { calculate } from "../../../src/kv/calculate.ts";
 import { KvU64, openKv } from "../../../src/kv/mod.ts";
 import { packU64, packValue, unpackValue } from "../../../src/kv/row.ts";
 import { Playground } from "../../../src/playground/mod.ts";
-import { until } from "../../helpers/until.ts";
 
 /** A client whose first commit is told to be in doubt, after it has happened or instead of that. */
 function doubtful(client: Client, fate: WriteFate["state"]): Client {
@@ -54,11 +53,11 @@ test("who watches sees the last state of entries", async () => {
   const next = reader.read();
   await kv.atomic().set(["a"], 1).set(["b"], "x").commit();
   assert.deepEqual((await next).value?.map(({ value }) => value), [1, "x"]);
-  // Behind the time in which it is read often, the change feed tells.
+  // Another client's write is not announced locally.
   const late = reader.read();
-  const began = performance.now();
-  await until(() => performance.now() - began > 1_200, "that time is over");
-  await kv.delete(["a"]);
+  await using second = await connect(cluster);
+  using remote = openKv(second, { sweepEveryMs: 0 });
+  await remote.delete(["a"]);
   assert.deepEqual((await late).value?.map(({ value }) => value), [null, "x"]);
   await reader.cancel();
   // Where stores have no feed, it is read all the time.
@@ -115,5 +114,5 @@ test("a key with its versionstamp is no longer than one that can be read", async
   await write(2_048 - 22);
   const [entry] = await Array.fromAsync(kv.list({ prefix: [] }));
   assert.equal((await kv.get(entry?.key ?? [])).value, 1);
-  await assert.rejects(write(2_048 - 21), RangeError);
+  await assert.rejects(write(2_048 - 21), TypeError);
 });

@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+// Applies a batch of atomic writes in one transaction, as if each had been committed on its own, in order.
+
+import { equalBytes } from "../bytes/compare.ts";
+import { concatBytes } from "../bytes/concat.ts";
+import { KeyMap } from "../bytes/key_map.ts";
+import { utf8Encode } from "../bytes/utf8.ts";
+import type { ExpiryOptions } from "../expiry/types.ts";
+import type { Transaction } from "../txn/transaction/api.ts";
+import type { Timestamp } from "../types.ts";
+import { calculate } from "./calculate.ts";
+import type { AtomicWrite, Check, Mutation } from "./request.ts";
+import { type KvEntries, type KvRow, stampText, versionstampOf } from "./row.ts";
+import type { MessageQueue } from "./queue.ts";
+
+/** A write in the queue. The writes of a batch belong to one database. */
+export interface QueuedWrite {
+  readonly store: {
+    readonly entries: KvEntries;
+    readonly queue: MessageQueue;
+    storedKey(key: Uint8Array): Uint8Array;
+  };
+  readonly write: AtomicWrite;
+  readonly bytes: number;
+  /** Whether its checks were left to a prewrite once. Later attempts read the keys. */
+  hasTriedInsert: boolean;
+}
+
+/** The stamp of an applied write, the error of an invalid one, or neither if a check failed. */
+export interface WriteOutcome {
+  readonly stamp?: Timestamp | undefined;
+  readonly error?: unknown;
+}
+
+interface Change {
+  /** Undefined for a delete. */
+  readonly row?: KvRow | undefined;
+  readonly expiry?: ExpiryOptions | undefined;
+}
+
+/** Applies the writes. `timestamp` returns a new timestamp from PD. */
+export async function applyWrites(
+  txn: Transaction,
+  batch: readonly QueuedWrite[],
+  timestamp: () => Promise<Timestamp>,
+): Promise<WriteOutcome[]> {
+  const [first, ...others] = batch;
+  if (first === undefined) return [];
+  const { store } = first;
+  const entries = store.entries.in(txn);
+  const isInsert = others.length === 0 && !first.hasTriedInsert && isPureInsert(first.write);
+  first.hasTriedInsert = true;
+  const needed = batch.flatMap(({ write }) => [...write.checks, ...write.mutations.filter(isCalculation)]);
+  const read = new KeyMap(needed.map(({ key }) => [key, store.storedKey(key)]));
+  // Every write needs its own versionstamp. These lie between the start and the commit timestamp, so the stamps of a
+  // key keep increasing. The client fetches them from PD in one batch.
+  const [found, later] = await Promise.all([
+    isInsert || read.size === 0 ? [] : entries.batchGet(read.keys()),
+    Promise.all(others.map(timestamp)),
+    Promise.all(batch.flatMap(({ write }) => write.blobReads ?? [])),
+  ]);
+  const stamps = [txn.startTs, ...later.sort((a, b) => a < b ? -1 : 1)];
+  const rows = new KeyMap<KvRow | undefined>(found);
+  const changes = new KeyMap<Change>();
+  const outcomes = batch.map(({ write }, i): WriteOutcome => {
+    const stamp = stamps[i] as Timestamp;
+    if (!write.checks.every((check) => holds(check, rows.get(check.key)))) return {};
+    try {
+      for (const [key, change] of changesOf(write.mutations, { rows, stamp })) {
+        changes.set(key, change);
+        rows.set(key, change.expiry?.ttlMs === 0 ? undefined : change.row);
+      }
+    } catch (error) {
+      return { error };
+    }
+    store.queue.add(txn, write.enqueues, stamp);
+    return { stamp };
+  });
+  // The put below replaces the placeholder, and the key stays an insert.
+  if (isInsert) { for (const key of read.values()) txn.insert(key, PLACEHOLDER); }
+  for (const [key, { row, expiry }] of changes) {
+    if (row === undefined) entries.delete(key);
+    else entries.put(key, row, expiry);
+  }
+  // Without these locks, snapshot isolation would allow write skew.
+  const onlyRead = [...read].filter(([key]) => !changes.has(key)).map(([, stored]) => stored);
+  if (onlyRead.length > 0 && txn.keyCount > 0) await txn.lock(onlyRead);
+  return outcomes;
+}
+
+/** Whether the store can verify all checks at prewrite, which saves the read. */
+function isPureInsert({ checks, mutations }: AtomicWrite): boolean {
+  return mutations.every((each) => each.type === "set" && each.isStamped !== true) &&
+    checks.every(({ key, versionstamp }) =>
+      versionstamp === undefined && mutations.some((each) => equalBytes(each.key, key))
+    );
+}
+
+function holds({ versionstamp }: Check, row: KvRow | undefined): boolean {
+  if (row === undefined || versionstamp === undefined) return row === versionstamp;
+  return equalBytes(versionstampOf(row.stamp), versionstamp);
+}
+
+function changesOf(
+  mutations: readonly Mutation[],
+  { rows, stamp }: { readonly rows: KeyMap<KvRow | undefined>; readonly stamp: bigint },
+): KeyMap<Change> {
+  const changes = new KeyMap<Change>();
+  for (const mutation of mutations) {
+    const { key } = mutation;
+    if (mutation.type === "delete") changes.set(key, {});
+    else if (mutation.type === "set") {
+      const { value, expiry, isStamped } = mutation;
+      changes.set(isStamped === true ? stampedKey(key, stamp) : key, { row: { ...value, stamp }, expiry });
+    } else {
+      const current = changes.has(key) ? changes.get(key)?.row : rows.get(key);
+      changes.set(key, { row: { ...calculate(current, mutation), stamp } });
+    }
+  }
+  return changes;
+}
+
+function isCalculation(mutation: Mutation): boolean {
+  return mutation.type !== "set" && mutation.type !== "delete";
+}
+
+/** The key with the versionstamp as its last part, a string. */
+function stampedKey(key: Uint8Array, stamp: bigint): Uint8Array {
+  return concatBytes(key, Uint8Array.of(STRING), utf8Encode(stampText(stamp)), Uint8Array.of(0));
+}
+
+/** How a string begins in a key. */
+const STRING = 0x02;
+const PLACEHOLDER = Uint8Array.of(0);

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+// What all KV databases on one client share, so that two handles of a database behave like one.
+
+import type { Client } from "../client/client.ts";
+import { internalsOf } from "../client/internals.ts";
+import { kindOf } from "../errors.ts";
+import type { Snapshot } from "../txn/snapshot/snapshot.ts";
+import { WriteQueue } from "../txn/write_queue.ts";
+import type { Timestamp } from "../types.ts";
+import { applyWrites, type QueuedWrite, type WriteOutcome } from "./apply.ts";
+
+/** The write queue, the listeners for local writes and the last snapshot of a client. */
+export class LocalState {
+  readonly writes: WriteQueue<QueuedWrite, WriteOutcome>;
+  readonly #client: Client;
+  readonly #listeners = new Map<string, Set<(stamp: Timestamp) => void>>();
+  #recent: { readonly ts: Timestamp; readonly atMs: number; readonly generation: number } | undefined;
+  #generation = 0;
+
+  /** The state of a client. */
+  static of(client: Client): LocalState {
+    const state = STATES.get(client) ?? new LocalState(client);
+    STATES.set(client, state);
+    return state;
+  }
+
+  private constructor(client: Client) {
+    this.#client = client;
+    const { draining = client } = internalsOf(client);
+    const timestamp = async (): Promise<Timestamp> =>
+      client.isClosed ? await draining.transaction(({ startTs }) => startTs) : (await client.snapshot()).ts;
+    this.writes = new WriteQueue(client, {
+      draining,
+      // A key that fails an insert may hold an expired entry, so the next attempt reads it.
+      retriesOn: (error) => kindOf(error) === "key-exists",
+      apply: (txn, batch) => applyWrites(txn, batch, timestamp),
+      bytesOf: ({ bytes }) => bytes,
+      isNoOp: ({ stamp }) => stamp === undefined,
+      // Never pessimistic: such a transaction may overwrite what began after it, and stamps would go back.
+      transaction: { mode: "optimistic", maxAttempts: Infinity },
+    });
+  }
+
+  /** Calls the listener after each local write to a topic, until the signal aborts. */
+  subscribe(topic: string, listener: (stamp: Timestamp) => void, signal: AbortSignal): void {
+    if (signal.aborted) return;
+    const listeners = this.#listeners.get(topic) ?? new Set();
+    this.#listeners.set(topic, listeners.add(listener));
+    signal.addEventListener("abort", () => {
+      if (listeners.delete(listener) && listeners.size === 0) this.#listeners.delete(topic);
+    }, { once: true });
+  }
+
+  /** Announces a committed write. */
+  publish(topics: readonly string[], stamp: Timestamp): void {
+    this.#generation++;
+    for (const topic of topics) for (const listener of this.#listeners.get(topic) ?? []) listener(stamp);
+  }
+
+  /** Takes a snapshot. It reuses a timestamp younger than `maxAgeMs`, unless this client has written since. */
+  async snapshot(maxAgeMs: number): Promise<Snapshot> {
+    const [recent, generation] = [this.#recent, this.#generation];
+    const atMs = internalsOf(this.#client).environment.clock.now();
+    if (recent?.generation === generation && atMs - recent.atMs < maxAgeMs) {
+      return await this.#client.snapshot({ ts: recent.ts });
+    }
+    const snapshot = await this.#client.snapshot();
+    this.#recent = { ts: snapshot.ts, atMs, generation };
+    return snapshot;
+  }
+}
+
+const STATES = new WeakMap<Client, LocalState>();

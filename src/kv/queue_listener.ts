@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+// The loop behind `listenQueue()`.
+//
+// Delivered messages leave MVCC tombstones, so a poll starts at a floor below which the queue was seen empty. A
+// message is keyed by the start of its transaction and may commit below that floor. Local writes and the change feed
+// lower the floor for it; without a feed, periodic rescans do.
+
+import type { Clock } from "../async/clock.ts";
+import { type ClientInternals, internalsOf } from "../client/internals.ts";
+import { physicalMsOf } from "../types.ts";
+import { Pause } from "./pause.ts";
+import { type Lease, LEASE_MS, type LeaseAction, type Poll } from "./queue.ts";
+import { following, retrying, type Task } from "./retry.ts";
+import type { KvStore } from "./store.ts";
+
+/** Delivers the messages of a database to a handler, at least once each. */
+export class QueueListener {
+  readonly #store: KvStore;
+  readonly #handler: (payload: Uint8Array) => Promise<void>;
+  readonly #end = new AbortController();
+  readonly #signal: AbortSignal;
+  readonly #clock: Clock;
+  readonly #warn: ClientInternals["warn"];
+  readonly #pause: Pause;
+  readonly #deliveries = new Set<Promise<void>>();
+  readonly #settling = new Set<Promise<void>>();
+  readonly #rescans = RESCANS.map((rescan) => ({ ...rescan, lastAt: -Infinity }));
+  #floorMs = 0;
+  /** Compared with the feed's time as well, because PD's clock can jump ahead of a local timer. */
+  #nextDueMs = Infinity;
+  #lastFeedEventAt = -Infinity;
+  #lastMessageAt: number;
+
+  constructor(store: KvStore, handler: (payload: Uint8Array) => Promise<void>, signal: AbortSignal) {
+    const { warn, environment: { clock } } = internalsOf(store.client);
+    this.#store = store;
+    this.#handler = handler;
+    this.#signal = AbortSignal.any([signal, this.#end.signal]);
+    this.#clock = clock;
+    this.#warn = warn;
+    this.#pause = new Pause(clock);
+    this.#lastMessageAt = clock.now();
+  }
+
+  /** Runs until the signal aborts. Running handlers then get a grace period. */
+  async run(): Promise<void> {
+    const { local, queueTopic } = this.#store;
+    local.subscribe(queueTopic, (stamp) => this.#pollFrom(physicalMsOf(stamp)), this.#signal);
+    const feed = following(this.#task("The change feed of a KV queue"), () => this.#follow());
+    try {
+      while (!this.#signal.aborted) await this.#step();
+    } finally {
+      this.#end.abort();
+      const grace = new Pause(this.#clock);
+      void Promise.all(this.#deliveries).then(() => grace.wake());
+      await grace.wait(GRACE_MS);
+      await Promise.all([feed, ...this.#settling]);
+    }
+  }
+
+  async #follow(): Promise<void> {
+    try {
+      for await (const { atMs, dueMs } of this.#store.queue.events(this.#signal)) {
+        // One full scan covers what was committed before the feed began.
+        if (this.#lastFeedEventAt === -Infinity) this.#pollFrom(0);
+        else if (dueMs < Infinity || atMs >= this.#nextDueMs) this.#pollFrom(dueMs);
+        this.#lastFeedEventAt = this.#clock.now();
+      }
+    } finally {
+      this.#lastFeedEventAt = -Infinity;
+      this.#pause.wake();
+    }
+  }
+
+  #pollFrom(dueMs: number): void {
+    this.#floorMs = Math.min(this.#floorMs, dueMs);
+    this.#pause.wake();
+  }
+
+  get #hasFeed(): boolean {
+    return this.#clock.now() - this.#lastFeedEventAt < FEED_STALL_MS;
+  }
+
+  async #step(): Promise<void> {
+    if (this.#deliveries.size >= MAX_RUNNING) return void await this.#pause.wait(LEASE_MS, this.#signal);
+    // The feed lags by seconds, so a queue that is in use is polled as well.
+    const isIdle = this.#hasFeed && this.#clock.now() - this.#lastMessageAt > ACTIVE_MS;
+    const aheadMs = isIdle ? Infinity : POLL_MS;
+    const poll = await this.#poll(aheadMs);
+    if (poll === undefined) return;
+    this.#nextDueMs = poll.firstDueMs;
+    for (const lease of poll.leases) {
+      this.#lastMessageAt = this.#clock.now();
+      const delivery = this.#deliver(lease).finally(() => {
+        if (this.#deliveries.size >= MAX_RUNNING) this.#pause.wake();
+        this.#deliveries.delete(delivery);
+      });
+      this.#deliveries.add(delivery);
+    }
+    if (poll.leases.length > 0) return;
+    const dueInMs = poll.firstDueMs > poll.nowMs ? poll.firstDueMs - poll.nowMs : LOCKED_MS;
+    const until = this.#clock.now() + Math.min(dueInMs, aheadMs);
+    do {
+      if (await this.#pause.wait(Math.min(until - this.#clock.now(), FEED_STALL_MS / 2), this.#signal)) {
+        return;
+      }
+    } while (this.#hasFeed && this.#clock.now() < until && !this.#signal.aborted);
+  }
+
+  async #poll(aheadMs: number): Promise<Poll | undefined> {
+    let fromMs = this.#floorMs;
+    for (const rescan of this.#hasFeed ? [] : this.#rescans) {
+      if (this.#clock.now() - rescan.lastAt < rescan.everyMs) continue;
+      rescan.lastAt = this.#clock.now();
+      fromMs = Math.max(fromMs - rescan.backMs, 0);
+    }
+    // A write that is announced during the poll lowers it again.
+    this.#floorMs = Infinity;
+    const range = { fromMs, aheadMs, limit: MAX_RUNNING - this.#deliveries.size };
+    const poll = await retrying(this.#task("Polling a KV queue"), () => this.#store.queue.poll(range));
+    if (poll !== undefined) this.#floorMs = Math.min(this.#floorMs, poll.firstDueMs, poll.nowMs - OVERLAP_MS);
+    return poll;
+  }
+
+  async #deliver(lease: Lease): Promise<void> {
+    if (this.#signal.aborted) return await this.#settle(lease, "release");
+    if (lease.message.isLeased === true) {
+      this.#warn(
+        "The lease of a KV queue message expired before its handler finished; the attempt counts as failed",
+      );
+      return await this.#settle(lease, "fail");
+    }
+    const finished = new Pause(this.#clock);
+    const renewing = this.#renew(lease, finished);
+    let action: LeaseAction = "ack";
+    try {
+      await this.#handler(lease.message.payload);
+    } catch (error) {
+      action = "fail";
+      this.#warn(`A KV queue handler threw; retries left: ${lease.message.backoffMs.length}`, error);
+    }
+    finished.wake();
+    await renewing;
+    await this.#settle(lease, action);
+  }
+
+  async #renew(lease: Lease, finished: Pause): Promise<void> {
+    while (!await finished.wait(LEASE_MS / 3, this.#signal) && !this.#signal.aborted) {
+      await this.#settle(lease, "renew");
+    }
+  }
+
+  async #settle(lease: Lease, action: LeaseAction): Promise<void> {
+    const name = `Updating a KV queue message (${action})`;
+    const update = (): Promise<void> => this.#store.queue.update(lease, action);
+    const settling = (this.#signal.aborted ? update() : retrying(this.#task(name), update))
+      .catch((error) => this.#warn(`${name} failed; the message may be delivered again`, error));
+    this.#settling.add(settling);
+    await settling;
+    this.#settling.delete(settling);
+  }
+
+  #task(name: string): Task {
+    return { client: this.#store.client, name, signal: this.#signal };
+  }
+}
+
+const MAX_RUNNING = 100;
+const POLL_MS = 250;
+/** The wait when another listener has locked all due messages. */
+const LOCKED_MS = 25;
+/** How long after a message the queue is still polled. */
+const ACTIVE_MS = 5_000;
+const FEED_STALL_MS = 10_000;
+const GRACE_MS = 1_000;
+/** Nearly every transaction commits within this time. */
+const OVERLAP_MS = 1_000;
+/** The first covers three times the default timeout of a write; the second covers any timeout. */
+const RESCANS = [{ everyMs: 5_000, backMs: 60_000 }, { everyMs: 600_000, backMs: Infinity }];

@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+// Watches and queue listeners.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, codec } from "../../../mod.ts";
+import { openKv } from "../../../src/kv/mod.ts";
+import { MessageQueue } from "../../../src/kv/queue.ts";
+import { encodeV8 } from "../../../src/kv/v8_write.ts";
+import { physicalMsOf } from "../../../src/types.ts";
+import { simulate } from "./scene.ts";
+
+/** Buffers a message in the format of earlier releases, and returns the function that commits it. */
+async function prepareMessage(client: Client, value: string): Promise<() => Promise<unknown>> {
+  const txn = await client.begin();
+  txn.sub("queue/kv/", { key: codec.tuple(), value: codec.structured() }).put(
+    [BigInt(physicalMsOf(txn.startTs)), txn.startTs, 0n],
+    { payload: encodeV8(value), keysIfUndelivered: [], backoffMs: [] },
+  );
+  return () => txn.commit();
+}
+
+test("a local write wakes the watches and listeners of every handle", () =>
+  simulate(async ({ kv, client, pass }) => {
+    const seen = new Set<unknown>();
+    const watching = kv.watch([["a"]]).pipeTo(
+      new WritableStream({ write: ([a]) => void seen.add(a?.value) }),
+    );
+    const listening = kv.listenQueue((value) => void seen.add(value));
+    await pass(8_300);
+    using twin = openKv(client, { sweepEveryMs: 0 });
+    await twin.atomic().set(["a"], 1).enqueue(2).commit();
+    await pass(20);
+    assert.deepEqual(seen, new Set([null, 1, 2]));
+    kv.close();
+    await Promise.all([watching, listening]);
+  }));
+
+for (const server of ["store", "PD"]) {
+  test(`watches and listeners outlast and log a ${server} outage`, () =>
+    simulate(async ({ kv, remote, cluster, pass, warnings }) => {
+      const reader = kv.watch([["a"]]).getReader();
+      await reader.read();
+      const next = reader.read();
+      const message = Promise.withResolvers<unknown>();
+      const listening = kv.listenQueue(message.resolve);
+      await (server === "PD" ? cluster.stopPd("pd-1") : cluster.stopStore(1n));
+      await pass(20_000);
+      await (server === "PD" ? cluster.startPd("pd-1") : cluster.startStore(1n));
+      await remote.atomic().set(["a"], 1).enqueue(2).commit();
+      assert.deepEqual([(await next).value?.[0]?.value, await message.promise], [1, 2]);
+      assert.match(warnings.join(), /Reading watched KV keys failed/);
+      assert.match(warnings.join(), /Polling a KV queue failed/);
+      kv.close();
+      await listening;
+    }));
+}
+
+test("an idle listener sends no requests, and still receives late commits and delayed messages", () =>
+  simulate(async ({ kv, remote, client, pass, cost }) => {
+    const seen: unknown[] = [];
+    const listening = kv.listenQueue((value) => void seen.push(value));
+    const commit = await prepareMessage(client, "late");
+    await remote.enqueue("delayed", { delay: 40_000 });
+    await pass(10_000);
+    assert.deepEqual(await cost(() => pass(10_000)), [0, 0]);
+    await commit();
+    await pass(19_000);
+    assert.deepEqual(seen, ["late"]);
+    await pass(2_000);
+    assert.deepEqual(seen, ["late", "delayed"]);
+    kv.close();
+    await listening;
+  }));
+
+test("on stores that a feed could crash, polls find late commits and then skip their tombstones", (t) =>
+  simulate(async ({ kv, client, cluster, pass }) => {
+    const seen: unknown[] = [];
+    const listening = kv.listenQueue((value) => void seen.push(value));
+    const commit = await prepareMessage(client, "late");
+    await pass(3_000);
+    await commit();
+    await pass(6_000);
+    assert.deepEqual(seen, ["late"]);
+    const deliveredMs = physicalMsOf(await client.pd.timestamp());
+    cluster.jumpTso(120_000);
+    await pass(500);
+    const { mock } = t.mock.method(MessageQueue.prototype, "poll");
+    await pass(6_000);
+    const starts = mock.calls.map((call) => call.arguments[0].fromMs);
+    mock.restore();
+    assert.ok(starts.length > 0 && Math.min(...starts) > deliveredMs + 15_000);
+    kv.close();
+    await listening;
+  }, { storeVersion: "8.5.1" }));
+
+test("a message whose listeners never finish follows its backoff schedule", () =>
+  simulate(async ({ kv, client, pass }) => {
+    await kv.enqueue("poison", { backoffSchedule: [1], keysIfUndelivered: [["dead"]] });
+    let deliveries = 0;
+    for (let worker = 0; worker < 4; worker++) {
+      const own = openKv(client, { sweepEveryMs: 0 });
+      const listening = own.listenQueue(() => new Promise(() => deliveries++));
+      await pass(500);
+      own.close();
+      await listening;
+      await pass(16_000);
+    }
+    assert.deepEqual([deliveries, (await kv.get(["dead"])).value], [2, "poison"]);
+  }));
+
+test("a slow handler keeps its lease, and its exception is logged", () =>
+  simulate(async ({ kv, pass, warnings }) => {
+    let deliveries = 0;
+    const listening = kv.listenQueue(async () => {
+      if (++deliveries > 1) return;
+      await pass(25_000);
+      throw new Error("failed");
+    });
+    await kv.enqueue("slow");
+    await pass(24_000);
+    assert.equal(deliveries, 1);
+    await pass(2_000);
+    assert.deepEqual([deliveries, warnings], [2, ["A KV queue handler threw; retries left: 5"]]);
+    kv.close();
+    await listening;
+  }));
+
+test("a listener that closes during a poll uses up no attempt", () =>
+  simulate(async ({ kv, remote }) => {
+    await kv.enqueue("once", { backoffSchedule: [] });
+    const closing = kv.listenQueue(() => assert.fail("delivered after close()"));
+    kv.close();
+    await closing;
+    const seen: unknown[] = [];
+    await remote.listenQueue((value) => (seen.push(value), remote.close()));
+    assert.deepEqual(seen, ["once"]);
+  }));

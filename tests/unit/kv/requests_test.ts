@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+// Request counts, and merged writes under failures.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, UndeterminedError } from "../../../mod.ts";
+import { KvU64, openKv } from "../../../src/kv/mod.ts";
+import { fault } from "../../../src/playground/mod.ts";
+import { simulate } from "./scene.ts";
+
+function hundred<T>(call: (i: number) => Promise<T>): Promise<T[]> {
+  return Promise.all(Array.from({ length: 100 }, (_, i) => call(i)));
+}
+
+test("100 concurrent writes to one key take two transactions", () =>
+  simulate(async ({ kv, client, cost }) => {
+    using twin = openKv(client, { sweepEveryMs: 0 });
+    const requests = async (call: (i: number) => Promise<unknown>) => (await cost(() => hundred(call)))[1];
+    assert.equal(await requests((i) => (i % 2 ? kv : twin).atomic().sum(["n"], 1n).commit()), 4);
+    assert.equal(await requests((i) => kv.set(["last"], i)), 2);
+    const [n, last] = await kv.getMany([["n"], ["last"]]);
+    assert.deepEqual([n.value, last.value], [new KvU64(100n), 99]);
+    assert.equal(await requests((i) => kv.atomic().check(n).set(["other", i], i).commit()), 4);
+  }));
+
+test("inserts, lists and eventual reads take one store request", () =>
+  simulate(async ({ kv, remote, cost, pass }) => {
+    const fill = kv.atomic();
+    for (let i = 0; i < 600; i++) fill.set([i], i);
+    await fill.commit();
+    await pass(100);
+    const insert = kv.atomic().check({ key: ["a"], versionstamp: null }).set(["a"], 1);
+    assert.deepEqual(await cost(() => insert.commit()), [2, 1]);
+    assert.deepEqual(await cost(() => Array.fromAsync(kv.list({ prefix: [] }, { limit: 500 }))), [1, 1]);
+    const eventual = async () => (await kv.getMany([["a"], [1]], { consistency: "eventual" }))[0].value;
+    assert.deepEqual(await cost(eventual), [0, 1]);
+    await kv.set(["a"], 2);
+    assert.equal(await eventual(), 2);
+    await remote.set(["a"], 3);
+    assert.equal((await kv.getMany([["a"], [1]]))[0].value, 3);
+    await remote.set(["a"], 4);
+    await pass(1_000);
+    assert.equal(await eventual(), 4);
+  }));
+
+for (const loss of ["dropReply", "dropRequest"] as const) {
+  test(`merged writes and inserts apply once when their commit is undetermined (${loss})`, () =>
+    simulate(async ({ kv, cluster }) => {
+      const lose = () => cluster.faults.add({ method: "KvPrewrite", times: 4 }, fault[loss]());
+      const first = kv.set(["n"], new KvU64(0n)).then(lose);
+      const results = await hundred(() => kv.atomic().sum(["n"], 1n).commit());
+      (await first).remove();
+      const stamps = results.map((each) => each.ok && each.versionstamp);
+      assert.deepEqual([...new Set(stamps)].sort(), stamps);
+      assert.deepEqual(await kv.get(["n"]), { key: ["n"], value: new KvU64(100n), versionstamp: stamps[99] });
+      lose();
+      assert.ok((await kv.atomic().check({ key: ["a"], versionstamp: null }).set(["a"], 1).commit()).ok);
+    }));
+}
+
+test("an unresolvable commit is undetermined only for the writes that it contains", () =>
+  simulate(async ({ client }) => {
+    let state = "unknown";
+    const transaction: Client["transaction"] = async (body, options) => {
+      await client.transaction(body, options);
+      // As thrown by another copy of the package, after a hot reload.
+      const error = Object.setPrototypeOf(new UndeterminedError("No response"), Error.prototype);
+      throw Object.assign(error, { resolve: () => Promise.resolve({ state }) });
+    };
+    using kv = openKv({ transaction, snapshot: (of) => client.snapshot(of) } as Client, { sweepEveryMs: 0 });
+    const claim = () => kv.atomic().check({ key: ["a"], versionstamp: null }).set(["a"], 1).commit();
+    const kinds = [kv.delete(["a"]), claim(), claim()].map((write) => write.catch(({ kind }) => kind));
+    assert.deepEqual(await Promise.all(kinds), ["undetermined", "undetermined", "connection"]);
+    state = "committed";
+    assert.ok((await kv.set(["a"], 2)).ok);
+  }));
+
+test("closing the client commits queued writes and rejects new ones", () =>
+  simulate(async ({ kv, client, remote }) => {
+    const writes = hundred(() => kv.atomic().sum(["n"], 1n).commit());
+    await Promise.all([writes, client.close(), assert.rejects(kv.delete(["n"]), { kind: "closed" })]);
+    assert.deepEqual((await remote.get(["n"])).value, new KvU64(100n));
+  }));
+
+test("a limited list skips expired entries in both directions", () =>
+  simulate(async ({ kv }) => {
+    for (let i = 0; i < 9; i++) await kv.set([i], i, i % 4 === 0 ? {} : { expireIn: 0 });
+    const list = (reverse: boolean) =>
+      Array.fromAsync(kv.list({ prefix: [] }, { limit: 2, reverse }), ({ value }) => value);
+    assert.deepEqual([await list(false), await list(true)], [[0, 4], [8, 4]]);
+  }));
