@@ -21,7 +21,9 @@ test("changes: what was told so far is what a snapshot has, nothing twice and no
       // It does not vanish, as nobody would go on with what it has read.
       const reader = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
       const follower = new Follower(sim, reader, KEYS);
-      const following = follower.run();
+      // Shares the subscriptions of the first, and joins and leaves them at other times.
+      const partial = new Follower(sim, reader, KEYS, { start: "f", end: "n" });
+      const following = Promise.all([follower.run(), partial.run()]);
       const state = { isOver: false };
       const troubling = troubleFeeds(sim, state);
       const collecting = sim.random.int(2) === 0 ? collect(sim, reader, state) : undefined;
@@ -51,7 +53,7 @@ test("changes: what was told so far is what a snapshot has, nothing twice and no
       return async () => {
         sim.cluster.troubleFeeds({});
         const { ts } = await reader.client.snapshot();
-        await follower.reach(ts);
+        await Promise.all([follower.reach(ts), partial.reach(ts)]);
         await following;
         seen.transactions += follower.transactions;
         seen.moments += follower.moments;

@@ -2,6 +2,7 @@
 // A reader of a change feed that compares what it was told with snapshots.
 
 import assert from "node:assert/strict";
+import { tmpdir } from "node:os";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { TikvError } from "../../src/errors.ts";
 import type { FeedTrouble } from "../../src/playground/mod.ts";
@@ -15,6 +16,7 @@ export class Follower {
   readonly #sim: Simulation;
   readonly #reader: SimClient;
   readonly #keys: readonly string[];
+  readonly #range: { readonly start: string; readonly end: string };
   readonly #data = new Map<string, string>();
   readonly #waiting: ((error?: unknown) => void)[] = [];
   #cursor: Timestamp | string | undefined;
@@ -26,10 +28,11 @@ export class Follower {
   readers = 0;
 
   /** @param keys those that are written, besides receipts */
-  constructor(sim: Simulation, reader: SimClient, keys: readonly string[]) {
+  constructor(sim: Simulation, reader: SimClient, keys: readonly string[], range = { start: "", end: "r" }) {
     this.#sim = sim;
     this.#reader = reader;
-    this.#keys = keys;
+    this.#keys = keys.filter((key) => key >= range.start && key < range.end);
+    this.#range = range;
   }
 
   /** Resolves when everything up to a moment was told. */
@@ -83,7 +86,9 @@ export class Follower {
     this.readers++;
     let left = 1 + random.int(30);
     const maxBufferedBytes = random.pick([1, 1_000, 3_000, 8_000, 1_000_000]);
-    const changes = this.#reader.client.changes({ end: "r" }, { since: this.#cursor, maxBufferedBytes });
+    const spillDirectory = this.readers % 2 === 0 ? tmpdir() : undefined;
+    const options = { since: this.#cursor, maxBufferedBytes, spillDirectory };
+    const changes = this.#reader.client.changes(this.#range, options);
     for await (const event of changes) {
       this.#apply(event);
       this.#cursor = event.cursor;
