@@ -31,8 +31,7 @@ test("the cache forgets what was changed", async () => {
     await put(client, "user/ada", '{"name":"Ada"}');
     const program = start();
     await program.waitFor(/name: Ada\n/);
-    // By then it has read the user again, into the cache.
-    await new Promise((resolve) => setTimeout(resolve, 1_000));
+    await program.waitFor(/cache is warm\n/);
     await put(client, "user/ada", '{"name":"Ada Lovelace"}');
     assert.equal(await program.ended, 0, program.output());
     assert.match(program.output(), /name: Ada Lovelace\n$/);
@@ -44,9 +43,10 @@ test("the cache is left alone when nobody tells of changes any more", async () =
     await put(client, "user/ada", '{"name":"Ada"}');
     const program = start();
     await program.waitFor(/name: Ada\n/);
-    await new Promise((resolve) => setTimeout(resolve, 1_000));
-    cluster.troubleFeeds({ freezes: 1 });
-    await new Promise((resolve) => setTimeout(resolve, 200));
+    await program.waitFor(/cache is warm\n/);
+    // The split ends the subscription, and the store rejects the next one.
+    cluster.troubleFeeds({ busy: 1 });
+    await cluster.split("v");
     await put(client, "user/ada", '{"name":"Ada Lovelace"}');
     await program.waitFor(/name: Ada Lovelace\n/);
     cluster.troubleFeeds({});
@@ -83,7 +83,7 @@ test("the outbox sends what was saved, also what came while it was away", async 
 });
 
 /** Reads events until one has data; resolves to them. */
-function listen(port: number, lastId?: string): Promise<string> {
+function listen(port: number, lastId?: string, onCursor?: () => void): Promise<string> {
   return new Promise((resolve, reject) => {
     const headers = lastId === undefined ? {} : { "last-event-id": lastId };
     const call = request({ host: "127.0.0.1", port, headers }, (response) => {
@@ -91,6 +91,7 @@ function listen(port: number, lastId?: string): Promise<string> {
       response.setEncoding("utf8");
       response.on("data", (part: string) => {
         text += part;
+        if (/^id: /m.test(text)) onCursor?.();
         if (!/^data: .*\n\n/m.test(text)) return;
         call.destroy();
         resolve(text);
@@ -106,8 +107,9 @@ test("a browser that comes back gets what it has missed", async () => {
   await withProgram("live.ts", async (client, start) => {
     const program = start();
     const port = Number((await program.waitFor(/port: (\d+)/))[1]);
-    const first = listen(port);
-    await new Promise((resolve) => setTimeout(resolve, 1_000));
+    let isFollowing = false;
+    const first = listen(port, undefined, () => isFollowing = true);
+    await until(() => isFollowing, "the first cursor", 30_000);
     await put(client, "price/tea", "3");
     const text = await first;
     assert.match(text, /data: \[\["tea",3\]\]\n\n/);

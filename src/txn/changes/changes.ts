@@ -20,37 +20,37 @@ import { type ChangesOptions, checkChangesOptions } from "./changes_options.ts";
 import { LazyIterator } from "./lazy_iterator.ts";
 import type { FeedStart } from "./reader.ts";
 
-/** What a transaction has done to one key. */
+/** The change of one key by a transaction. */
 export interface Change<K = Uint8Array, V = Uint8Array> {
   /** The key. */
   readonly key: K;
-  /** Its value from then on; undefined when it was deleted. */
+  /** The new value; undefined for a delete. */
   readonly value: V | undefined;
-  /** Its value before; undefined when there was none. */
+  /** The previous value; undefined if there was none or it was empty. */
   readonly oldValue: V | undefined;
 }
 
-/** A transaction, or the news that there is no other up to a moment. */
+/** A committed transaction or a resolved timestamp. */
 export interface ChangeEvent<K = Uint8Array, V = Uint8Array> {
-  /** A `resolved` moment has no changes: a snapshot at its `ts` has what was told until here, and nothing else. */
+  /** A `resolved` event has no changes: a snapshot at its `ts` contains exactly those delivered so far. */
   readonly kind: "transaction" | "resolved";
-  /** When the transaction was committed, or the moment. */
+  /** The commit timestamp, or the resolved timestamp. */
   readonly ts: Timestamp;
-  /** When the transaction began; undefined for a moment. */
+  /** The transaction's start timestamp; undefined for a `resolved` event. */
   readonly startTs: Timestamp | undefined;
-  /** All that the transaction has changed in the range, in the order of the keys. */
+  /** The transaction's changes within the range, in key order. */
   readonly changes: readonly Change<K, V>[];
-  /** Goes on behind this event, as `since`. Save it when the work for the event is done. */
+  /** Pass it as `since` to resume after this event. Save it once the event is processed. */
   readonly cursor: string;
 }
 
 /**
- * The changes of a range, in the order in which they were committed. Each iteration reads for itself, from
- * `since` on; nothing is sent before.
+ * The changes of a range, in commit order. Each iteration opens its own feed from `since`; no request is
+ * sent before the first read.
  */
 export interface Changes<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends AsyncIterable<ChangeEvent<KeyOut<K>, ValueOut<V>>> {
-  /** Only changes of keys that begin with `prefix`, with codecs of its own. Keys come out without the prefix. */
+  /** Narrows the feed to `prefix`, optionally with other codecs. Returned keys omit the prefix. */
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
@@ -90,7 +90,7 @@ class ChangesView<K extends KeyCodec<unknown>, V extends Codec<unknown>> impleme
     const coding = subCoding<K2, V2>(this.#coding, prefix, codecs);
     const range = intersect(this.#range, toRange({ prefix: coding.prefix }));
     if (range === undefined) {
-      throw new RangeError("Cannot use the prefix: no key of the range begins with it");
+      throw new RangeError("The prefix is outside the change feed's range");
     }
     return new ChangesView(this.#parts, range, coding);
   }

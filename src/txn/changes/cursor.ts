@@ -36,14 +36,14 @@ export class CursorFormat {
   read(cursor: string): Position {
     const match = /^(\d+)-([0-9a-z]+)-([0-9a-z]+)-([0-9a-z]+)-([0-9a-z]+)$/.exec(cursor);
     if (match === null || match[1] !== FORMAT) {
-      throw new RangeError(`Cannot use "${cursor}" as "since": expected the cursor of a feed of changes`);
+      throw new RangeError(`Invalid "since": ${JSON.stringify(cursor)} is not a change feed cursor`);
     }
     if (!cursor.startsWith(`${this.#scope}-`)) {
       const isOther = !cursor.startsWith(this.#scope.slice(0, this.#scope.lastIndexOf("-")));
-      const whose = isOther ? "it is of another cluster" : "it is of a feed with other keys";
+      const whose = isOther ? "cluster" : "key range";
       throw new TikvError(
         "misuse",
-        `Cannot go on from the cursor: ${whose}, expected the same range, or a timestamp`,
+        `The cursor belongs to another ${whose}: resume where it was created, or pass a timestamp`,
       );
     }
     return { commitTs: numberOf(match[4]), startTs: numberOf(match[5]) };

@@ -24,13 +24,13 @@ export interface WatchOptions<V extends Codec<unknown> = ByteValues> {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** What the watched keys have at one moment. */
+/** The values of the watched keys at one timestamp. */
 export interface WatchedState<V = Uint8Array> {
-  /** The moment. */
+  /** The timestamp of this state. */
   readonly ts: Timestamp;
-  /** What is there. The next state is the same map, with what has changed. */
+  /** The existing entries. The same map is updated in place for the next state. */
   readonly entries: ReadonlyKeyMap<V>;
-  /** The keys that have changed since the state before, in order; at first those that are there. */
+  /** The keys changed since the previous state, in order; in the first state, all existing keys. */
   readonly changed: readonly Uint8Array[];
 }
 
@@ -73,20 +73,20 @@ interface Watched {
 
 function watchedOf(target: Iterable<KeyInput> | PrefixInput): Watched {
   if (typeof target === "string" || target instanceof Uint8Array) {
-    throw new TypeError("Cannot watch a single key: expected an array of keys, or { prefix }");
+    throw new TypeError("watch() got a single key: expected an array of keys, or { prefix }");
   }
   if (typeof target !== "object" || target === null) {
-    throw new TypeError(`Cannot watch ${nameOf(target)}: expected an array of keys, or { prefix }`);
+    throw new TypeError(`watch() got ${nameOf(target)}: expected an array of keys, or { prefix }`);
   }
   if (!(Symbol.iterator in target)) {
     if (!isPrefixInput(target)) {
-      throw new TypeError("Cannot watch the range: expected an array of keys, or { prefix }");
+      throw new TypeError("watch() got a range: expected an array of keys, or { prefix }");
     }
     return { ranges: [toRange(target)], keys: undefined };
   }
   const sorted = [...target].map(toBytes).sort(compareBytes);
   const keys = sorted.filter((key, index) => index === 0 || !equalBytes(key, sorted[index - 1] ?? key));
-  if (keys.length === 0) throw new RangeError("Cannot watch nothing: expected at least one key");
+  if (keys.length === 0) throw new RangeError("watch() needs at least one key");
   return { ranges: keys.map((key) => ({ start: key, end: keyAfter(key) })), keys };
 }
 
