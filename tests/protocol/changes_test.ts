@@ -246,7 +246,6 @@ test("a flashback is told as what it is: a transaction that changes much", async
 test("of what a pipelined transaction writes twice, the last value is told, also when a scan is late", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     const { ts } = await client.snapshot();
-    await client.changes({ prefix: "b" })[Symbol.asyncIterator]().next(); // the modules are loaded by then
     let events: Promise<ChangeEvent[]> | undefined;
     await client.transaction(async (txn) => {
       txn.put("a", "first");
