@@ -85,7 +85,7 @@ type Operation =
   | { readonly type: "put"; readonly key: Uint8Array; readonly value: Uint8Array }
   | { readonly type: "del"; readonly key: Uint8Array };
 
-/** Makes the class of databases on TiKV. The client stays the caller's when one is closed. */
+/** Creates the database class. Closing a database leaves its client open. */
 export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): LevelClass<P> {
   const { AbstractLevel, AbstractIterator, AbstractKeyIterator, AbstractValueIterator, AbstractSnapshot } =
     abstractLevel;
@@ -130,15 +130,17 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
       { snapshot }: Pick<RangeOptions, "snapshot">,
     ): Promise<Uint8Array | undefined> {
       const data = snapshot?.data ?? this.#now("latest");
-      return valueOf(await (await data).get(key));
+      const own = copyBytes(key);
+      return valueOf(await (await data).get(own));
     }
 
     async _getMany(
       keys: Uint8Array[],
       { snapshot }: Pick<RangeOptions, "snapshot">,
     ): Promise<(Uint8Array | undefined)[]> {
-      const found = await (await (snapshot?.data ?? this.#now())).batchGet(keys);
-      return keys.map((key) => valueOf(found.get(key)));
+      const own = keys.map((key) => copyBytes(key));
+      const found = await (await (snapshot?.data ?? this.#now())).batchGet(own);
+      return own.map((key) => valueOf(found.get(key)));
     }
 
     async _has(key: Uint8Array, options: Pick<RangeOptions, "snapshot">): Promise<boolean> {
@@ -176,10 +178,11 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     }
 
     async _clear(options: RangeOptions): Promise<void> {
+      const bounds = boundsOf(options);
       await writesSettled(this.#client, this.#keysBeginWith);
       const data = await (options.snapshot?.data ?? this.#now());
       const { reverse, limit } = options;
-      const keys = data.scanKeys(boundsOf(options), {
+      const keys = data.scanKeys(bounds, {
         reverse,
         batchSize: CLEAR_KEYS,
         limit: limit < 0 ? undefined : limit,
@@ -283,7 +286,7 @@ class Cursor {
     const { start, end } = this.#range;
     const isBefore = start !== undefined && compareBytes(target, start) < 0;
     const isBehind = end !== undefined && compareBytes(target, end) >= 0;
-    const here = this.#isReverse ? { start, end: keyAfter(target) } : { start: target, end };
+    const here = this.#isReverse ? { start, end: keyAfter(target) } : { start: copyBytes(target), end };
     this.#from = isBefore || isBehind ? NOTHING : here;
     void this.#entries?.return?.();
     this.#entries = undefined;
@@ -309,7 +312,7 @@ function boundsOf({ gt, gte, lt, lte }: RangeOptions): Bounds {
   const start = gte ?? (gt === undefined ? undefined : keyAfter(gt));
   const end = lte === undefined ? lt : keyAfter(lte);
   const isEmpty = end !== undefined && compareBytes(start ?? new Uint8Array(0), end) >= 0;
-  return isEmpty ? NOTHING : { start, end };
+  return isEmpty ? NOTHING : { start: start && copyBytes(start), end: end && copyBytes(end) };
 }
 
 function valueOf(stored: Uint8Array | undefined): Uint8Array | undefined {

@@ -36,7 +36,7 @@ export async function openCluster(): Promise<SuiteCluster> {
       addresses.split(","),
       version === "2" || version === "v2" ? { apiVersion: 2 } : { mode: "txn" },
     )
-    : await connect(own);
+    : await connect(own, { timeoutMs: 60_000, attemptTimeoutMs: 30_000, pdTimeoutMs: 30_000 });
   if (lacks("memory-locks") !== false) commitInTwoPhases(client);
   return {
     client,

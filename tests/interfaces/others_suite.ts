@@ -265,6 +265,27 @@ test("Level's keys() requests no values and no more keys than its limit", () => 
   });
 });
 
+test("Level copies the buffers of a call before it returns", async () => {
+  const db: Untyped = new (defineLevel(require("abstract-level")))(client, {
+    keysBeginWith: `${prefix}buffers/`,
+    keyEncoding: "view",
+  });
+  await db.open();
+  const reusing = (call: (key: Uint8Array) => unknown): unknown => {
+    const key = Uint8Array.of(1);
+    const result = call(key);
+    key.fill(9);
+    return result;
+  };
+  await reusing((key) => db.put(key, "x"));
+  assert.deepEqual(
+    await reusing((key) => Promise.all([db.get(key), db.getMany([key]), db.values({ gte: key }).all()])),
+    ["x", ["x"], ["x"]],
+  );
+  await reusing((key) => db.clear({ gte: key }));
+  assert.deepEqual(await db.keys().all(), []);
+});
+
 test("two handlers of Next.js share entries and the ends of tags", async () => {
   const [here, there] = ["a", "b"].map(() =>
     createNextCacheHandler(client, { prefix: `${prefix}next/`, sweepEveryMs: 0 })
