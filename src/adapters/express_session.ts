@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * A store for express-session: sessions that all servers share, and that end
- * by themselves. {@linkcode defineSessionStore} makes its class, on the `express-session` of your program.
+ * A session store for express-session. {@linkcode defineSessionStore} derives its class from your copy of the
+ * package.
  *
  * @example Sessions of an Express application
  * ```ts ignore
@@ -36,7 +36,7 @@ export interface SessionPackage {
 /** Options of a store of sessions. */
 export interface SessionStoreOptions extends StoreOptions {
   /**
-   * How long a session lasts whose cookie does not say it, in milliseconds.
+   * The TTL in milliseconds of a session whose cookie has no expiry.
    *
    * @default {86400000} a day
    */
@@ -64,7 +64,7 @@ export interface SessionStore {
   get(sid: string, callback: Callback<StoredSession | null>): void;
   /** Writes a session. */
   set(sid: string, session: StoredSession, callback?: Callback<void>): void;
-  /** Gives a session the time that its cookie has now. */
+  /** Updates the cookie and the TTL of an existing session; see `touchAfterMs`. */
   touch(sid: string, session: StoredSession, callback?: Callback<void>): void;
   /** Removes a session. */
   destroy(sid: string, callback?: Callback<void>): void;
@@ -74,7 +74,7 @@ export interface SessionStore {
   length(callback: Callback<number>): void;
   /** Removes all sessions. */
   clear(callback?: Callback<void>): void;
-  /** Ends what runs in the background. The client stays the caller's. */
+  /** Stops background work and waits for queued writes. The client stays open. */
   close(): Promise<void>;
 }
 
@@ -91,7 +91,7 @@ interface Lifetime {
   readonly attributes: string;
 }
 
-/** Makes the class of stores. The keys of one begin with `session/` unless a `prefix` is given. */
+/** Creates the store class. The default `prefix` is `session/`. */
 export function defineSessionStore<P extends SessionPackage>({ Store }: P): SessionStoreClass<P> {
   class TikvSessionStore extends Store implements SessionStore {
     readonly #sessions: EntryStore<string>;

@@ -42,17 +42,17 @@ export type { StoreOptions } from "./entry_store.ts";
 
 /** A storage adapter of Keyv, by its structure. */
 export interface KeyvStore {
-  /** Set by Keyv; `clear()` and `iterator()` keep to it. */
+  /** Set by Keyv 5; the scope of `clear()`. */
   namespace?: string | undefined;
-  /** What Keyv looks at. */
+  /** Enables `iterator()` in Keyv 5. */
   readonly opts: { readonly dialect: string; readonly url: string };
   /** Reads a value; `undefined` if there is none. */
   get<T>(key: string): Promise<T | undefined>;
-  /** Reads values of one moment. */
+  /** Reads values from one snapshot. */
   getMany<T>(keys: string[]): Promise<(T | undefined)[]>;
-  /** Writes a value, which is there for so many milliseconds. */
+  /** Writes a value, with an optional TTL in milliseconds. */
   set(key: string, value: unknown, ttl?: number): Promise<boolean>;
-  /** Writes values at once. */
+  /** Writes values atomically. */
   setMany(entries: { key: string; value: unknown; ttl?: number }[]): Promise<boolean[]>;
   /** Removes an entry; `false` if there was none. */
   delete(key: string): Promise<boolean>;
@@ -61,17 +61,17 @@ export interface KeyvStore {
    * whether all existed in version 5, one result per key in version 6.
    */
   deleteMany(keys: string[]): Promise<boolean>;
-  /** Tells whether there is an entry. */
+  /** Returns whether the key exists. */
   has(key: string): Promise<boolean>;
   /** Removes all entries of the namespace. */
   clear(): Promise<void>;
   /** Reads all entries of a namespace. */
   iterator<T>(namespace?: string): AsyncGenerator<[string, T], void, undefined>;
-  /** Ends what runs in the background. The client stays the caller's. */
+  /** Stops background work and waits for queued writes. The client stays open. */
   disconnect(): Promise<void>;
 }
 
-/** Makes a storage adapter. Its keys begin with `keyv/` unless a `prefix` is given. */
+/** Creates a Keyv storage adapter. The default `prefix` is `keyv/`. */
 export function createKeyvStore(client: Client, options: StoreOptions = {}): KeyvStore {
   return new KeyvAdapter(new EntryStore(client, storeOptions(options, "keyv/")));
 }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * A handler for `cacheHandlers` of Next.js: what `'use cache'` keeps is shared by all servers,
- * and a tag that one of them ends is over for all. {@linkcode createNextCacheHandler} makes one.
+ * A handler for `cacheHandlers` in Next.js: all servers share `'use cache'` entries and tag invalidations.
+ * {@linkcode createNextCacheHandler} creates one.
  *
  * @example `cache-handler.mjs`, which `next.config.js` names as `cacheHandlers: { default }`
  * ```ts ignore
@@ -42,29 +42,29 @@ export interface NextCacheOptions extends StoreOptions {
 export interface NextCacheEntry {
   /** What was rendered, or returned. */
   value: ReadableStream<Uint8Array>;
-  /** What it is ended by. */
+  /** The tags that invalidate it. */
   tags: string[];
   /** Seconds for which a browser may keep it. */
   stale: number;
   /** When it was made, in milliseconds since 1970. */
   timestamp: number;
-  /** Seconds after which it is not used any more. */
+  /** Seconds after which it expires. */
   expire: number;
-  /** Seconds after which it is made anew in the background. */
+  /** Seconds after which it is regenerated in the background. */
   revalidate: number;
 }
 
 /** A handler of `cacheHandlers`, by its structure. */
 export interface NextCacheHandler {
-  /** Reads an entry, unless it or one of its tags is over. */
+  /** Reads an entry, unless it or one of its tags has expired. */
   get(key: string, softTags: string[]): Promise<NextCacheEntry | undefined>;
   /** Writes an entry, when it is complete. */
   set(key: string, pending: Promise<NextCacheEntry>): Promise<void>;
   /** Does nothing: tags are read where they are needed. */
   refreshTags(): Promise<void>;
-  /** Tells when the last of some tags was ended, in milliseconds since 1970; 0 if none was. */
+  /** Returns the latest invalidation time of the tags in Unix milliseconds; 0 if there is none. */
   getExpiration(tags: string[]): Promise<number>;
-  /** Ends tags: now, or in so many seconds. Until then what has them is made anew when it is used. */
+  /** Invalidates tags now, or marks them stale and invalidates them in `expire` seconds. */
   updateTags(tags: string[], durations?: { expire?: number }): Promise<void>;
 }
 
@@ -84,7 +84,7 @@ interface TagState {
   readonly endsAtMs: number;
 }
 
-/** Makes a handler. Its keys begin with `next/` unless a `prefix` is given. */
+/** Creates a cache handler. The default `prefix` is `next/`. */
 export function createNextCacheHandler(client: Client, options: NextCacheOptions = {}): NextCacheHandler {
   checkNames("the options of the store", options, OPTION_NAMES);
   const { prefix = "next/", sweepEveryMs, maxTtlMs = 30 * 86_400_000 } = options;

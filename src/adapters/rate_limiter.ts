@@ -38,9 +38,9 @@ export interface RateLimiterPackage {
 
 /** Options of a limiter. The others are those of the package. */
 export interface RateLimiterTikvOptions {
-  /** The client. It stays the caller's. */
+  /** The client. Closing the limiter leaves it open. */
   readonly storeClient: Client;
-  /** What its keys begin with, in TiKV. @default {"limit/"} */
+  /** The key prefix in TiKV. @default {"limit/"} */
   readonly storePrefix?: string | undefined;
   /**
    * Like `storePrefix`, which takes precedence. Earlier releases ignored it, so a key without a counter under this
@@ -56,7 +56,7 @@ export interface RateLimiterTikvOptions {
 export type RateLimiterClass<P extends RateLimiterPackage> = new (
   options: RateLimiterTikvOptions,
 ) => InstanceType<P["RateLimiterStoreAbstract"]> & {
-  /** Ends what runs in the background. */
+  /** Stops background work and waits for queued writes. The client stays open. */
   close(): Promise<void>;
 };
 
@@ -68,7 +68,7 @@ interface Count {
   readonly isFirst: boolean;
 }
 
-/** Makes the class of limiters. */
+/** Creates the limiter class. */
 export function defineRateLimiter<P extends RateLimiterPackage>(
   limiters: P,
 ): RateLimiterClass<P> {

@@ -40,7 +40,7 @@ import { type KeyEvent, KeyWatch } from "./key_watch.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
 
-/** What `setItem()` takes beside a value. */
+/** Options of `setItem()`. */
 export interface ItemOptions {
   /** Seconds until the item expires. */
   readonly ttl?: number | undefined;
@@ -50,19 +50,19 @@ export interface ItemOptions {
 export interface UnstorageDriver {
   /** Its name. */
   readonly name: string;
-  /** What unstorage need not do itself. */
+  /** Features that the driver implements natively. */
   readonly flags: { readonly ttl: true };
   /** The client. */
   getInstance(): Client;
-  /** Tells whether there is an item. */
+  /** Returns whether the item exists. */
   hasItem(key: string): Promise<boolean>;
   /** Reads an item; null if there is none. */
   getItem(key: string): Promise<string | null>;
-  /** Reads items of one moment. */
+  /** Reads items from one snapshot. */
   getItems(items: { key: string }[]): Promise<{ key: string; value: string | null }[]>;
   /** Writes an item. */
   setItem(key: string, value: string, options?: ItemOptions): Promise<void>;
-  /** Writes items at once. */
+  /** Writes items atomically. */
   setItems(items: { key: string; value: string; options?: ItemOptions }[]): Promise<void>;
   /** Reads what `setItemRaw()` has written, or the text of an item. */
   getItemRaw(key: string): Promise<unknown>;
@@ -70,19 +70,22 @@ export interface UnstorageDriver {
   setItemRaw(key: string, value: unknown, options?: ItemOptions): Promise<void>;
   /** Removes an item. */
   removeItem(key: string): Promise<void>;
-  /** Tells how many seconds an item has left. */
+  /** Returns the remaining TTL in seconds. */
   getMeta(key: string): Promise<{ ttl?: number } | null>;
-  /** Lists the keys that begin with a text. */
+  /** Lists the keys that start with `base`. */
   getKeys(base?: string): Promise<string[]>;
-  /** Removes the items whose keys begin with a text. */
+  /** Removes the items whose keys start with `base`. */
   clear(base?: string): Promise<void>;
-  /** Calls back after each change, whoever has made it, until the function that it resolves to is called. */
+  /**
+   * Reports changes from any process, and resolves to a function that stops the watch. Feed failures and
+   * exceptions in the callback are logged and do not end it.
+   */
   watch(callback: (event: "update" | "remove", key: string) => unknown): Promise<() => Promise<void>>;
-  /** Ends what runs in the background. The client stays the caller's. */
+  /** Stops background work and waits for queued writes. The client stays open. */
   dispose(): Promise<void>;
 }
 
-/** Makes a driver. Its keys begin with `storage/` unless a `prefix` is given. */
+/** Creates an unstorage driver. The default `prefix` is `storage/`. */
 export function createUnstorageDriver(client: Client, options: StoreOptions = {}): UnstorageDriver {
   const store = new EntryStore<unknown>(client, storeOptions(options, "storage/"));
   const watches = new Set<KeyWatch>();

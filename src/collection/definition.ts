@@ -18,8 +18,8 @@ import type { Collection, CollectionOptions, Given, Indexes, ViewsOf } from "./t
 import { BoundWriter } from "./writer.ts";
 
 /**
- * Defines a collection: entries of one kind, with a prefix, codecs, and indexes by which they are found. It is a
- * value without a connection, to be shared by all of a program; `in()` uses it on a transaction or a snapshot.
+ * Defines a collection: typed records under a prefix, with secondary indexes. The definition holds no
+ * connection and can be shared by the whole program; `in()` binds it to a transaction or a snapshot.
  *
  * @example Users by their address
  * ```ts
@@ -59,7 +59,7 @@ export function defineCollection<
   const { key, value, indexes = {}, unique = {} } = options;
   for (const [name, codec] of Object.entries({ key, value })) {
     if (codec === undefined) {
-      throw new TypeError(`Cannot define the collection: expected a codec as "${name}"`);
+      throw new TypeError(`Missing option: expected a codec as "${name}"`);
     }
     checkMethods(name, codec, ["encode", "decode"]);
   }
@@ -72,12 +72,12 @@ export function defineCollection<
   const name = typeof options.prefix === "string" ? options.prefix : hex(prefix);
   for (const { name: rule } of rules) {
     if (Object.hasOwn(indexes, rule) && Object.hasOwn(unique, rule)) {
-      throw new TypeError(`Cannot define the collection: "${rule}" is in "indexes" and in "unique"`);
+      throw new TypeError(`Index "${rule}" is in both "indexes" and "unique"`);
     }
   }
   if (rules.length > 0 && (startsWith(indexPrefix, prefix) || startsWith(prefix, indexPrefix))) {
     throw new RangeError(
-      `Cannot define the collection: the keys of its indexes would be among those of its entries, expected ` +
+      `Index keys would overlap the records: expected ` +
         `a "prefix" and an "indexPrefix" of which neither begins with the other`,
     );
   }
@@ -98,7 +98,7 @@ class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I
   in(target: ViewsOf<Transaction | Raw | Reader>): never {
     if (typeof target?.sub !== "function") {
       throw new TypeError(
-        `Cannot use the collection on ${nameOf(target)}: expected a transaction, a snapshot or "client.raw"`,
+        `Invalid argument of in(), ${nameOf(target)}: expected a transaction, a snapshot or "client.raw"`,
       );
     }
     const root = target.sub("", { key: bytes, value: bytes });
@@ -118,7 +118,7 @@ class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I
     if (rules.length === 0) return root.sub<K, V>(prefix, { key, value });
     const names = rules.map((rule) => `"${rule.name}"`).join(", ");
     throw new TypeError(
-      `Cannot use the collection "${name}" on raw data: its indexes (${names}) stay true only where a ` +
+      `Cannot use the collection "${name}" on raw data: its indexes (${names}) are consistent only if a ` +
         "transaction writes them with the entry, expected a transaction or a snapshot",
     );
   }
@@ -128,11 +128,11 @@ function rulesOf(indexes: Readonly<Record<string, unknown>>, isUnique: boolean):
   return Object.entries(indexes).map(([name, of]) => {
     if (typeof of !== "function") {
       throw new TypeError(
-        `Cannot use ${nameOf(of)} as the index "${name}": expected a function of the value`,
+        `Index "${name}" is ${nameOf(of)}: expected a function of the value`,
       );
     }
     if (name in BoundWriter.prototype || name === "then") {
-      throw new TypeError(`Cannot name an index "${name}": the collection has that already`);
+      throw new TypeError(`Index name "${name}" is reserved`);
     }
     return { name, isUnique, of: of as IndexRule["of"] };
   });

@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * Collections: entries of one kind, with a prefix and codecs, and indexes that each transaction keeps true.
+ * Collections: typed records under a prefix, with secondary indexes that are updated transactionally.
  * {@linkcode defineCollection} makes one.
  *
- * What a collection stores, for other programs that read or write it. It does not change.
+ * The storage format is stable:
  *
  * - An entry has the key `prefix` + the bytes of the key codec, and the bytes of the value codec as its value: the
  *   same as a view `sub(prefix, codecs)`, so what such a view has written can become a collection.
  * - Keys of indexes begin with `indexPrefix`, which is `index/` + `prefix` unless it is given. A tuple follows, in
- *   the bytes of `codec.tuple()`: the name of the index, and what its function gave, item by item.
+ *   the bytes of `codec.tuple()`: the name of the index, and the result of its function, item by item.
  * - In an index of `indexes` the last item of the tuple are the bytes of the entry's own key, without `prefix`. The
  *   value is one byte, 1.
  * - In an index of `unique` the value is a byte 1, and then the bytes of the entry's own key.
  *
- * @example Find the entries of a page, and the one with an address
+ * @example Query a composite and a unique index
  * ```ts
  * import assert from "node:assert/strict";
  * import { codec, connect } from "@tikv/client";

@@ -16,7 +16,7 @@ import type { CallOptions, Entry } from "../types.ts";
 /** What an index sorts by: one value, several in an array, or `undefined` for an entry that is not in it. */
 export type IndexValue = TupleItem | readonly [TupleItem, ...TupleItem[]] | undefined;
 
-/** Indexes by their names: each function tells what an entry is sorted by. */
+/** Index functions by name. */
 export type Indexes<T> = Readonly<Record<string, (value: T) => IndexValue>>;
 
 /** No indexes. */
@@ -25,30 +25,30 @@ export type NoIndexes = Readonly<Record<never, never>>;
 /** The indexes of a definition; `I` has any name where it has none. */
 export type Given<I> = string extends keyof I ? NoIndexes : I;
 
-/** What a collection is. */
+/** Options of {@linkcode defineCollection}. */
 export interface CollectionOptions<K, V, I, U> {
-  /** What all its keys begin with, such as `"user/"`. */
+  /** The key prefix, such as `"user/"`. */
   readonly prefix: KeyInput;
   /** Codec of the keys. */
   readonly key: K;
   /** Codec of the values. */
   readonly value: V;
   /**
-   * Finds entries by something else than their key; several may have the same. The functions look at the value
-   * alone, and have to give the same for the same value, for ever: see {@linkcode Collection.reindex}.
+   * Non-unique secondary indexes. Each function must be a pure function of the value; after changing one, call
+   * {@linkcode Collection.reindex}.
    */
   readonly indexes?: I | undefined;
-  /** The same, and no two entries have the same. */
+  /** Unique secondary indexes. */
   readonly unique?: U | undefined;
   /**
-   * What the keys of the indexes begin with.
+   * The key prefix of the indexes.
    *
    * @default "index/" and the prefix
    */
   readonly indexPrefix?: KeyInput | undefined;
 }
 
-/** The value that a function of an index gives, when it gives one. */
+/** The return type of an index function, without `undefined`. */
 export type IndexedBy<F> = F extends (value: never) => infer R ? Exclude<R, undefined> : never;
 
 /** The same as a list of parts. */
@@ -61,18 +61,15 @@ export type IndexRange<F> = PartsOf<F> extends infer P extends readonly TupleIte
 
 /** Entries in the order of an index. */
 export interface IndexReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, F> {
-  /** Finds the entries with this value, in the order of their keys. */
+  /** Finds the records with exactly this index value, in key order. */
   find(value: IndexedBy<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  /**
-   * Reads the entries of a range of the index, page by page as they are asked for. Costs two requests for each
-   * page: one for the index, and one for the entries.
-   */
+  /** Scans a range of the index lazily. Each page costs two requests: index and records. */
   scan(range: IndexRange<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  /** Reads the keys of these entries only, which are in the index. */
+  /** Scans only the record keys, which needs no second request. */
   scanKeys(range: IndexRange<F>, options?: ScanOptions): ScanResult<KeyOut<K>>;
 }
 
-/** An index in which each value is once. */
+/** A unique index. */
 export interface UniqueIndexReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, F>
   extends IndexReader<K, V, F> {
   /** Reads the entry with this value; `undefined` if there is none. Costs two requests. */
@@ -84,7 +81,7 @@ export type IndexReaders<K extends KeyCodec<unknown>, V extends Codec<unknown>, 
   & { readonly [N in keyof I]: IndexReader<K, V, I[N]> }
   & { readonly [N in keyof U]: UniqueIndexReader<K, V, U[N]> };
 
-/** The entries of a collection at one moment, as {@linkcode Reader} reads them. */
+/** The entries of a collection at one timestamp, as {@linkcode Reader} reads them. */
 export type EntryReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> = Pick<
   Reader<K, V>,
   "get" | "has" | "batchGet" | "scan" | "scanKeys"
@@ -96,25 +93,25 @@ export type CollectionReader<K extends KeyCodec<unknown>, V extends Codec<unknow
   & IndexReaders<K, V, I, U>;
 
 /**
- * The entries of a collection in a transaction. Each write also writes the indexes, for which it has to know
- * the value before: so each of them is awaited, other than those of a transaction itself.
+ * The records of a collection in a transaction. Writes must be awaited, because they read the old value to
+ * update the indexes.
  */
 export interface EntryWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   extends EntryReader<K, V> {
   /**
-   * Writes a value, over any that is there. Fails with a {@linkcode UniqueIndexError} when another entry has what
-   * must be unique; nothing of this call is written then, and the transaction can go on.
+   * Inserts or replaces a record. On a {@linkcode UniqueIndexError} the call writes nothing and the
+   * transaction stays usable.
    */
   put(key: KeyIn<K>, value: ValueIn<V>, options?: UpdateOptions): Promise<void>;
-  /** The same for a key that must not exist; if it does, it fails with `key-exists`. */
+  /** Like `put()`, but fails with `key-exists` if the key is taken. */
   insert(key: KeyIn<K>, value: ValueIn<V>, options?: UpdateOptions): Promise<void>;
-  /** Writes what a function makes of the value; see {@linkcode Transaction.update}. */
+  /** Replaces the value with the callback's result; see {@linkcode Transaction.update}. */
   update(
     key: KeyIn<K>,
     change: (value: ValueOut<V> | undefined) => Changed<V> | Promise<Changed<V>>,
     options?: UpdateOptions,
   ): Promise<ValueOut<V> | undefined>;
-  /** Removes an entry, whether it is there or not. */
+  /** Deletes a record if it exists. */
   delete(key: KeyIn<K>, options?: UpdateOptions): Promise<void>;
 }
 
@@ -129,7 +126,7 @@ export interface ViewsOf<T> {
   sub(prefix: KeyInput, codecs: ViewCodecs<PrefixKeyCodec<Uint8Array>, Codec<Uint8Array>>): T;
 }
 
-/** Whatever reads at one moment. Raw data does not. */
+/** A snapshot or a view of one. */
 export interface ReaderViews extends ViewsOf<Reader> {
   /** Only raw data has it. */
   readonly checksum?: undefined;
@@ -138,7 +135,7 @@ export interface ReaderViews extends ViewsOf<Reader> {
 /** `T`, unless there are indexes. */
 export type WithoutIndexes<I, U, T> = [keyof I | keyof U] extends [never] ? T : never;
 
-/** What a client has to have for {@linkcode Collection.reindex}. */
+/** The part of a client that {@linkcode Collection.reindex} uses. */
 export interface TransactionRunner {
   /** As in `Client`. */
   transaction<T>(
@@ -149,13 +146,13 @@ export interface TransactionRunner {
   snapshot(options?: CallOptions): Promise<Reader>;
 }
 
-/** What {@linkcode Collection.reindex} has done. */
+/** Counters of {@linkcode Collection.reindex}. */
 export interface ReindexProgress {
-  /** Entries of the collection that were looked at. */
+  /** Records examined. */
   readonly entries: number;
-  /** Missing entries of indexes that were written. */
+  /** Missing index entries written. */
   readonly added: number;
-  /** Entries of indexes that were removed, because nothing has them any more. */
+  /** Stale index entries deleted. */
   readonly removed: number;
 }
 
@@ -177,34 +174,30 @@ export interface ReindexResult<K = unknown> extends ReindexProgress {
 
 /** Options of {@linkcode Collection.reindex}. `timeoutMs` is for each transaction, `signal` for all. */
 export interface ReindexOptions extends CallOptions {
-  /** What the keys of the whole collection begin with, when it is used on a view. @default "" */
+  /** The prefix of the view, if the collection is used on one. @default "" */
   readonly within?: KeyInput | undefined;
-  /** Is told after each transaction what has been done so far. */
+  /** Called with the totals after each transaction. */
   readonly onProgress?: ((progress: ReindexProgress) => void) | undefined;
 }
 
-/** Entries of one kind, with the indexes by which they are found; see {@linkcode defineCollection}. */
+/** Typed records with secondary indexes; see {@linkcode defineCollection}. */
 export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> {
   /** The collection in a transaction, or a view of one. */
   in(txn: ViewsOf<Transaction>): CollectionWriter<K, V, I, U>;
   /** A view of raw data with compare-and-swap; see there. */
   in(raw: WithoutIndexes<I, U, ViewsOf<AtomicRaw>>): AtomicRaw<K, V>;
-  /**
-   * A view of raw data, with everything that has. A collection with indexes is refused there: nothing keeps them
-   * true without a transaction.
-   */
+  /** A view of raw data. Throws if the collection has indexes, which need transactions. */
   in(raw: WithoutIndexes<I, U, ViewsOf<Raw>>): Raw<K, V>;
   /** The collection in a snapshot, where it is read. */
   in(reader: ReaderViews): CollectionReader<K, V, I, U>;
 
   /**
-   * Makes the indexes what the definition says, for entries that were written before it: adds what is missing and
-   * removes what nothing has. In transactions of 256 entries, while others go on reading and writing; it may be
-   * ended and begun again. Does nothing to the entries themselves.
+   * Adds missing index entries and deletes stale ones, in transactions of up to 256 records. It runs alongside
+   * other writers, can be restarted, and never modifies records. Deploy the new definition to all writers
+   * first, and query the index only afterwards.
    *
-   * After an index was added or changed: first let every program write with the new definition, then call this,
-   * then read by the index. Until then it lacks older entries. Two entries with the same value in a new unique index
-   * are a {@linkcode UniqueIndexError}.
+   * Records that cannot be indexed are returned in `skipped`. If a unique index has duplicates, it finishes
+   * the pass and throws a {@linkcode UniqueIndexError} with that list.
    */
   reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexResult<KeyOut<K>>>;
 }

@@ -14,10 +14,10 @@ import { startSweeper } from "./sweeper.ts";
 import type { Expiring, ExpiringOptions, ExpiringViews } from "./types.ts";
 
 /**
- * Defines a place for entries that expire. It is a value without a connection, to be shared by all of a program;
- * `in()` uses it on a transaction or a snapshot.
+ * Defines a key prefix whose entries can expire. The definition holds no connection and can be shared by the
+ * whole program; `in()` binds it to a transaction or a snapshot.
  *
- * @example An entry that is over is not there
+ * @example Expired entries are invisible
  * ```ts
  * import assert from "node:assert/strict";
  * import { codec, connect } from "@tikv/client";
@@ -48,7 +48,7 @@ export function layoutOf<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   checkNames("the options of the definition", options, OPTION_NAMES);
   const { key, value } = options;
   for (const [name, codec] of Object.entries({ key, value })) {
-    if (codec === undefined) throw new TypeError(`Cannot define the entries: expected a codec as "${name}"`);
+    if (codec === undefined) throw new TypeError(`Missing option: expected a codec as "${name}"`);
     checkMethods(name, codec, ["encode", "decode"]);
   }
   // Copies: the caller may write into the arrays later.
@@ -58,7 +58,7 @@ export function layoutOf<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
     : copyBytes(toBytes(options.indexPrefix));
   if (startsWith(indexPrefix, prefix) || startsWith(prefix, indexPrefix)) {
     throw new RangeError(
-      'Cannot define the entries: the keys of the index would be among theirs, expected a "prefix" and an ' +
+      'Index keys would overlap the entries: expected a "prefix" and an ' +
         '"indexPrefix" of which neither begins with the other',
     );
   }
@@ -84,7 +84,7 @@ class DefinedExpiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> imp
       if ("commit" in view) return new ExpiringWrites(view, this.#layout);
       if ("ts" in view) return new ExpiringEntries(view, view.ts, this.#layout);
     }
-    throw new TypeError(`Cannot use the entries on ${nameOf(view)}: expected a transaction or a snapshot`);
+    throw new TypeError(`Invalid argument of in(), ${nameOf(view)}: expected a transaction or a snapshot`);
   }
 
   async get(

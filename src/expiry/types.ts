@@ -11,25 +11,25 @@ import type { Reader } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import type { CallOptions, Entry, Timestamp } from "../types.ts";
 
-/** What {@linkcode defineExpiring} makes a place for entries of. */
+/** Options of {@linkcode defineExpiring}. */
 export interface ExpiringOptions<K, V> {
-  /** What all its keys begin with, such as `"session/"`. */
+  /** The key prefix, such as `"session/"`. */
   readonly prefix: KeyInput;
   /** Codec of the keys. */
   readonly key: K;
   /** Codec of the values. */
   readonly value: V;
   /**
-   * What the keys of its index begin with.
+   * The key prefix of the expiry index.
    *
    * @default "expiry/" and the prefix
    */
   readonly indexPrefix?: KeyInput | undefined;
 }
 
-/** When an entry expires: after a time, or at one. Without either it stays. */
+/** A TTL or an absolute expiry time. Without either, the entry never expires. */
 export interface ExpiryOptions {
-  /** Milliseconds from the start of the transaction on. */
+  /** The TTL in milliseconds, counted from the transaction's read timestamp. */
   readonly ttlMs?: number | undefined;
   /** Milliseconds since 1970. */
   readonly expiresAtMs?: number | undefined;
@@ -37,30 +37,29 @@ export interface ExpiryOptions {
 
 /** Options of a scan over entries that expire. */
 export interface ExpiringScanOptions extends CallOptions {
-  /** The most entries that come out. */
+  /** The maximum number of entries returned. */
   readonly limit?: number | undefined;
-  /** Whether to begin at the end. @default {false} */
+  /** Scans in descending key order. @default {false} */
   readonly reverse?: boolean | undefined;
-  /** How many entries are read at once. */
+  /** The number of entries per request. */
   readonly batchSize?: number | undefined;
 }
 
 /**
- * Entries that expire, as they are at one moment. What is over at the time of that moment is not there, whether it
- * was removed yet or not: all readers of a moment see the same, whatever their own clocks say.
+ * Expiring entries at one timestamp. Entries that have expired by then are invisible, swept or not, so all
+ * readers of a snapshot agree regardless of their clocks.
  */
 export interface ExpiringReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   /** Reads the value of a key; `undefined` if there is none. */
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
-  /** Tells whether a key has a value. */
+  /** Returns whether a key has a value. */
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
   /** Reads many keys, as {@linkcode Reader.batchGet}. */
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
   /** Reads the entries of a range in the order of their keys. */
   scan(range: RawRange<K>, options?: ExpiringScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   /**
-   * Tells when an entry expires, in milliseconds since 1970: `Infinity` if it does not, `undefined` if there is
-   * none.
+   * Returns the expiry time in Unix milliseconds: `Infinity` without a TTL, `undefined` for a missing key.
    */
   expiresAtMs(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined>;
 }
@@ -68,24 +67,24 @@ export interface ExpiringReader<K extends KeyCodec<unknown>, V extends Codec<unk
 /** Entries that expire, in a transaction. */
 export interface ExpiringWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   extends ExpiringReader<K, V> {
-  /** Writes a value, over any that is there. It costs no request, as `put()` of a transaction. */
+  /** Buffers a write that replaces any existing value and TTL. Sends no request. */
   put(key: KeyIn<K>, value: ValueIn<V>, options?: ExpiryOptions): void;
-  /** Gives an entry another time; `false` if there is none. */
+  /** Sets a new TTL; returns `false` if the entry is missing. */
   touch(key: KeyIn<K>, options: ExpiryOptions & CallOptions): Promise<boolean>;
-  /** Removes an entry, whether it is there or not. */
+  /** Deletes an entry if it exists. */
   delete(key: KeyIn<K>): void;
 }
 
 /** A snapshot, or a view of one. */
 export type ExpiringViews = Reader & { readonly ts: Timestamp };
 
-/** What a client has to have for reading one entry. */
+/** The part of a client that {@linkcode Expiring.get} uses. */
 export interface NewestClient {
   /** As in `Client`. */
   snapshot(options?: CallOptions & { readonly ts?: "latest" | undefined }): Promise<ExpiringViews>;
 }
 
-/** What a client has to have for sweeping. */
+/** The part of a client that a sweep uses. */
 export interface SweepClient {
   /** As in `Client`. */
   transaction<T>(
@@ -96,11 +95,11 @@ export interface SweepClient {
 
 /** Options of {@linkcode Expiring.sweep}. `timeoutMs` is for each transaction, `signal` for all. */
 export interface SweepOptions extends CallOptions {
-  /** What the keys of all of it begin with, when it is used on a view. @default "" */
+  /** The prefix of the view, if the entries are used on one. @default "" */
   readonly within?: KeyInput | undefined;
 }
 
-/** What a sweep has done. */
+/** The result of a sweep. */
 export interface SweepResult {
   /** Entries that were removed. */
   readonly removed: number;
@@ -109,24 +108,24 @@ export interface SweepResult {
 /** Options of {@linkcode Expiring.startSweeper}. */
 export interface SweeperOptions extends SweepOptions {
   /**
-   * The time from one sweep to the next; a part of it is chance, so that processes do not meet.
+   * The mean interval between sweeps in milliseconds, with 50% jitter.
    *
    * @default {30000}
    */
   readonly everyMs?: number | undefined;
-  /** Is told when a sweep has failed. The next one is made all the same. */
+  /** Called when a sweep fails, in addition to the client's logger. The sweeper continues. */
   readonly onError?: ((error: unknown) => void) | undefined;
-  /** Time and chance, for tests. */
+  /** The clock and RNG of the schedule; by default those of the client. */
   readonly environment?: Environment | undefined;
 }
 
-/** A sweeper that runs. It keeps no program alive. */
+/** A running sweeper. It does not keep the process alive. */
 export interface Sweeper extends AsyncDisposable {
-  /** Ends it; resolves when nothing of it runs any more. */
+  /** Stops the sweeper and waits for a running sweep to abort. */
   close(): Promise<void>;
 }
 
-/** A place for entries that expire; see {@linkcode defineExpiring}. */
+/** A definition of expiring entries; see {@linkcode defineExpiring}. */
 export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   /** The entries in a transaction, or a view of one. */
   in(txn: Transaction): ExpiringWriter<K, V>;
@@ -134,20 +133,20 @@ export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   in(snapshot: ExpiringViews): ExpiringReader<K, V>;
 
   /**
-   * Reads the newest value of a key; `undefined` if there is none. It costs one request, and more only for an entry
-   * that is over by this machine's clock: that one is looked at by the time of the cluster.
+   * Reads the latest value; `undefined` if there is none. Costs one request, plus a timestamp from PD if the
+   * entry may have expired or the client has not received one yet.
    */
   get(client: NewestClient, key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
 
   /**
-   * Removes what is over, in transactions of 256 entries. Any number of processes may do so at once: one that meets
-   * another leaves the rest of that part to it. An entry that somebody writes meanwhile stays.
+   * Deletes expired entries in transactions of up to 256, scanning the index from its start. Any number of
+   * processes may sweep at once. An entry that is written concurrently is kept.
    */
   sweep(client: SweepClient, options?: SweepOptions): Promise<SweepResult>;
 
   /**
-   * Sweeps from time to time until it is closed. Let each process do it; it does not matter how many there are. What
-   * is over is removed a minute later or so, and nobody sees it until then. Close it before the client.
+   * Sweeps periodically until it or the client is closed, deleting entries about a minute after they expire.
+   * Every process may run one.
    */
   startSweeper(client: SweepClient, options?: SweeperOptions): Sweeper;
 }
