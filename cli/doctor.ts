@@ -3,6 +3,7 @@
 
 import { type ApiVersion, connect, TikvError } from "../mod.ts";
 import { Pd, type PdStore } from "../src/pd/mod.ts";
+import { isEncodedBoundary } from "../src/pd/key_mode.ts";
 import { parsePdAddresses } from "../src/pd/pd_address.ts";
 import { adviceOf, type Circumstances } from "./advice.ts";
 import type { CommandLine, LineConnectOptions } from "./options.ts";
@@ -23,6 +24,7 @@ interface Finding {
   readonly advice?: string | undefined;
 }
 
+const BOUNDARIES = "region boundaries";
 const PROBE_KEY = "tikv-doctor/probe";
 
 /** Looks at everything; returns whether all is well. */
@@ -63,6 +65,9 @@ class Examination {
       this.#add({ what: "cluster id", says: String(pd.clusterId), isGood: true });
       await this.#lookAtCluster(pd);
       if (this.#isServed) await this.#read(seeds);
+      if (this.findings.every(({ isGood }) => isGood)) {
+        await this.#step(BOUNDARIES, () => this.#checkBoundaries(pd));
+      }
     } finally {
       await Promise.all(members.map((pd) => pd.close()));
     }
@@ -118,6 +123,26 @@ class Examination {
       if (stores.length === 0) this.#add({ what: "stores", says: "none", advice: "start a store" });
       for (const store of stores) await this.#probeStore(store);
     });
+  }
+
+  /** Looks for transactional data on either side of the first raw region boundary. */
+  async #checkBoundaries(pd: Pd): Promise<void> {
+    for await (const left of pd.regions({})) {
+      if (left.end.length === 0 || isEncodedBoundary(left.end)) continue;
+      const right = await pd.region(left.end);
+      if (
+        this.#isTxn || await pd.hasTransactionalKeys(left) || (right && await pd.hasTransactionalKeys(right))
+      ) {
+        this.#add({
+          what: BOUNDARIES,
+          says: `region ${left.id} ends at a raw key`,
+          answer: "unreadable for transactions",
+          advice:
+            `merge region ${left.id} with the next one (pd.mergeRegions() or pd-ctl), and split with --txn only`,
+        });
+      }
+      return;
+    }
   }
 
   async #probeStore({ id, state, version, address }: PdStore): Promise<void> {

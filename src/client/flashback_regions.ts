@@ -3,17 +3,21 @@
 
 import { Deadline } from "../async/deadline.ts";
 import type { Operation } from "../async/operation.ts";
-import type { KeyRange } from "../bytes/key_range.ts";
+import { equalBytes } from "../bytes/compare.ts";
+import { keyAfter, type KeyRange } from "../bytes/key_range.ts";
+import { encodeBytes } from "../bytes/memcomparable.ts";
 import { TikvError } from "../errors.ts";
 import { runByRegion, runShares } from "../plan/range_task.ts";
 import { serverError } from "../plan/server_error.ts";
 import type { Region } from "../region/cache/region.ts";
-import { isRegionError } from "../region/failure/region_error.ts";
+import { flashbackStartOf, isRegionError } from "../region/failure/region_error.ts";
 import { STALE, type Stale } from "../region/stale.ts";
 import { type Command, COMMANDS } from "../rpc/commands/table.ts";
 import { scanLocks } from "../txn/gc/lock_scan.ts";
+import { sendToKey } from "../plan/dispatch.ts";
 import type { Timestamp } from "../types.ts";
-import { hasLock, sumUp } from "./range_checksum.ts";
+import { hasLock } from "./range_checksum.ts";
+import { hasSameEntries } from "./range_compare.ts";
 import type { TxnLayers } from "./txn_layers.ts";
 
 /** The regions that are asked. */
@@ -86,49 +90,68 @@ export async function prepareRegions(
   return isCertain;
 }
 
+/** A region was reopened before it was restored, so the flashback can never finish. */
+export class AbandonedFlashback extends TikvError {}
+
 /** Writes the old data again, and opens the regions. All of them have to be closed before the commit timestamp. */
 export async function restoreRegions(
   regions: FlashbackRegions,
-  times: FlashbackTimes,
+  { to, startTs, commitTs }: FlashbackTimes,
   operation: Operation,
 ): Promise<void> {
-  const { to, startTs, commitTs } = times;
   await eachRegion(regions, async (region, range, ofRegion) => {
-    const body = { startKey: range.start, endKey: range.end, version: to, startTs, commitTs };
-    try {
-      return await ask(regions, { region, command: COMMANDS.KvFlashbackToVersion, body }, ofRegion);
-    } catch (error) {
-      if (!isRegionError(error, "FlashbackNotPrepared")) throw error;
-      // It is open: it was done before, and written to since. Or somebody else has opened it.
-      const then = await sumUp(regions, { range, ts: to }, ofRegion);
-      const restored = await sumUp(regions, { range, ts: commitTs }, ofRegion);
-      if (then.checksum === restored.checksum && then.keys === restored.keys) return undefined;
-      throw new TikvError(
-        "server",
-        `Region ${region.id} is not closed by this flashback any more: call ranges.reopen(), and begin anew`,
-        { cause: error, context: { regionId: region.id } },
-      );
+    // TiKV panics if it finds the flashback's lock next to a newer write (`flashback_to_version_read_write`), so
+    // a region that has been open gets no request. An older timestamp is that of a close request that came late.
+    const closedTs = await closedAt(regions, { region, range }, ofRegion);
+    if (closedTs === STALE) return STALE;
+    if (closedTs === undefined) await rollBackFlashbackLocks(regions, range, ofRegion);
+    else if (closedTs <= startTs) {
+      const body = { startKey: range.start, endKey: range.end, version: to, startTs, commitTs };
+      try {
+        return await ask(regions, { region, command: COMMANDS.KvFlashbackToVersion, body }, ofRegion);
+      } catch (error) {
+        if (!isRegionError(error, "FlashbackNotPrepared")) throw error;
+      }
     }
+    // It was either restored earlier or reopened. Only its data shows which.
+    const reads = { signal: operation.deadline.signal, timeoutMs: REGION_MS };
+    const isRestored = await hasSameEntries(regions.parts, { range, at: [to, commitTs] }, reads).catch(
+      (error) => {
+        if (isRegionError(error, "FlashbackInProgress")) return false;
+        throw error;
+      },
+    );
+    if (isRestored) return undefined;
+    throw new AbandonedFlashback(
+      "server",
+      `Region ${region.id} is not closed by this flashback any more; call ranges.reopen() and start a new flashback`,
+      { context: { regionId: region.id } },
+    );
   }, operation);
 }
 
-/** Opens regions that are closed, with all that they have. Returns how many there were. */
-export async function openRegions(regions: FlashbackRegions, operation: Operation): Promise<number> {
-  const { session: { oracle, routing }, locks } = regions.parts;
-  let opened = 0;
+/** Opens closed regions without changing data. Returns how many there were. */
+export async function openRegions(
+  regions: FlashbackRegions & { readonly onClosedBy?: ((startTs: bigint) => void) | undefined },
+  operation: Operation,
+): Promise<number> {
+  const { oracle } = regions.parts.session;
+  const opened = new Set<bigint>();
   await eachRegion(regions, async (region, range, ofRegion) => {
     for (let round = 0;; round++) {
-      const maxTs = await oracle.timestamp(ofRegion);
-      try {
-        const found = await scanLocks({ routing, locks }, { range, maxTs }, ofRegion);
-        // That of the flashback has no time to live. Stores take one that is there for prepared.
-        const own = found.locks.filter(({ lockTtl }) => lockTtl === 0n);
-        if (own.length === 0) return undefined;
-        return await locks.endAll(own, found.region, { operation: ofRegion }) ? undefined : STALE;
-      } catch (error) {
-        // Stores look for locks in open regions only.
-        if (!isRegionError(error, "FlashbackInProgress")) throw error;
+      const closedTs = await closedAt(regions, { region, range }, ofRegion);
+      if (closedTs === STALE) return STALE;
+      if (closedTs === undefined) break;
+      if (round > 0) {
+        const cause = new TikvError(
+          "region-unavailable",
+          `Region ${region.id} was closed again by a flashback`,
+        );
+        operation.deadline.throwIfOver("reopen a range");
+        await ofRegion.backoffs.wait("regionMiss", cause);
       }
+      regions.onClosedBy?.(closedTs);
+      opened.add(region.id);
       // The region opens when its part of the range is done. This one is empty, so no data changes; without
       // a key it would be all of the region.
       const start = range.start.length > 0 ? range.start : Uint8Array.of(0);
@@ -137,10 +160,63 @@ export async function openRegions(regions: FlashbackRegions, operation: Operatio
       const body = { startKey: start, endKey: start, version: startTs, startTs, commitTs };
       const done = await ask(regions, { region, command: COMMANDS.KvFlashbackToVersion, body }, ofRegion);
       if (done === STALE) return STALE;
-      if (round === 0) opened++;
     }
+    await rollBackFlashbackLocks(regions, range, ofRegion);
+    return undefined;
   }, operation);
-  return opened;
+  return opened.size;
+}
+
+/** The start timestamp of the flashback that has closed a region; undefined if it is open. */
+async function closedAt(
+  { parts: { session: { oracle, routing: { sender } } } }: FlashbackRegions,
+  { region, range: { start } }: { readonly region: Region; readonly range: KeyRange },
+  operation: Operation,
+): Promise<bigint | Stale | undefined> {
+  const maxVersion = await oracle.timestamp(operation);
+  const body = { maxVersion, startKey: start, endKey: keyAfter(start), limit: 1 };
+  try {
+    for (;;) {
+      const reply = await sender.send(region, sender.request(COMMANDS.KvScanLock, body), operation);
+      if (reply === STALE) return STALE;
+      if (reply.error === undefined) return undefined;
+      // An in-memory lock is reported before the region's state is checked.
+      await operation.backoffs.wait(
+        "txnLock",
+        serverError("KvScanLock", reply.error.abort || "key is locked"),
+      );
+    }
+  } catch (error) {
+    const startTs = flashbackStartOf(error);
+    if (startTs === undefined) throw error;
+    return startTs;
+  }
+}
+
+/**
+ * Rolls back the locks that a flashback left in an open range, each by its own key. Such a lock names its
+ * *encoded* key as the primary (`prewrite_flashback_key` in TiKV), which may lie in a region that is still closed.
+ */
+async function rollBackFlashbackLocks(
+  { parts: { session: { oracle, routing }, locks }, keyPrefix }: FlashbackRegions,
+  range: KeyRange,
+  operation: Operation,
+): Promise<void> {
+  const stored = (key: Uint8Array): Uint8Array => Uint8Array.from([...keyPrefix, ...key]);
+  const maxTs = await oracle.timestamp(operation);
+  for (let rest: KeyRange | undefined = range; rest !== undefined;) {
+    const found = await scanLocks({ routing, locks }, { range: rest, maxTs }, operation);
+    for (const { key, primaryLock, lockTtl, lockVersion } of found.locks) {
+      if (lockTtl !== 0n || !equalBytes(stored(primaryLock), encodeBytes(stored(key)))) continue;
+      const request = routing.sender.request(COMMANDS.KvBatchRollback, {
+        startVersion: lockVersion,
+        keys: [key],
+      });
+      const { error } = await sendToKey(routing, key, { request, operation });
+      if (error !== undefined) throw serverError("KvBatchRollback", error.abort || error.retryable);
+    }
+    rest = found.rest;
+  }
 }
 
 /**

@@ -44,11 +44,11 @@ export function storeApis(
   const txn = createApiCodec(v2Codec("txn", keyspace.id), keyspace.name);
   return (name) => {
     if (name !== "UnsafeDestroyRange") return txn;
-    if (!guard.hasUsedBoth) return guard.mode === "txn" ? txn : raw;
+    if (guard.known !== undefined) return guard.known === "txn" ? txn : raw;
+    const used = guard.hasUsedBoth ? "raw data and transactions" : "neither raw data nor transactions";
     throw new TikvError(
       "misuse",
-      `Cannot send ${name}: this client has used raw data and transactions, and both may have the range; ` +
-        'expected a client with "mode" "raw" or "txn"',
+      `Unknown data mode for ${name}: this client has used ${used}; connect with "mode" set to "raw" or "txn"`,
     );
   };
 }

@@ -35,8 +35,10 @@ import type { FeedParts } from "../txn/changes/feed_parts.ts";
 import type { GcSpace } from "../txn/gc/collect.ts";
 import { gcSpaceOf } from "./gc_spaces.ts";
 import { keysOf, type Keyspace, storeApis } from "./keys.ts";
-import { ModeGuard } from "./mode_guard.ts";
+import { assertMode, type ModeSources } from "./mode_check.ts";
+import { type DataMode, ModeGuard } from "./mode_guard.ts";
 import { Shutdown } from "./shutdown.ts";
+import { splitOnStores } from "./store_split.ts";
 import { createTxnLayers, type SafeTsStores, type TxnLayers } from "./txn_layers.ts";
 
 /** What a client is made of. */
@@ -235,7 +237,17 @@ function layersOf(
   const turnstile = new Turnstile(settings.environment.clock);
   const common = { settings, closing: closing.signal, running, turnstile };
 
-  const ofRaw: OfMode = { pd, routing: routingOf(foundation, ofStores, { api, meta }) };
+  const pdOf = (mode: DataMode, routing: OfMode["routing"]): Pd => {
+    const ofMode = keysOf(settings, keyspace, mode);
+    const sources = (): ModeSources => ({ guard, raw: session, txn: () => (txn ??= openTxn()).layers });
+    return pdOfAll.ofClient(ofMode, {
+      checkMode: ({ operation }) => assertMode(sources(), mode, operation),
+      splitOnStores: (at, operation) =>
+        splitOnStores({ ...routing, meta: pdOfAll.meta(ofMode), isRawKv: mode === "raw" }, at, operation),
+    });
+  };
+  const rawRouting = routingOf(foundation, ofStores, { api, meta });
+  const ofRaw: OfMode = { pd: pdOf("raw", rawRouting), routing: rawRouting };
   const session: Session = { routing: ofRaw.routing, ...common, onUse: () => guard.use("raw") };
 
   let txn: OfMode & { readonly layers: TxnLayers } | undefined;
@@ -253,7 +265,7 @@ function layersOf(
       targets: storeTargets,
       onUse: () => guard.use("txn"),
     });
-    return { layers, routing, pd: txnPd };
+    return { layers, routing, pd: pdOf("txn", routing) };
   };
   const openStreams = async (): Promise<FeedParts["streams"]> => {
     const { FeedStreams } = await import("../txn/changes/feed_streams.ts");

@@ -77,7 +77,7 @@ export async function checksumRange(
 }
 
 /** Sums up the entries of each region where they are: no entry travels. */
-export async function sumUp(
+async function sumUp(
   { parts, keyPrefix }: Omit<ChecksumContext, "defaults">,
   { range, ts }: { readonly range: KeyRange; readonly ts: Timestamp },
   operation: Operation,

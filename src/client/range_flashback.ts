@@ -10,15 +10,16 @@ import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/
 import { nameOf, utf8Encode } from "../bytes/utf8.ts";
 import { TikvError, TimeoutError, UnfinishedFlashbackError } from "../errors.ts";
 import { assertOfCluster, checkCallOptions, checkFunction, checkNames, namesOf } from "../options.ts";
-import type { GcSteps, PdGcBarrier } from "../pd/gc_calls.ts";
 import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
 import { runShares } from "../plan/range_task.ts";
 import { runOperation, startOfLongCall } from "../plan/session.ts";
 import { isRegionError } from "../region/failure/region_error.ts";
+import type { Hold, HoldRequest } from "../txn/gc/barriers.ts";
 import { endLocks } from "../txn/gc/lock_scan.ts";
 import { boundedRange, concurrencyOf } from "../txn/gc/range_removal.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import {
+  AbandonedFlashback,
   closeRegions,
   type FlashbackTimes,
   haveLocks,
@@ -26,7 +27,7 @@ import {
   prepareRegions,
   restoreRegions,
 } from "./flashback_regions.ts";
-import { askPd, splitAt } from "./range_split.ts";
+import { splitAt } from "./range_split.ts";
 import type { TxnLayers } from "./txn_layers.ts";
 
 /** Options of {@linkcode Ranges.reopen}. */
@@ -88,7 +89,6 @@ export interface FlashbackContext {
   readonly defaults: CallOptions;
   /** What stands in front of every key where it is stored. */
   readonly keyPrefix: Uint8Array;
-  readonly gc: GcSteps;
   /** Names the cluster and the keyspace, so that a cursor of another one is refused. */
   readonly place: string;
 }
@@ -97,9 +97,17 @@ interface Run extends FlashbackContext {
   readonly range: KeyRange;
   readonly concurrency: number;
   readonly to: Timestamp;
-  /** A timestamp of its own, which names what it holds at PD. */
-  readonly id: Timestamp;
   readonly onProgress: FlashbackOptions["onProgress"];
+}
+
+/** What a cursor stores. */
+interface Resumable extends FlashbackTimes {
+  /** Names the GC barrier. It equals `startTs`, which closed regions report, except in cursors of older versions. */
+  readonly id: Timestamp;
+}
+
+interface Prepared extends Resumable {
+  readonly hold: Hold;
 }
 
 /** Gives a range the data of an earlier moment again; see {@linkcode Ranges.flashback}. */
@@ -123,29 +131,18 @@ export async function flashbackRange(
     const operation = whole.fork({ keepsDoubt: true });
     await clock.assertPast(to, operation, "flash a range back to");
     if (isEmptyRange(range)) return withJsonWithin({ regions: 0, beforeTs: to });
-    const id = begun?.id ?? await session.oracle.timestamp(operation);
-    const run: Run = { ...context, range, concurrency, to, id, onProgress };
-    // Outlives the program, so that what has ended half-way can be finished.
-    const history = { name: `flashback-${id}`, ts: to, ttlMs: HISTORY_MS };
-    await askPd(operation, (call) => context.gc.calls.setBarrier(history, context.gc.scope, call));
-    let times: FlashbackTimes | undefined = begun;
-    if (times === undefined) {
-      try {
-        times = await close(run, operation);
-      } catch (error) {
-        await release(run, history);
-        throw operation.deadline.isAbortReason(error) ? error : unchanged(error);
-      }
-    }
-    const regions = await restore(run, times, operation);
-    await release(run, history);
-    return withJsonWithin({ regions, beforeTs: times.commitTs - 1n as Timestamp });
+    const run: Run = { ...context, range, concurrency, to, onProgress };
+    const prepared = begun === undefined
+      ? await prepare(run, operation)
+      : { ...begun, hold: await holdForResume(run, begun.id, operation) };
+    const regions = await restore(run, prepared, operation);
+    return withJsonWithin({ regions, beforeTs: prepared.commitTs - 1n as Timestamp });
   });
 }
 
 /** Opens what an unfinished flashback has closed; see {@linkcode Ranges.reopen}. */
 export async function reopenRange(
-  { parts, defaults, keyPrefix }: Omit<FlashbackContext, "gc" | "place">,
+  { parts, defaults, keyPrefix }: Omit<FlashbackContext, "place">,
   input: RangeInput,
   options: ReopenRangeOptions = {},
 ): Promise<ReopenedRange> {
@@ -157,8 +154,43 @@ export async function reopenRange(
   return await runOperation(session, start, async (whole) => {
     // It can be made again, whatever became of it: no data depends on it.
     const operation = whole.fork({ keepsDoubt: true });
-    return { regions: await openRegions({ parts, keyPrefix, range, concurrency }, operation) };
+    const abandoned = new Set<bigint>();
+    const onClosedBy = (startTs: bigint): void => void abandoned.add(startTs);
+    try {
+      return { regions: await openRegions({ parts, keyPrefix, range, concurrency, onClosedBy }, operation) };
+    } finally {
+      for (const id of abandoned) await parts.barriers.cleanUp(barrierName(id));
+    }
   });
+}
+
+/** Closes the range. Until then there is nothing to resume, so the client's shared barrier holds the history. */
+async function prepare(run: Run, operation: Operation): Promise<Prepared> {
+  const hold = await acquire(run, { name: undefined, ts: run.to, ttlMs: CLOSING_HISTORY_MS }, operation);
+  try {
+    return await close(run, operation);
+  } catch (error) {
+    throw operation.deadline.isAbortReason(error) ? error : unchanged(error);
+  } finally {
+    await release(run, hold);
+  }
+}
+
+/** Takes, or takes over, the barrier that lets another process finish the flashback. */
+function holdForResume(run: Run, id: Timestamp, operation: Operation): Promise<Hold> {
+  return acquire(
+    run,
+    { name: barrierName(id), ts: run.to, ttlMs: HISTORY_MS, outlivesClient: true },
+    operation,
+  );
+}
+
+function acquire({ parts }: Run, request: HoldRequest, operation: Operation): Promise<Hold> {
+  return parts.barriers.acquire(request, operation.fork({ deadline: operation.deadline.within(HOLD_MS) }));
+}
+
+function barrierName(id: bigint): string {
+  return `flashback-${id}`;
 }
 
 /**
@@ -166,7 +198,7 @@ export async function reopenRange(
  * rolls back what is locked, and so a part of transactions that are committed already: with keys elsewhere, with
  * data from before the moment, and with all of it if the flashback is given up.
  */
-async function close(run: Run, operation: Operation): Promise<FlashbackTimes> {
+async function close(run: Run, operation: Operation): Promise<Prepared> {
   const { parts: { session: { oracle } }, range } = run;
   for (let round = 0; round < MAX_ROUNDS; round++) {
     await endTransactions(run, operation);
@@ -203,14 +235,19 @@ async function close(run: Run, operation: Operation): Promise<FlashbackTimes> {
 }
 
 /** Prepares the closed regions for the commit. Returns its timestamps. */
-async function begin(run: Run, operation: Operation): Promise<FlashbackTimes> {
+async function begin(run: Run, operation: Operation): Promise<Prepared> {
   const { to, parts: { session: { oracle } } } = run;
   for (let round = 0; round < MAX_ROUNDS; round++) {
     const startTs = await oracle.timestamp(operation);
     if (!await prepareRegions(run, { to, startTs }, operation)) continue;
     const commitTs = await oracle.timestamp(operation);
     operation.deadline.throwIfOver("flash a range back");
-    return { to, startTs, commitTs };
+    try {
+      return { to, startTs, commitTs, id: startTs, hold: await holdForResume(run, startTs, operation) };
+    } catch (error) {
+      await run.parts.barriers.cleanUp(barrierName(startTs));
+      throw error;
+    }
   }
   throw new TikvError("region-unavailable", `Answers of regions were lost ${MAX_ROUNDS} times in a row`);
 }
@@ -262,7 +299,7 @@ function unchanged(error: unknown): unknown {
   return new TikvError(error.kind === "undetermined" ? "region-unavailable" : error.kind, message, options);
 }
 
-async function restore(run: Run, times: FlashbackTimes, operation: Operation): Promise<number> {
+async function restore(run: Run, times: Prepared, operation: Operation): Promise<number> {
   const cursor = cursorOf(run, times);
   let regions = 0;
   const tell = (more: number): void => {
@@ -274,9 +311,14 @@ async function restore(run: Run, times: FlashbackTimes, operation: Operation): P
     await restoreRegions({ ...run, onDone: tell }, times, operation);
   } catch (error) {
     const seen = error instanceof Error ? error.message : String(error);
+    const isAbandoned = error instanceof AbandonedFlashback;
+    if (isAbandoned) await release(run, times.hold);
+    else run.parts.barriers.drop(times.hold);
     throw new UnfinishedFlashbackError(
-      `Cannot finish the flashback: ${regions} regions have the old data again, others refuse reads and writes ` +
-        `until the same call was made with the cursor of this error: ${seen}`,
+      isAbandoned
+        ? `Flashback cannot be finished: ${seen}`
+        : `Flashback stopped after ${regions} regions: ${seen}; ` +
+          "the others reject reads and writes until the call is repeated with this error's cursor",
       {
         startTs: times.startTs,
         cursor,
@@ -285,25 +327,20 @@ async function restore(run: Run, times: FlashbackTimes, operation: Operation): P
       },
     );
   }
+  await release(run, times.hold);
   return regions;
 }
 
-async function release({ gc: { calls, scope }, parts }: Run, { name }: PdGcBarrier): Promise<void> {
-  const { environment, observe } = parts.session.settings;
-  const deadline = Deadline.after(environment.clock, RELEASE_MS);
-  const operation = new Operation("history.release", { deadline, environment, observer: observe });
-  try {
-    await calls.deleteBarrier(name, scope, { operation, deadline });
-  } catch (cause) {
-    observe({ type: "warning", message: `Cannot release history "${name}": it is kept for a day`, cause });
-  }
+async function release({ parts: { barriers } }: Run, hold: Hold): Promise<void> {
+  barriers.drop(hold);
+  await barriers.cleanUp(hold.name);
 }
 
 type Place = Pick<Run, "place" | "range" | "to">;
 
 function cursorOf(
-  { place, range, to, id }: Place & Pick<Run, "id">,
-  { startTs, commitTs }: FlashbackTimes,
+  { place, range, to }: Place,
+  { id, startTs, commitTs }: Resumable,
 ): string {
   const body = new Uint8Array(CURSOR_BYTES);
   const view = new DataView(body.buffer);
@@ -313,7 +350,7 @@ function cursorOf(
   return encodeCursor({ range, isReverse: false }, body);
 }
 
-function readCursor({ place, range, to }: Place, cursor: string): FlashbackTimes & Pick<Run, "id"> {
+function readCursor({ place, range, to }: Place, cursor: string): Resumable {
   const body = decodeCursor({ range, isReverse: false }, cursor);
   const view = new DataView(body.buffer, body.byteOffset, body.byteLength);
   if (body.length !== CURSOR_BYTES || view.getBigUint64(0) !== ownerOf(place)) {
@@ -337,7 +374,8 @@ const CURSOR_BYTES = 40;
 /** Long enough for somebody to see that a flashback has ended half-way. */
 const HISTORY_MS = 24 * 3_600_000;
 const GIVE_UP_MS = 60_000;
-const RELEASE_MS = 5_000;
+const CLOSING_HISTORY_MS = 300_000;
+const HOLD_MS = 120_000;
 const REOPEN_NAMES = namesOf<ReopenRangeOptions>({ signal: true, timeoutMs: true, concurrency: true });
 const FLASHBACK_NAMES = namesOf<FlashbackOptions>({
   signal: true,

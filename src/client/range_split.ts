@@ -3,10 +3,8 @@
 
 import type { Operation } from "../async/operation.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
-import { KeyMap } from "../bytes/key_map.ts";
-import { isEmptyRange, keyAfter, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
+import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
-import { TikvError } from "../errors.ts";
 import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../options.ts";
 import type { PdMetaCall, PdOperator } from "../pd/meta.ts";
 import type { PdOperationCall } from "../pd/pd_link.ts";
@@ -16,6 +14,7 @@ import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 import type { CallOptions, RegionId } from "../types.ts";
 import { cutByWeight, cutEvenly, joinPairs, type Piece, weighEntries } from "./range_pieces.ts";
 import { untilScattered } from "./region_splitter.ts";
+import { splitOnStores } from "./store_split.ts";
 import type { TxnLayers } from "./txn_layers.ts";
 
 /** Into what a range is cut: a number of regions with about as many entries each, or regions of a size. */
@@ -160,45 +159,12 @@ async function weighRange(
 }
 
 /** Splits regions until one begins at each key; returns these regions. */
-export async function splitAt(
-  context: SplitContext,
+export function splitAt(
+  { parts: { session, meta, regions } }: SplitContext,
   keys: readonly Uint8Array[],
   operation: Operation,
 ): Promise<RegionId[]> {
-  const { meta, regions } = context.parts;
-  const ids: RegionId[] = [];
-  for (let at = 0; at < keys.length; at += PAGE) {
-    let left = keys.slice(at, at + PAGE);
-    const part = operation.fork({ deadline: operation.deadline.within(STEP_MS) });
-    for (let round = 0;; round++) {
-      const [first, last] = [left[0], left.at(-1)];
-      if (first === undefined || last === undefined) break;
-      const range = { start: first, end: keyAfter(last) };
-      const there = await askPd(part, (call) => meta.scanRegions(range, 0, call));
-      const begun = new KeyMap(there.map(({ start, id }) => [start, id]));
-      for (const key of left) {
-        const id = begun.get(key);
-        if (id === undefined) continue;
-        ids.push(id);
-        const old = regions.peek(key);
-        if (old !== undefined && compareBytes(old.start, key) !== 0) {
-          regions.invalidate(old, "epoch-not-match");
-        }
-      }
-      // PD would try for seconds to split where a region begins already.
-      const missing = left = left.filter((key) => !begun.has(key));
-      if (missing.length === 0) break;
-      if (round > 0) {
-        const cause = new TikvError(
-          "region-unavailable",
-          `PD has not split regions at ${missing.length} keys yet`,
-        );
-        await part.backoffs.wait("regionScheduling", cause);
-      }
-      await askPd(part, (call) => meta.splitRegions(missing, call));
-    }
-  }
-  return ids;
+  return splitOnStores({ ...session.routing, meta, regions, isRawKv: false }, keys, operation);
 }
 
 /** Has regions moved, and waits until they are where they shall be. Returns those that cannot be moved. */
@@ -225,7 +191,7 @@ async function scatterRegions(
 }
 
 /** One question, which is asked again when its answer is lost: it does no harm to ask for the same twice. */
-export async function askPd<T>(
+async function askPd<T>(
   operation: Operation,
   ask: (call: PdMetaCall & PdOperationCall) => Promise<T>,
 ): Promise<T> {

@@ -208,7 +208,7 @@ export function createRanges(parts: ClientParts, defaults: CallOptions): Ranges 
   const flashbackContext = (): FlashbackContext => {
     const txn = parts.txn();
     const place = placeOf(txn.session);
-    return { parts: txn, defaults, keyPrefix: parts.txnKeyPrefix(), gc: parts.pd().gcSteps, place };
+    return { parts: txn, defaults, keyPrefix: parts.txnKeyPrefix(), place };
   };
   return {
     flashback: async (range, options) => await flashbackRange(flashbackContext(), range, options),

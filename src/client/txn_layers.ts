@@ -31,6 +31,7 @@ export interface TxnLayers extends SnapshotParts {
   /** What PD knows of regions, with the keys of transactions. */
   readonly meta: PdMeta;
   readonly regions: RegionCache;
+  readonly clock: LockClock;
   readonly barriers: GcBarriers;
   readonly gcSafePoint: SafePointQuery;
   /** Resolves locks whose keys are those of another way to the regions. */

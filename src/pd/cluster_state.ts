@@ -111,13 +111,14 @@ export class ClusterState {
   ): Promise<{ items: PdConfigItem[]; revision: bigint }> {
     const request = { names: [...names ?? []], configPath: path };
     const reply = await this.#link.call(PD.method.loadGlobalConfig, request, call);
+    const folder = `${path.replace(/\/+$/, "")}/`;
     const items: PdConfigItem[] = [];
     for (const item of reply.items) {
       const error = errorOfRefusal(item.error, { method: "LoadGlobalConfig", address: "PD" });
       if (error?.code === "GLOBAL_CONFIG_NOT_FOUND") continue;
       if (error !== undefined) throw error;
       // PD names an entry of a whole path by its full key.
-      const name = item.name.slice(item.name.startsWith(`${path}/`) ? path.length + 1 : 0);
+      const name = item.name.slice(item.name.startsWith(folder) ? folder.length : 0);
       items.push({
         name,
         value: item.payload.length > 0 ? item.payload.slice() : new TextEncoder().encode(item.value),

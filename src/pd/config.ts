@@ -2,7 +2,7 @@
 
 import { prefixEnd } from "../bytes/key_range.ts";
 import { nameOf, utf8Encode } from "../bytes/utf8.ts";
-import { checkCallOptions, namesOf } from "../options.ts";
+import { checkCallOptions, checkNames, namesOf } from "../options.ts";
 import type { CallOptions } from "../types.ts";
 import type { ClusterState, PdConfigChange, PdConfigItem } from "./cluster_state.ts";
 import type { PdRun } from "./pd_link.ts";
@@ -61,7 +61,11 @@ export class PdConfig {
 
   /** Changes entries under a path, all of them or none. */
   store(path: string, changes: readonly PdConfigChange[], options: CallOptions = {}): Promise<void> {
-    return this.#run("pd.config.store", options, (call) => this.#state.storeConfig(changes, path, call));
+    return this.#run("pd.config.store", options, (call) => {
+      // A misspelled "value" would delete the entry.
+      for (const change of changes) checkNames("a configuration change", change, CHANGE_NAMES);
+      return this.#state.storeConfig(changes, path, call);
+    });
   }
 
   /**
@@ -124,4 +128,5 @@ function checkPath(path: string): string {
   throw new TypeError(`Cannot use ${seen} as a path: expected one that begins with "/"`);
 }
 
+const CHANGE_NAMES = namesOf<PdConfigChange>({ name: true, value: true });
 const WATCH_NAMES = namesOf<PdConfigWatchOptions>({ signal: true, afterRevision: true });

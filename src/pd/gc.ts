@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../bytes/utf8.ts";
-import { checkBoolean, namesOf } from "../options.ts";
+import { checkBoolean, checkNames, namesOf } from "../options.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import {
   checkBarrierName,
@@ -58,6 +58,7 @@ export class PdGc {
    */
   setBarrier(barrier: PdGcBarrier, options: PdGcBarrierOptions = {}): Promise<PdGcBarrier> {
     return this.#run("pd.gc.setBarrier", options, (call) => {
+      checkNames("the barrier", barrier, BARRIER_FIELDS);
       const { name, ts, ttlMs } = barrier;
       checkBarrierName(name);
       checkGcTs("ts", ts);
@@ -107,6 +108,7 @@ export class PdGc {
   }
 }
 
+const BARRIER_FIELDS = namesOf<PdGcBarrier>({ name: true, ts: true, ttlMs: true });
 /** The options of {@linkcode PdGc.setBarrier} and {@linkcode PdGc.deleteBarrier}. */
 export const BARRIER_NAMES: ReadonlySet<string> = namesOf<PdGcBarrierOptions>({
   signal: true,

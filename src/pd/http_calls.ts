@@ -6,6 +6,8 @@ import { hex, parseHex } from "../bytes/hex.ts";
 import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
+import { checkNames, namesOf } from "../options.ts";
+import type { KeyModeCheck } from "./key_mode.ts";
 import { PdHttpError } from "./pd_error.ts";
 import type { PdLink, PdOperationCall } from "./pd_link.ts";
 
@@ -85,8 +87,10 @@ export interface PdLabelRuleInput extends Omit<PdLabelRule, "labels" | "ranges">
 export class HttpCalls {
   readonly #link: PdLink;
   readonly #keys: ApiKeyCodec;
+  readonly #checkMode: KeyModeCheck | undefined;
 
-  constructor(link: PdLink, keys: ApiKeyCodec) {
+  constructor(link: PdLink, keys: ApiKeyCodec, checkMode?: KeyModeCheck) {
+    this.#checkMode = checkMode;
     this.#link = link;
     this.#keys = keys;
   }
@@ -134,13 +138,18 @@ export class HttpCalls {
   }
 
   async setRule(rule: PdPlacementRuleInput, call: PdOperationCall): Promise<void> {
+    checkNames("the placement rule", rule, RULE_NAMES);
     const { group, id, index, override, range, role, count, constraints, locationLabels } = rule;
+    for (const constraint of constraints ?? []) {
+      checkNames("a label constraint", constraint, CONSTRAINT_NAMES);
+    }
+    const [bounds] = await this.#writeRanges([range], call);
     await this.send("POST", "/pd/api/v1/config/rule", call, {
       group_id: group,
       id,
       index,
       override,
-      ...this.#writeRange(range),
+      ...bounds,
       role,
       count,
       label_constraints: constraints,
@@ -164,6 +173,7 @@ export class HttpCalls {
   }
 
   async setLabels(rule: PdLabelRuleInput, call: PdOperationCall): Promise<void> {
+    checkNames("the label rule", rule, LABEL_NAMES);
     const { id, index = 0, labels, ranges } = rule;
     const pairs = labels instanceof Map ? labels : Object.entries(labels);
     await this.send("POST", "/pd/api/v1/config/region-label/rule", call, {
@@ -171,7 +181,7 @@ export class HttpCalls {
       index,
       labels: Array.from(pairs, ([key, value]) => ({ key, value })),
       rule_type: "key-range",
-      data: ranges.map((range) => this.#writeRange(range)),
+      data: await this.#writeRanges(ranges, call),
     });
   }
 
@@ -186,9 +196,16 @@ export class HttpCalls {
     }
   }
 
-  #writeRange(range: RangeInput): RangeJson {
-    const { start, end } = this.#keys.encodeRegionRange(toRange(range));
-    return { start_key: hex(start), end_key: hex(end) };
+  async #writeRanges(ranges: readonly RangeInput[], call: PdOperationCall): Promise<RangeJson[]> {
+    const written = ranges.map((range) => {
+      const { start, end } = this.#keys.encodeRegionRange(toRange(range));
+      return { start_key: hex(start), end_key: hex(end) };
+    });
+    // PD splits regions at these bounds. A rule for the whole cluster has none.
+    if (written.some(({ start_key, end_key }) => start_key !== "" || end_key !== "")) {
+      await this.#checkMode?.(call);
+    }
+    return written;
   }
 
   /** Undefined for one that has no key of the codec's keyspace. */
@@ -237,4 +254,17 @@ interface LabelJson {
   readonly data: readonly RangeJson[];
 }
 
+const RULE_NAMES = namesOf<PdPlacementRuleInput>({
+  group: true,
+  id: true,
+  index: true,
+  override: true,
+  range: true,
+  role: true,
+  count: true,
+  constraints: true,
+  locationLabels: true,
+});
+const CONSTRAINT_NAMES = namesOf<PdLabelConstraint>({ key: true, op: true, values: true });
+const LABEL_NAMES = namesOf<PdLabelRuleInput>({ id: true, index: true, labels: true, ranges: true });
 const LABEL_RULES = "/pd/api/v1/config/region-label/rules";

@@ -9,7 +9,15 @@ import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { type KeyInput, nameOf, toBytes } from "../bytes/utf8.ts";
 import { type ApiKeyCodec, v1Codec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
-import { checkCallEnd, checkCallOptions, checkNames, checkNumber, checkOneOf, namesOf } from "../options.ts";
+import {
+  checkBoolean,
+  checkCallEnd,
+  checkCallOptions,
+  checkNames,
+  checkNumber,
+  checkOneOf,
+  namesOf,
+} from "../options.ts";
 import { openTransport } from "../rpc/http2/settings_transport.ts";
 import type { ClusterTime } from "../rpc/store/timestamps.ts";
 import type { CallOptions, RegionId, StoreId, Timestamp } from "../types.ts";
@@ -18,6 +26,7 @@ import { PdConfig, type PdConfigLoadOptions } from "./config.ts";
 import { BARRIER_NAMES, PdGc } from "./gc.ts";
 import type { GcSteps } from "./gc_calls.ts";
 import { HttpCalls, type PdHotRegion } from "./http_calls.ts";
+import { assertRawCluster, hasTransactionalKeys, type KeyModeCheck } from "./key_mode.ts";
 import { PdKeyspaces } from "./keyspaces.ts";
 import { PdLabels } from "./labels.ts";
 import type { PdMember } from "./members.ts";
@@ -31,6 +40,7 @@ import type { PdRegion, PdStore } from "./region.ts";
 import { ResourceBudgets } from "./resource_control/resource_budgets.ts";
 import { GROUP_NAMES, PdResourceGroups } from "./resource_groups.ts";
 import { askClusterInfo, type PdClusterInfo } from "./services/cluster_info.ts";
+import { splitAtKeys, type StoreSplit } from "./split.ts";
 import { PdStorage, STORAGE_NAMES } from "./storage.ts";
 import type { PdStorageRevision } from "./storage_calls.ts";
 import { type StorageWatch, watchStorage } from "./storage_watch.ts";
@@ -75,6 +85,12 @@ export interface PdHttpOptions extends CallOptions {
   readonly body?: unknown;
 }
 
+/** What a whole client adds to its PD client. */
+interface PdHooks {
+  readonly checkMode?: KeyModeCheck | undefined;
+  readonly splitOnStores?: StoreSplit | undefined;
+}
+
 /** Makes a client of connected parts; for the code that assembles a whole client. */
 export let openPd: (parts: PdParts, deadline: Deadline) => Promise<Pd>;
 
@@ -93,6 +109,7 @@ export let openPd: (parts: PdParts, deadline: Deadline) => Promise<Pd>;
 export class Pd {
   readonly #core: PdCore;
   readonly #keys: ApiKeyCodec;
+  readonly #hooks: PdHooks;
   readonly #tso: Tso;
   readonly #meta: PdMeta;
   readonly #http: HttpCalls;
@@ -112,11 +129,17 @@ export class Pd {
   readonly storage: PdStorage;
 
   static {
-    openPd = async (parts, deadline) =>
-      new Pd(await openPdCore(parts, deadline), parts.keys ?? v1Codec("raw"));
+    openPd = async (parts, deadline) => {
+      const core = await openPdCore(parts, deadline);
+      if (parts.keys !== undefined) return new Pd(core, parts.keys);
+      const checkMode: KeyModeCheck = (call) => assertRawCluster(core.link, pd.#meta, call);
+      const pd: Pd = new Pd(core, v1Codec("raw"), { checkMode });
+      return pd;
+    };
   }
 
-  private constructor(core: PdCore, keys: ApiKeyCodec) {
+  private constructor(core: PdCore, keys: ApiKeyCodec, hooks: PdHooks = {}) {
+    this.#hooks = hooks;
     this.#core = core;
     this.#keys = keys;
     this.#tso = core.timestampsOf(keys.keyspaceId);
@@ -127,7 +150,7 @@ export class Pd {
     this.config = new PdConfig(core.state, run, watch);
     this.storage = new PdStorage(core.storage, run, watch);
     this.gc = new PdGc(core.gc, run, keys.keyspaceId);
-    this.#http = new HttpCalls(core.link, keys);
+    this.#http = new HttpCalls(core.link, keys, hooks.checkMode);
     this.placement = new PdPlacement(this.#http, run);
     this.labels = new PdLabels(this.#http, run);
     this.resourceGroups = new PdResourceGroups(core.resourceGroups, run, keys.keyspaceId);
@@ -177,6 +200,25 @@ export class Pd {
   with(view: { readonly keys: ApiKeyCodec }): Pd {
     checkNames("the view", view, VIEW_NAMES);
     return new Pd(this.#core, view.keys);
+  }
+
+  /**
+   * The view that a whole client exposes.
+   *
+   * @internal
+   */
+  ofClient(keys: ApiKeyCodec, hooks: PdHooks): Pd {
+    return new Pd(this.#core, keys, hooks);
+  }
+
+  /**
+   * Whether a region, as a raw API V1 view returns it, holds transactional data; undefined if unknown.
+   *
+   * @internal
+   */
+  hasTransactionalKeys(region: PdRegion): Promise<boolean | undefined> {
+    const via = { link: this.#core.link, meta: this.#meta };
+    return this.#run("pd.hasTransactionalKeys", {}, (call) => hasTransactionalKeys(via, region, call));
   }
 
   /**
@@ -343,18 +385,19 @@ export class Pd {
   }
 
   /**
-   * Splits regions so that one begins at each of the keys. It resolves when the regions were split;
-   * with `scatter`, PD then moves the new ones apart by itself.
+   * Splits regions so that one starts at each key. Keys may be in any order, and existing boundaries count as
+   * finished. With `scatter`, PD then moves the new regions apart in the background.
    *
-   * PD does what it can in its own time: `finishedPercentage` is its count of the keys at which it
-   * split. A key at which a region begins already is none of them.
+   * Raw and transactional boundaries are encoded differently, so this is a `misuse` error while the client's
+   * `mode` is unknown. PD skips regions that lack a replica: `client.pd` then splits them through their stores,
+   * and a standalone `Pd` returns a `finishedPercentage` below 100.
    *
    * @example
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
    *
-   * const client = await connect("http://127.0.0.1:2379");
+   * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
    * await client.pd.split(["user/m"]);
    * const region = await client.pd.region("user/m");
    * assert.deepEqual(region?.start, new TextEncoder().encode("user/m"));
@@ -364,9 +407,12 @@ export class Pd {
   split(keys: readonly KeyInput[], options: PdSplitOptions = {}): Promise<PdSplit> {
     return this.#run("pd.split", options, async (call) => {
       const { scatter, group } = options;
+      checkBoolean("scatter", scatter ?? false);
       const bytes = keys.map((key) => toBytes(key));
       if (bytes.length === 0) return { finishedPercentage: 100, regionIds: [] };
-      const split = await this.#meta.splitRegions(bytes, { ...call, isWrite: true });
+      const { checkMode, splitOnStores } = this.#hooks;
+      await checkMode?.(call);
+      const split = await splitAtKeys({ meta: this.#meta, splitOnStores }, bytes, call);
       // Two calls, because PD's one for both is an error when no region had to be split.
       if (scatter === true && split.regionIds.length > 0) {
         await this.#meta.scatterRegions(split.regionIds, { ...call, isWrite: true, group });
@@ -413,7 +459,7 @@ export class Pd {
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
    *
-   * const client = await connect("http://127.0.0.1:2379");
+   * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
    * await client.pd.split(["user/m"]);
    * const [left, right] = [await client.pd.previousRegion("user/m"), await client.pd.region("user/m")];
    * assert.ok(left !== undefined && right !== undefined);

@@ -21,7 +21,7 @@ export function pdSuite(backend: Backend): void {
   });
 
   contract(backend, "[PD-081] labels of regions are for the keys of the client", {}, async (scene) => {
-    const { labels } = scene.client.pd;
+    const { labels } = (await scene.connect({ mode: backend.mode })).pd;
     const id = `contract/${scene.prefix}`;
     await labels.set({ id, labels: { use: "test" }, ranges: [{ start: "c", end: "d" }] });
     const found = (await labels.list()).find((rule) => rule.id === id);
@@ -108,6 +108,7 @@ export function pdSuite(backend: Backend): void {
       assert.deepEqual(changes, names.map((name) => ({ name, value: new Uint8Array([1]) })));
       break;
     }
+    assert.deepEqual((await config.load(`${path}/`)).items, (await config.load(path)).items);
     await config.store(path, names.map((name) => ({ name })));
     assert.deepEqual((await config.load(path, { names })).items, []);
   });

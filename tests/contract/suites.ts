@@ -27,6 +27,7 @@ import { txnPipelinedSuite } from "./txn_pipelined_suite.ts";
 import { txnFeedSuite } from "./txn_feed_suite.ts";
 import { txnGcSuite } from "./txn_gc_suite.ts";
 import { txnGarbageSuite, txnReadsSuite } from "./txn_reads_suite.ts";
+import { txnRangesSuite } from "./txn_ranges_suite.ts";
 import { txnReplicasSuite } from "./txn_replicas_suite.ts";
 import { txnStatementsSuite } from "./txn_statements_suite.ts";
 import { txnSuite } from "./txn_suite.ts";
@@ -75,5 +76,6 @@ const TXN_SUITES: readonly ((backend: Backend) => void)[] = [
   feedSafetySuite,
   txnGarbageSuite,
   txnGcSuite,
+  txnRangesSuite,
   pdSuite,
 ];

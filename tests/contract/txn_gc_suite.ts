@@ -2,7 +2,7 @@
 // GC barriers, and GC next to running transactions and other keyspaces.
 
 import assert from "node:assert/strict";
-import type { Client, Transaction } from "../../mod.ts";
+import { type Client, Kv, type Transaction } from "../../mod.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 import { until } from "../helpers/until.ts";
 import { type Backend, contract, type Scene } from "./backend.ts";
@@ -40,6 +40,29 @@ export function txnGcSuite(backend: Backend): void {
     await txn.commit();
     assert.deepEqual(await allOf(scene), { "count": "2", "row/1": "x", "row/2": "x" });
   });
+
+  contract(
+    backend,
+    "gc: a transaction rolled back at the safe point stays aborted",
+    { needs },
+    async (scene) => {
+      const { client, prefix } = scene;
+      const txn = await flushed(scene);
+      // As a reader does when the locks have expired. GC may then remove the rollback records.
+      await client.plan(Kv.kvBatchRollback, { startVersion: txn.startTs })
+        .toKeys([`${prefix}count`, `${prefix}row/1`], (keys) => ({ keys: [...keys] })).retryRegionErrors()
+        .run();
+      await client.gc(txn.startTs, NOW);
+      await rejectsKind(
+        (async () => {
+          txn.put(`${prefix}count`, "2");
+          await txn.commit();
+        })(),
+        "txn-aborted",
+      );
+      assert.deepEqual(await allOf(scene), {});
+    },
+  );
 
   contract(backend, "gc: unnamed holds share one barrier at the oldest", { needs }, async ({ client }) => {
     const ts = await client.pd.timestamp();

@@ -40,6 +40,7 @@ test("JSON.stringify() writes health, stores, members and regions, as a whole an
   assert.deepEqual(sent(first), { ...first, id: String(first?.id), labels: { host: "store-1" } });
   const members = await client.pd.members();
   assert.deepEqual(sent(members), members.map((member) => ({ ...member, id: String(member.id) })));
+  await client.raw.get("a");
   await client.pd.split(["m"]);
   const region = await client.pd.region("a");
   const { end, peers, id } = sent(region) as Record<string, unknown>;

@@ -4,6 +4,7 @@
 
 import assert from "node:assert/strict";
 import test from "node:test";
+import { v1Codec } from "../../src/codec/keyspace.ts";
 import type { Pd } from "../../src/pd/pd_client.ts";
 import type { MetaSource } from "../../src/region/cache/meta.ts";
 import type { CallOptions, Timestamp } from "../../src/types.ts";
@@ -42,12 +43,14 @@ const CALLS: Readonly<Record<string, Call>> = {
   "storage.get": (pd, options) => pd.storage.get("/a", options),
   "storage.list": (pd, options) => pd.storage.list({}, options),
   "config.load": (pd, options) => pd.config.load("/global/config", options),
+  // These begin with a region lookup, so nothing is in doubt yet.
+  "split": (pd, options) => pd.with({ keys: v1Codec("raw") }).split(["k"], options),
+  "split with scatter": (pd, options) =>
+    pd.with({ keys: v1Codec("raw") }).split(["k"], { ...options, scatter: true }),
 };
 
 const WRITES: Readonly<Record<string, Call>> = {
   "setExternalTimestamp": (pd, options) => pd.setExternalTimestamp(1n as Timestamp, options),
-  "split": (pd, options) => pd.split(["k"], options),
-  "split with scatter": (pd, options) => pd.split(["k"], { ...options, scatter: true }),
   "scatter": (pd, options) => pd.scatter([1n], options),
   "keyspaces.setState": (pd, options) => pd.keyspaces.setState(1, "disabled", options),
   "storage.put": (pd, options) => pd.storage.put("/a", "1", options),

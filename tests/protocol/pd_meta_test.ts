@@ -122,6 +122,7 @@ test("[KS-012] keys go out and come back as the user knows them", async () => {
       assert.deepEqual(found?.start, user);
       assert.deepEqual(found?.end, EMPTY);
     }
+    cluster.on["GetRegion"] = () => region(1n, EMPTY, EMPTY);
     const seen: Uint8Array[] = [];
     cluster.on["SplitRegions"] = ({ request }) => {
       seen.push(...request.splitKeys);

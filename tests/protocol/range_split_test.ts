@@ -59,11 +59,11 @@ for (const apiVersion of [1, 2] as const) {
     assert.deepEqual(borders.map(utf8Decode), wanted);
     assert.deepEqual({ ...rest }, { regions: 5, failedRegionIds: [] });
     assert.deepEqual(await world.borders(), ["", ...wanted]);
-    // The same again changes nothing, and PD is not asked to: it would try for seconds.
-    const asked = cluster.calls.get("SplitRegions");
+    // The same again changes nothing and sends no split request.
+    const asked = cluster.calls.get("SplitRegion");
     await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }, { scatter: false }));
     assert.deepEqual(await world.borders(), ["", ...wanted]);
-    assert.deepEqual([asked, cluster.calls.get("SplitRegions")], [1, 1]);
+    assert.deepEqual([asked, cluster.calls.get("SplitRegion")], [1, 1]);
   });
 }
 
@@ -105,11 +105,11 @@ test("[TXN-185] much data is cut about evenly, of which little is read", async (
   assert.deepEqual(await world.borders(), before);
 });
 
-test("[TXN-185] split() goes on until PD has split at every key", async () => {
+test("[TXN-185] split() goes on until every key is a boundary", async () => {
   await using world = await scene();
   const { client, cluster, run } = world;
   await fill(world, numbered("k/", 10));
-  const lost = cluster.faults.add({ method: "SplitRegions", times: 1 }, fault.dropReply());
+  const lost = cluster.faults.add({ method: "SplitRegion", times: 1 }, fault.dropReply());
   const { borders } = await run(client.ranges.split({ prefix: "k/" }, { regions: 2 }));
   assert.equal(lost.hits, 1);
   assert.deepEqual(await world.borders(), ["", ...borders.map(utf8Decode)]);

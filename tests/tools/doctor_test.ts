@@ -8,6 +8,7 @@ import { type AddressInfo, createServer, type Server, type Socket } from "node:n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { main } from "../../tools/tikv.ts";
 import { createAuthority } from "../helpers/certificates.ts";
@@ -198,5 +199,19 @@ test("doctor tells the ways apart in which TLS goes wrong", async () => {
     );
   } finally {
     await rm(folder, { recursive: true, force: true });
+  }
+});
+
+test("doctor finds a raw region boundary next to transactional data", async () => {
+  for (const key of ["user/ada", "user/zoe", undefined]) {
+    await using cluster = await Playground.start({ stores: 1, ports: {} });
+    const [pd = ""] = cluster.pdAddresses;
+    await using client = await connect(pd);
+    if (key !== undefined) await client.transaction((txn) => txn.put(key, "1"));
+    await using raw = await connect(pd, { mode: "raw" });
+    await raw.pd.split(["user/m"]);
+    const seen = await diagnose(pd);
+    if (key === undefined) assert.equal(seen.code, 0);
+    else assertAdvice(seen, ["region boundaries"], /merge region/);
   }
 });

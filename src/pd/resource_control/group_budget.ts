@@ -54,6 +54,8 @@ export class GroupBudget {
   readonly #used = noConsumption();
   #reported = noConsumption();
   #reportedAt = -Infinity;
+  /** When consumption was last reported. */
+  #usedAt: number;
   /** Units per millisecond lately, and how far they were counted. */
   #speed = 0;
   #countedUnits = 0;
@@ -67,6 +69,7 @@ export class GroupBudget {
     this.#group = group;
     const now = options.clock.now();
     this.#filledAt = now;
+    this.#usedAt = now;
     this.#countedAt = now;
     this.#isUnlimited = typeof group.burst === "string";
     // A second of the group's own, until PD has said what this client gets.
@@ -92,7 +95,7 @@ export class GroupBudget {
 
   /** Nobody has used it for so long that it can be forgotten. */
   isIdle(now: number): boolean {
-    return this.#waiters.length === 0 && this.#openUnits() === 0 && now - this.#reportedAt > IDLE_MS;
+    return this.#waiters.length === 0 && this.#openUnits() < LEAST_UNITS && now - this.#usedAt > IDLE_MS;
   }
 
   /** Takes units for a request; a promise where it has to wait for them. */
@@ -161,6 +164,7 @@ export class GroupBudget {
   grant({ units, trickleMs, isUnlimited }: UnitGrant, { used }: BudgetReport): void {
     const now = this.#options.clock.now();
     this.#reportedAt = now;
+    if (unitsOf(used) >= LEAST_UNITS) this.#usedAt = now;
     const reported = { ...this.#reported };
     addTo(reported, used);
     this.#reported = reported;

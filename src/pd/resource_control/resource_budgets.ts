@@ -193,8 +193,8 @@ export class ResourceBudgets {
     const asked = new Map<string, { readonly budget: GroupBudget; readonly report: BudgetReport }>();
     for (const [name, budget] of this.#budgets) {
       const report = budget.report(now);
-      if (report !== undefined) asked.set(name, { budget, report });
-      else if (budget.isIdle(now)) this.#budgets.delete(name);
+      if (budget.isIdle(now)) this.#budgets.delete(name);
+      else if (report !== undefined) asked.set(name, { budget, report });
     }
     if (asked.size === 0) return;
     this.#askedAt = now;

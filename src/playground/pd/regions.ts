@@ -256,16 +256,20 @@ function laterEnd(a: Uint8Array, b: Uint8Array): Uint8Array {
 
 /** Splits wherever that is possible; the new regions are those that begin at a key. */
 function splitAt(cluster: Cluster, keys: readonly Uint8Array[]): { ids: bigint[]; percentage: bigint } {
-  const ids: bigint[] = [];
+  const replicas = Number(cluster.scheduling.settings["replication"]?.["max-replicas"]);
+  const byRegion = new Map<bigint, Uint8Array[]>();
   for (const key of keys) {
-    if (key.length === 0) continue;
-    const region = cluster.regions.byKey(key);
-    if (compareBytes(region.start, key) !== 0) {
-      if (cluster.mvcc.flashbacks.has(region.id)) continue;
-      cluster.regions.split(region.id, [key]);
-    }
-    ids.push(cluster.regions.byKey(key).id);
+    const { id, start, peers } = cluster.regions.byKey(key);
+    // PD skips regions that lack a replica (`checkRegionValid` in `region_splitter.go`).
+    if (peers.length < replicas || cluster.mvcc.flashbacks.has(id)) continue;
+    const group = byRegion.get(id) ?? [];
+    // TiKV drops keys that do not ascend (`split_observer.rs`).
+    if (compareBytes(key, group.at(-1) ?? start) <= 0) continue;
+    group.push(key);
+    byRegion.set(id, group);
   }
+  for (const [id, group] of byRegion) cluster.regions.split(id, group);
+  const ids = [...byRegion.values()].flat().map((key) => cluster.regions.byKey(key).id);
   return { ids, percentage: percentageOf(ids.length, keys.length) };
 }
 

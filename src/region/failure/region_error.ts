@@ -135,6 +135,12 @@ export function isRegionError(
   return (error.cause as Partial<RegionError>)[reason] !== undefined;
 }
 
+/** The start timestamp of the flashback for which a region has refused a request; undefined for other errors. */
+export function flashbackStartOf(error: unknown): bigint | undefined {
+  if (!TikvError.is(error)) return undefined;
+  return (error.cause as Partial<RegionError> | undefined)?.FlashbackInProgress?.flashbackStartTs;
+}
+
 /** Finds the row of an error. */
 export function classify(error: RegionError, facts: RegionErrorFacts): RegionErrorName {
   for (const name of NAMES) if (REGION_ERRORS[name].is(error, facts)) return name;

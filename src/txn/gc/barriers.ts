@@ -115,6 +115,15 @@ export class GcBarriers {
     });
   }
 
+  /** As {@linkcode GcBarriers.sync}, with a timeout of its own; a failure is a warning. */
+  async cleanUp(name: string, signal?: AbortSignal): Promise<void> {
+    try {
+      await this.sync(name, this.#operation("history.release", RELEASE_MS, signal));
+    } catch (cause) {
+      warnOfLeftBarrier(this.#options.observe, name, cause);
+    }
+  }
+
   /** Writes pending moves to PD. A failure only keeps more history, so it is a warning. */
   async flush(operation: Operation): Promise<void> {
     for (const barrier of [...this.#barriers.values()]) {
@@ -230,13 +239,7 @@ export class GcBarriers {
   }
 
   #deleteInBackground(name: string): void {
-    const { background, observe } = this.#options;
-    background.start(
-      "history.release",
-      (signal) =>
-        this.sync(name, this.#operation("history.release", RELEASE_MS, signal))
-          .catch((cause) => warnOfLeftBarrier(observe, name, cause)),
-    );
+    this.#options.background.start("history.release", (signal) => this.cleanUp(name, signal));
   }
 
   #close(): void {

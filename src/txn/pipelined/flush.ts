@@ -6,7 +6,7 @@ import type { Operation } from "../../async/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";
-import { KeyExistsError } from "../../errors.ts";
+import { KeyExistsError, TxnAbortedError } from "../../errors.ts";
 import type { RequestSender } from "../../plan/dispatch.ts";
 import { runParts } from "../../plan/run.ts";
 import { cutByBytes, shardItems } from "../../plan/shard.ts";
@@ -16,6 +16,7 @@ import { type CommitMutation, sizeOfMutation } from "../commit/mutation.ts";
 import { mutationBody } from "../commit/requests.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
+import { sendToKey } from "../../plan/dispatch.ts";
 import { COMMIT_LIMITS } from "../limits.ts";
 import { singleLocksOf } from "../locks/lock.ts";
 import { repeating } from "../locks/lock_calls.ts";
@@ -38,6 +39,8 @@ export interface Flush {
   readonly ranges: FlushedRanges;
   /** What earlier flushes have written of keys; empty for a delete. */
   readonly readEarlier: (keys: readonly Uint8Array[], operation: Operation) => Promise<KeyMap<Uint8Array>>;
+  /** An earlier flush has locked the primary. */
+  readonly isPrimaryFlushed: boolean;
   /** The primary has its lock. */
   readonly onPrimary: () => void;
 }
@@ -75,6 +78,9 @@ async function flushPart(
   try {
     while (mutations.length > 0) {
       operation.deadline.throwIfOver("flush the writes");
+      if (flush.isPrimaryFlushed && mutations.some(({ key }) => equalBytes(key, primary))) {
+        await assertPrimaryLocked(flush, { sender, operation });
+      }
       const request = sender.request(COMMANDS.KvFlush, bodyOf(flush, mutations), {
         context: txn.writeContext,
       });
@@ -106,6 +112,27 @@ async function flushPart(
   } finally {
     watch?.done();
   }
+}
+
+/**
+ * GC removes a rollback record even at the safe point itself. Writing the primary again would then revive a
+ * transaction whose other keys were rolled back, so its lock is checked and extended first.
+ */
+async function assertPrimaryLocked(
+  { txn, primary }: Flush,
+  { sender, operation }: { readonly sender: RequestSender; readonly operation: Operation },
+): Promise<void> {
+  const { startTs, context, session: { routing } } = txn;
+  const adviseLockTtl = BigInt(elapsedMsOf(txn) + MANAGED_LOCK_TTL_MS);
+  const body = { primaryLock: primary, startVersion: startTs, adviseLockTtl };
+  const request = sender.request(COMMANDS.KvTxnHeartBeat, body, { context });
+  const { error } = await sendToKey({ ...routing, sender }, primary, { request, operation });
+  if (error === undefined) return;
+  const cause = writeErrorOf(error, { txn, method: "KvTxnHeartBeat" });
+  throw new TxnAbortedError(`Transaction ${startTs} was rolled back: its primary lock is gone`, {
+    startTs,
+    cause,
+  });
 }
 
 function bodyOf(flush: Flush, mutations: readonly CommitMutation[]): BodyOf<"KvFlush"> {

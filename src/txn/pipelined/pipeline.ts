@@ -235,6 +235,7 @@ export class Pipeline {
           assertionLevel,
           ranges: this.#ranges,
           readEarlier: (keys, ofPart) => readFlushed(txn, keys, ofPart),
+          isPrimaryFlushed: this.#heartbeat.isRunning || this.#heartbeat.lost !== undefined,
           // A primary that was lost is not kept alive again: others may have seen it gone.
           onPrimary: () => this.#heartbeat.lost ?? this.#heartbeat.start(first.key),
         }, operation);

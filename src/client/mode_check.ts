@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+// Whether a client knows its data mode well enough to write keys to PD.
+
+import type { Operation } from "../async/operation.ts";
+import { TikvError } from "../errors.ts";
+import { type Session, sessionOfBegun } from "../plan/session.ts";
+import { createRaw } from "../raw/raw.ts";
+import { openSnapshot } from "../txn/snapshot/snapshot.ts";
+import type { DataMode, ModeGuard } from "./mode_guard.ts";
+import type { TxnLayers } from "./txn_layers.ts";
+
+/** What the data mode is determined with. */
+export interface ModeSources {
+  readonly guard: ModeGuard;
+  readonly raw: Session;
+  readonly txn: () => TxnLayers;
+}
+
+/** Rejects unless the client was told this mode, has used only it, or finds nothing but raw data. */
+export async function assertMode(sources: ModeSources, mode: DataMode, operation: Operation): Promise<void> {
+  const { guard: { known, hasUsedBoth }, raw } = sources;
+  if (known === mode || raw.settings.apiVersion === "v1ttl") return;
+  if (known === undefined && !hasUsedBoth && await hasOnlyRawData(sources, operation)) return;
+  const cause = hasUsedBoth
+    ? "this client has used both"
+    : known === undefined
+    ? "this client has used neither"
+    : "this client.pd was obtained before the first transaction";
+  throw new TikvError(
+    "misuse",
+    `Unknown data mode: ${operation.name} encodes keys differently for raw data and transactions, and ${cause}; ` +
+      'connect with "mode" set to "raw" or "txn"',
+  );
+}
+
+async function hasOnlyRawData({ raw, txn }: ModeSources, { deadline }: Operation): Promise<boolean> {
+  const options = () => ({ timeoutMs: Math.max(1, deadline.remainingMs()), signal: deadline.signal });
+  // These reads must not count as the client's first use.
+  const probing = <S extends Session>(session: S): S => ({ ...sessionOfBegun(session), onUse: undefined });
+  const parts = txn();
+  try {
+    const snapshot = await openSnapshot({ ...parts, session: probing(parts.session) }, {}, {
+      defaults: options(),
+      timestamp: (operation) => parts.session.oracle.timestamp(operation),
+    });
+    if ((await snapshot.scanKeys({}, { limit: 1 }).toArray()).length > 0) return false;
+  } catch (error) {
+    // The cluster already has raw region boundaries.
+    if (TikvError.is(error) && (error.kind === "mixed-mode" || error.kind === "codec")) return true;
+    throw error;
+  }
+  return (await createRaw(probing(raw), options()).scanKeys({}, { limit: 1 }).toArray()).length > 0;
+}

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { Operation } from "../async/operation.ts";
+import { compareBytes, equalBytes } from "../bytes/compare.ts";
+import { KeyMap } from "../bytes/key_map.ts";
+import { keyAfter } from "../bytes/key_range.ts";
+import { TikvError } from "../errors.ts";
+import type { PdMeta } from "../pd/meta.ts";
+import type { RequestSender } from "../plan/dispatch.ts";
+import { runParts } from "../plan/run.ts";
+import { shardItems } from "../plan/shard.ts";
+import type { RegionCache } from "../region/cache/regions.ts";
+import { STALE } from "../region/stale.ts";
+import { COMMANDS } from "../rpc/commands/table.ts";
+import type { RegionId } from "../types.ts";
+
+/** The regions of one data mode. */
+export interface SplitRouting {
+  readonly meta: PdMeta;
+  readonly regions: RegionCache;
+  readonly sender: RequestSender;
+  readonly concurrency: number;
+  readonly isRawKv: boolean;
+}
+
+/**
+ * Splits regions at ascending keys and waits until PD knows the new ones, whose ids it returns. It asks the
+ * leaders, as client-go does, because PD refuses to split a region that lacks a replica.
+ */
+export async function splitOnStores(
+  routing: SplitRouting,
+  keys: readonly Uint8Array[],
+  operation: Operation,
+): Promise<RegionId[]> {
+  const { meta, regions } = routing;
+  const ids: RegionId[] = [];
+  for (let at = 0; at < keys.length; at += PAGE) {
+    let left = keys.slice(at, at + PAGE);
+    const part = operation.fork({ deadline: operation.deadline.within(STEP_MS) });
+    for (let round = 0;; round++) {
+      const [first, last] = [left[0], left.at(-1)];
+      if (first === undefined || last === undefined) break;
+      const range = { start: first, end: keyAfter(last) };
+      const known = await meta.scanRegions(range, 0, { operation: part, deadline: part.deadline });
+      const starts = new KeyMap(known.map(({ start, id }) => [start, id]));
+      for (const key of left) {
+        const id = starts.get(key);
+        if (id !== undefined) ids.push(id);
+        const cached = regions.peek(key);
+        if (cached !== undefined && equalBytes(cached.start, key) !== (id !== undefined)) {
+          regions.invalidate(cached, "epoch-not-match");
+        }
+      }
+      left = left.filter((key) => !starts.has(key));
+      if (left.length === 0) break;
+      if (round > 0) {
+        const cause = new TikvError(
+          "region-unavailable",
+          `PD has not yet seen the split at ${left.length} keys`,
+        );
+        await part.backoffs.wait("regionScheduling", cause);
+      }
+      await askLeaders(routing, left, part);
+    }
+  }
+  return ids;
+}
+
+async function askLeaders(
+  { regions, sender, concurrency, isRawKv }: SplitRouting,
+  keys: readonly Uint8Array[],
+  operation: Operation,
+): Promise<void> {
+  const shard = (items: readonly Uint8Array[], ofPart: Operation) =>
+    shardItems(items, { regions, operation: ofPart, keyOf: (key) => key, cut: (all) => [all] });
+  await runParts(await shard(keys, operation), async ({ region, items }, ofPart) => {
+    const splitKeys = items.filter((key) => compareBytes(key, region.start) > 0);
+    if (splitKeys.length === 0) return undefined;
+    const reply = await sender.send(
+      region,
+      sender.request(COMMANDS.SplitRegion, { splitKeys, isRawKv }),
+      ofPart,
+    );
+    return reply === STALE ? await shard(splitKeys, ofPart) : undefined;
+  }, { operation, concurrency });
+}
+
+const PAGE = 256;
+/** client-go's limit for a split (`maxSplitRegionsBackoff`). */
+const STEP_MS = 120_000;

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+// Lasting changes to the cluster are refused when they would rest on a guess.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect, Kv } from "../../mod.ts";
+import { utf8Encode } from "../../src/bytes/utf8.ts";
+import { Playground } from "../../src/playground/mod.ts";
+import { rejectsKind } from "../helpers/error_kind.ts";
+
+for (const apiVersion of [1, 2] as const) {
+  test(`pd.split() without a mode needs a cluster with raw data only (API V${apiVersion})`, async () => {
+    await using cluster = await Playground.start({ stores: 1, apiVersion });
+    await using client = await connect(cluster);
+    assert.match((await rejectsKind(client.pd.split(["m"]), "misuse")).message, /"mode"/);
+    await using writer = await connect(cluster);
+    await writer.raw.put("a", "1");
+    for (const key of ["m", "n"]) {
+      await client.pd.split([key]);
+      assert.deepEqual((await writer.pd.region(key))?.start, utf8Encode(key));
+    }
+  });
+}
+
+test("UnsafeDestroyRange in a keyspace is refused while the data mode is unknown", async () => {
+  await using cluster = await Playground.start({ stores: 1, apiVersion: 2 });
+  await using client = await connect(cluster);
+  const range = { startKey: utf8Encode("a"), endKey: utf8Encode("b") };
+  await rejectsKind(client.plan(Kv.unsafeDestroyRange, range).toStores().run(), "misuse");
+});
+
+test("unknown fields of rules, barriers and configuration changes are refused", async () => {
+  await using cluster = await Playground.start({ stores: 1, mode: "txn" });
+  await using client = await connect(cluster);
+  const { pd } = client;
+  const rule = { group: "g", id: "r", range: { prefix: "a" }, role: "learner", count: 1 } as const;
+  const ts = await pd.timestamp();
+  const calls: Record<string, () => Promise<unknown>> = {
+    labelConstraints: () => pd.placement.set({ ...rule, labelConstraints: [] } as never),
+    value: () => pd.placement.set({ ...rule, constraints: [{ key: "a", op: "notIn", value: "b" } as never] }),
+    ttl: () => pd.labels.set({ id: "l", labels: { a: "b" }, ranges: [{ prefix: "a" }], ttl: "1h" } as never),
+    isGlobal: () => pd.gc.setBarrier({ name: "b", ts, ttlMs: 1_000, isGlobal: true } as never),
+    payload: () => pd.config.store("/global/config", [{ name: "n", payload: Uint8Array.of(1) } as never]),
+    scatter: () => pd.split(["a"], { scatter: "yes" as never }),
+  };
+  for (const [field, call] of Object.entries(calls)) {
+    await assert.rejects(call(), { name: "TypeError", message: new RegExp(`"${field}"`) }, field);
+  }
+  // What PD returned can be written back.
+  await pd.placement.set(rule);
+  for (const listed of await pd.placement.list()) await pd.placement.set(listed);
+  await pd.gc.setBarrier(await pd.gc.setBarrier({ name: "b", ts, ttlMs: 60_000 }));
+});
