@@ -14,6 +14,7 @@ import { Nemesis } from "../nemesis.ts";
 import { type RecordedTxn, runCall, runSnapshot, runTxn, settleFates } from "../recorded.ts";
 import { SimClient, simulate, type Simulation } from "../simulation.ts";
 import { anyOptions, anyReplica, someOf, Tally } from "../workers.ts";
+import { playMaintenance } from "./maintenance.ts";
 import type { Feature, Scenario } from "./scenario.ts";
 import { serverTroubles } from "./server_troubles.ts";
 import { Trace } from "./trace.ts";
@@ -70,6 +71,7 @@ async function playOnce(scenario: Scenario): Promise<Played> {
     await running.work();
     return async () => {
       await running.judge();
+      if (scenario.maintenanceRounds > 0) await playMaintenance(sim, scenario);
       virtualMs = sim.clock.now() - startMs;
     };
   });

@@ -41,6 +41,8 @@ export interface Scenario {
   readonly troubles: readonly string[];
   /** The time between two troubles, on average. */
   readonly meanMs: number;
+  /** Rounds of GC, pipelined transactions, flashback and feeds together, after the workers are done. */
+  readonly maintenanceRounds: number;
 }
 
 /** Draws the scenario of a seed. */
@@ -68,6 +70,7 @@ export function scenarioOf(seed: number): Scenario {
     features: FEATURES.filter((name) => always.includes(name) || (drawn.includes(name) && fits(name, data))),
     troubles: some([...TROUBLES, ...SERVER_TROUBLES], 2),
     meanMs: random.pick([15, 50, 150, 400]),
+    maintenanceRounds: data !== "raw" && random.int(12) === 0 ? 2 : 0,
   };
 }
 

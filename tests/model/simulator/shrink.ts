@@ -33,6 +33,7 @@ function changesOf(scenario: Scenario): Partial<Scenario>[] {
   if (troubles.length > 3) {
     changes.push({ troubles: troubles.slice(half) }, { troubles: troubles.slice(0, half) });
   }
+  if (scenario.maintenanceRounds > 0) changes.push({ maintenanceRounds: scenario.maintenanceRounds - 1 });
   if (steps > 1) changes.push({ steps: Math.floor(steps / 2) });
   if (workers > 1) changes.push({ workers: Math.floor(workers / 2) });
   for (const name of troubles) changes.push({ troubles: troubles.filter((other) => other !== name) });

@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+// GC, pipelined transactions, flashback, a feed of part of the range and keyspaces, together and under faults.
+// Every write gives all keys the same value, so a partial commit or flashback shows in any snapshot.
+
+import assert from "node:assert/strict";
+import { type Client, connect, type Interceptor, type Timestamp } from "../../../mod.ts";
+import { utf8Decode } from "../../../src/bytes/utf8.ts";
+import { TikvError, UnfinishedFlashbackError } from "../../../src/errors.ts";
+import { fault } from "../../../src/playground/mod.ts";
+import { Nemesis } from "../nemesis.ts";
+import type { Simulation } from "../simulation.ts";
+import type { Scenario } from "./scenario.ts";
+import { serverTroubles } from "./server_troubles.ts";
+
+/** Plays the maintenance rounds of a scenario on a cluster that nobody else uses any more. */
+export async function playMaintenance(sim: Simulation, scenario: Scenario): Promise<void> {
+  const { cluster, random } = sim;
+  const keyspace = scenario.apiVersion === "v2" ? "tenant" : undefined;
+  if (keyspace !== undefined) {
+    cluster.createKeyspace(keyspace, {
+      config: { gc_management_type: random.pick(["keyspace_level", "unified"]) },
+    });
+  }
+  const ended = new Set<bigint>();
+  const noteEnded: Interceptor = (call, next) => {
+    if (call.method === "KvCheckTxnStatus") ended.add((call.request as { lockTs: bigint }).lockTs);
+    return next(call);
+  };
+  await using client = await connect(cluster, { keyspace, mode: "txn" });
+  await using collector = await connect(cluster, { mode: "txn", interceptors: [noteEnded] });
+  await client.pd.split([KEYS[2]]);
+  const tenant: Tenant = { sim, client, collector, ended };
+  const stop = new Nemesis(sim, {
+    clientsVanish: false,
+    more: serverTroubles(sim),
+    chosen: new Set(scenario.troubles),
+    // A flashback needs many requests in a row to succeed.
+    meanMs: Math.max(scenario.meanMs, 400),
+  }).start();
+  let following: Promise<void> | undefined;
+  const changes: string[] = [];
+  try {
+    await load(tenant, "0");
+    const history = await retry(sim, () => client.holdHistory());
+    following = follow(tenant, history.ts, changes);
+    // Awaited below.
+    following.catch(() => {});
+    for (let round = 1; round <= scenario.maintenanceRounds; round++) {
+      await load(tenant, String(round));
+      await Promise.all([flashBack(tenant, history.ts), collect(tenant, history.ts)]);
+      await assertAll(tenant, "0");
+    }
+  } finally {
+    await stop();
+  }
+  await load(tenant, LAST);
+  await following;
+  const rounds = Array.from({ length: scenario.maintenanceRounds }, (_, at) => [String(at + 1), "0"]);
+  assert.deepEqual(changes, [...rounds.flat(), LAST], "the feed has a gap");
+}
+
+interface Tenant {
+  readonly sim: Simulation;
+  readonly client: Client;
+  /** Runs GC, from another keyspace where there are any. */
+  readonly collector: Client;
+  /** Transactions that GC has tried to end. */
+  readonly ended: ReadonlySet<bigint>;
+}
+
+/** Writes all keys in a pipelined transaction that holds its history while GC runs. */
+async function load(tenant: Tenant, value: string): Promise<void> {
+  const { sim, client, ended } = tenant;
+  await retryOpen(tenant, async () => {
+    await using txn = await client.begin({ pipelined: { flushBytes: 1 } });
+    await using _history = await client.holdHistory({ ts: txn.startTs });
+    for (const key of KEYS.slice(0, 3)) txn.put(key, value);
+    await txn.ready();
+    await sim.sleep(100);
+    await collect(tenant, txn.startTs);
+    assert.ok(!ended.has(txn.startTs), "GC has ended a transaction that holds its history");
+    for (const key of [KEYS[0], KEYS[3]]) txn.put(key, value);
+    await txn.commit();
+  });
+  await assertAll(tenant, value);
+}
+
+async function collect({ collector }: Tenant, heldTs: Timestamp): Promise<void> {
+  try {
+    const { safePoint } = await collector.gc({ keepMs: 0 }, { waitMs: 0, timeoutMs: 5_000 });
+    assert.ok(safePoint <= heldTs, "GC has passed history that is held");
+  } catch (error) {
+    if (!TikvError.is(error)) throw error;
+  }
+}
+
+/** Is interrupted at random, and then either resumed or reopened and restarted. */
+async function flashBack({ sim, client }: Tenant, to: Timestamp): Promise<void> {
+  const { random, cluster } = sim;
+  // Long enough for the resolved timestamp to advance during the flashback.
+  cluster.faults.add({ method: "KvFlashbackToVersion", times: 2 }, fault.delay(random.pick([1, 1_500])));
+  let cursor: string | undefined;
+  await retry(sim, async () => {
+    try {
+      await client.ranges.flashback(RANGE, {
+        to,
+        cursor,
+        concurrency: 1 + random.int(2),
+        onProgress: ({ step }) => {
+          if (step === "restore" && random.int(8) === 0) throw new Error("interrupted");
+        },
+      });
+    } catch (error) {
+      if (error instanceof UnfinishedFlashbackError) cursor = error.cursor;
+      if (random.int(2) === 0) {
+        await retry(sim, () => client.ranges.reopen(RANGE));
+        // A cursor that is kept must fail, unless everything was restored.
+        if (random.int(2) === 0) cursor = undefined;
+      }
+      throw error;
+    }
+  });
+}
+
+/** Records the values of the last key, which is never the one that a flashback locks. */
+async function follow({ sim, client }: Tenant, from: Timestamp, values: string[]): Promise<void> {
+  let since: Timestamp | string = from;
+  await retry(sim, async () => {
+    for await (const { changes, cursor } of client.changes({ start: KEYS[3] }, { since })) {
+      for (const { key, value } of changes) {
+        assert.equal(utf8Decode(key), KEYS[3], "the feed has left its range");
+        const text = String(value && utf8Decode(value));
+        // A retried write repeats its value.
+        if (text !== (values.at(-1) ?? "0")) values.push(text);
+      }
+      since = cursor;
+      if (values.at(-1) === LAST) return;
+    }
+  });
+}
+
+async function assertAll(tenant: Tenant, value: string): Promise<void> {
+  const found = await retryOpen(tenant, async () => await (await tenant.client.snapshot()).batchGet(KEYS));
+  assert.deepEqual([...found.values()].map((each) => utf8Decode(each)), KEYS.map(() => value));
+}
+
+/** A close request that arrives late can close a region after its flashback has finished. */
+function retryOpen<T>({ sim, client }: Tenant, work: () => Promise<T>): Promise<T> {
+  return retry(sim, () =>
+    work().catch(async (error) => {
+      if (TikvError.is(error) && error.kind === "region-unavailable") await client.ranges.reopen(RANGE);
+      throw error;
+    }));
+}
+
+async function retry<T>(sim: Simulation, work: () => Promise<T>): Promise<T> {
+  for (let attempt = 1;; attempt++) {
+    try {
+      return await work();
+    } catch (error) {
+      if (!TikvError.is(error) || attempt === 100) throw error;
+    }
+    await sim.sleep(500);
+  }
+}
+
+const KEYS = ["w/orders/1", "w/orders/2", "w/orders/3", "w/orders/4"] as const;
+const RANGE = { prefix: "w/" };
+const LAST = "last";
