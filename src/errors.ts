@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { StepTimes, StoreTimes } from "./async/call_times.ts";
+import { copyBytes } from "./bytes/concat.ts";
 import { jsonFieldsOf } from "./bytes/json_form.ts";
 import type { CallOptions, Timestamp } from "./types.ts";
 
@@ -224,7 +225,7 @@ export class UndeterminedError extends TikvError<"undetermined"> {
     this.startTs = options.startTs;
     this.#resolve = options.resolve;
     // Not among what is printed: it is a key of the user.
-    Object.defineProperty(this, "primary", { value: options.primary });
+    Object.defineProperty(this, "primary", { value: options.primary && copyBytes(options.primary) });
   }
 
   /**
@@ -538,5 +539,7 @@ export function withContext<E>(error: E, context: ErrorContext): E {
 
 // Keys are the user's: whoever logs the error does not log them.
 function hide<T extends object, N extends keyof T>(error: T, name: N, value: T[N]): void {
-  Object.defineProperty(error, name, { value, enumerable: false });
+  // The original may be part of a write buffer, or a key that a retry still needs.
+  const own = value instanceof Uint8Array ? copyBytes(value) : value;
+  Object.defineProperty(error, name, { value: own, enumerable: false });
 }

@@ -60,6 +60,9 @@ export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, cloc
     return true;
   };
   if (goOn()) return encoded;
+  // The caller may reuse its bytes as soon as the call returns.
+  const last = list.findLastIndex(holdsBytes);
+  while (encoded.length <= last) encoded.push(encode(list[encoded.length] as T));
   const rest = (async () => {
     do await pace.next(); while (!goOn());
     return encoded;
@@ -67,6 +70,14 @@ export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, cloc
   // Whoever called may fail before it comes to wait for this.
   rest.catch(() => {});
   return rest;
+}
+
+/** Whether a key, a `[key, value]` pair or a `{ key, value }` entry is or has a byte array. */
+function holdsBytes(item: unknown): boolean {
+  if (typeof item !== "object" || item === null) return false;
+  if (Array.isArray(item)) return item.some(ArrayBuffer.isView);
+  const { key, value } = item as { readonly key?: unknown; readonly value?: unknown };
+  return ArrayBuffer.isView(item) || ArrayBuffer.isView(key) || ArrayBuffer.isView(value);
 }
 
 /** Shorter than what anybody notices, and far longer than a turn of the loop costs. */

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { concatBytes, copyInto } from "./concat.ts";
+
 /**
  * Makes the bytes of a prefix and an ASCII text, for the time of one call. They share blocks of memory with those of
  * other calls: they stay as they are, but one that is kept keeps a block, and a caller should not get them. An array of
@@ -11,11 +13,7 @@ export function briefBytes(prefix: Uint8Array, text: string): Uint8Array | undef
   const from = prefix.length;
   const length = from + text.length;
   if (length > LONGEST) return undefined;
-  if (used + length > BLOCK_BYTES) {
-    block = new Uint8Array(BLOCK_BYTES);
-    used = 0;
-  }
-  const start = used;
+  const start = reserve(length);
   for (let i = 0; i < from; i++) block[start + i] = prefix[i] as number;
   for (let i = 0; i < text.length; i++) {
     const code = text.charCodeAt(i);
@@ -26,7 +24,28 @@ export function briefBytes(prefix: Uint8Array, text: string): Uint8Array | undef
   return new Uint8Array(block.buffer, start, length);
 }
 
+/** Copies a prefix and bytes into the same blocks; long ones get an array of their own. */
+export function briefCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
+  const length = prefix.length + bytes.length;
+  if (length > LONGEST_COPY) return concatBytes(prefix, bytes);
+  const start = reserve(length);
+  copyInto(block, start, prefix);
+  copyInto(block, start + prefix.length, bytes);
+  used += length;
+  return new Uint8Array(block.buffer, start, length);
+}
+
+/** Returns the offset of `length` free bytes in the block. */
+function reserve(length: number): number {
+  if (used + length >= block.length) {
+    block = new Uint8Array(BLOCK_BYTES);
+    used = 0;
+  }
+  return used;
+}
+
 const BLOCK_BYTES = 8 * 1024;
+const LONGEST_COPY = 2 * 1024;
 const LONGEST = 256;
 let block = new Uint8Array(0);
-let used = BLOCK_BYTES;
+let used = 0;

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { compareBytes } from "./compare.ts";
-import { concatBytes, EMPTY } from "./concat.ts";
+import { concatBytes, copyBytes, EMPTY } from "./concat.ts";
 import { shortKey } from "./hex.ts";
-import { type KeyInput, nameOf, toBytes } from "./utf8.ts";
+import { toOwnBytes } from "./ownership.ts";
+import { type KeyInput, nameOf } from "./utf8.ts";
 
 /**
  * The keys from `start` (in it) to `end` (not in it). An empty `end` is unbounded; an empty
@@ -43,18 +44,18 @@ export type RangeInput = PrefixInput | BoundsInput;
 export const ALL_KEYS: KeyRange = Object.freeze({ start: EMPTY, end: EMPTY });
 
 /**
- * The bounds of a range that a caller wrote.
+ * The bounds of a range that a caller wrote, copied.
  *
  * `start` after `end` is a `RangeError`; a field that is not known, or a prefix together with
  * bounds, is a `TypeError`. Equal bounds are an empty range, unless both are empty.
  */
 export function toRange(input: RangeInput): KeyRange {
   if (isPrefixInput(input)) {
-    const start = toBytes(input.prefix);
+    const start = toOwnBytes(input.prefix);
     return { start, end: prefixEnd(start) };
   }
-  const start = input.start === undefined ? EMPTY : toBytes(input.start);
-  const end = input.end === undefined ? EMPTY : toBytes(input.end);
+  const start = input.start === undefined ? EMPTY : toOwnBytes(input.start);
+  const end = input.end === undefined ? EMPTY : toOwnBytes(input.end);
   return orderedRange(start, end);
 }
 
@@ -93,6 +94,11 @@ export function orderedRange(start: Uint8Array, end: Uint8Array): KeyRange {
     throw new RangeError(`Cannot use the range: start is after end: ${bounds}`);
   }
   return { start, end };
+}
+
+/** The same range in arrays of its own. */
+export function copyRange({ start, end }: KeyRange): KeyRange {
+  return { start: copyBytes(start), end: copyBytes(end) };
 }
 
 /** The first key after all keys with this prefix; empty (unbounded) if there is none. */

@@ -2,6 +2,7 @@
 
 import { TikvError } from "../errors.ts";
 import { EMPTY, HAS_CHEAP_ARRAYS } from "./concat.ts";
+import { pinBlock } from "./ownership.ts";
 
 /**
  * Reads protobuf wire format without allocating, forwards, within bounds.
@@ -151,9 +152,11 @@ export class Reader {
     const end = at + length;
     if (length > MAX_SHARED_BYTES || HAS_CHEAP_ARRAYS) return this.#copy(at, length);
     if (end > this.#blockEnd || at < this.#blockStart) {
+      // The last field has nothing to share a block with, and so stays transferable.
+      if (end >= this.#shareEnd) return this.#copy(at, length);
       this.#blockStart = at;
-      this.#blockEnd = Math.max(end, Math.min(at + BLOCK_BYTES, this.#shareEnd));
-      this.#block = this.#buf.slice(at, this.#blockEnd).buffer as ArrayBuffer;
+      this.#blockEnd = Math.min(at + BLOCK_BYTES, this.#shareEnd);
+      this.#block = pinBlock(this.#buf.slice(at, this.#blockEnd).buffer as ArrayBuffer);
     }
     // Half the cost of a subarray().
     return new Uint8Array(this.#block, at - this.#blockStart, length);

@@ -62,7 +62,13 @@ export function toBytesOr(input: KeyInput, expected: string): Uint8Array {
  * `instanceof` knows those of its own realm only.
  */
 export function asBytes(value: unknown): Uint8Array | undefined {
-  if (value instanceof Uint8Array) return value;
+  if (value instanceof Uint8Array) {
+    // It would pass for an empty value, or for the unbounded end of a range.
+    if (value.length === 0 && (value.buffer as { detached?: boolean }).detached === true) {
+      throw new TypeError("Uint8Array is detached: its buffer was transferred");
+    }
+    return value;
+  }
   if (!ArrayBuffer.isView(value) || Object.prototype.toString.call(value) !== "[object Uint8Array]") {
     return undefined;
   }

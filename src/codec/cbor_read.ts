@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { copyBytes } from "../bytes/concat.ts";
 import { hex } from "../bytes/hex.ts";
 import { utf8Decode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
@@ -52,7 +53,7 @@ class CborReader {
       case MAJOR.negative:
         return Number.isSafeInteger(argument) ? -1 - argument : -1n - this.#view.getBigUint64(this.#pos - 8);
       case MAJOR.bytes:
-        return this.#keep(this.#take(argument).slice());
+        return this.#keep(copyBytes(this.#take(argument)));
       case MAJOR.text:
         return this.#text(argument);
       case MAJOR.simple:
@@ -211,7 +212,7 @@ class CborReader {
   #object(): unknown {
     if (this.#number(MAJOR.array) !== 2) throw this.#malformed("they have an object of other parts");
     const type = this.#string();
-    if (type === "ArrayBuffer") return this.#keep(this.#take(this.#number(MAJOR.bytes)).slice().buffer);
+    if (type === "ArrayBuffer") return this.#keep(copyBytes(this.#take(this.#number(MAJOR.bytes))).buffer);
     if (type === "AggregateError") return this.#error(new AggregateError([]), type);
     const known = Object.hasOwn(ERRORS, type) ? ERRORS[type] : undefined;
     if (known === undefined) throw this.#malformed("they have an object of an unknown class");
@@ -241,7 +242,7 @@ class CborReader {
     const bytes = this.#take(this.#number(MAJOR.bytes));
     if (bytes.length % size !== 0) throw this.#malformed(`they have a ${name} with a part of an item`);
     // A copy begins where every item may begin.
-    return this.#keep(new type(toLittleEndian(bytes.slice(), size).buffer));
+    return this.#keep(new type(toLittleEndian(copyBytes(bytes), size).buffer));
   }
 
   /** Notes an object before what is in it is read, which may refer to it. */

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { isPrefixInput, type KeyRange, orderedRange } from "../bytes/key_range.ts";
+import { copyRange, isPrefixInput, type KeyRange, orderedRange } from "../bytes/key_range.ts";
 import type { BoundsInput, PrefixInput } from "../bytes/key_range.ts";
-import { EMPTY } from "../bytes/concat.ts";
+import { toOwnBytes } from "../bytes/ownership.ts";
 
 /**
  * Turns values into bytes and back: `decode(encode(value))` equals `value`.
@@ -62,7 +62,7 @@ export function toKeyRange<C extends KeyCodec<unknown>>(codec: C, input: RangeIn
     if (keys.rangeOfPrefix === undefined) {
       throw new TypeError("Cannot use the range: this key codec has no prefixes, expected { start, end }");
     }
-    return keys.rangeOfPrefix(input.prefix);
+    return copyRange(keys.rangeOfPrefix(input.prefix));
   }
   return orderedRange(boundOf(keys, input.start), boundOf(keys, input.end));
 }
@@ -71,9 +71,9 @@ function boundOf(
   keys: KeyCodec<unknown> & Partial<PrefixKeyCodec<unknown, unknown>>,
   bound: unknown,
 ): Uint8Array {
-  if (bound === undefined) return EMPTY;
+  if (bound === undefined) return new Uint8Array(0);
   if (!keys.ordered) {
     throw new TypeError("Cannot use the range: this key codec keeps no order, so bounds have no meaning");
   }
-  return keys.rangeOfPrefix === undefined ? keys.encode(bound) : keys.rangeOfPrefix(bound).start;
+  return toOwnBytes(keys.rangeOfPrefix === undefined ? keys.encode(bound) : keys.rangeOfPrefix(bound).start);
 }

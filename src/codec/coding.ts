@@ -3,8 +3,8 @@
 
 import type { Clock } from "../async/clock.ts";
 import { Pace } from "../async/pace.ts";
-import { briefBytes } from "../bytes/brief_bytes.ts";
-import { concatBytes, EMPTY } from "../bytes/concat.ts";
+import { briefBytes, briefCopy } from "../bytes/brief_bytes.ts";
+import { concatBytes, copyBytes, EMPTY } from "../bytes/concat.ts";
 import { type KeyArgument, KeyMap, type ReadonlyKeyMap, setNew, TypedKeyMap } from "../bytes/key_map.ts";
 import {
   type BoundsInput,
@@ -14,6 +14,7 @@ import {
   toRange,
   underPrefix,
 } from "../bytes/key_range.ts";
+import { unshareEmpty } from "../bytes/ownership.ts";
 import { asBytes, assertWellFormed, type KeyInput, nameOf, toBytes, toBytesOr } from "../bytes/utf8.ts";
 import { checkMethods, checkNames } from "../options.ts";
 import {
@@ -56,7 +57,10 @@ export type ByteKeys = PrefixKeyCodec<Uint8Array>;
 /** The value codec of a view without one. */
 export type ByteValues = Codec<Uint8Array>;
 
-/** The prefix and the codecs of a view. */
+/**
+ * The prefix and the codecs of a view. Encoding copies what a codec returns, which may be the caller's array or a
+ * buffer that the codec reuses.
+ */
 export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly prefix: Uint8Array;
   readonly keys: K;
@@ -75,17 +79,18 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   /** The bytes of a key among all data. */
   encodeKey(key: KeyIn<K>): Uint8Array {
-    return this.addPrefix(this.#encodeOwn(key));
+    const own = this.#encodeOwn(key);
+    return this.#hasByteKeys && typeof key === "string" ? this.addPrefix(own) : concatBytes(this.prefix, own);
   }
 
   /** The same for the time of one call; see {@linkcode briefBytes}. */
   encodeKeyBriefly(key: KeyIn<K>): Uint8Array {
     const brief = this.#hasByteKeys && typeof key === "string" ? briefBytes(this.prefix, key) : undefined;
-    return brief ?? this.encodeKey(key);
+    return brief ?? briefCopy(this.prefix, this.#encodeOwn(key));
   }
 
   decodeKey(encoded: Uint8Array): KeyOut<K> {
-    return this.#decodeOwn(this.stripPrefix(encoded));
+    return this.#decodeOwn(unshareEmpty(this.stripPrefix(encoded)));
   }
 
   /** A key of this view without its prefix. */
@@ -99,15 +104,20 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   encodeValue(value: ValueIn<V>): Uint8Array {
-    return this.#hasByteValues
-      ? toBytesOr(value as KeyInput, BYTE_VALUE)
-      : bytesOf(this.values.encode(value), "value");
+    const encoded = this.#valueBytes(value);
+    return this.#hasByteValues && typeof value === "string" ? encoded : copyBytes(encoded);
   }
 
   /** The same for the time of one call. */
   encodeValueBriefly(value: ValueIn<V>): Uint8Array {
+    const encoded = this.borrowValue(value);
+    return this.#hasByteValues && typeof value === "string" ? encoded : briefCopy(EMPTY, encoded);
+  }
+
+  /** Encodes without a copy, for a consumer that copies synchronously. */
+  borrowValue(value: ValueIn<V>): Uint8Array {
     const brief = this.#hasByteValues && typeof value === "string" ? briefBytes(EMPTY, value) : undefined;
-    return brief ?? this.encodeValue(value);
+    return brief ?? this.#valueBytes(value);
   }
 
   /** A value that is a text whose bytes can be made later; undefined for all others. */
@@ -118,12 +128,13 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   decodeValue(encoded: Uint8Array): ValueOut<V> {
-    return (this.#hasByteValues ? encoded : this.values.decode(encoded)) as ValueOut<V>;
+    const own = unshareEmpty(encoded);
+    return (this.#hasByteValues ? own : this.values.decode(own)) as ValueOut<V>;
   }
 
   /** The entries of a caller, of those among all data. Where both are bytes they are handed on. */
   decodeEntries(entries: readonly Entry[]): readonly Entry<KeyOut<K>, ValueOut<V>>[] {
-    if (this.#hasByteKeys && this.#hasByteValues && this.prefix.length === 0) {
+    if (this.#hasByteKeys && this.#hasByteValues && this.prefix.length === 0 && !entries.some(hasEmptyPart)) {
       return entries as readonly Entry<KeyOut<K>, ValueOut<V>>[];
     }
     return entries.map(({ key, value }) => ({ key: this.decodeKey(key), value: this.decodeValue(value) }));
@@ -141,7 +152,8 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   mapOf<T>(found: KeyMap<T>): ReadonlyKeyMap<T, KeyOut<K>> {
     return new TypedKeyMap<T, KeyOut<K>, KeyIn<K>>({
       encode: (key) => this.#encodeOwn(key),
-      decode: (encoded) => this.#decodeOwn(encoded),
+      // The map still needs the original for lookups.
+      decode: (encoded) => this.#decodeOwn(copyBytes(encoded)),
     }, found);
   }
 
@@ -161,6 +173,12 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
       if (pace.isOver()) await pace.next();
     }
     return this.mapOf(own);
+  }
+
+  #valueBytes(value: ValueIn<V>): Uint8Array {
+    return this.#hasByteValues
+      ? toBytesOr(value as KeyInput, BYTE_VALUE)
+      : bytesOf(this.values.encode(value), "value");
   }
 
   #encodeOwn(key: KeyIn<K>): Uint8Array {
@@ -196,6 +214,10 @@ export function subCoding<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   const values = codecs.value ?? outer.values as V;
   // A copy: the caller may write into the array later.
   return new Coding(concatBytes(outer.prefix, toBytes(prefix)), keys, values);
+}
+
+function hasEmptyPart({ key, value }: Entry): boolean {
+  return key.length === 0 || value.length === 0;
 }
 
 /** A codec is the caller's: what it gives need not be what its type says. */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { concatBytes } from "../bytes/concat.ts";
+import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import { asBytes, nameOf, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import type { PrefixKeyCodec } from "./codec.ts";
@@ -198,7 +198,7 @@ class TupleReader {
     }
     if (end < 0) throw this.#malformed(`the bytes from byte ${start} on have no end`);
     this.#pos = end + 1;
-    if (escapes === 0) return this.#bytes.slice(start, end);
+    if (escapes === 0) return copyBytes(this.#bytes.subarray(start, end));
     const plain = new Uint8Array(end - start - escapes);
     for (let from = start, to = 0; to < plain.length; from++, to++) {
       const byte = this.#bytes[from] as number;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // What requests say of the trace that they belong to, as the options of a client name it.
 
+import { copyBytes } from "../bytes/concat.ts";
 import { parseHex } from "../bytes/hex.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
 import { checkNames, checkOneOf, namesOf } from "../options.ts";
@@ -82,7 +83,7 @@ function idOf(id: unknown): Uint8Array | undefined {
   if (id === undefined) return undefined;
   if (typeof id === "string") return parseHex(id);
   const bytes = asBytes(id);
-  if (bytes !== undefined) return bytes.slice();
+  if (bytes !== undefined) return copyBytes(bytes);
   throw new TypeError(`Cannot use ${nameOf(id)} as "requestTrace.id": expected bytes or hexadecimal digits`);
 }
 

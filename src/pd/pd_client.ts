@@ -6,7 +6,8 @@ import { Operation } from "../async/operation.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
-import { type KeyInput, nameOf, toBytes } from "../bytes/utf8.ts";
+import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
+import { type KeyInput, nameOf } from "../bytes/utf8.ts";
 import { type ApiKeyCodec, v1Codec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
 import {
@@ -333,13 +334,17 @@ export class Pd {
   region(key: KeyInput, options: PdRegionOptions = {}): Promise<PdRegion | undefined> {
     return this.#run("pd.region", options, (call) => {
       const members = options.members === undefined ? undefined : this.#addressesOf(options.members);
-      return this.#meta.regionByKey(toBytes(key), { ...call, members });
+      return this.#meta.regionByKey(toOwnBytes(key), { ...call, members });
     });
   }
 
   /** Looks up the region before the one that has the key; undefined when there is none. */
   previousRegion(key: KeyInput, options: CallOptions = {}): Promise<PdRegion | undefined> {
-    return this.#run("pd.previousRegion", options, (call) => this.#meta.previousRegion(toBytes(key), call));
+    return this.#run(
+      "pd.previousRegion",
+      options,
+      (call) => this.#meta.previousRegion(toOwnBytes(key), call),
+    );
   }
 
   /** Looks up a region by its id; undefined when it is not there, or has no key that this client sees. */
@@ -408,7 +413,7 @@ export class Pd {
     return this.#run("pd.split", options, async (call) => {
       const { scatter, group } = options;
       checkBoolean("scatter", scatter ?? false);
-      const bytes = keys.map((key) => toBytes(key));
+      const bytes = keys.map((key) => toOwnBytes(key));
       if (bytes.length === 0) return { finishedPercentage: 100, regionIds: [] };
       const { checkMode, splitOnStores } = this.#hooks;
       await checkMode?.(call);
@@ -545,8 +550,8 @@ export class Pd {
         options,
         (call) => this.#meta.scanRegions({ start, end: range.end }, pageSize, call),
       );
+      const last = copyTree(regions.at(-1));
       yield* regions;
-      const last = regions.at(-1);
       // A short page is not the end: PD may not know the regions of a part of the range.
       if (last === undefined || last.end.length === 0) return;
       if (range.end.length > 0 && compareBytes(last.end, range.end) >= 0) return;

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { isEmptyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
-import { type KeyInput, nameOf, toBytes } from "../bytes/utf8.ts";
+import { toOwnBytes } from "../bytes/ownership.ts";
+import { type KeyInput, nameOf } from "../bytes/utf8.ts";
 import { checkBoolean, checkCallOptions, checkNumber, checkSignal, namesOf } from "../options.ts";
 import type { CallOptions } from "../types.ts";
 import type { PdRun } from "./pd_link.ts";
@@ -137,7 +138,7 @@ export class PdStorage {
     return this.#run("pd.storage.put", options, (call) => {
       const leaseId = checkRevision("leaseId", options.leaseId) ?? 0n;
       const withPrevious = checkBoolean("withPrevious", options.withPrevious ?? false);
-      return this.#calls.put(storageKey(key), { value: toBytes(value), leaseId, withPrevious }, call);
+      return this.#calls.put(storageKey(key), { value: toOwnBytes(value), leaseId, withPrevious }, call);
     });
   }
 

@@ -3,7 +3,8 @@
 import { MetaStorage } from "../../gen/meta_storagepb_pb.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import { type RangeInput, toRange } from "../bytes/key_range.ts";
-import { type KeyInput, toBytes } from "../bytes/utf8.ts";
+import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
+import { type KeyInput } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import type { Entry } from "../types.ts";
 import { isPdText, PdCompactedError } from "./pd_error.ts";
@@ -69,7 +70,7 @@ export class StorageCalls {
     try {
       const reply = await this.#link.call(MetaStorage.method.get, request, call);
       return {
-        entries: reply.kvs.map(({ key, value }) => ({ key, value })),
+        entries: reply.kvs.map(({ key, value }) => copyTree({ key, value })),
         hasMore: reply.more,
         revision: reply.header?.revision ?? 0n,
       };
@@ -118,12 +119,12 @@ function writeOf(
     // The write is there, but what it was to tell is lost: the answer shows perhaps what it wrote itself.
     throw new TikvError("connection", "Cannot tell the previous value: the first answer of PD was lost");
   }
-  return { revision, previous: previous[0]?.value };
+  return { revision, previous: copyTree(previous[0]?.value) };
 }
 
 /** A key; an empty one is a `RangeError`, as etcd has none. */
 export function storageKey(input: KeyInput): Uint8Array {
-  const key = toBytes(input);
+  const key = toOwnBytes(input);
   if (key.length > 0) return key;
   throw new RangeError("Cannot use an empty key in the storage of PD: expected at least one byte");
 }

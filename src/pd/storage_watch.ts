@@ -6,6 +6,7 @@ import { ErrorType, Event_EventType, MetaStorage, type WatchResponse } from "../
 import { withCallerFrames } from "../async/caller_frames.ts";
 import { Deadline } from "../async/deadline.ts";
 import type { Operation } from "../async/operation.ts";
+import { copyTree } from "../bytes/ownership.ts";
 import { TikvError } from "../errors.ts";
 import { errorOfConnect, once } from "./pd_channel.ts";
 import { actionOf, isUncoded, PdCompactedError } from "./pd_error.ts";
@@ -210,11 +211,11 @@ function* revisionsOf({ events }: WatchResponse, withPrevious: boolean): Generat
       changes = [];
     }
     revision = kv.modRevision;
-    changes.push({
+    changes.push(copyTree({
       key: kv.key,
       value: type === Event_EventType.DELETE ? undefined : kv.value,
       ...(withPrevious ? { previous: prevKv?.value } : {}),
-    });
+    }));
   }
   if (revision !== undefined) yield { revision, changes };
 }

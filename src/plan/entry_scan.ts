@@ -57,8 +57,8 @@ export function entryScan<T>({ limit, pages, decode, cursorAfter, run }: EntrySc
       // One more tells whether there is another page.
       for await (const page of pages(limit + 1, "on-demand")) entries.push(...page);
       const last = entries.length > limit ? entries[limit - 1] : undefined;
-      const items = [...decode(entries.slice(0, limit))];
-      return { items, cursor: last === undefined ? undefined : cursorAfter(last.key) };
+      const cursor = last === undefined ? undefined : cursorAfter(last.key);
+      return { items: [...decode(entries.slice(0, limit))], cursor };
     },
   });
 }

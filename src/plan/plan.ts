@@ -2,7 +2,8 @@
 
 import { KeySet } from "../bytes/key_map.ts";
 import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
-import { type KeyInput, nameOf, toBytes } from "../bytes/utf8.ts";
+import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
+import { type KeyInput, nameOf } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions, checkNumber } from "../options.ts";
 import type { Operation } from "../async/operation.ts";
@@ -102,15 +103,16 @@ export function createPlan<I, O>(
   if (typeof body !== "object" || body === null) {
     throw new TypeError(`Cannot use ${nameOf(body)} as the body of ${command.name}: expected an object`);
   }
+  const common = copyTree(body);
   // The two halves of a body make a whole one; the caller's types see to that.
-  const whole = (rest: Partial<I>): I => ({ ...body, ...rest }) as I;
+  const whole = (rest: Partial<I>): I => ({ ...common, ...copyTree(rest) }) as I;
   const plan = (target: Target<O>): Plan<O, O[]> =>
     new PlanBuilder(context, { command, target }, planDefaults(collect<O>()));
   return {
     toRegionsOf: (range, bodyOf) =>
       plan(regionsTarget(context, { command, range: toRange(range), bodyOf, whole })),
     toKeys: (keys, bodyOf) => {
-      const distinct = [...new KeySet([...keys].map(toBytes))];
+      const distinct = [...new KeySet([...keys].map(toOwnBytes))];
       return plan(keysTarget(context, { command, keys: distinct, bodyOf, whole }));
     },
     toStores: () => plan(storesTarget(context, { command, body: whole({}) })),
@@ -184,8 +186,9 @@ class PlanBuilder<O, A> implements Plan<O, A> {
         if (reply !== STALE) {
           const text = textErrorOf(reply);
           if (text !== undefined) throw serverError(command.name, text);
-          withJson(reply as object);
-          result = merge.step(result, reply);
+          const own = copyTree(reply);
+          withJson(own as object);
+          result = merge.step(result, own);
           return undefined;
         }
         if (isRetried) return await part.again(ofPart);
@@ -222,7 +225,8 @@ function regionsTarget<I, O>(
     return parts.map(({ region, range: part }) => ({
       send: region === undefined
         ? undefined
-        : (operation) => sender.send(region, sender.request(command, whole(bodyOf(part))), operation),
+        : (operation) =>
+          sender.send(region, sender.request(command, whole(bodyOf(copyTree(part)))), operation),
       again: (operation) => partsOf(part, operation),
     }));
   };
@@ -240,7 +244,8 @@ function keysTarget<I, O>(
 ): Target<O> {
   const { regions, sender } = session.routing;
   const partOf = (region: Region, items: readonly Uint8Array[]): Part<O> => ({
-    send: (operation) => sender.send(region, sender.request(command, whole(bodyOf(items))), operation),
+    send: (operation) =>
+      sender.send(region, sender.request(command, whole(bodyOf(copyTree(items)))), operation),
     again: (operation) => partsOf(items, operation),
   });
   const partsOf = async (of: readonly Uint8Array[], operation: Operation): Promise<Part<O>[]> => {

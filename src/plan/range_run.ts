@@ -5,7 +5,14 @@ import type { Operation } from "../async/operation.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
-import { contains, isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
+import {
+  contains,
+  copyRange,
+  isEmptyRange,
+  type KeyRange,
+  type RangeInput,
+  toRange,
+} from "../bytes/key_range.ts";
 import { nameOf, utf8Encode } from "../bytes/utf8.ts";
 import {
   checkBoolean,
@@ -176,6 +183,7 @@ export async function runOnRange(
         let ofTask = { keys: 0, bytes: 0 };
         const task: RangeTask = {
           ...share,
+          range: copyRange(share.range),
           signal: stop.signal,
           count: (done) => {
             checkNames("what is counted", done, TALLY_NAMES);

@@ -3,6 +3,7 @@
 import { CallTimes } from "../async/call_times.ts";
 import { prefetch } from "../async/prefetch.ts";
 import type { Operation } from "../async/operation.ts";
+import { copyBytes } from "../bytes/concat.ts";
 import { compareEnds, intersect, isEmptyRange, keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { TikvError } from "../errors.ts";
@@ -251,7 +252,7 @@ function beyond(done: KeyRange, rest: KeyRange, isReverse: boolean): KeyRange | 
 /** What is left of a range behind a key. */
 export function after(key: Uint8Array, rest: KeyRange, isReverse: boolean): KeyRange | undefined {
   // An exclusive end that is empty would be unbounded; nothing comes before the empty key.
-  if (isReverse) return key.length === 0 ? undefined : { start: rest.start, end: key };
+  if (isReverse) return key.length === 0 ? undefined : { start: rest.start, end: copyBytes(key) };
   return { start: keyAfter(key), end: rest.end };
 }
 

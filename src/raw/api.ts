@@ -39,9 +39,9 @@ export type PutEntry<K, V> =
  * with `undetermined` may have happened; an abort while a write is in flight ends in it too, with the
  * signal's reason as its `cause`.
  *
- * Bytes that go in must stay as they are until the call has settled: they are not copied. Very large batches
- * are worked on in slices, so that timers and other calls have their turn in between; what is in their entries
- * must stay as well. The list itself may change at once.
+ * A call copies its `Uint8Array` keys and values before it returns. Large batches are encoded in time slices so
+ * that they do not block the event loop: do not modify the entry objects, or objects that a codec encodes, until
+ * the call settles. The list itself may be modified at once.
  */
 export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues> {
   /** Reads the value of a key; `undefined` if there is none. An empty value is a value. */

@@ -37,7 +37,7 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 
   keys(keys: Iterable<KeyIn<K>>): Encoded<Uint8Array> {
-    return encodeAll(iterable(keys, "keys"), (key) => this.key(key), this.#clock);
+    return encodeAll(iterable(keys, "keys"), (key) => this.briefKey(key), this.#clock);
   }
 
   /** An entry for the time of one call. */

@@ -5,6 +5,7 @@ import type { Operation } from "../async/operation.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { withJson } from "../bytes/json_form.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
+import { copyTree } from "../bytes/ownership.ts";
 import { type Routing, sendRange } from "../plan/dispatch.ts";
 import { runParts } from "../plan/run.ts";
 import { shardRange } from "../plan/shard.ts";
@@ -104,7 +105,7 @@ export async function askPlugin(
     const reply = await sender.send(part.region, request, ofPart);
     if (reply === STALE) return await groupByRegion(part.ranges, routing, ofPart);
     assertNoError("RawCoprocessor", reply.error);
-    replies.push({ ranges: part.ranges, data: reply.data });
+    replies.push(copyTree({ ranges: part.ranges, data: reply.data }));
     return undefined;
   }, { operation, concurrency });
   return replies.sort((a, b) => compareBytes(startOf(a), startOf(b)));

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { type KeyRange } from "../bytes/key_range.ts";
+import { copyTree } from "../bytes/ownership.ts";
 import { type KeyInput, nameOf } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import {
@@ -78,7 +80,9 @@ class PlainView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends B
     }
     const { data, version } = request;
     const ranges = Array.from(iterable(request.ranges, "ranges"), (range) => this.#coding.encodeRange(range));
-    const dataOf = typeof data === "function" ? data : () => data;
+    const fixed = copyTree(data);
+    const dataOf = (of: readonly KeyRange[]): Uint8Array =>
+      typeof fixed === "function" ? copyTree(fixed(copyTree(of))) : fixed;
     return await runCall(this.#scope, "raw.coprocessor", {
       options,
       work: (operation) => askPlugin(this.#scope, { plugin, version, ranges, dataOf }, operation),
@@ -176,7 +180,9 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     const coding = this.#coding;
     const encoded = new ViewEncoder(this.#scope, coding).key(key);
     const changeBytes = async (current: Uint8Array | undefined): Promise<Uint8Array | undefined> => {
-      const value = await change(current === undefined ? undefined : coding.decodeValue(current));
+      const changed = change(current === undefined ? undefined : coding.decodeValue(current));
+      // No await before bytes are copied: a concurrent callback may fill the same buffer.
+      const value = ArrayBuffer.isView(changed) ? changed as Changed<V> : await changed;
       return value === undefined ? undefined : coding.encodeValue(value);
     };
     const value = await runCall(this.#scope, name, {

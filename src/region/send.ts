@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../async/operation.ts";
+import { copyTree } from "../bytes/ownership.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
 import type { Command } from "../rpc/commands/table.ts";
 import type { TaggedRequest } from "../rpc/commands/context.ts";
@@ -78,7 +79,7 @@ export class RegionSender {
     const tagger = context?.resourceGroupTag;
     let tag: Uint8Array | undefined;
     try {
-      const made = typeof tagger === "function" ? tagger(request) : undefined;
+      const made = typeof tagger === "function" ? copyTree(tagger(request)) : undefined;
       tag = asBytes(made);
       if (made !== tag && tag === undefined) throw new TypeError(`It gave ${nameOf(made)}: expected bytes`);
     } catch (cause) {

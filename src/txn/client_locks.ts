@@ -2,10 +2,11 @@
 
 import { type LockInfo, LockInfoSchema } from "../../gen/kvrpcpb_pb.ts";
 import { isMessage } from "@bufbuild/protobuf";
+import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
 import type { WriteFate } from "../errors.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
-import { type KeyInput, nameOf, toBytes } from "../bytes/utf8.ts";
+import { type KeyInput, nameOf } from "../bytes/utf8.ts";
 import { CALL_NAMES, checkBoolean, checkCallEnd, checkCallOptions, checkText } from "../options.ts";
 import { runOperation } from "../plan/session.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
@@ -143,7 +144,7 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
           return await scanWholeKeys({ routing: session.routing, locks }, { range: of, maxTs }, operation);
         },
       );
-      yield* page.locks;
+      yield* page.locks.map(copyTree);
       rest = page.rest;
     }
   }
@@ -166,7 +167,7 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
       if (checked === undefined) {
         throw new TypeError(`Cannot use undefined as "startTs": expected a timestamp`);
       }
-      const txn = { startTs: checked, primary: toBytes(primary) };
+      const txn = { startTs: checked, primary: toOwnBytes(primary) };
       const start = { name: "locks.endOf", options, defaults };
       return await runOperation(
         session,
@@ -207,7 +208,7 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
 }
 
 function checkLock(lock: unknown): LockInfo {
-  if (isMessage(lock, LockInfoSchema)) return lock;
+  if (isMessage(lock, LockInfoSchema)) return copyTree(lock);
   throw new TypeError(`Cannot resolve ${nameOf(lock)}: expected a lock as stores tell of it`);
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // What requests say of themselves, as options of transactions and of snapshots name it.
 
+import { copyBytes } from "../bytes/concat.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
 import { checkOneOf, checkText } from "../options.ts";
 import { type ContextFields, HIGH_PRIORITY, type ResourceTagger } from "../rpc/commands/context.ts";
@@ -41,7 +42,7 @@ export function usedFields(fields: ContextFields): ContextFields | undefined {
 function checkResourceTag(tag: ContextOptions["resourceGroupTag"]): ContextOptions["resourceGroupTag"] {
   if (tag === undefined || typeof tag === "function") return tag;
   const bytes = asBytes(tag);
-  if (bytes !== undefined) return bytes.slice();
+  if (bytes !== undefined) return copyBytes(bytes);
   throw new TypeError(`Cannot use ${nameOf(tag)} as "resourceGroupTag": expected bytes or a function`);
 }
 

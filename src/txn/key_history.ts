@@ -3,7 +3,8 @@
 
 import { type MvccInfo, Op } from "../../gen/kvrpcpb_pb.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
-import { type KeyInput, toBytes } from "../bytes/utf8.ts";
+import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
+import { type KeyInput } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../options.ts";
 import { sendToKey } from "../plan/dispatch.ts";
@@ -69,7 +70,7 @@ export async function readKeyHistory(
   options?: CallOptions,
 ): Promise<KeyHistory> {
   checkCallOptions(options);
-  const key = toBytes(input);
+  const key = toOwnBytes(input);
   assertKeySize(session.settings, key);
   return await runOperation(session, { name: "keyHistory", options, defaults }, async (operation) => {
     const { routing } = session;
@@ -77,7 +78,7 @@ export async function readKeyHistory(
     const { error, info } = await sendToKey(routing, key, { request, operation });
     if (error !== "") throw serverError("MvccGetByKey", error);
     if (info === undefined) throw new TikvError("protocol", "Cannot read the history: the answer has none");
-    return withJsonWithin(historyOf(info));
+    return withJsonWithin(copyTree(historyOf(info)));
   });
 }
 

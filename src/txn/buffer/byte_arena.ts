@@ -25,7 +25,7 @@ export class ByteArena {
   add(bytes: Uint8Array): number {
     const length = bytes.length;
     if (length > this.#end - this.#at || this.#open < 0) {
-      if (length >= OWN_BLOCK_BYTES) return this.#addBlock(bytes.slice()) * BLOCK_SPAN;
+      if (length >= OWN_BLOCK_BYTES) return this.#addBlock(new Uint8Array(bytes)) * BLOCK_SPAN;
       this.#openBlock(length);
     }
     const at = this.#at;

@@ -5,7 +5,8 @@ import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { withJson } from "../../bytes/json_form.ts";
 import { KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { isPrefixInput, keyAfter, type KeyRange, type PrefixInput, toRange } from "../../bytes/key_range.ts";
-import { type KeyInput, nameOf, toBytes } from "../../bytes/utf8.ts";
+import { toOwnBytes, unshareEmpty } from "../../bytes/ownership.ts";
+import { type KeyInput, nameOf } from "../../bytes/utf8.ts";
 import type { Codec } from "../../codec/codec.ts";
 import type { ByteValues, ValueOut } from "../../codec/coding.ts";
 import { TikvError } from "../../errors.ts";
@@ -54,7 +55,7 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
   const watched = watchedOf(target);
   const { value, signal } = options;
   const decode = (bytes: Uint8Array): ValueOut<V> =>
-    (value === undefined ? bytes : value.decode(bytes)) as ValueOut<V>;
+    (value === undefined ? unshareEmpty(bytes) : value.decode(bytes)) as ValueOut<V>;
   return {
     [Symbol.asyncIterator]: () =>
       new LazyIterator<WatchedState<ValueOut<V>>, WatchedState<ValueOut<V>>>(async (leaving) => {
@@ -72,7 +73,7 @@ interface Watched {
 }
 
 function watchedOf(target: Iterable<KeyInput> | PrefixInput): Watched {
-  if (typeof target === "string" || target instanceof Uint8Array) {
+  if (typeof target === "string" || ArrayBuffer.isView(target)) {
     throw new TypeError("watch() got a single key: expected an array of keys, or { prefix }");
   }
   if (typeof target !== "object" || target === null) {
@@ -84,7 +85,7 @@ function watchedOf(target: Iterable<KeyInput> | PrefixInput): Watched {
     }
     return { ranges: [toRange(target)], keys: undefined };
   }
-  const sorted = [...target].map(toBytes).sort(compareBytes);
+  const sorted = [...target].map(toOwnBytes).sort(compareBytes);
   const keys = sorted.filter((key, index) => index === 0 || !equalBytes(key, sorted[index - 1] ?? key));
   if (keys.length === 0) throw new RangeError("watch() needs at least one key");
   return { ranges: keys.map((key) => ({ start: key, end: keyAfter(key) })), keys };

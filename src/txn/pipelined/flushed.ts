@@ -2,7 +2,7 @@
 // What a transaction has flushed, read back. Only the transaction itself sees it so.
 
 import type { Operation } from "../../async/operation.ts";
-import { EMPTY } from "../../bytes/concat.ts";
+import { copyBytes, EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { sendItems } from "../../plan/dispatch.ts";
@@ -38,7 +38,7 @@ export async function readFlushed(
     take: ({ error, pairs }) => {
       const failure = error ?? pairs.find((pair) => pair.error !== undefined)?.error;
       if (failure !== undefined) throw writeErrorOf(failure, { txn, method: "KvBufferBatchGet" });
-      for (const { key, value } of pairs) found.set(key, value);
+      for (const { key, value } of pairs) found.set(key, copyBytes(value));
     },
   }, operation);
   return found;
@@ -97,10 +97,10 @@ async function loadPage(
     const values = isKeysOnly ? undefined : await readFlushed(txn, puts, operation);
     const entries = own.map(({ key, lockType }): LayerEntry => {
       if (lockType === Op.Del) return { key, value: undefined };
-      if (values === undefined) return { key, value: EMPTY };
+      if (values === undefined) return { key: copyBytes(key), value: EMPTY };
       const value = values.get(key);
       // Empty: deleted since its lock was seen.
-      return { key, value: value === undefined || value.length === 0 ? undefined : value };
+      return { key: copyBytes(key), value: value === undefined || value.length === 0 ? undefined : value };
     });
     // Locks of others count for the limit of the store.
     return { entries, lastKey: countLocks(locks) < limit ? undefined : locks.at(-1)?.key };

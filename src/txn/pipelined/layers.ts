@@ -2,7 +2,7 @@
 // Entries of several places that lie over each other, put together in the order of their keys.
 
 import { compareBytes } from "../../bytes/compare.ts";
-import { EMPTY } from "../../bytes/concat.ts";
+import { copyBytes, EMPTY } from "../../bytes/concat.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import type { Entry } from "../../types.ts";
 import type { BufferEntry, BufferView } from "../buffer/pending_write.ts";
@@ -110,7 +110,7 @@ export function mergeLayers(
       if (layer.first !== undefined && compareBytes(layer.first.key, key) === 0) layer.next();
     }
   }
-  return { entries, lastKey };
+  return { entries, lastKey: lastKey && copyBytes(lastKey) };
 }
 
 function lowestOf(layers: readonly Layer[]): LayerEntry | undefined {

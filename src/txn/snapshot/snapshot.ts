@@ -197,7 +197,7 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> implem
     options?: CallOptions,
   ): Promise<VersionedValue<ValueOut<V>> | undefined> {
     checkCallOptions(options);
-    const encoded = this.#coding.encodeKey(key);
+    const encoded = this.#coding.encodeKeyBriefly(key);
     const found = await this.#run(
       "snapshot.getVersioned",
       options,
@@ -254,7 +254,7 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> implem
     options: CallOptions | undefined,
   ): Promise<Uint8Array | undefined> {
     checkCallOptions(options);
-    const encoded = this.#coding.encodeKey(key);
+    const encoded = this.#coding.encodeKeyBriefly(key);
     return await this.#run(name, options, (operation) => this.#reads.get(encoded, operation));
   }
 
@@ -267,7 +267,11 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> implem
     },
   ): Promise<KeyMap<Versioned | undefined>> {
     checkCallOptions(options);
-    const encoded = encodeAll(iterable(keys, "keys"), (key) => this.#coding.encodeKey(key), this.#clock);
+    const encoded = encodeAll(
+      iterable(keys, "keys"),
+      (key) => this.#coding.encodeKeyBriefly(key),
+      this.#clock,
+    );
     return await this.#run(
       name,
       options,

@@ -33,7 +33,7 @@ export async function lockKeys(
   request: LockRequest,
   operation: Operation,
 ): Promise<KeyMap<LockedValue>> {
-  // Copies: the locks outlive the call, and so the time for which the caller leaves the bytes alone.
+  // Copies: the locks outlive the call, and scanForUpdate() hands these keys out.
   const keys = Array.from(new KeySet(request.keys), copyBytes).sort(compareBytes);
   return data.settings.isPessimistic
     ? await lockNow(data, { ...request, keys }, operation)

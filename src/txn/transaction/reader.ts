@@ -135,7 +135,7 @@ export class TransactionReader<K extends KeyCodec<unknown>, V extends Codec<unkn
   }
 
   #keyOf(key: KeyIn<K>): Uint8Array {
-    const encoded = this.#coding.encodeKey(key);
+    const encoded = this.#coding.encodeKeyBriefly(key);
     assertKeySize(this.#core.txn.session.settings, encoded);
     return encoded;
   }

@@ -2,7 +2,7 @@
 // Scans of a transaction: what it has written itself, over what is there of the keys that it has locked,
 // over what was there when it began.
 
-import { EMPTY } from "../../bytes/concat.ts";
+import { copyBytes, EMPTY } from "../../bytes/concat.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { keyAfter, type KeyRange } from "../../bytes/key_range.ts";
@@ -88,7 +88,7 @@ async function* unionPages(
         core.assertActive(scan.name);
         // Behind the last key of a page there may be more; behind the last page there is not, unless
         // the limit ended it.
-        const last: Uint8Array | undefined = done === true ? undefined : page.at(-1)?.key;
+        const last: Uint8Array | undefined = done === true ? undefined : lastKeyOf(page);
         if (done === true && seen >= wanted) break;
         const part: KeyRange = last === undefined ? rest : upTo(last, rest, scan.isReverse);
         const there = await withLocked(core, { range: part, page: done === true ? [] : page }, scan);
@@ -128,7 +128,7 @@ async function withLocked(
     () => core.run(name, call, (operation) => core.reads.many([...locked], { operation, writes })),
   );
   const there = page.filter(({ key }) => !locked.has(key));
-  for (const [key, value] of found) there.push({ key, value });
+  for (const [key, value] of found) there.push({ key: copyBytes(key), value });
   return there.sort((a, b) => isReverse ? compareBytes(b.key, a.key) : compareBytes(a.key, b.key));
 }
 
@@ -168,10 +168,10 @@ function* mergedPages(
       own = pending.next();
     }
     pending.return?.(undefined);
-    const last: Uint8Array | undefined = merged.at(-1)?.key;
+    const last: Uint8Array | undefined = lastKeyOf(merged);
     if (last === undefined) return;
-    yield merged;
     remaining -= merged.length;
+    yield merged;
     rest = after(last, rest, isReverse);
   }
 }
@@ -191,6 +191,12 @@ function orderOf(
 /** The part of a range until a key, with it. */
 function upTo(key: Uint8Array, { start, end }: KeyRange, isReverse: boolean): KeyRange {
   return isReverse ? { start: key, end } : { start, end: keyAfter(key) };
+}
+
+/** A copy: the scan resumes from it after the page has been handed out. */
+function lastKeyOf(page: readonly Entry[]): Uint8Array | undefined {
+  const last = page.at(-1);
+  return last && copyBytes(last.key);
 }
 
 // Entries of the buffer alone are in memory anyway; more at a time would only hold up the others.

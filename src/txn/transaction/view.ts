@@ -160,13 +160,13 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   put(key: KeyIn<K>, value: ValueIn<V>, options?: undefined): void {
     // Without types an option of raw data would be lost without a word.
     if (options !== undefined) throw optionsError(options);
-    putKey(this.#core, this.#briefKeyOf(key), this.#coding.encodeValueBriefly(value));
+    putKey(this.#core, this.#briefKeyOf(key), this.#coding.borrowValue(value));
   }
 
   insert(key: KeyIn<K>, value: ValueIn<V>, options: InsertOptions = {}): void {
     checkNames("the options of the insert", options, INSERT_NAMES);
     const isLazy = checkBoolean("lazy", options.lazy ?? false);
-    insertKey(this.#core, { key: this.#keyOf(key), value: this.#coding.encodeValue(value), isLazy });
+    insertKey(this.#core, { key: this.#keyOf(key), value: this.#coding.borrowValue(value), isLazy });
   }
 
   delete(key: KeyIn<K>): void {

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { Buffer } from "node:buffer";
+import { createContext, runInContext } from "node:vm";
+
+const ForeignBytes: typeof Uint8Array = runInContext("Uint8Array", createContext());
+
+/** How a caller allocates its arguments. */
+const ALLOCATORS = {
+  "Uint8Array": (length: number) => new Uint8Array(length),
+  "Buffer": (length: number) => Buffer.alloc(length),
+  "pooled Buffer": (length: number) => Buffer.allocUnsafe(length),
+  "subarray": (length: number) => new Uint8Array(length + 6).fill(0x23).subarray(3, 3 + length),
+  "other realm": (length: number) => new ForeignBytes(length),
+};
+
+export interface Habit {
+  readonly input: keyof typeof ALLOCATORS | "string";
+  /** What happens to an argument once the call has returned, and to a result once it has been read. */
+  readonly after: "keep" | "overwrite" | "transfer";
+}
+
+/** A program that uses every right the ownership rule gives it, and logs what it reads. */
+export class Caller {
+  readonly log: unknown[] = [];
+  readonly #habit: Habit;
+  readonly #size: number;
+  readonly #passed: Uint8Array[] = [];
+
+  constructor(habit: Habit, size: number) {
+    this.#habit = habit;
+    this.#size = size;
+  }
+
+  /** At size 0, key "a" is the empty key. */
+  key(letter: string): Uint8Array {
+    return this.bytes(letter.repeat(Math.min(this.#size, 513) || (letter === "a" ? 0 : 1)));
+  }
+
+  keys(letters: string): Uint8Array[] {
+    return Array.from(letters, (letter) => this.key(letter));
+  }
+
+  range(): { start: Uint8Array; end: Uint8Array } {
+    return { start: this.key("a"), end: this.key("f") };
+  }
+
+  value(letter: string): Uint8Array {
+    return this.bytes(letter.repeat(this.#size));
+  }
+
+  bytes(content: string | Uint8Array): Uint8Array {
+    const { input } = this.#habit;
+    if (input === "string") return content as Uint8Array;
+    const bytes = ALLOCATORS[input](content.length);
+    bytes.set(typeof content === "string" ? Buffer.from(content, "latin1") : content);
+    this.#passed.push(bytes);
+    return bytes;
+  }
+
+  /** Wraps a call: reuses its arguments without waiting for its promise. */
+  call<T>(result: T): T {
+    for (const bytes of this.#passed.splice(0)) this.#reuse(bytes);
+    return result;
+  }
+
+  /** Like `call()`, and takes the result; an async iterable is taken item by item. */
+  async read(pending: unknown): Promise<void> {
+    const result = await this.call(pending);
+    if (!(Symbol.asyncIterator in Object(result))) return this.take(result);
+    for await (const item of result as AsyncIterable<unknown>) this.take(item);
+  }
+
+  /** Logs each array in a result, and reuses it before it looks at the next. */
+  take(result: unknown): void {
+    if (this.log.length > 2_000) throw new Error("The result does not end");
+    if (ArrayBuffer.isView(result)) {
+      const bytes = new Uint8Array(result.buffer, result.byteOffset, result.byteLength);
+      this.log.push(Buffer.from(bytes).toString("latin1"));
+      this.#reuse(bytes);
+    } else if (typeof result === "object" && result !== null) {
+      const parts = Symbol.iterator in result ? result as Iterable<unknown> : Object.values(result);
+      for (const part of parts) this.take(part);
+    } else if (typeof result === "boolean" || result === undefined || result === null) {
+      // Timestamps, IDs and durations differ between runs.
+      this.log.push(result);
+    }
+  }
+
+  #reuse(bytes: Uint8Array): void {
+    if (this.#habit.after === "overwrite") bytes.fill(0x21);
+    if (this.#habit.after !== "transfer") return;
+    const buffer = bytes.buffer as ArrayBuffer;
+    try {
+      structuredClone(buffer, { transfer: [buffer] });
+    } catch (error) {
+      // Only a view into a larger block may refuse.
+      if (bytes.byteLength === buffer.byteLength) throw error;
+    }
+  }
+}
