@@ -58,13 +58,18 @@ export function createMetrics(options: MetricsOptions = {}): Metrics {
       `Cannot begin names of metrics with ${JSON.stringify(prefix)}: expected letters, digits and "_"`,
     );
   }
+  const families = new ClientFamilies(prefix);
   const common = entriesOf("labels", options.labels ?? {}).map(([name, value]) => {
     if (!NAME.test(name) || name.startsWith("__")) {
       throw new RangeError(`Cannot use ${JSON.stringify(name)} as a label: expected letters, digits and "_"`);
     }
+    if (families.labels.has(name)) {
+      throw new RangeError(
+        `Label "${name}" is reserved by the client's metrics: use another name, such as "app_${name}"`,
+      );
+    }
     return labelText(name, String(value));
   });
-  const families = new ClientFamilies(prefix);
   return {
     observe: Object.assign((event: ClientEvent) => families.take(event), { [ONLY_COUNTS]: true }),
     contentType: "text/plain; version=0.0.4; charset=utf-8",
@@ -74,6 +79,8 @@ export function createMetrics(options: MetricsOptions = {}): Metrics {
 
 /** The numbers of all clients of a page. */
 class ClientFamilies {
+  /** The label names in use. Prometheus rejects a scrape in which a sample has a label twice. */
+  readonly labels: Set<string> = new Set(["le", "quantile"]);
   /** By their names, in the order in which they were made. */
   readonly #families = new Map<string, Family>();
   readonly #prefix: string;
@@ -111,6 +118,7 @@ class ClientFamilies {
   #make(spec: InstrumentSpec): Instrument {
     const { prefix = this.#prefix, name: ownName, help, labels, kind } = spec;
     if (ownName === undefined) return () => {};
+    for (const label of labels) this.labels.add(label);
     const name = prefix + ownName;
     const family = this.#families.get(name) ?? familyOf(spec, { name, help, labels });
     this.#families.set(name, family);

@@ -102,3 +102,12 @@ test("whatever is in a label stays in it, and names that Prometheus refuses are 
   assert.throws(() => createMetrics({ labels: { "a b": "c" } }), RangeError);
   assert.throws(() => createMetrics({ prefx: "a" } as never), /did you mean|prefix/);
 });
+
+test("a common label is rejected if a metric has a label of that name", () => {
+  for (const name of ["store", "type", "scope", "resource_group", "le", "quantile"]) {
+    assert.throws(() => createMetrics({ labels: { [name]: "berlin" } }), {
+      name: "RangeError",
+      message: new RegExp(`"${name}"`),
+    });
+  }
+});
