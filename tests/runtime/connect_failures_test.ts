@@ -2,6 +2,7 @@
 // What `connect()` says about addresses where PD is not, on real sockets: each runtime reports them its own way.
 
 import assert from "node:assert/strict";
+import http2 from "node:http2";
 import { createServer, type Server, type Socket } from "node:net";
 import { test } from "node:test";
 import { connect, type ConnectOptions, TikvError } from "../../mod.ts";
@@ -139,5 +140,22 @@ test("connect() takes the address that answers beside one that refuses and one t
     assert.deepEqual(await client.raw.get("k"), new TextEncoder().encode("v"));
   } finally {
     await silent.close();
+  }
+});
+
+test("connect() fails at once in a runtime whose HTTP/2 client is a stub", async () => {
+  await using cluster = await Playground.start({ ports: {} });
+  const original = http2.connect;
+  http2.connect = () => {
+    throw Object.assign(new Error("The http2.connect method is not implemented"), {
+      code: "ERR_METHOD_NOT_IMPLEMENTED",
+    });
+  };
+  try {
+    const error = await failureOf([...cluster.pdAddresses], PATIENT);
+    assert.equal(error.kind, "unsupported");
+    assert.match(error.message, /this runtime has no HTTP\/2 client/);
+  } finally {
+    http2.connect = original;
   }
 });

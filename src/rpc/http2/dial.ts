@@ -144,13 +144,18 @@ class DialAttempt implements Dialing {
   #speak(socket: Socket, target: DialTarget, material: PemMaterial | undefined): void {
     this.#stage = "settings";
     const scheme = material === undefined ? "http" : "https";
-    const link = this.#plan.link(`${scheme}://${this.#plan.address}`, {
-      createConnection: () => socket,
-      settings: { enablePush: false, initialWindowSize: WINDOW_BYTES },
-      maxSessionMemory: SESSION_MEMORY_MB,
-      // Otherwise a `grpc-message` that begins or ends with a space, as some of PD do, is dropped unseen.
-      strictFieldWhitespaceValidation: false,
-    });
+    let link: Http2Link;
+    try {
+      link = this.#plan.link(`${scheme}://${this.#plan.address}`, {
+        createConnection: () => socket,
+        settings: { enablePush: false, initialWindowSize: WINDOW_BYTES },
+        maxSessionMemory: SESSION_MEMORY_MB,
+        // Otherwise a `grpc-message` that begins or ends with a space, as some of PD do, is dropped unseen.
+        strictFieldWhitespaceValidation: false,
+      });
+    } catch (error) {
+      return this.#fail(lossOfLink(error));
+    }
     this.#link = link;
     const listen = (h2: ClientHttp2Session): void => {
       h2.on("error", (error) => this.#broken(error, target, material));
@@ -222,6 +227,14 @@ class DialAttempt implements Dialing {
       this.#socket?.destroy();
     });
   }
+}
+
+/** Cloudflare Workers have `node:http2`, but its functions are stubs that throw. */
+function lossOfLink(error: unknown): ConnectionLost {
+  if (!/not implemented/i.test(String(error))) return lossOfError(error);
+  const message =
+    "this runtime has no HTTP/2 client (node:http2), which gRPC requires: use Node, Deno or Bun";
+  return new ConnectionLost(message, { cause: new TikvError("unsupported", message, { cause: error }) });
 }
 
 function closedByPeer(): ConnectionLost {
