@@ -92,6 +92,18 @@ export function txnReadsSuite(backend: Backend): void {
       assert.ok(error instanceof WriteConflictError);
       assert.equal(error.reason, "read-committed-check-ts");
       assert.equal(error.conflictCommitTs, commitTs);
+      assert.equal(text(error.key), `${scene.prefix}b`);
+      const view = before.sub(scene.prefix);
+      for (
+        const read of [
+          () => view.batchGet(["b", "c"]),
+          () => view.scan({ start: "b" }).toArray(),
+          () => view.scan({ start: "b" }, { reverse: true }).toArray(),
+        ]
+      ) {
+        const conflict = await rejectsKind(read(), "write-conflict");
+        assert.deepEqual((conflict as WriteConflictError).key, error.key);
+      }
       const after = await scene.client.snapshot({ isolation: "read-committed-check-ts" });
       assert.equal(text(await after.sub(scene.prefix).get("b")), "2");
     },

@@ -3,7 +3,7 @@
 
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
-import { EMPTY } from "../../bytes/concat.ts";
+import { concatBytes, EMPTY } from "../../bytes/concat.ts";
 import { Panic } from "../panic.ts";
 import type { SortedEntry, SortedRange } from "../sorted_map.ts";
 import type { ReadView } from "./lock_check.ts";
@@ -123,12 +123,15 @@ function readCommitted(tables: Tables, key: Uint8Array, view: ReadView): ReadVal
 function checkNothingNewer(tables: Tables, key: Uint8Array, ts: bigint): void {
   const newest = tables.seek(key, MAX_TS);
   if (newest === undefined || newest.commitTs <= ts) return;
+  const suffix = new Uint8Array(8);
+  new DataView(suffix.buffer).setBigUint64(0, ~newest.commitTs);
   throw new MvccError({
     kind: "write-conflict",
     startTs: ts,
     conflictStartTs: 0n,
     conflictCommitTs: newest.commitTs,
-    key: rawKey(key),
+    // TiKV reports the key of the write CF here: encoded, with its timestamp.
+    key: concatBytes(key, suffix),
     primary: EMPTY,
     reason: WriteConflict_Reason.RcCheckTs,
   });

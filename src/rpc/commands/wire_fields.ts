@@ -5,9 +5,10 @@
 import { fromBinary } from "@bufbuild/protobuf";
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import { ErrorSchema } from "../../../gen/errorpb_pb.ts";
-import type { KeyError } from "../../../gen/kvrpcpb_pb.ts";
+import { type KeyError, type WriteConflict, WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { KeyErrorSchema } from "../../../gen/kvrpcpb_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
+import { decodeBytes } from "../../bytes/memcomparable.ts";
 import { Reader } from "../../bytes/reader.ts";
 import { varintSize, Writer } from "../../bytes/writer.ts";
 import type { KvPairBody, KvPairReply, MutationBody } from "./bodies.ts";
@@ -138,5 +139,19 @@ export function readRegionError(reader: Reader): RegionError {
 }
 
 export function readKeyError(reader: Reader): KeyError {
-  return fromBinary(KeyErrorSchema, reader.ownBytes());
+  const error = fromBinary(KeyErrorSchema, reader.ownBytes());
+  const { conflict } = error;
+  if (conflict?.reason === WriteConflict_Reason.RcCheckTs) conflict.key = plainKeyOf(conflict);
+  return error;
+}
+
+/**
+ * For a conflict with a newer version, TiKV reports the memcomparable key followed by the inverted commit timestamp
+ * (`point_getter.rs`, `scanner/`); for a conflict with a lock, the plain key.
+ */
+function plainKeyOf({ key, conflictCommitTs }: WriteConflict): Uint8Array {
+  const end = key.length - 8;
+  if (conflictCommitTs === 0n || end <= 0) return key;
+  const suffix = new DataView(key.buffer, key.byteOffset + end).getBigInt64(0);
+  return ~suffix === conflictCommitTs ? decodeBytes(key.subarray(0, end)) : key;
 }
