@@ -3,6 +3,7 @@
 import { concatBytes, EMPTY } from "../bytes/concat.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import type { ReadonlyKeyMap } from "../bytes/key_map.ts";
+import { copyTree } from "../bytes/ownership.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyIn, KeyOut, RawRange, ValueOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
@@ -77,7 +78,7 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
 
   get(value: TupleItem, options?: CallOptions): Promise<Entry<KeyOut<K>, ValueOut<V>> | undefined> {
     return runComposed(this.#root, { name: `${this.#rule.name}.get`, parts: PARTS }, async () => {
-      const parts = this.#parts(value);
+      const parts = copyTree(this.#parts(value));
       const found = await this.#index.get(parts, options);
       if (found === undefined) return undefined;
       const [entry] = await this.#follow([this.#leadOf({ key: parts, value: found })], options);

@@ -104,7 +104,7 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
   }
 
   /** An entry by its own key, unless it is over. */
-  protected async read(own: Uint8Array, options?: CallOptions): Promise<LastingValue | undefined> {
+  async read(own: Uint8Array, options?: CallOptions): Promise<LastingValue | undefined> {
     const stored = await this.#entries.get(own, options);
     // Some stores tell of a key that is not there as if its value were empty, and no entry is.
     if (stored === undefined || stored.length === 0) return undefined;
@@ -162,8 +162,9 @@ export async function readNewest<K extends KeyCodec<unknown>, V extends Codec<un
   { key, ...options }: CallOptions & { readonly key: KeyIn<K> },
 ): Promise<LastingValue<ValueOut<V>> | undefined> {
   const { coding, prefix } = layout;
+  const own = coding.encodeKey(key);
   const newest = (await client.snapshot({ ts: "latest" })).sub(prefix, { key: bytes, value: bytes });
-  const stored = await newest.get(coding.encodeKey(key), options);
+  const stored = await newest.get(own, options);
   if (stored === undefined || stored.length === 0) return undefined;
   const { value, expiresAtMs } = decodeLasting(stored);
   // The wall clock may be behind PD's, and the estimate stands still while the machine is suspended.
@@ -172,7 +173,8 @@ export async function readNewest<K extends KeyCodec<unknown>, V extends Codec<un
     const now = await client.snapshot(options);
     // It may have been replaced between the read and its expiry.
     if (expiresAtMs <= physicalMsOf(now.ts)) {
-      return await new ExpiringEntries(now, now.ts, layout).getEntry(key, options);
+      const found = await new ExpiringEntries(now, now.ts, layout).read(own, options);
+      return found && { ...found, value: coding.decodeValue(found.value) };
     }
   }
   return { value: coding.decodeValue(value), expiresAtMs };

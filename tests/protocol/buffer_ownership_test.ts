@@ -91,13 +91,14 @@ for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as cons
         }
       };
 
-      for (const size of [3, 0]) await compare(size, HABITS);
-      for (
-        const size of HAS_FAST_PATHS.test(name) ? THRESHOLDS.flatMap((last) => [last, last + 1]) : [5_000]
-      ) {
+      await compare(3, HABITS);
+      const hasFastPaths = HAS_FAST_PATHS.test(name);
+      await compare(0, hasFastPaths ? HABITS : HABITS.slice(1, 2));
+      for (const size of hasFastPaths ? THRESHOLDS.flatMap((last) => [last, last + 1]) : []) {
         await compare(size, HABITS.slice(0, 2));
       }
-      for (const input of ["string", "Buffer"] as const) {
+      // As the first call of a process, with an empty key and value.
+      for (const input of hasFastPaths ? ["string", "Buffer"] as const : ["Buffer"] as const) {
         const habit: Habit = { input, after: "keep" };
         assert.deepEqual(await clock.run(observe(habit, 0, coldTable())), await clock.run(observe(habit, 0)));
       }

@@ -2,6 +2,7 @@
 // What reads promise whatever a store answers: emptiness, first attempts, moments, and what they cost.
 
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { Action, ExecDetailsV2Schema } from "../../gen/kvrpcpb_pb.ts";
@@ -204,7 +205,7 @@ test("[TXN-155] [TXN-153] [TXN-148] every request of a snapshot says what it is 
   const { snapshot, clock, regions } = scene(({ method }) =>
     method === "KvGet" ? FOUND : { ...NOTHING, pairs: [pair("a")] }
   );
-  const tag = bytes("tag");
+  const tag = Buffer.from("tag");
   const options = {
     resourceGroup: "analysts",
     resourceGroupTag: tag,
