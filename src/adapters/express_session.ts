@@ -20,6 +20,7 @@
  * @module
  */
 
+import { microtask } from "../async/clock.ts";
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import { checkNames, checkNumber } from "../options.ts";
@@ -192,8 +193,8 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
 
     #answer<T>(work: Promise<T>, callback: Callback<T> | undefined): void {
       // An exception in the callback is the caller's, and must not become a store error.
-      work.then((result) => queueMicrotask(() => callback?.(null, result)), (error) => {
-        if (typeof callback === "function") queueMicrotask(() => callback(error));
+      work.then((result) => microtask(() => callback?.(null, result)), (error) => {
+        if (typeof callback === "function") microtask(() => callback(error));
         else {internalsOf(this.#sessions.client).warn(
             "Error in a session store call without a callback",
             error,

@@ -2,6 +2,7 @@
 // The only file of the library that touches the runtime's clock, timers and random source.
 
 import { outside } from "./outside.ts";
+import { runtimeModule } from "./runtime_module.ts";
 
 /** A timer that has not fired yet. */
 export interface Timer {
@@ -30,6 +31,8 @@ export interface Clock {
    * clock by which everything happens the same way each time leaves it out.
    */
   afterLife?(object: object, callback: () => void): Timer;
+  /** Stops a virtual clock until real work, such as loading a module, has settled. Real clocks omit it. */
+  pauseFor?<T>(work: Promise<T>): Promise<T>;
 }
 
 /** Where chance comes from. */
@@ -45,6 +48,22 @@ export interface Environment {
   /** Where chance comes from. */
   readonly random: Random;
 }
+
+type Timers = Pick<typeof globalThis, "setTimeout" | "clearTimeout" | "setImmediate">;
+
+/** The runtime's own timer function. With a test runner's fake, a call would hang in its first backoff. */
+function realTimer<N extends keyof Timers>(name: N): Timers[N] {
+  const found = runtimeModule<Timers>("node:timers")?.[name] ?? globalThis[name];
+  // @sinonjs/fake-timers (Vitest) patches that module too, and keeps the original on its clock.
+  const faked = found as { readonly clock?: Record<string, unknown> } | undefined;
+  return (faked?.clock?.[`_${name}`] ?? found) as Timers[N];
+}
+
+const setTimeout = realTimer("setTimeout");
+const clearTimeout = realTimer("clearTimeout");
+const setImmediate = realTimer("setImmediate");
+const performance = runtimeModule<typeof globalThis>("node:perf_hooks")?.performance ??
+  globalThis.performance;
 
 /** The largest delay that a runtime's timer takes; a longer one would fire at once. */
 const MAX_DELAY_MS = 2_147_483_647;
@@ -82,7 +101,7 @@ function isUnrefable(handle: unknown): handle is { unref(): void } {
 /** Shared by all clients, as the runtime's timers are: it knows nothing of them. */
 const forgotten = new FinalizationRegistry<() => void>((callback) => callback());
 
-/** The clock of the machine. */
+/** The system clock. Fake timers affect only `wallNow()`, which follows `Date.now()`. */
 export const systemClock: Clock = {
   now: () => performance.now(),
   wallNow: () => Date.now(),
@@ -108,4 +127,24 @@ export function nextTurn(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });
+}
+
+/** `queueMicrotask()`, which Jest's fake timers replace. What the callback throws is an uncaught exception. */
+export function microtask(callback: () => void): void {
+  RESOLVED.then(() => {
+    try {
+      callback();
+    } catch (error) {
+      setImmediate(() => {
+        throw error;
+      });
+    }
+  });
+}
+
+const RESOLVED = Promise.resolve();
+
+/** Waits for a dynamic import without letting virtual time pass. */
+export function loadModule<T>(clock: Clock, loading: Promise<T>): Promise<T> {
+  return clock.pauseFor?.(loading) ?? loading;
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "./clock.ts";
+import { type Clock, microtask } from "./clock.ts";
 
 /**
  * Lets those who come one after the other go on at once, and of very many who come together only the first:
@@ -22,7 +22,7 @@ export class Turnstile {
   /** Undefined for those who need not wait. */
   enter(): Promise<void> | undefined {
     if (this.#clock.turn === undefined) return undefined;
-    if (this.#together++ === 0) queueMicrotask(() => this.#together = 0);
+    if (this.#together++ === 0) microtask(() => this.#together = 0);
     if (this.#together <= MOST_TOGETHER && this.#waiting.length === 0) return undefined;
     if (this.#waiting.length === 0) this.#clock.turn(this.#letIn);
     return new Promise((resolve) => this.#waiting.push(resolve));

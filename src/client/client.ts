@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type Environment, systemClock } from "../async/clock.ts";
+import { type Environment, loadModule, systemClock } from "../async/clock.ts";
 import { Deadline } from "../async/deadline.ts";
 import type { Operation } from "../async/operation.ts";
 import type { PrefixInput, RangeInput } from "../bytes/key_range.ts";
@@ -566,7 +566,10 @@ class ConnectedClient implements Client {
   }
 
   async #startFeeds(mode: ChangesOptions["mode"]): Promise<FeedStart> {
-    const { feedStartOf } = await import("../txn/changes/reader.ts");
+    const { feedStartOf } = await loadModule(
+      this.#parts.session.settings.environment.clock,
+      import("../txn/changes/reader.ts"),
+    );
     const { clusterId, session: { settings }, txn } = this.#parts;
     const feed = await this.#parts.feeds(mode ?? (settings.mode === "raw" ? "raw" : "txn"));
     const defaults = this.#defaults;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Puts the layers of a client together, each on those below.
 
+import { loadModule } from "../async/clock.ts";
 import type { Deadline } from "../async/deadline.ts";
 import { Operation } from "../async/operation.ts";
 import { Running } from "../async/running.ts";
@@ -268,7 +269,10 @@ function layersOf(
     return { layers, routing, pd: pdOf("txn", routing) };
   };
   const openStreams = async (): Promise<FeedParts["streams"]> => {
-    const { FeedStreams } = await import("../txn/changes/feed_streams.ts");
+    const { FeedStreams } = await loadModule(
+      settings.environment.clock,
+      import("../txn/changes/feed_streams.ts"),
+    );
     const { environment: { clock }, connectionsPerStore: lane } = settings;
     const { clusterId } = pd;
     return new FeedStreams({ transport, clock, clusterId, lane, closing: closing.signal });

@@ -318,9 +318,14 @@ function isPlain(value: object): boolean {
 
 /** Whether the object is of this class itself: what a subclass adds would be lost. */
 function hasClass(value: object, name: string): boolean {
-  return BUILT_IN.has(name) && Object.getPrototypeOf(value)?.constructor?.name === name;
+  const prototype = Object.getPrototypeOf(value);
+  const className = prototype?.constructor?.name;
+  if (name === "Date" && (prototype === Date.prototype || FAKE_DATES.has(className))) return true;
+  return BUILT_IN.has(name) && className === name;
 }
 
+/** The subclasses that Jest and Vitest install as `Date`. Their instances outlive the fake timers. */
+const FAKE_DATES: ReadonlySet<string> = new Set(["ClockDate", "MockDate"]);
 const BUILT_IN: ReadonlySet<string> = new Set(["Date", "Map", "Set", "RegExp", "ArrayBuffer"]);
 
 // Up to here a loop beats the call into the engine's encoder.

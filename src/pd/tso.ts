@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Timer } from "../async/clock.ts";
+import { microtask, type Timer } from "../async/clock.ts";
 import { type BackoffKind, nextWaitMs } from "../async/backoff.ts";
 import { Deadline } from "../async/deadline.ts";
 import type { Operation } from "../async/operation.ts";
@@ -161,7 +161,7 @@ export class Tso {
       this.#flush = this.#link.environment.clock.timer(this.#batchWaitMs, () => this.#send());
     } else {
       this.#flush = "microtask";
-      queueMicrotask(() => this.#send());
+      microtask(() => this.#send());
     }
   }
 

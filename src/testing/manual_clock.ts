@@ -17,6 +17,7 @@ export class ManualClock implements Clock {
   #wallOffset: number;
   #order = 0;
   #pending: Pending[] = [];
+  readonly #pauses = new Set<Promise<unknown>>();
 
   /**
    * Makes a clock that stands still.
@@ -52,6 +53,12 @@ export class ManualClock implements Clock {
     };
   }
 
+  /** Keeps `run()` and `advance()` from moving the clock until real work, such as file I/O, has settled. */
+  pauseFor<T>(work: Promise<T>): Promise<T> {
+    this.#pauses.add(work);
+    return work.finally(() => this.#pauses.delete(work));
+  }
+
   /** How many timers wait. */
   get pendingTimers(): number {
     return this.#pending.length;
@@ -68,14 +75,14 @@ export class ManualClock implements Clock {
    */
   async advance(ms: number): Promise<void> {
     const target = this.#now + ms;
-    await nextTurn();
+    await this.#settle();
     for (;;) {
       const next = this.#pending[0];
       if (next === undefined || next.at > target) break;
       this.#pending.shift();
       this.#now = Math.max(this.#now, next.at);
       next.callback();
-      await nextTurn();
+      await this.#settle();
     }
     this.#now = Math.max(this.#now, target);
   }
@@ -92,7 +99,7 @@ export class ManualClock implements Clock {
     promise.then(done, done);
     const limit = this.#now + limitMs;
     for (;;) {
-      await nextTurn();
+      await this.#settle();
       if (settled) return await promise;
       const next = this.#pending[0];
       if (next === undefined) throw new Error("Cannot run: the promise is pending and no timer is left");
@@ -100,6 +107,15 @@ export class ManualClock implements Clock {
       this.#pending.shift();
       this.#now = Math.max(this.#now, next.at);
       next.callback();
+    }
+  }
+
+  /** Waits for everything that can proceed without virtual time. */
+  async #settle(): Promise<void> {
+    await nextTurn();
+    while (this.#pauses.size > 0) {
+      await Promise.allSettled(this.#pauses);
+      await nextTurn();
     }
   }
 

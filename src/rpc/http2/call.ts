@@ -2,6 +2,7 @@
 
 import http2 from "node:http2";
 import type { ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
+import { microtask } from "../../async/clock.ts";
 import { type CallFrom, here, outside } from "../../async/outside.ts";
 import { TikvError } from "../../errors.ts";
 import { encodeFrame, FRAME_HEADER_BYTES, FrameDecoder, frameHeader } from "../grpc_frame.ts";
@@ -65,7 +66,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     const stop = options.deadline.onOver(`call ${plan.path}`, (reason) => {
       // An operation that is over before it begins is reported later, like everything else.
       if (isBuilt) this.#abandon(reason);
-      else queueMicrotask(() => this.#abandon(reason));
+      else microtask(() => this.#abandon(reason));
     });
     isBuilt = true;
     this.#stopDeadline = stop;
@@ -192,7 +193,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     this.#backlog = [];
     if (!this.#isDrainWanted) return;
     if (!hasRoom) this.#hearDrain(stream);
-    else queueMicrotask(() => this.#drained());
+    else microtask(() => this.#drained());
   }
 
   #hearDrain(stream: ClientHttp2Stream): void {
@@ -349,7 +350,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     this.#isOver = true;
     this.#stopDeadline();
     this.#backlog = [];
-    queueMicrotask(() => this.#handlers.onClose(status));
+    microtask(() => this.#handlers.onClose(status));
   }
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // One call through memory: the client's stream and the service's view of it, joined by two pipes.
 
+import { microtask } from "../../async/clock.ts";
 import type { Deadline } from "../../async/deadline.ts";
 import { TikvError } from "../../errors.ts";
 import { GRPC } from "../grpc_status.ts";
@@ -189,7 +190,7 @@ export class MemoryCall implements WireStream {
     this.#toClient.clear();
     this.#settle();
     const end = { ...this.#lost(), ...status };
-    queueMicrotask(() => this.#handlers.onClose(end));
+    microtask(() => this.#handlers.onClose(end));
   }
 
   #finish(status: WireStatus): void {
@@ -301,7 +302,7 @@ function watch(deadline: Deadline, what: string, callback: (reason: unknown) => 
   if (deadline.at === Infinity && deadline.signal === undefined) return () => {};
   if (!deadline.isOver()) return deadline.onOver(what, callback);
   let isStopped = false;
-  queueMicrotask(() => {
+  microtask(() => {
     if (!isStopped) deadline.onOver(what, callback);
   });
   return () => {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "../../async/clock.ts";
+import { type Clock, microtask } from "../../async/clock.ts";
 
 /**
  * When deliveries of a network in memory run: in a microtask, which is fast and, on a clock of a
@@ -20,7 +20,7 @@ export class Turns {
   defer(deliver: () => void): void {
     const clock = this.#clock;
     if (clock.turn === undefined || clock.now() - this.#turnedAt < LONGEST_MS) {
-      queueMicrotask(deliver);
+      microtask(deliver);
       return;
     }
     clock.turn(() => {

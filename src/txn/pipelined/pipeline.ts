@@ -3,6 +3,7 @@
 // under way; what is written meanwhile is collected for the next one.
 
 import { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
+import { microtask } from "../../async/clock.ts";
 import { Deadline } from "../../async/deadline.ts";
 import { Operation } from "../../async/operation.ts";
 import { Pace } from "../../async/pace.ts";
@@ -132,7 +133,7 @@ export class Pipeline {
   onWrite(): void {
     if (this.#isCalled || this.#flushing !== undefined || !this.isDue) return;
     this.#isCalled = true;
-    queueMicrotask(() => {
+    microtask(() => {
       this.#isCalled = false;
       if (this.#flushing === undefined && this.isDue && this.#isGoingOn) this.#start();
     });

@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../mod.ts";
+import { type Clock, nextTurn } from "../../src/async/clock.ts";
+import { ManualClock, Playground } from "../../src/playground/mod.ts";
+
+/** Modules take many turns of the event loop to load, as on a slow disk. */
+class SlowLoadingClock extends ManualClock implements Clock {
+  loads = 0;
+
+  override pauseFor<T>(work: Promise<T>): Promise<T> {
+    return super.pauseFor(work.finally(async () => {
+      const before = this.now();
+      for (let turn = 0; turn < 50; turn++) await nextTurn();
+      assert.equal(this.now(), before);
+      this.loads++;
+    }));
+  }
+}
+
+for (const method of ["run", "advance"] as const) {
+  test(`ManualClock.${method}() stands still while the first changes() loads its modules`, async () => {
+    const clock = new SlowLoadingClock();
+    await using cluster = await Playground.start({ clock, mode: "txn" });
+    await using client = await connect(cluster);
+    const feed = client.changes({ prefix: "a" })[Symbol.asyncIterator]();
+    let kind: unknown;
+    const first = feed.next().then(({ value }) => kind = value?.kind);
+    await (method === "run" ? clock.run(first, 5_000) : clock.advance(5_000));
+    assert.equal(kind, "resolved");
+    assert.ok(clock.loads >= 2);
+    await feed.return?.();
+  });
+}
