@@ -223,6 +223,9 @@ export const TXN_CALLS: Calls = {
     ranges.run({ start: c.key("a") }, ({ range }) => c.take(range), { concurrency: 1 })
   ),
   "ranges.checksum": async (c, { ranges }) => c.log.push((await ranges.checksum(c.range())).checksum),
+  "ranges.split": (c, { ranges, pd }) =>
+    ranges.split({ prefix: c.key("b") }, { regions: 1 }).then(() => pd.regions({})),
+  "ranges.scatter": async (c, { ranges }) => c.log.push((await ranges.scatter(c.range())).regions),
   "ranges.delete": (c, { ranges }) => ranges.delete({ prefix: c.key("b") }),
   "ranges.destroy": (c, { ranges }) => ranges.destroy({ prefix: c.key("b") }),
   "ranges.flashback": async (c, client) => {
@@ -322,6 +325,8 @@ export const TXN_CALLS: Calls = {
       await c.read(new Promise((resolve, reject) => kv.listenQueue(resolve).catch(reject)));
     } finally {
       await kv.close();
+      // The key of a leased message has a timestamp, which differs between runs.
+      await client.ranges.delete({ prefix: "queue/" });
     }
   },
   "keyv": async (c, client) => {
