@@ -2,6 +2,7 @@
 // The write queue that all adapters of a client share, so that two limiters on one key do not conflict either.
 
 import type { Client } from "../client/client.ts";
+import { internalsOf } from "../client/internals.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { WriteQueue } from "../txn/write_queue.ts";
 
@@ -15,6 +16,7 @@ export interface Write {
 export function writesOf(client: Client): WriteQueue<Write, unknown> {
   const queue = QUEUES.get(client) ?? new WriteQueue<Write, unknown>(client, {
     apply: applyInOrder,
+    draining: internalsOf(client).draining,
     bytesOf: ({ sizeBytes }) => sizeBytes,
     // Conflicts with other processes are retried until the timeout.
     transaction: { maxAttempts: Infinity },

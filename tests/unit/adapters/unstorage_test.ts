@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, TikvError } from "../../../mod.ts";
+import { type Client, connect, TikvError } from "../../../mod.ts";
 import { createUnstorageDriver, type UnstorageDriver } from "../../../src/adapters/unstorage.ts";
 import { inWorld } from "../../helpers/adapter_world.ts";
 
@@ -102,3 +102,11 @@ test("getKeys() omits expired items and reads only the values that may have expi
     }],
   });
 });
+
+test("closing the client commits the queued writes", () =>
+  inWorld(async ({ client, cluster }) => {
+    const driver = open(client);
+    await Promise.all([driver.setItem("a", "1"), driver.setItem("a", "2"), client.close()]);
+    await using other = await connect(cluster);
+    assert.equal(await open(other).getItem("a"), "2");
+  }));
