@@ -48,12 +48,11 @@ import type { ApiVersionInput, CallOptions, Timestamp } from "../types.ts";
 
 /** Options of {@linkcode connect}. */
 export interface ConnectOptions extends ClientOptions {
-  /** Ends connecting when aborted; it has no effect afterwards. */
+  /** Cancels connecting; it has no effect afterwards. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * How servers are reached: a function that makes it of the client's options, such as
-   * `createConnectNodeTransport`, or a transport that is there already. Only what the function made is
-   * closed with the client.
+   * A transport factory, such as `createConnectNodeTransport`, or an existing transport. The client closes
+   * only a transport that the factory created.
    *
    * @default HTTP/2 of the runtime
    */
@@ -61,10 +60,11 @@ export interface ConnectOptions extends ClientOptions {
 }
 
 /**
- * A cluster in this process; the playground is one. What is not answered at once there is lost, so its clients have
- * other limits, unless they are given some: 1 second for one request (`attemptTimeoutMs`, `pdTimeoutMs`) and for `close()`, and 4
- * seconds for a call (`timeoutMs`), which is less than most test runners give a test. A cluster or client with a
- * clock of its own has the usual ones.
+ * An in-process cluster, such as the playground.
+ *
+ * Its clients have shorter default timeouts, below those of most test runners: 1 second per request
+ * (`attemptTimeoutMs`, `pdTimeoutMs`) and for `close()`, and 4 seconds per call (`timeoutMs`). With a custom
+ * clock, the usual defaults apply.
  */
 export interface EmbeddedCluster {
   /** How the cluster is reached from within this process. */
@@ -80,7 +80,7 @@ export interface EmbeddedCluster {
 /** Options of {@linkcode Client.close}. */
 export interface CloseOptions {
   /**
-   * Time for what runs to finish; 0 ends it at once.
+   * Grace period for running calls; 0 cancels them immediately.
    *
    * @default {5000} `closeTimeoutMs` of {@linkcode connect}
    */
@@ -88,45 +88,44 @@ export interface CloseOptions {
 }
 
 /**
- * A client of one cluster. It keeps connections to the stores and a cache of the regions: make one
- * and share it. Close it, or declare it with `await using`.
+ * A client for one cluster. It holds connections and a region cache, so create one and share it. Close it, or
+ * declare it with `await using`.
  */
 export interface Client extends AsyncDisposable {
   /** Raw data: no transactions, but one round trip for each call. */
   readonly raw: Raw;
   /**
-   * The placement driver: timestamps, regions, stores, keyspaces. Keys are those of this client's
-   * `mode`, or of what it has used first.
+   * The Placement Driver: timestamps, regions, stores and keyspaces. Keys are encoded for the client's
+   * `mode`, or for the kind of data it used first.
    */
   readonly pd: Pd;
   /**
-   * Locks of transactions: who waits for them, and what became of their owners. For tools.
+   * Transaction locks: waiters, scans and resolution. For tools.
    *
    * @experimental
    */
   readonly locks: Locks;
   /**
-   * Work over whole ranges, region by region. For operators and tools.
+   * Operations on whole key ranges. For operators and tools.
    *
    * @experimental
    */
   readonly ranges: Ranges;
   /** Identifies the cluster; the same for its whole life. */
   readonly clusterId: bigint;
-  /** Tells whether {@linkcode Client.close} was called. */
+  /** Whether {@linkcode Client.close} was called. */
   readonly isClosed: boolean;
 
   /**
-   * Runs a body in a transaction and commits it. When that fails because of others, everything is run
-   * again on new data, until it is committed, `maxAttempts` are used up or the time is over: the body
-   * may run several times, so let it have no other effects than those on the transaction. A body that
-   * throws rolls back, and its error comes out.
+   * Runs a callback in a transaction and commits it. On a conflict the callback is retried on a new snapshot,
+   * up to `maxAttempts` or the timeout, so it must have no side effects outside the transaction. If it
+   * throws, the transaction is rolled back and the error is rethrown.
    *
-   * Resolves with what the body returned, when its writes are visible to everybody. After a commit
-   * whose answer was lost the body is not run again; the call fails with `undetermined`.
+   * Resolves with the callback's result once the writes are visible to all clients. If the commit's response
+   * is lost, the callback is not retried and the call fails with `undetermined`.
    *
-   * Costs a timestamp at the start and the reads of the body; with writes, another timestamp and, for a small
-   * commit, one round trip more.
+   * Costs one timestamp plus the callback's reads. Writes add another timestamp and, for a small commit, one
+   * round trip.
    *
    * @example Move money
    * ```ts
@@ -154,9 +153,10 @@ export interface Client extends AsyncDisposable {
   transaction<T>(body: (txn: Transaction) => Promise<T> | T, options?: TransactionOptions): Promise<T>;
 
   /**
-   * Begins a transaction that the caller ends, with `commit()` or `rollback()`, or by leaving the scope
-   * of `await using`, which rolls back. It is not run again after a conflict: prefer
-   * {@linkcode Client.transaction}. `signal` and `timeoutMs` hold for this call. Costs one timestamp.
+   * Begins a transaction that the caller ends with `commit()` or `rollback()`; `await using` rolls it back.
+   * Conflicts are not retried, so prefer {@linkcode Client.transaction}.
+   *
+   * `signal` and `timeoutMs` apply to this call only. Costs one timestamp.
    *
    * @example Commit by hand
    * ```ts
@@ -175,9 +175,10 @@ export interface Client extends AsyncDisposable {
   begin(options?: BeginOptions): Promise<Transaction>;
 
   /**
-   * The data at one moment, to be read as often as needed. `signal` and `timeoutMs` hold for this call
-   * and are the defaults of those that follow. Costs one timestamp, or nothing when one is given that
-   * this client has seen before.
+   * Opens a consistent read-only view at one timestamp. `signal` and `timeoutMs` apply to this call and are
+   * the defaults for its reads.
+   *
+   * Costs one timestamp, or nothing when given one that this client has already seen.
    *
    * @example Two reads of one moment
    * ```ts
@@ -207,16 +208,14 @@ export interface Client extends AsyncDisposable {
   snapshot(options?: SnapshotOptions): Promise<Snapshot>;
 
   /**
-   * Reads the changes of a range as they are committed: whole transactions in the order of their commits, each key
-   * with its old and its new value. Between them come moments up to which there is nothing else. It goes on over
-   * splits, moves and restarts, until the loop is left.
+   * Streams the commits in a range (CDC): whole transactions in commit order, with each key's old and new
+   * value, and resolved timestamps in between. The feed survives splits, leader changes and restarts.
    *
-   * A program that was stopped goes on with the `cursor` that it has saved, and sees at least once what it has not
-   * finished; exactly once, if it saves the cursor in the transaction that does the work. A cursor that garbage
-   * collection has passed is a `snapshot-too-old` error.
+   * Resuming from a saved `cursor` gives at-least-once delivery, or exactly-once if the cursor is saved in
+   * the transaction that does the work. A cursor older than the GC safe point is a `snapshot-too-old` error.
    *
-   * A change arrives a second or two after its commit: stores tell every second how far they are. It needs TiKV 7.5
-   * or later, and in API version 1 a cluster without raw data, and a range without keys that begin with `r`.
+   * Changes arrive a second or two after their commit. Requires TiKV 7.5 or later. In API V1, the cluster
+   * must have no raw data and the range no keys that start with `r`.
    *
    * @example Follow the orders
    * ```ts
@@ -242,11 +241,10 @@ export interface Client extends AsyncDisposable {
   changes(range?: RangeInput, options?: ChangesOptions): Changes;
 
   /**
-   * Reads what some keys, or those of a prefix, have now, and then each time that it has changed. Only the latest
-   * state counts: what was there in between may be left out. For configuration, flags, and caches.
+   * Yields the current values of some keys or a prefix, and again after each change. Intermediate states may
+   * be skipped. Suited to configuration, feature flags and caches.
    *
-   * Each key costs a subscription at its store: for more than a handful, use a prefix. What is under that is kept
-   * in memory.
+   * For more than a few keys, use a prefix. All watched entries are kept in memory.
    *
    * @example Flags that take effect at once
    * ```ts
@@ -271,9 +269,9 @@ export interface Client extends AsyncDisposable {
   ): AsyncIterable<WatchedState<ValueOut<V>>>;
 
   /**
-   * Keeps what a snapshot at a moment sees, from now on until it is released: garbage collection waits. For
-   * reports and exports that take long. PD has a barrier for it, which is renewed, and which ends by itself when
-   * this program does. A moment that garbage collection has passed is a `snapshot-too-old` error.
+   * Protects a timestamp from garbage collection until the hold is released, for long reports and exports.
+   * The GC barrier in PD is renewed automatically and expires if the process crashes. A timestamp older than
+   * the safe point is a `snapshot-too-old` error.
    *
    * @example A report that may take its time
    * ```ts
@@ -295,8 +293,8 @@ export interface Client extends AsyncDisposable {
   holdHistory(options?: HoldHistoryOptions): Promise<HeldHistory>;
 
   /**
-   * Reads what the store has of one key of transactions: each version that was not collected yet, by whom it was
-   * written and when, and the lock. For finding out how a value came about, or why a transaction waits.
+   * Returns a transactional key's lock and its uncollected MVCC versions, with their start and commit
+   * timestamps. For debugging values and lock waits.
    *
    * @example Who has written this
    * ```ts
@@ -316,13 +314,13 @@ export interface Client extends AsyncDisposable {
   keyHistory(key: KeyInput, options?: CallOptions): Promise<KeyHistory>;
 
   /**
-   * Collects garbage: stores remove what only snapshots from before a moment see, the safe point. PD grants it,
-   * or an earlier one while something holds history; all older transactions are ended, the living ones too; then
-   * the stores begin, in their own time. Without TiDB somebody has to do this regularly.
+   * Runs MVCC garbage collection; without TiDB, call it regularly. PD grants the safe point, or an earlier
+   * one if a barrier holds history. Transactions that started before it are ended, even running ones, and the
+   * stores then remove old versions in the background.
    *
-   * The result has the safe point that was granted. One of the future, or behind the present one, is a
-   * `RangeError` and changes nothing; `{ keepMs }` is never behind. A call that failed or was ended can be made
-   * again. It takes 100 seconds and more, because readers have to hear of the safe point first.
+   * A timestamp in the future or before the current safe point is a `RangeError` and changes nothing; `{
+   * keepMs }` is always valid. A failed call can be repeated. A run takes at least 100 seconds, so that all
+   * readers learn the safe point first.
    *
    * @example Keep the history of a day
    * ```ts
@@ -338,8 +336,7 @@ export interface Client extends AsyncDisposable {
   gc(upTo: Timestamp | GcKeep, options?: GcOptions): Promise<GcResult>;
 
   /**
-   * Begins a plan: a request that the client has no method for, to the regions of a range, of keys,
-   * or to all stores.
+   * Builds a custom request to the regions of a range or of keys, or to all stores.
    *
    * @experimental
    */
@@ -351,18 +348,15 @@ export interface Client extends AsyncDisposable {
    */
   with(options: CallOptions): Client;
 
-  /**
-   * Asks PD and every store whether they serve, and tells what is cached. It does not fail because
-   * they do not: that is what it tells.
-   */
+  /** Probes PD and every store, and reports cache sizes. Unreachable servers are reported, not thrown. */
   health(options?: CallOptions): Promise<Health>;
 
   /**
-   * Tells whether PD and more than half of the stores answer: a readiness probe. `false` also when time is up,
-   * which is after 800 ms unless `timeoutMs` says otherwise, and when the client is closed.
+   * A readiness probe: whether PD and more than half of the stores respond. Returns `false` after the timeout
+   * (800 ms by default) and when the client is closed.
    *
-   * Costs a request to PD and to each store. For a liveness probe do not ask at all: a new process would not
-   * find another cluster.
+   * Costs one request to PD and to each store. Do not use it as a liveness probe: a restart cannot fix the
+   * cluster.
    *
    * @example A readiness probe
    * ```ts
@@ -382,12 +376,11 @@ export interface Client extends AsyncDisposable {
   warmUp(options?: WarmUpOptions): Promise<WarmUp>;
 
   /**
-   * Closes the client: new calls fail with `closed` at once, those that run finish, and then every connection
-   * ends. Transactions and scans that have begun may go on until then, and what they have left to do in the
-   * background is done. What is not over in time ends with a `closed` error; of a write that is then under way it
-   * is `undetermined` whether it happened.
+   * Closes the client gracefully. New calls fail with `closed`; running calls, open transactions, scans and
+   * background work may finish before the connections are closed.
    *
-   * Resolves when nothing is left. Called again it is the same close, or a quicker one.
+   * At the timeout, remaining calls fail with `closed`, and writes in flight with `undetermined`. Idempotent;
+   * a later call can shorten the timeout.
    *
    * @example The end of a service
    * ```ts
@@ -405,9 +398,9 @@ export interface Client extends AsyncDisposable {
 }
 
 /**
- * Connects to a cluster and resolves when PD has answered. A wrong address, a wrong cluster, or a keyspace that
- * does not exist are told at once. A server that takes the connection and says nothing, or that is still being
- * started, has until `connectTimeoutMs`; so has one that is not there yet, with `waitForPd`.
+ * Connects to a cluster and resolves once PD has responded. A wrong address, wrong cluster or unknown
+ * keyspace fails immediately. A server that is unresponsive or still starting is awaited for
+ * `connectTimeoutMs`; with `waitForPd`, so is one that is not listening yet.
  *
  * @param pd addresses of PD: `host:port`, `http://host:port`, `https://host:port`, several of them in
  * an array or separated by commas, or `tikv://host:port,host:port?keyspaceName=name`; or a cluster in

@@ -10,34 +10,34 @@ import { shardRange } from "../plan/shard.ts";
 import type { Liveness } from "../rpc/store/probe.ts";
 import type { CallOptions, StoreId } from "../types.ts";
 
-/** One store, as {@linkcode Health} tells of it. */
+/** The health of one store. */
 export interface StoreHealth {
   /** Identifies the store in the cluster. */
   readonly id: StoreId;
-  /** `host:port` as PD hands it out. */
+  /** `host:port` as registered in PD. */
   readonly address: string;
-  /** What PD says of it. */
+  /** The store's state according to PD. */
   readonly state: string;
-  /** What it says itself. */
+  /** The result of probing the store. */
   readonly liveness: Liveness;
 }
 
-/** What serves, and what the client holds. */
+/** The health of the cluster and the size of the client's cache. */
 export interface Health {
   /** The placement driver. */
   readonly pd: {
     readonly isReachable: boolean;
-    /** Name of the member that leads, when it is known. */
+    /** Name of the PD leader, if known. */
     readonly leader: string | undefined;
     readonly members: number;
-    /** Why PD could not be asked. */
+    /** The error, if PD was unreachable. */
     readonly error: unknown;
   };
-  /** Every store that was not removed; empty when PD could not be asked. */
+  /** All stores except removed ones; empty if PD was unreachable. */
   readonly stores: readonly StoreHealth[];
   /** How many regions the cache has. */
   readonly cachedRegions: number;
-  /** Bytes of the cached regions, about. */
+  /** Approximate size of the region cache. */
   readonly cachedRegionBytes: number;
 }
 
@@ -53,9 +53,9 @@ export interface WarmUpOptions extends CallOptions {
 
 /** What `warmUp()` did. */
 export interface WarmUp {
-  /** Regions that the ranges have. */
+  /** Regions in the ranges. */
   readonly regions: number;
-  /** Stores that lead one of them and answered. */
+  /** Leader stores that responded. */
   readonly stores: number;
 }
 

@@ -306,7 +306,7 @@ function layersOf(
     end: async (deadline) => {
       // From the top: first those who wait, then what works in the background, then what both
       // are built on. PD goes last, and takes the client's own transport along.
-      closing.abort(new TikvError("closed", "Cannot go on: the client was closed"));
+      closing.abort(new TikvError("closed", "The client was closed"));
       budgets?.close(closing.signal.reason);
       await txn?.layers.finish(deadline);
       client.close();

@@ -23,20 +23,20 @@ import type { TxnLayers } from "./txn_layers.ts";
 /** Options of {@linkcode Ranges.checksum}. */
 export interface RangeChecksumOptions extends CallOptions {
   /**
-   * Time for everything.
+   * Overall timeout.
    *
    * @default {Infinity} a range may be large; each request has its own
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * The moment.
+   * The read timestamp.
    *
    * @default a new timestamp
    */
   readonly ts?: Timestamp | undefined;
 }
 
-/** A digest of the entries of a range at one moment. */
+/** The checksum of a range at one timestamp. */
 export interface RangeChecksum {
   /**
    * The CRC-64/XZ of every key followed by its value, combined by exclusive or: the same for the same entries,
@@ -47,7 +47,7 @@ export interface RangeChecksum {
   readonly keys: number;
   /** Bytes of their keys and values. */
   readonly bytes: number;
-  /** The moment. */
+  /** The read timestamp. */
   readonly ts: Timestamp;
 }
 
@@ -160,7 +160,7 @@ async function askRegion(
 }
 
 function refusal(text: string): TikvError {
-  return new TikvError("server", `Cannot sum up a range: the store answered "${text}"`, {
+  return new TikvError("server", `Checksum failed: the store returned "${text}"`, {
     context: { method: "Coprocessor" },
   });
 }

@@ -33,13 +33,13 @@ import type { TxnLayers } from "./txn_layers.ts";
 /** Options of {@linkcode Ranges.reopen}. */
 export interface ReopenRangeOptions extends CallOptions {
   /**
-   * Time for everything. What a region has begun is waited for.
+   * Overall timeout. Regions already in progress are awaited.
    *
    * @default {Infinity} a range may be large
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * Regions that are asked at a time.
+   * Regions processed in parallel.
    *
    * @default {maxConcurrentParts} of the client
    */
@@ -48,36 +48,36 @@ export interface ReopenRangeOptions extends CallOptions {
 
 /** Options of {@linkcode Ranges.flashback}. */
 export interface FlashbackOptions extends ReopenRangeOptions {
-  /** The moment whose data the range gets again. */
+  /** The timestamp to restore, inclusive. */
   readonly to: Timestamp;
   /**
-   * Goes on with a flashback of the same range to the same moment that has ended half-way:
-   * {@linkcode UnfinishedFlashbackError.cursor} or {@linkcode FlashbackProgress.cursor}.
+   * Resumes an unfinished flashback with the same range and `to`: {@linkcode UnfinishedFlashbackError.cursor}
+   * or {@linkcode FlashbackProgress.cursor}.
    */
   readonly cursor?: string | undefined;
-  /** Called when a step begins, and after each region. What it throws ends the work. */
+  /** Called at each step and after each region. Throwing stops the call. */
   readonly onProgress?: ((progress: FlashbackProgress) => void) | undefined;
 }
 
-/** How far {@linkcode Ranges.flashback} is. */
+/** Progress of {@linkcode Ranges.flashback}. */
 export interface FlashbackProgress {
-  /** Regions are closed, or get their old data and are opened. */
+  /** Closing the regions, or restoring and reopening them. */
   readonly step: "close" | "restore";
   /** Regions that are done in this step. */
   readonly regions: number;
-  /** Goes on from here, also when the program ends; undefined as long as nothing has changed. */
+  /** Resumes the flashback, also in another process; undefined before the restore step. */
   readonly cursor: string | undefined;
 }
 
-/** What came of {@linkcode Ranges.flashback}. */
+/** Result of {@linkcode Ranges.flashback}. */
 export interface FlashbackResult {
-  /** Regions that have the old data again. */
+  /** Regions restored. */
   readonly regions: number;
-  /** The last moment with the data that was there before: a flashback to it takes this one back. */
+  /** The last timestamp before the flashback; flash back to it to undo. */
   readonly beforeTs: Timestamp;
 }
 
-/** What came of {@linkcode Ranges.reopen}. */
+/** Result of {@linkcode Ranges.reopen}. */
 export interface ReopenedRange {
   /** Regions that were closed. */
   readonly regions: number;
@@ -230,7 +230,7 @@ async function close(run: Run, operation: Operation): Promise<Prepared> {
   }
   throw new TikvError(
     "region-unavailable",
-    `Transactions were being committed in the range each of ${MAX_ROUNDS} times: stop who writes there`,
+    `Transactions were committing in the range in all ${MAX_ROUNDS} attempts; stop its writers`,
   );
 }
 
@@ -249,7 +249,7 @@ async function begin(run: Run, operation: Operation): Promise<Prepared> {
       throw error;
     }
   }
-  throw new TikvError("region-unavailable", `Answers of regions were lost ${MAX_ROUNDS} times in a row`);
+  throw new TikvError("region-unavailable", `Responses were lost ${MAX_ROUNDS} times in a row`);
 }
 
 /** Ends the transactions that have locks in the range, with all of their keys. */
@@ -293,7 +293,7 @@ async function giveUp(run: Run, reason: unknown): Promise<void> {
 /** The error of a flashback that has changed nothing. */
 function unchanged(error: unknown): unknown {
   if (!TikvError.is(error)) return error;
-  const message = `Cannot flash the range back, its data is as it was: ${error.message}`;
+  const message = `Flashback failed without changing data: ${error.message}`;
   const options = { cause: error, context: error.context };
   if (error.kind === "timeout") return new TimeoutError(message, options);
   return new TikvError(error.kind === "undetermined" ? "region-unavailable" : error.kind, message, options);
@@ -354,12 +354,12 @@ function readCursor({ place, range, to }: Place, cursor: string): Resumable {
   const body = decodeCursor({ range, isReverse: false }, cursor);
   const view = new DataView(body.buffer, body.byteOffset, body.byteLength);
   if (body.length !== CURSOR_BYTES || view.getBigUint64(0) !== ownerOf(place)) {
-    throw new RangeError('Cannot use "cursor": it is of another cluster or keyspace, or of no flashback');
+    throw new RangeError('Invalid "cursor": not from a flashback in this cluster and keyspace');
   }
   const timestampAt = (index: number): Timestamp => view.getBigUint64(8 * index) as Timestamp;
   const then = timestampAt(1);
   if (then !== to) {
-    throw new RangeError(`Cannot use "cursor": it is of a flashback to ${then}, expected one to ${to}`);
+    throw new RangeError(`Invalid "cursor": it belongs to a flashback to ${then}, expected one to ${to}`);
   }
   return { to, id: timestampAt(2), startTs: timestampAt(3), commitTs: timestampAt(4) };
 }

@@ -17,7 +17,7 @@ import { untilScattered } from "./region_splitter.ts";
 import { splitOnStores } from "./store_split.ts";
 import type { TxnLayers } from "./txn_layers.ts";
 
-/** Into what a range is cut: a number of regions with about as many entries each, or regions of a size. */
+/** How to split: into a number of regions with similar entry counts, or into regions of a given size. */
 export type SplitTarget =
   | { readonly regions: number; readonly regionBytes?: undefined }
   | { readonly regionBytes: number; readonly regions?: undefined };
@@ -25,7 +25,7 @@ export type SplitTarget =
 /** Options of {@linkcode Ranges.scatter}. */
 export interface ScatterRangeOptions extends CallOptions {
   /**
-   * Time for everything.
+   * Overall timeout.
    *
    * @default {Infinity} regions may have much data to move
    */
@@ -35,14 +35,14 @@ export interface ScatterRangeOptions extends CallOptions {
 /** Options of {@linkcode Ranges.split}. */
 export interface SplitRangeOptions extends ScatterRangeOptions {
   /**
-   * Moves the regions apart as well, and waits for it: see {@linkcode Ranges.scatter}.
+   * Also scatters the regions and waits for it; see {@linkcode Ranges.scatter}.
    *
    * @default {true}
    */
   readonly scatter?: boolean | undefined;
 }
 
-/** What came of {@linkcode Ranges.scatter}. */
+/** Result of {@linkcode Ranges.scatter}. */
 export interface ScatteredRange {
   /** Regions that PD was asked to move. */
   readonly regions: number;
@@ -50,9 +50,9 @@ export interface ScatteredRange {
   readonly failedRegionIds: readonly RegionId[];
 }
 
-/** What came of {@linkcode Ranges.split}. */
+/** Result of {@linkcode Ranges.split}. */
 export interface SplitRange extends ScatteredRange {
-  /** Where regions begin since: at the bounds of the range, and where its data was cut. */
+  /** The region boundaries: the range's ends and the split points. */
   readonly borders: readonly Uint8Array[];
 }
 

@@ -33,17 +33,14 @@ import {
   type SplitTarget,
 } from "./range_split.ts";
 
-/**
- * Work over whole ranges. Keys are those of the client's `mode`, or of what it has used first.
- */
+/** Operations on whole key ranges. Keys follow the client's `mode`, or the kind of data it used first. */
 export interface Ranges {
   /**
-   * Does work for every part of a range, several parts at a time, each with the borders of regions. The parts
-   * have every key of the range once, whatever becomes of the regions meanwhile. The first failure ends the
-   * rest, and comes out.
+   * Divides a range at region boundaries and runs a callback on the parts in parallel. The parts cover every
+   * key once, even while regions change. The first failure cancels the rest and is thrown.
    *
-   * The cursor of the last progress says where to go on after a failure, an abort or a restart of the
-   * program. A part that had begun is done again then: let the work bear that.
+   * The latest progress cursor resumes an interrupted run. Parts that had started run again, so the callback
+   * must be idempotent.
    *
    * @example Count the users, and go on where it has stopped
    * ```ts
@@ -71,15 +68,13 @@ export interface Ranges {
   ): Promise<RangeProgress>;
 
   /**
-   * Frees the disk from a range that nobody uses any more, such as the data of a tenant that has left: every store
-   * removes all versions of all its keys, at once. Fast, however much there is. For data of transactions.
+   * Has every store drop all versions of an unused range of transactional data. Fast for any size.
    *
-   * **Nothing brings the data back, and nothing protects it:** whoever still reads or writes there gets wrong
-   * results, also for other keys of the same transactions. So call `client.gc()` first, up to a moment after the
-   * last write.
+   * **Irreversible, and bypasses isolation:** transactions that still use the range get wrong results, also
+   * for their other keys. Call `client.gc()` first, with a timestamp after the last write.
    *
-   * The range needs both ends. If a store fails, the others have removed it all the same, and the error names those that
-   * have to be asked again: make the call again.
+   * The range needs both ends. If a store fails, the others still drop the range and the error names that
+   * store; repeat the call.
    *
    * @example Remove a tenant
    * ```ts
@@ -96,20 +91,18 @@ export interface Ranges {
   destroy(range: RangeInput, options?: DestroyRangeOptions): Promise<DestroyedRange>;
 
   /**
-   * Removes all versions of all keys of a range through its regions, one by one. As
-   * {@linkcode Ranges.destroy} in all that it promises and does not, but slower, and a store that is away gets it later
-   * by itself. Raw data has `raw.deleteRange()`.
+   * Like {@linkcode Ranges.destroy}, with the same risks, but region by region through Raft: slower, and an
+   * offline store catches up by itself. For raw data, use `raw.deleteRange()`.
    */
   delete(range: RangeInput, options?: DeleteRangeOptions): Promise<DeletedRange>;
 
   /**
-   * Cuts a range where its data is, so that all stores have a part of the work: into so many regions with about as
-   * many entries each, or into regions of about a size. Resolves when the regions are there, and on their stores.
-   * For data of transactions.
+   * Splits a range of transactional data into regions of similar entry count or size, and waits until they
+   * are scattered.
    *
-   * The range gets borders at its own ends too; those that are there stay. Stores read the whole range for it, but
-   * send little: a key of 64 in a large one, with its value where the size counts. PD joins small regions
-   * again after a while, an hour by default (`split-merge-interval`).
+   * The range's ends also become boundaries, and existing boundaries remain. Stores scan the whole range but
+   * return only a sample, one key in 64 for a large range. PD merges small regions again after
+   * `split-merge-interval`, one hour by default.
    *
    * @example Spread what one store has
    * ```ts
@@ -128,17 +121,14 @@ export interface Ranges {
    */
   split(range: RangeInput, into: SplitTarget, options?: SplitRangeOptions): Promise<SplitRange>;
 
-  /**
-   * Has the regions of a range moved apart, so that each store has about as many of them, and leads about as many.
-   * Resolves when they are there. For data of transactions.
-   */
+  /** Spreads the replicas and leaders of a transactional range evenly over the stores, and waits for it. */
   scatter(range: RangeInput, options?: ScatterRangeOptions): Promise<ScatteredRange>;
 
   /**
-   * Sums up the entries of a range, to compare them with another cluster or with what was loaded. The stores do
-   * it where the entries are. For data of transactions; raw data has {@linkcode Raw.checksum}.
+   * Computes a checksum of transactional data on the stores: the XOR of the CRC-64/XZ of each key followed by
+   * its value. For raw data, use {@linkcode Raw.checksum}.
    *
-   * The checksum is the exclusive or of the CRC-64/XZ of each key followed by its value.
+   * Equal checksums do not prove equal data: an even number of identical changes cancels out.
    *
    * @example Compare a range with what it was
    * ```ts
@@ -159,20 +149,17 @@ export interface Ranges {
   checksum(range: RangeInput, options?: RangeChecksumOptions): Promise<RangeChecksum>;
 
   /**
-   * Gives a range the data of an earlier moment again, such as that of before a faulty program ran: every key that
-   * has changed since is written as it was then, in one transaction, however many there are. Older moments can still be
-   * read, so a flashback to `beforeTs` of the result takes it back. For data of transactions.
+   * Restores a range of transactional data to an earlier timestamp by rewriting every changed key at one
+   * commit timestamp. A flashback to the result's `beforeTs` undoes it.
    *
-   * Meanwhile the range is closed: writes fail at once, and reads but for snapshots of before the call. Transactions
-   * that are under way there are ended. **Stop who writes there first:** it begins only in a moment in which nothing is
-   * being committed in the range, and gives up after a few attempts.
+   * Meanwhile the range rejects writes and new reads, and its running transactions are aborted. **Stop
+   * writers first:** the call gives up if transactions keep committing in the range.
    *
-   * The moment must not be in the future (`RangeError`), nor one that garbage collection has passed
-   * (`snapshot-too-old`). The range needs both ends.
+   * `to` must not be in the future (`RangeError`) or before the GC safe point (`snapshot-too-old`). The range
+   * needs both ends.
    *
-   * If it fails before data has changed, the range is opened again, and the error says so; an abort comes out as it
-   * is. After that it fails with an {@linkcode UnfinishedFlashbackError}, whose `cursor` finishes it with the
-   * same timestamps. The history that this needs is kept for a day.
+   * A failure before any data has changed reopens the range. A later one is an
+   * {@linkcode UnfinishedFlashbackError}, whose `cursor` resumes the flashback within a day.
    *
    * @example Undo what a faulty program did
    * ```ts
@@ -192,10 +179,10 @@ export interface Ranges {
   flashback(range: RangeInput, options: FlashbackOptions): Promise<FlashbackResult>;
 
   /**
-   * Opens the regions of a range that a flashback has left closed, because its program has ended or it is not to be
-   * finished. Changes no data: regions that have their old data again keep it, and the others keep what they have.
+   * Abandons an unfinished flashback: opens the regions it left closed and deletes its GC barrier. No data
+   * changes, so the range may be partly restored.
    *
-   * Only for a flashback that nobody works on any more.
+   * Never call it while that flashback is running.
    */
   reopen(range: RangeInput, options?: ReopenRangeOptions): Promise<ReopenedRange>;
 }

@@ -60,7 +60,7 @@ export function createTxnLayers(
   const background = new Background((name, cause) => {
     observe({
       type: "warning",
-      message: `Cannot finish "${name}": whoever meets the locks resolves them`,
+      message: `Background task "${name}" failed; other clients will resolve its locks`,
       cause,
     });
   });

@@ -27,7 +27,7 @@ export interface PdConfigWatchOptions {
   readonly afterRevision?: bigint | undefined;
 }
 
-/** All that was changed in the global configuration at once. */
+/** One atomic change of the global configuration. */
 export interface PdConfigRevision {
   /** Larger than all before. */
   readonly revision: bigint;
@@ -69,8 +69,7 @@ export class PdConfig {
   }
 
   /**
-   * Tells each change under a path, in order and once, until its reader leaves the loop, `signal` is aborted or
-   * the client closes. It goes on, waits and ends as {@linkcode PdStorage.watch} does.
+   * Yields each change under a path once, in order. Reconnects and ends like {@linkcode PdStorage.watch}.
    *
    * @example Keep a copy of the configuration
    * ```ts

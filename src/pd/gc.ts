@@ -17,17 +17,14 @@ import type { PdRun } from "./pd_link.ts";
 /** Options of barriers. */
 export interface PdGcBarrierOptions extends CallOptions {
   /**
-   * The barrier holds for all keyspaces, also for those with a garbage collection of their own.
+   * Applies the barrier to all keyspaces, including those with keyspace-level GC.
    *
    * @default {false}
    */
   readonly isGlobal?: boolean | undefined;
 }
 
-/**
- * What PD knows of garbage collection, for the keyspace of the client. A keyspace that has no state of its own
- * shares the one of the cluster.
- */
+/** The GC state of the client's keyspace: its own, or the one shared by the cluster. */
 export class PdGc {
   readonly #calls: GcCalls;
   readonly #run: PdRun;
@@ -40,21 +37,21 @@ export class PdGc {
     this.#keyspaceId = keyspaceId;
   }
 
-  /** Asks how far it is, and what keeps it from going on. */
+  /** Returns the safe points and barriers. */
   state(options: CallOptions = {}): Promise<PdGcState> {
     return this.#run("pd.gc.state", options, (call) => this.#calls.state(this.#scope(), call));
   }
 
-  /** Asks for the states of the whole cluster. `unsupported` before PD 9. */
+  /** Returns all GC states and the global barriers. `unsupported` before PD 9. */
   states(options: CallOptions = {}): Promise<PdGcStates> {
     return this.#run("pd.gc.states", options, (call) => this.#calls.states(call));
   }
 
   /**
-   * Sets a barrier for some time, `Infinity` for always, or changes the one of the same name: what a snapshot
-   * at its timestamp sees is kept. One behind the safe point is a `snapshot-too-old` error, and changes nothing.
+   * Sets or replaces a barrier; `ttlMs` may be `Infinity`. A timestamp before the safe point is a
+   * `snapshot-too-old` error and changes nothing.
    *
-   * `client.holdHistory()` does this and renews it.
+   * `client.holdHistory()` also renews the barrier.
    */
   setBarrier(barrier: PdGcBarrier, options: PdGcBarrierOptions = {}): Promise<PdGcBarrier> {
     return this.#run("pd.gc.setBarrier", options, (call) => {
@@ -70,7 +67,7 @@ export class PdGc {
     });
   }
 
-  /** Takes a barrier away, and returns it; undefined when there was none. */
+  /** Deletes a barrier and returns it, if it existed. */
   deleteBarrier(name: string, options: PdGcBarrierOptions = {}): Promise<PdGcBarrier | undefined> {
     return this.#run(
       "pd.gc.deleteBarrier",
@@ -80,8 +77,8 @@ export class PdGc {
   }
 
   /**
-   * Moves the safe point of transactions on, as far as barriers allow. For programs that collect garbage by
-   * themselves: `client.gc()` does all that has to follow.
+   * Advances the transaction safe point as far as barriers allow. For custom GC workers; `client.gc()`
+   * performs all steps.
    */
   advanceTxnSafePoint(target: Timestamp, options: CallOptions = {}): Promise<PdSafePointAdvance> {
     return this.#run(
@@ -92,8 +89,8 @@ export class PdGc {
   }
 
   /**
-   * Lets stores remove what only snapshots before the target see. **Data is lost** where a transaction from
-   * before it has left locks: `client.gc()` ends them first.
+   * Lets stores remove versions visible only before the target. **Data is lost** if older transactions still
+   * have locks; `client.gc()` resolves them first.
    */
   advanceGcSafePoint(target: Timestamp, options: CallOptions = {}): Promise<Timestamp> {
     return this.#run(

@@ -9,28 +9,25 @@ import type { Timestamp } from "../types.ts";
 import { isUnimplemented, PdError } from "./pd_error.ts";
 import type { PdCall, PdLink } from "./pd_link.ts";
 
-/** A promise of PD to keep what a snapshot at a timestamp sees. */
+/** A GC barrier, which keeps the safe point from passing a timestamp. */
 export interface PdGcBarrier {
-  /** Whoever sets one of this name changes it. */
+  /** Identifies the barrier; setting the same name replaces it. */
   readonly name: string;
-  /** What a snapshot at this timestamp, or at a later one, sees is kept. */
+  /** Snapshots at this timestamp or later stay readable. */
   readonly ts: Timestamp;
-  /** Time that it still had when PD answered; `Infinity` for one that stays. */
+  /** The remaining TTL; `Infinity` if it never expires. */
   readonly ttlMs: number;
 }
 
-/** How far garbage collection is. */
+/** The safe points and barriers of one GC scope. */
 export interface PdGcState {
-  /** The keyspace that has this state; undefined for the one of everything that has none of its own. */
+  /** The keyspace that owns this state; undefined for the shared state. */
   readonly keyspaceId: number | undefined;
   /** Snapshots before it must not be read any more. */
   readonly txnSafePoint: Timestamp;
-  /** What a snapshot before it sees may be gone. */
+  /** Versions visible only before this timestamp may have been removed. */
   readonly gcSafePoint: Timestamp;
-  /**
-   * What keeps the safe points from moving on; none if PD is too old to tell. Barriers for all keyspaces are in
-   * {@linkcode PdGcStates.barriers}.
-   */
+  /** Active barriers; empty before PD 9. Global ones are in {@linkcode PdGcStates.barriers}. */
   readonly barriers: readonly PdGcBarrier[];
   /** Barriers whose TTL has expired but which PD still stores; absent if there are none. `gc()` deletes them. */
   readonly expiredBarriers?: readonly PdGcBarrier[];
@@ -38,9 +35,9 @@ export interface PdGcState {
 
 /** The states of a whole cluster. */
 export interface PdGcStates {
-  /** That of everything without a state of its own, and those of the keyspaces that have one. */
+  /** The shared state, and those of keyspaces with keyspace-level GC. */
   readonly states: readonly PdGcState[];
-  /** Barriers that hold for all of them. */
+  /** Active global barriers. */
   readonly barriers: readonly PdGcBarrier[];
   /** Expired global barriers; absent if there are none. */
   readonly expiredBarriers?: readonly PdGcBarrier[];
@@ -48,11 +45,11 @@ export interface PdGcStates {
 
 /** How far a safe point was moved. */
 export interface PdSafePointAdvance {
-  /** Where it was. */
+  /** The previous safe point. */
   readonly before: Timestamp;
-  /** Where it is. */
+  /** The new safe point. */
   readonly now: Timestamp;
-  /** What kept it from going further, in PD's words; undefined if nothing did. */
+  /** PD's description of what held it back, if anything. */
   readonly blocker: string | undefined;
 }
 
@@ -347,7 +344,7 @@ function tooOld(
     readonly cause?: unknown;
   },
 ): SnapshotTooOldError {
-  const seen = `the safe point of garbage collection is ${safePoint}`;
+  const seen = `the GC safe point is ${safePoint}`;
   return new SnapshotTooOldError(`Cannot set barrier "${name}" at ${ts}: ${seen}`, { ts, safePoint, cause });
 }
 

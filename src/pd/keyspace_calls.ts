@@ -87,7 +87,7 @@ export class KeyspaceCalls {
       this.#link.call(Keyspace.method.updateKeyspaceState, request, { ...call, isWrite: true })
     );
     if (updated !== undefined) return updated;
-    throw new TikvError("keyspace-not-found", `Cannot update keyspace ${id}: PD does not know it`);
+    throw new TikvError("keyspace-not-found", `Keyspace ${id} does not exist`);
   }
 }
 

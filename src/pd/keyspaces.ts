@@ -50,7 +50,7 @@ export class PdKeyspaces {
     }
   }
 
-  /** Moves a keyspace to another state; PD refuses moves that its life does not have. */
+  /** Changes a keyspace's state; PD rejects invalid transitions. */
   setState(id: number, state: PdKeyspaceState, options: CallOptions = {}): Promise<PdKeyspace> {
     return this.#run("pd.keyspaces.setState", options, (call) => {
       if (!STATES.includes(state)) {

@@ -21,7 +21,7 @@ export class PdLabels {
   }
 
   /**
-   * Sets a rule, in the place of the one with its id.
+   * Creates or replaces a rule. A `misuse` error while the client's `mode` is unknown.
    *
    * @example Keeps PD from moving, splitting and merging regions for a while
    * ```ts

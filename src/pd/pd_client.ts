@@ -50,8 +50,8 @@ import type { Tso } from "./tso.ts";
 /** Options of {@linkcode Pd.region}. */
 export interface PdRegionOptions extends CallOptions {
   /**
-   * Asks these members of PD and no others, in this order until one answers: one that does not lead may know
-   * less. They are written as for {@linkcode Pd.connect}, and as {@linkcode PdMember.clientUrls} has them.
+   * Queries only these PD members, in order, until one responds. A follower may be stale. Addresses are as
+   * for {@linkcode Pd.connect}.
    *
    * @default the one that leads
    */
@@ -61,7 +61,7 @@ export interface PdRegionOptions extends CallOptions {
 /** Options of {@linkcode Pd.regions}. */
 export interface PdRegionsOptions extends CallOptions {
   /**
-   * Regions of one request.
+   * Regions per request.
    *
    * @default {256} some 50 kB
    */
@@ -96,16 +96,13 @@ interface PdHooks {
 export let openPd: (parts: PdParts, deadline: Deadline) => Promise<Pd>;
 
 /**
- * A client of the placement driver (PD): timestamps, regions, stores, keyspaces.
+ * A client for the Placement Driver (PD): timestamps, regions, stores and keyspaces.
  *
- * Calls go to the member that leads PD. When that one cannot be reached, or does not lead any more,
- * the others are asked who does, and the call is sent again, until it succeeds or its time is up:
- * `timeoutMs` of a call is the time for all of its attempts, `pdTimeoutMs` of the client is the time
- * for one.
+ * Calls go to the PD leader and are retried across failovers. `timeoutMs` limits the whole call, and the
+ * client's `pdTimeoutMs` one attempt.
  *
- * Every call rejects with the signal's own reason after an abort, and otherwise with a
- * {@linkcode TikvError}: `timeout` or `connection` when no member served in time, `unsupported` when
- * PD is too old for the call, `closed` after {@linkcode Pd.close}.
+ * An aborted call rejects with the signal's reason. Other failures are a {@linkcode TikvError}: `timeout` or
+ * `connection` if no member responded, `unsupported` if PD is too old, `closed` after {@linkcode Pd.close}.
  */
 export class Pd {
   readonly #core: PdCore;
@@ -118,15 +115,15 @@ export class Pd {
   readonly keyspaces: PdKeyspaces;
   /** The global configuration, which components of a cluster share. */
   readonly config: PdConfig;
-  /** Garbage collection: how far it is, and what holds it back. */
+  /** GC safe points and barriers. */
   readonly gc: PdGc;
-  /** How many replicas of which keys are on which stores. */
+  /** Replica placement rules. */
   readonly placement: PdPlacement;
-  /** Labels that regions get by their keys. */
+  /** Region label rules. */
   readonly labels: PdLabels;
-  /** Who may use how much of the cluster. */
+  /** Resource groups: rate limits and priorities. */
   readonly resourceGroups: PdResourceGroups;
-  /** The storage of PD: few and small entries that a whole system agrees on. */
+  /** PD's metadata store, for a few small shared values. */
   readonly storage: PdStorage;
 
   static {
@@ -158,12 +155,11 @@ export class Pd {
   }
 
   /**
-   * Connects to PD by one or more of its addresses: `http://host:port`, `https://host:port`,
-   * `host:port` or `tikv://host:port,host:port`; without a port it is 2379.
+   * Connects to one or more PD addresses: `http://host:port`, `https://host:port`, `host:port` or
+   * `tikv://host:port,host:port`. The default port is 2379.
    *
-   * All addresses are asked, and have to belong to one cluster (`cluster-mismatch`). A cluster that
-   * is just being started is waited for, up to `connectTimeoutMs`. An address with a user name is a
-   * `TypeError`: TiKV has no authentication but TLS certificates.
+   * All addresses must belong to one cluster (`cluster-mismatch`). A starting cluster is awaited for
+   * `connectTimeoutMs`. A user name in an address is a `TypeError`: TiKV authenticates only by mTLS.
    *
    * @example A look at the cluster without a whole client
    * ```ts
@@ -192,12 +188,12 @@ export class Pd {
     return this.#core.link.members.current.clusterId;
   }
 
-  /** Tells whether {@linkcode Pd.close} was called. */
+  /** Whether {@linkcode Pd.close} was called. */
   get isClosed(): boolean {
     return this.#core.link.scope.isClosed;
   }
 
-  /** The same client, for keys as another API version or keyspace stores them. Closing one closes both. */
+  /** Returns a view with another key encoding. Closing one closes both. */
   with(view: { readonly keys: ApiKeyCodec }): Pd {
     checkNames("the view", view, VIEW_NAMES);
     return new Pd(this.#core, view.keys);
@@ -232,9 +228,8 @@ export class Pd {
   }
 
   /**
-   * Gets a timestamp that is larger than all that this client got before, and than every commit
-   * that had ended anywhere when the call was made. Calls that wait at the same time share one
-   * request.
+   * Returns a TSO timestamp later than all this client has received and all commits completed before the
+   * call. Concurrent calls share one request.
    *
    * @example
    * ```ts
@@ -302,17 +297,17 @@ export class Pd {
     return { calls: this.#core.gc, scope: { keyspaceId: this.#keys.keyspaceId } };
   }
 
-  /** Gets a timestamp that none of the cluster's timestamp services is behind of. */
+  /** Returns the minimum timestamp across the cluster's TSO services. */
   minTimestamp(options: CallOptions = {}): Promise<Timestamp> {
     return this.#run("pd.minTimestamp", options, (call) => this.#core.state.minTimestamp(this.#tso, call));
   }
 
-  /** Gets the timestamp that an outside coordinator left; 0 when none did. */
+  /** Returns the timestamp set by an external coordinator, or 0. */
   externalTimestamp(options: CallOptions = {}): Promise<Timestamp> {
     return this.#run("pd.externalTimestamp", options, (call) => this.#core.state.externalTimestamp(call));
   }
 
-  /** Leaves a timestamp for others. One before the present one or after now is a `misuse` error. */
+  /** Sets the external timestamp. Lowering it, or setting a future one, is a `misuse` error. */
   setExternalTimestamp(timestamp: Timestamp, options: CallOptions = {}): Promise<void> {
     return this.#run("pd.setExternalTimestamp", options, (call) => {
       checkId("timestamp", timestamp);
@@ -320,12 +315,12 @@ export class Pd {
     });
   }
 
-  /** Asks who is in PD and who leads it. */
+  /** Lists the PD members, including the leader. */
   members(options: CallOptions = {}): Promise<readonly PdMember[]> {
     return this.#run("pd.members", options, async (call) => (await this.#core.link.askMembers(call)).members);
   }
 
-  /** Asks how the services of PD are deployed. */
+  /** Returns how PD's services are deployed. */
   clusterInfo(options: CallOptions = {}): Promise<PdClusterInfo> {
     return this.#run("pd.clusterInfo", options, (call) => askClusterInfo(this.#core.link, call));
   }
@@ -353,9 +348,8 @@ export class Pd {
   }
 
   /**
-   * Reads the regions of a range in order of their keys, a page at a time. The first and the last
-   * may reach beyond it. While regions are being split or merged there may be gaps, or a region
-   * may come twice with different borders. `timeoutMs` is the time for one page.
+   * Lists the regions that overlap a range, in key order. During splits and merges there may be gaps or
+   * repeats. `timeoutMs` applies per page.
    *
    * @example
    * ```ts
@@ -435,7 +429,7 @@ export class Pd {
     });
   }
 
-  /** Asks what PD does with a region, or did lately; undefined when it did nothing. */
+  /** Returns PD's current or most recent operator on a region, if any. */
   operator(regionId: RegionId, options: CallOptions = {}): Promise<PdOperator | undefined> {
     return this.#run(
       "pd.operator",
@@ -444,10 +438,7 @@ export class Pd {
     );
   }
 
-  /**
-   * Lists the regions that were read or written most lately, the most bytes first. Stores report this once a
-   * minute.
-   */
+  /** Lists read or write hotspots by descending throughput. Stores report once a minute. */
   hotRegions(kind: "read" | "write", options: CallOptions = {}): Promise<PdHotRegion[]> {
     return this.#run("pd.hotRegions", options, (call) => {
       checkOneOf("kind", kind, { read: true, write: true });
@@ -456,8 +447,8 @@ export class Pd {
   }
 
   /**
-   * Tells PD to merge a region into the one before or behind it, which keeps its id. It resolves when PD has
-   * taken that on; {@linkcode Pd.operator} tells how far it is.
+   * Merges a region into an adjacent one, which keeps its id. Resolves once PD has accepted the request;
+   * {@linkcode Pd.operator} reports progress.
    *
    * @example
    * ```ts
@@ -481,7 +472,7 @@ export class Pd {
       }, call));
   }
 
-  /** Tells PD to let the replica on a store lead a region. It resolves when PD has taken that on. */
+  /** Transfers a region's leadership to a store. Resolves once PD has accepted the request. */
   moveLeader(regionId: RegionId, storeId: StoreId, options: CallOptions = {}): Promise<void> {
     return this.#run("pd.moveLeader", options, (call) =>
       this.#http.operate({
@@ -492,11 +483,11 @@ export class Pd {
   }
 
   /**
-   * Sends any request of PD's HTTP interface, for which this client has no method, and gives the JSON of the
-   * answer. Whole numbers that a number would round are bigints. The member that leads is asked, as with all
-   * calls, and the others when it is gone.
+   * Sends a request to the PD leader's HTTP API and returns the JSON response. Unsafe integers become
+   * bigints.
    *
-   * A refusal is a {@linkcode PdHttpError} with the status of PD; `unsupported` when PD has no such request.
+   * A rejection is a {@linkcode PdHttpError} with PD's status; its kind is `unsupported` for an unknown
+   * route.
    *
    * @param path with the query, both encoded
    *
@@ -524,7 +515,7 @@ export class Pd {
     });
   }
 
-  /** Ends every call that runs with a `closed` error, and the streams and timers of the client. Idempotent. */
+  /** Fails running calls with `closed` and releases streams and timers. Idempotent. */
   close(): Promise<void> {
     return this.#core.close();
   }

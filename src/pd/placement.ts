@@ -21,9 +21,9 @@ export class PdPlacement {
   }
 
   /**
-   * Sets a rule, in the place of the one with its group and id. PD then moves replicas by itself, in its own
-   * time. A rule that cannot be is a `misuse` error that says what PD has against it. That is any for a part of
-   * the raw data of API version 1, unless `key-type` in PD's configuration is `raw`.
+   * Creates or replaces a rule; PD moves replicas in the background. An invalid rule, or an unknown client
+   * `mode`, is a `misuse` error. Ranges of raw data in API V1 require `key-type = "raw"` in PD's
+   * configuration.
    *
    * @example Two more copies of some keys, which take no part in votes
    * ```ts

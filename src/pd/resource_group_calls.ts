@@ -153,7 +153,7 @@ export class ResourceGroupCalls {
   ): Promise<void> {
     const seen = await this.#load(name, scope, call);
     if (seen === undefined) {
-      throw new TikvError("misuse", `Cannot change resource group "${name}": PD does not know it`);
+      throw new TikvError("misuse", `Resource group "${name}" does not exist`);
     }
     // PD replaces all settings, so those that have no name here go back as they came.
     const group = clone(ResourceGroupSchema, seen);
@@ -199,7 +199,7 @@ export class ResourceGroupCalls {
     }, call.deadline);
     // PD has no word for a group that it does not know: it leaves it out.
     if (responses.length > 0) return;
-    throw new TikvError("misuse", `Cannot report use of resource group "${name}": PD does not know it`);
+    throw new TikvError("misuse", `Resource group "${name}" does not exist`);
   }
 
   /** The version of request units that PD adds up for a keyspace. */

@@ -14,7 +14,7 @@ import type {
 /** Options of calls that read resource groups. */
 export interface PdResourceGroupOptions extends CallOptions {
   /**
-   * Asks as well what each group has used.
+   * Includes each group's consumption.
    *
    * @default {false}
    */
@@ -22,8 +22,8 @@ export interface PdResourceGroupOptions extends CallOptions {
 }
 
 /**
- * The resource groups of the client's keyspace: who may use how much of the cluster. An older PD has one set
- * for all keyspaces. Requests that name no group belong to `"default"`, which is always there.
+ * The resource groups of the client's keyspace; older PD versions have one set per cluster. Requests without
+ * a group belong to `"default"`, which always exists.
  */
 export class PdResourceGroups {
   readonly #calls: ResourceGroupCalls;
@@ -56,8 +56,7 @@ export class PdResourceGroups {
   }
 
   /**
-   * Makes a group. One that exists is a `misuse` error, and stays as it is; of two clients that make it at the
-   * same moment, the last one wins.
+   * Creates a group. An existing name is a `misuse` error; of concurrent creations, the last wins.
    *
    * @example Reports may use 500 request units a second
    * ```ts
@@ -84,9 +83,8 @@ export class PdResourceGroups {
   }
 
   /**
-   * Changes some settings of a group. The others stay as they are, also those that TiDB keeps there, but for a
-   * `burst` of one second, which follows `unitsPerSecond`. A group that does not exist is a `misuse` error. Of
-   * two changes at the same moment, the last one wins.
+   * Updates the given settings and keeps the rest, including TiDB's. A `burst` of one second follows
+   * `unitsPerSecond`. An unknown group is a `misuse` error; of concurrent updates, the last wins.
    */
   change(
     name: string,
@@ -111,9 +109,8 @@ export class PdResourceGroups {
   }
 
   /**
-   * Adds to what a group has used: the work of a program besides its requests, such as that of a cache in front of
-   * the cluster. It is in the `consumption` of the group, and holds nobody back. A group that does not exist is a
-   * `misuse` error.
+   * Adds external usage, such as that of a cache, to a group's `consumption` without throttling it. An
+   * unknown group is a `misuse` error.
    */
   report(name: string, used: Partial<PdConsumption>, options: CallOptions = {}): Promise<void> {
     return this.#run("pd.resourceGroups.report", options, (call) => {
@@ -127,8 +124,8 @@ export class PdResourceGroups {
   }
 
   /**
-   * The version of request units that PD adds up for this keyspace. With 2 it is `version2Units` of the `consumption`
-   * that counts, and by those of version 1 requests are held back all the same.
+   * Returns the request unit version that PD accounts in. With 2, `consumption.version2Units` counts, but
+   * throttling still uses version 1.
    */
   unitVersion(options: CallOptions = {}): Promise<number> {
     return this.#run(

@@ -30,7 +30,7 @@ export interface PdStorageGetOptions extends CallOptions {
 /** Options of {@linkcode PdStorage.list}. */
 export interface PdStorageListOptions extends PdStorageGetOptions {
   /**
-   * The most entries of the answer, which is one message.
+   * Maximum number of entries; the response is a single message.
    *
    * @default all
    */
@@ -40,8 +40,7 @@ export interface PdStorageListOptions extends PdStorageGetOptions {
 /** Options of {@linkcode PdStorage.delete}. */
 export interface PdStorageWriteOptions extends CallOptions {
   /**
-   * Tells what the key had before. When an answer of PD was lost on the way, that cannot be told, and the call
-   * is an `undetermined` error.
+   * Returns the previous value. If a response is lost, the call then fails with `undetermined`.
    *
    * @default {false}
    */
@@ -69,7 +68,7 @@ export interface PdStorageWatchOptions {
    */
   readonly afterRevision?: bigint | undefined;
   /**
-   * Tells with each change what the key had before.
+   * Includes the previous value in each change.
    *
    * @default {false}
    */
@@ -80,8 +79,8 @@ export interface PdStorageWatchOptions {
 export type StorageWatcher = (watch: StorageWatch) => AsyncIterable<PdStorageRevision>;
 
 /**
- * The storage of PD: few and small entries that a whole system agrees on, with a revision for each change.
- * What PD itself needs is there too, under `/pd/`: leave that alone.
+ * PD's metadata store, for a few small shared values, with a revision per change. Do not write under `/pd/`,
+ * where PD keeps its own state.
  *
  * @example Read a configuration, and follow it
  * ```ts
@@ -123,7 +122,7 @@ export class PdStorage {
     });
   }
 
-  /** Reads the entries of a range at one moment. */
+  /** Reads a range at one revision. */
   list(range: RangeInput, options: PdStorageListOptions = {}): Promise<PdStorageEntries> {
     return this.#run("pd.storage.list", options, (call) => {
       const { limit } = options;
@@ -151,12 +150,10 @@ export class PdStorage {
   }
 
   /**
-   * Tells each change of a range, in order and once, with all that was changed at the same time.
+   * Yields each revision of a range once, in order, across reconnects and PD failovers.
    *
-   * It goes on through lost connections and changes of PD's leader, and waits while there is none. It ends when
-   * its reader leaves the loop, with the reason of `signal`, or with a `closed` error when the client closes.
-   * PD keeps changes for an hour: who begins, or reads, further behind gets a {@linkcode PdCompactedError}, and has
-   * to `list()` anew.
+   * It ends when the loop exits, `signal` is aborted, or the client closes (`closed`). PD keeps revisions for
+   * an hour; a reader further behind gets a {@linkcode PdCompactedError} and must `list()` again.
    */
   watch(range: RangeInput, options: PdStorageWatchOptions = {}): AsyncIterable<PdStorageRevision> {
     checkCallOptions(options, WATCH_NAMES);

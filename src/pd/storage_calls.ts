@@ -76,7 +76,7 @@ export class StorageCalls {
       };
     } catch (error) {
       if (!isPdText(error, "storage-compacted")) throw error;
-      const message = `Cannot read the storage of PD: it has forgotten revision ${revision}`;
+      const message = `PD has compacted revision ${revision}`;
       throw new PdCompactedError(message, undefined, error);
     }
   }
@@ -117,7 +117,7 @@ function writeOf(
   if (previous === undefined) return { revision };
   if (operation.isInDoubt) {
     // The write is there, but what it was to tell is lost: the answer shows perhaps what it wrote itself.
-    throw new TikvError("connection", "Cannot tell the previous value: the first answer of PD was lost");
+    throw new TikvError("connection", "Previous value is unknown: PD's first response was lost");
   }
   return { revision, previous: copyTree(previous[0]?.value) };
 }

@@ -259,7 +259,7 @@ test("[TXN-187] one that ends while regions are closed has changed nothing, and 
     fault.serverIsBusy(),
   );
   const failed = await rejectsKind(run(client.ranges.flashback(RANGE, { to })), "timeout", "server-busy");
-  assert.match(failed.message, /its data is as it was/);
+  assert.match(failed.message, /without changing data/);
   broken.remove();
   await world.put({ "r/1": "2", "r/8": "2" });
   assert.equal(await world.read(), CHANGED);
@@ -344,7 +344,7 @@ test("[TXN-187] a client that is closed at once while regions are closed says th
     },
   });
   const error = await rejectsKind(run(flashback), "region-unavailable");
-  assert.match(error.message, /its data is as it was: Some regions refuse/);
+  assert.match(error.message, /without changing data: Some regions refuse/);
   await run(closing ?? Promise.reject(new Error("it was not closed")));
   assert.ok((await run(client.ranges.reopen(RANGE))).regions >= 2);
   assert.equal(await world.read(), CHANGED);

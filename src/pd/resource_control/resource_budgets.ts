@@ -107,13 +107,13 @@ export class ResourceBudgets {
       this.#pausedUntil = clock.now() + PERIOD_MS;
       observe({
         type: "warning",
-        message: `Cannot look up resource group "${name}": it is not limited`,
+        message: `Failed to look up resource group "${name}"; its requests are not throttled`,
         cause,
       });
       return undefined;
     }
     if (group === undefined) {
-      throw new TikvError("misuse", `Cannot use resource group "${name}": PD does not know it`);
+      throw new TikvError("misuse", `Resource group "${name}" does not exist`);
     }
     if (this.#isClosed) return undefined;
     const budget = new GroupBudget(group, {
@@ -153,7 +153,7 @@ export class ResourceBudgets {
     } catch (cause) {
       link.observe({
         type: "warning",
-        message: "Cannot read what request units cost: PD sent no JSON",
+        message: "PD returned invalid JSON for request unit costs",
         cause,
       });
     }
@@ -230,7 +230,7 @@ export class ResourceBudgets {
       this.#isAlone = true;
       link.observe({
         type: "warning",
-        message: "Cannot get request units of PD: resource groups go on with their own rate",
+        message: "Failed to get request units from PD; resource groups fall back to their configured rate",
         cause,
       });
     }

@@ -73,5 +73,5 @@ export class TsoGroupFinder {
 }
 
 function noPrimary(keyspaceId: number, seen: string): TikvError {
-  return new TikvError("connection", `Cannot find who has the timestamps of keyspace ${keyspaceId}: ${seen}`);
+  return new TikvError("connection", `No TSO primary found for keyspace ${keyspaceId}: ${seen}`);
 }

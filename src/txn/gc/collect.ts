@@ -25,41 +25,40 @@ import type { GcBarriers } from "./barriers.ts";
 import { clearExpiredBarriers } from "./expired_barriers.ts";
 import { endLocks, type LockSpace } from "./lock_scan.ts";
 
-/** Up to where `client.gc()` collects, by the age of what stays. */
+/** A GC target given as a retention period. */
 export interface GcKeep {
-  /** Milliseconds of history that stay, counted back from the cluster's present. */
+  /** Milliseconds of history to keep, by the cluster's clock. */
   readonly keepMs: number;
 }
 
 /** Options of `client.gc()`. */
 export interface GcOptions extends CallOptions {
   /**
-   * Time for everything.
+   * Overall timeout.
    *
    * @default {Infinity} a large cluster has many regions
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * Time between the moment from which nobody may begin to read before the safe point, and the one from which
-   * data is removed. Clients ask PD for the safe point from time to time only: with less, a read that began
-   * before may miss data and not notice.
+   * Delay between announcing the safe point and removing data. Clients cache the safe point, so with a
+   * shorter delay a running read can silently miss data.
    *
    * @default {100_000} as long as clients rely on what PD has said
    */
   readonly waitMs?: number | undefined;
   /**
-   * Regions whose locks are looked at, at a time.
+   * Regions scanned for locks in parallel.
    *
    * @default {maxConcurrentParts} of the client
    */
   readonly concurrency?: number | undefined;
-  /** Called when a step begins, and after each region. What it throws ends the work. */
+  /** Called at each step and after each region. Throwing stops the call. */
   readonly onProgress?: ((progress: GcProgress) => void) | undefined;
 }
 
-/** How far `client.gc()` is. */
+/** Progress of `client.gc()`. */
 export interface GcProgress {
-  /** It waits for readers to hear of the safe point, it ends transactions, or the stores may begin. */
+  /** Waiting for readers to learn the safe point, resolving locks, or finished. */
   readonly step: "wait" | "locks" | "done";
   /** The safe point that was granted. */
   readonly safePoint: Timestamp;
@@ -69,15 +68,15 @@ export interface GcProgress {
   readonly regions: number;
 }
 
-/** What came of `client.gc()`. */
+/** Result of `client.gc()`. */
 export interface GcResult {
-  /** Old versions are removed up to here: what was asked for, or less if something is in the way. */
+  /** The granted safe point: the requested one, or earlier if blocked. */
   readonly safePoint: Timestamp;
-  /** What was in the way, in PD's words, such as the barrier of a backup; undefined if nothing was. */
+  /** Describes what held the safe point back, such as a backup's barrier. */
   readonly blocker: string | undefined;
-  /** Locks of older transactions that were found. Each of these transactions has ended. */
+  /** Locks of older transactions that were resolved. */
   readonly locks: number;
-  /** Regions that were searched for them; none if nothing was left to do. */
+  /** Regions scanned; 0 if the safe point did not advance. */
   readonly regions: number;
 }
 

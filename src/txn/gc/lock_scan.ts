@@ -68,7 +68,7 @@ export async function scanLocks(
     if (reply.error !== undefined) {
       const { locked } = reply.error;
       if (locked === undefined) {
-        throw new TikvError("server", `Cannot scan locks: the store answered "${textOf(reply.error)}"`);
+        throw new TikvError("server", `Lock scan failed: the store returned "${textOf(reply.error)}"`);
       }
       // A lock that is only in memory yet, which stores tell of instead of the others (`scan_lock` in
       // `src/storage/mod.rs` of TiKV). It is on disk, or gone, in a moment.

@@ -20,13 +20,13 @@ import type { TxnSession } from "../session.ts";
 /** Options of {@linkcode Ranges.destroy}. */
 export interface DestroyRangeOptions extends CallOptions {
   /**
-   * Time for everything.
+   * Overall timeout.
    *
    * @default {Infinity} stores may have much to remove
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * Stores, and then regions, that are asked at a time.
+   * Stores, and then regions, processed in parallel.
    *
    * @default {maxConcurrentParts} of the client
    */
@@ -36,21 +36,21 @@ export interface DestroyRangeOptions extends CallOptions {
 /** Options of {@linkcode Ranges.delete}. */
 export interface DeleteRangeOptions extends DestroyRangeOptions {
   /**
-   * Removes nothing. Tells the regions that something else has removed or will remove the range on their stores, so
-   * that they find out anew how large they are. {@linkcode Ranges.destroy} does this by itself.
+   * Deletes nothing, and only has the regions recompute their size after a deletion by other means.
+   * {@linkcode Ranges.destroy} does this automatically.
    *
    * @default {false}
    */
   readonly notifyOnly?: boolean | undefined;
 }
 
-/** What came of {@linkcode Ranges.delete}. */
+/** Result of {@linkcode Ranges.delete}. */
 export interface DeletedRange {
-  /** Regions that have done it. */
+  /** Regions processed. */
   readonly regions: number;
 }
 
-/** What came of {@linkcode Ranges.destroy}. */
+/** Result of {@linkcode Ranges.destroy}. */
 export interface DestroyedRange extends DeletedRange {
   /** Stores that have removed the range: all that have data. */
   readonly stores: number;
@@ -139,7 +139,7 @@ function failureOf(
   const cause = first?.error as TikvError;
   const seen = failures.map(({ store, error }) => `store ${store.id}: ${(error as TikvError).message}`);
   const message = `Cannot destroy the range on ${failures.length} of ${stores} stores, ` +
-    `which have to be asked again: ${seen.join("; ")}`;
+    `so repeat the call: ${seen.join("; ")}`;
   return new TikvError(cause.kind, message, { cause, context: cause.context });
 }
 

@@ -134,7 +134,7 @@ export class SafePoint {
     loading.catch((error) => {
       this.#restUntil = this.#now() + REST_MS;
       if (this.#options.background.signal.aborted) return;
-      const message = "Cannot read the safe point of garbage collection: it is tried again";
+      const message = "Failed to read the GC safe point; retrying";
       this.#options.observe({ type: "warning", message, cause: error });
     });
     return loading;
@@ -176,16 +176,16 @@ interface Use {
 
 function assertUncollected({ ts, errorOf }: Use, safePoint: Timestamp): void {
   if (ts >= safePoint) return;
-  const seen = `the safe point of garbage collection is ${safePoint}`;
+  const seen = `the GC safe point is ${safePoint}`;
   throw new SnapshotTooOldError(errorOf(ts, seen), { ts, safePoint });
 }
 
 function readError(ts: Timestamp, seen: string): string {
-  return `Cannot read at ${ts}: ${seen}, so that what was there may be gone`;
+  return `Snapshot at ${ts} is too old: ${seen}`;
 }
 
 function commitError(ts: Timestamp, seen: string): string {
-  return `Cannot commit what was read at ${ts}: ${seen}, so that what others have deleted since may be gone`;
+  return `Transaction reading at ${ts} is too old to commit: ${seen}, so conflicts may go undetected`;
 }
 
 const NAME = "txn.safePoint";
