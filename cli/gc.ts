@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // `tikv gc`: how far garbage collection is, and a run of it.
 
-import type { Client, GcKeep, GcProgress, Timestamp } from "../mod.ts";
+import { type Client, type GcKeep, type GcProgress, TikvError, type Timestamp } from "../mod.ts";
+import type { PdGcBarrier } from "../src/pd/mod.ts";
 import { UsageError } from "./arguments.ts";
 import { durationOf, showDuration, showMoment } from "./duration.ts";
 import { showInLine } from "./encoding.ts";
@@ -55,19 +56,24 @@ async function collect(
 }
 
 function stepOf({ step, regions, locks }: GcProgress): string {
-  if (step === "wait") return "waits until all clients have heard of the safe point";
-  return `ends older transactions: ${regions} regions, ${locks} locks`;
+  if (step === "wait") return "waiting for clients to learn the safe point";
+  return `resolving locks: ${regions} regions, ${locks} locks`;
 }
 
 async function show(client: Client, line: CommandLine, print: Print): Promise<void> {
   const state = await client.pd.gc.state();
-  if (line.isJson) return await print(json(state));
+  const globalBarriers = await globalBarriersOf(client);
+  if (line.isJson) return await print(json({ ...state, globalBarriers }));
   const { txnSafePoint, gcSafePoint, barriers, expiredBarriers = [] } = state;
   await print(table(["safe point", "timestamp", "time"], [
     ["snapshots may begin from", txnSafePoint, showMoment(txnSafePoint)],
     ["old versions are removed up to", gcSafePoint, showMoment(gcSafePoint)],
   ]));
-  const all = [...barriers, ...expiredBarriers];
+  const all = [
+    ...barriers,
+    ...expiredBarriers,
+    ...globalBarriers.map((each) => ({ ...each, name: `${each.name} (global)` })),
+  ];
   if (all.length === 0) return;
   const rows = all.map(({ name, ts, ttlMs }) => [
     showInLine(new TextEncoder().encode(name), "text"),
@@ -76,4 +82,15 @@ async function show(client: Client, line: CommandLine, print: Print): Promise<vo
     ttlMs === Infinity ? "until it is deleted" : ttlMs === 0 ? "expired" : showDuration(ttlMs),
   ]);
   await print(`\n${table(["held back by", "timestamp", "time", "for"], rows)}`);
+}
+
+async function globalBarriersOf({ pd }: Client): Promise<readonly PdGcBarrier[]> {
+  try {
+    const { barriers, expiredBarriers = [] } = await pd.gc.states();
+    return [...barriers, ...expiredBarriers];
+  } catch (error) {
+    // PD before version 9 has none.
+    if (TikvError.is(error) && error.kind === "unsupported") return [];
+    throw error;
+  }
 }

@@ -139,7 +139,7 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
         session,
         { name: "locks.scan", options, defaults },
         async (operation) => {
-          maxTs ??= await clock.now(operation);
+          maxTs ??= await session.oracle.timestamp(operation);
           await clock.assertPast(maxTs, operation, "scan locks up to");
           return await scanWholeKeys({ routing: session.routing, locks }, { range: of, maxTs }, operation);
         },

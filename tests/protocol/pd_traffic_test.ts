@@ -94,6 +94,16 @@ test("gc() keeps an expired barrier that its owner renews during the cleanup", (
     assert.equal((await collecting).safePoint, ts);
   }));
 
+test("locks.scan() fetches a timestamp, so it includes a transaction that has just begun", () =>
+  withClock(async (client, cluster) => {
+    await client.snapshot();
+    await using other = await connect(cluster);
+    await using txn = await other.begin({ mode: "pessimistic" });
+    await txn.lock(["a"]);
+    const locks = await Array.fromAsync(client.locks.scan({}));
+    assert.deepEqual(locks.map(({ lockVersion }) => lockVersion), [txn.startTs]);
+  }));
+
 test("a split whose response is lost is undetermined", () =>
   withClock(async (client, cluster) => {
     cluster.faults.add({ method: "SplitRegions" }, fault.dropReply());

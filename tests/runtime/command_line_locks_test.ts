@@ -7,6 +7,7 @@ import { type Client, connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { type Ran, tikv } from "../helpers/command_line.ts";
 import { leaveLock } from "../helpers/left_locks.ts";
+import { until } from "../helpers/until.ts";
 
 interface Stage {
   readonly cluster: Playground;
@@ -107,5 +108,17 @@ test("tikv gc shows how far it is and who holds it back, and collects only when 
     for (const wrong of [["--keep", "24"], ["--keep", "1d", "--ts", ts], ["--limit", "3"], ["--ts", "1"]]) {
       assert.equal((await run("gc", ...wrong)).code, 2, wrong.join(" "));
     }
+  });
+});
+
+test("tikv gc lists expired and global barriers", async () => {
+  await withStage(async ({ client: { pd }, run }) => {
+    const ts = await pd.timestamp();
+    await pd.gc.setBarrier({ name: "crashed", ts, ttlMs: 1 });
+    await pd.gc.setBarrier({ name: "backup", ts, ttlMs: Infinity }, { isGlobal: true });
+    await until(async () => (await pd.gc.state()).barriers.length === 0, "the barrier has expired");
+    const { out } = await run("gc");
+    assert.match(out, /^crashed .* expired$/m);
+    assert.match(out, /^backup \(global\) /m);
   });
 });
