@@ -30,7 +30,7 @@ async function filesBelow(folder: string, suffix: string): Promise<string[]> {
 }
 
 async function pages(): Promise<string[]> {
-  return ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", ...await filesBelow("docs", ".md")];
+  return ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md", ...await filesBelow("docs", ".md")];
 }
 
 async function sources(): Promise<string[]> {

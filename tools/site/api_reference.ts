@@ -59,6 +59,7 @@ export async function stageApiReference(
     readme: "none",
     sortEntryPoints: false,
     jsDocCompatibility: { defaultTag: false },
+    navigation: { includeFolders: false },
     navigationLinks: { Manual: base },
     logLevel: "Warn",
   };
