@@ -14,7 +14,7 @@ const RUNNERS = [
     name: "jest",
     version: "30.5.2",
     timers: "jest",
-    args: ["node_modules/jest/bin/jest.js", "--runInBand", "--json", "--transform={}"],
+    args: ["node_modules/jest/bin/jest.js", "--runInBand", "--json", '--config={"transform":{}}'],
   },
   {
     name: "vitest",
