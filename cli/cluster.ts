@@ -8,14 +8,11 @@ import { showBytes } from "./encoding.ts";
 import { hotRegions } from "./hot_regions.ts";
 import { json, type Print, table } from "./output.ts";
 import { rangeOf } from "./range.ts";
-import { top } from "./top.ts";
 
 const REGION_LIMIT = 100;
 
-/** A command that needs only PD. */
-export type PdCommand = (pd: Pd, line: CommandLine, print: Print) => Promise<void>;
-
-async function regions(pd: Pd, line: CommandLine, print: Print): Promise<void> {
+/** `tikv regions`. */
+export async function regions(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   if (line.values.top === true) return await hotRegions(pd, line, print);
   const limit = numberOf(line, "limit") ?? REGION_LIMIT;
   const found = [];
@@ -43,7 +40,8 @@ async function regions(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   if (found.length >= limit) console.error(`(stopped at ${limit} regions: see --limit)`);
 }
 
-async function stores(pd: Pd, line: CommandLine, print: Print): Promise<void> {
+/** `tikv stores`. */
+export async function stores(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   const found = await pd.stores();
   if (line.isJson) {
     for (const store of found) await print(json({ ...store, labels: Object.fromEntries(store.labels) }));
@@ -59,7 +57,8 @@ async function stores(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   await print(table(["store", "address", "state", "version", "labels"], rows));
 }
 
-async function tso(pd: Pd, line: CommandLine, print: Print): Promise<void> {
+/** `tikv tso`. */
+export async function tso(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   const started = performance.now();
   const timestamp = await pd.timestamp();
   const ms = performance.now() - started;
@@ -69,11 +68,3 @@ async function tso(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   if (line.isJson) await print(json({ timestamp, physicalMs, logical, time, roundTripMs: ms }));
   else await print(`${timestamp}  (${time}, logical ${logical}, ${ms.toFixed(1)} ms)`);
 }
-
-/** Every command that needs only PD, by its name. */
-export const PD_COMMANDS: Readonly<Partial<Record<CommandLine["command"], PdCommand>>> = {
-  regions,
-  stores,
-  top,
-  tso,
-};

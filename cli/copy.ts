@@ -29,6 +29,7 @@ import { type CommandLine, connectOptionsOf, textOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
 import { Status } from "./progress.ts";
 import { rangeOf } from "./range.ts";
+import { spillDirectory } from "./spill_directory.ts";
 import { commitWrites } from "./txn_write.ts";
 import type { ClientWork } from "./work.ts";
 
@@ -219,7 +220,7 @@ class Copy {
     let bytes = 0;
     let count = 0;
     const since = state.cursor ?? state.ts;
-    for await (const event of source.changes(range, { since, signal })) {
+    for await (const event of source.changes(range, { since, signal, spillDirectory: spillDirectory() })) {
       for (const { key, value } of event.changes) {
         // Outside its range the target has data of its own, which the comparison does not cover.
         if (!contains(range, key)) continue;

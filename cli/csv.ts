@@ -3,6 +3,7 @@
 // is refused. Own code, because csv-parse 7.0.3 takes three times as long, and names the last line of the
 // file where a quote was left open.
 
+import { Buffer } from "node:buffer";
 import { type Cutter, isBatchFull, MAX_COLUMNS, placeIn, TextFault } from "./records.ts";
 
 /** How the cells of a table are told apart. */
@@ -61,7 +62,7 @@ export function rowAt(
         throw new TextFault(at, 'this quote is never closed, want another " behind the text');
       }
       const cell = text.slice(at + 1, closed);
-      cells.push(cell.includes('"') ? cell.replace(/""/g, '"') : cell);
+      cells.push(cell.includes('"') ? unquoted(cell) : cell);
       at = closed + 1;
       if (at < length && !isEndOfCell(text.charCodeAt(at), separator)) throw behindQuote(text, at, cell);
     } else {
@@ -86,6 +87,17 @@ export function rowAt(
   // The row may go on, or the line end may.
   if (!isLast && (at >= length || (isCr && at === length - 1))) return undefined;
   return { cells, next: Math.min(length, at + (isCr && text.charCodeAt(at + 1) === LF ? 2 : 1)) };
+}
+
+/** Halves doubled quotes. On a long cell `replaceAll()` would allocate for each of millions of matches. */
+function unquoted(cell: string): string {
+  if (cell.length < 1 << 16) return cell.replaceAll('""', '"');
+  const bytes = Buffer.from(cell);
+  let length = 0;
+  for (let at = 0; at < bytes.length; at++) {
+    if ((bytes[length++] = bytes[at] as number) === QUOTE) at++;
+  }
+  return bytes.toString("utf8", 0, length);
 }
 
 function isEndOfCell(code: number, separator: number): boolean {

@@ -6,7 +6,6 @@ import { type Client, type PutOptions, type RangeInput, TikvError } from "../mod
 import { joinBytes } from "../src/bytes/concat.ts";
 import { keyAfter } from "../src/bytes/key_range.ts";
 import { UsageError } from "./arguments.ts";
-import { dump } from "./dump.ts";
 import { type Encoding, parseBytes, printable, showBytes, showInLine, textIn } from "./encoding.ts";
 import { limitsOf } from "./load_check.ts";
 import { type CommandLine, connectOptionsOf, numberOf, textOf } from "./options.ts";
@@ -20,9 +19,6 @@ export type ExitCode = 0 | 1;
 
 const SCAN_LIMIT = 100;
 const HINT_TIMEOUT_MS = 3_000;
-
-/** A data command: gets the client and the command line, prints, and returns the exit code. */
-export type DataCommand = (client: Client, line: CommandLine, print: Print) => Promise<ExitCode>;
 
 function keyOf(line: CommandLine, text = ""): Uint8Array {
   return parseBytes(text, line.keys);
@@ -68,7 +64,8 @@ function showValue(value: Uint8Array, encoding: Encoding): string {
   return showInLine(value, "text");
 }
 
-async function get(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
+/** `tikv get`. */
+export async function get(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
   const keys = line.operands.map((text) => keyOf(line, text));
   const found = await storeOf(client, line).batchGet(keys);
   for (const key of keys) {
@@ -91,14 +88,16 @@ async function get(client: Client, line: CommandLine, print: Print): Promise<Exi
   return 1;
 }
 
-async function put(client: Client, line: CommandLine): Promise<ExitCode> {
+/** `tikv put`. */
+export async function put(client: Client, line: CommandLine): Promise<ExitCode> {
   const [keyText, valueText = ""] = line.operands;
   const value = valueText === "-" ? await stdin(line) : parseBytes(valueText, line.valuesAs);
   await storeOf(client, line).batchPut([[keyOf(line, keyText), value]], ttlOf(line));
   return 0;
 }
 
-async function remove(client: Client, line: CommandLine): Promise<ExitCode> {
+/** `tikv delete`. */
+export async function remove(client: Client, line: CommandLine): Promise<ExitCode> {
   const range = rangeOf(line);
   const hasKeys = line.operands.length > 0;
   if (range === undefined) {
@@ -124,7 +123,8 @@ async function refuseToBreakTransactions(line: CommandLine, range: RangeInput): 
   if (advice !== undefined) throw new UsageError(`nothing is deleted: ${advice}`);
 }
 
-async function scan(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
+/** `tikv scan`. */
+export async function scan(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
   const limit = numberOf(line, "limit") ?? SCAN_LIMIT;
   const options = { limit, reverse: line.values.reverse === true };
   const range = rangeOf(line) ?? {};
@@ -168,7 +168,8 @@ function refuseTxn(line: CommandLine): void {
   if (line.values.txn === true) throw new UsageError(`${line.command} is for raw data: leave --txn out`);
 }
 
-async function ttl(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
+/** `tikv ttl`. */
+export async function ttl(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
   refuseTxn(line);
   const left = await rawOf(client, line).ttl(keyOf(line, line.operands[0]));
   if (line.isJson) await print(json({ ttlSeconds: left === Infinity ? "never" : left ?? null }));
@@ -177,7 +178,8 @@ async function ttl(client: Client, line: CommandLine, print: Print): Promise<Exi
   return left === undefined ? 1 : 0;
 }
 
-async function cas(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
+/** `tikv cas`. */
+export async function cas(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
   const [keyText, valueText = ""] = line.operands;
   const expectText = textOf(line, "expect");
   if ((expectText === undefined) === (line.values.absent !== true)) {
@@ -196,14 +198,3 @@ async function cas(client: Client, line: CommandLine, print: Print): Promise<Exi
   }
   return swapped ? 0 : 1;
 }
-
-/** Every command that reads and writes keys, by its name. */
-export const DATA_COMMANDS: Readonly<Partial<Record<CommandLine["command"], DataCommand>>> = {
-  get,
-  put,
-  delete: remove,
-  scan,
-  ttl,
-  cas,
-  dump,
-};

@@ -3,7 +3,8 @@
 
 import { physicalMsOf, type Timestamp } from "../src/types.ts";
 import { UsageError } from "./arguments.ts";
-import { type CommandLine, type OptionName, textOf } from "./options.ts";
+import type { OptionName } from "./commands.ts";
+import { type CommandLine, textOf } from "./options.ts";
 
 /** An option such as `90s`, `30m`, `24h` or `7d`, in milliseconds. */
 export function durationOf(line: CommandLine, name: OptionName): number | undefined {

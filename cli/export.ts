@@ -11,7 +11,7 @@ import { hex } from "../src/bytes/hex.ts";
 import { UsageError } from "./arguments.ts";
 import { showMoment } from "./duration.ts";
 import { ExportFile, type Job, verifiedHash } from "./export_file.ts";
-import { exportFormOf } from "./export_form.ts";
+import { exportFormOf, exportPathOf } from "./export_form.ts";
 import { type ExportInfo, type ExportPlace, infoPathOf, readInfo } from "./export_info.ts";
 import { InputError } from "./input.ts";
 import { InterruptedError, withShutdown } from "./interrupt.ts";
@@ -27,7 +27,8 @@ const KEEP_MS = 3_600_000;
 const GONE = "garbage collection has passed its moment: say --replace to begin anew at a newer one";
 
 /** Writes a range as it is at one moment, or goes on with that. */
-export async function exportTo(line: CommandLine, path: string): Promise<ClientWork> {
+export async function exportTo(line: CommandLine): Promise<ClientWork> {
+  const path = exportPathOf(line);
   const isResumed = line.values.resume === true;
   const info = await readInfo(path);
   if (isResumed) {

@@ -16,6 +16,12 @@ import { type FileRow, rowsOf } from "./rows.ts";
 /** Lines as those of a dump, a table, or the compact form that only an import reads. */
 export type ExportForm = "json" | "csv" | "binary";
 
+/** The FILE operand of `txn export` and `txn import`. */
+export function exportPathOf({ command, operands: [path = "-"] }: CommandLine): string {
+  if (path !== "-") return path;
+  throw new UsageError(`${command} needs a FILE; for pipes use dump --txn and load --txn`);
+}
+
 /** The form that `--format` or the name of the file says. */
 export function exportFormOf(line: CommandLine, path: string): ExportForm {
   const asked = textOf(line, "format")?.toLowerCase() ?? /\.([^./\\]+)$/.exec(path)?.[1]?.toLowerCase() ?? "";

@@ -9,7 +9,7 @@ import { keyAfter } from "../src/bytes/key_range.ts";
 import { withEntries } from "./checksum.ts";
 import { compareEntries, showDifferences } from "./compare.ts";
 import { showBytes } from "./encoding.ts";
-import { entriesOf } from "./export_form.ts";
+import { entriesOf, exportPathOf } from "./export_form.ts";
 import { type ExportInfo, infoPathOf, readInfo } from "./export_info.ts";
 import { heldScan } from "./held_scan.ts";
 import { InputError, type Source, sourceOf } from "./input.ts";
@@ -27,7 +27,8 @@ const CHUNK_BYTES = 1 << 20;
 const CHUNKS = 8;
 
 /** Checks the file, and returns the work that writes it. */
-export async function importFrom(line: CommandLine, path: string): Promise<ClientWork> {
+export async function importFrom(line: CommandLine): Promise<ClientWork> {
+  const path = exportPathOf(line);
   // Before a large file is read for nothing.
   pdAddressesOf(line);
   const source = await sourceOf(path);

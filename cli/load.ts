@@ -36,7 +36,6 @@ export async function load(
   if (line.values.txn === true && textOf(line, "ttl") !== undefined) {
     throw new UsageError("--ttl does not go with --txn");
   }
-  if (textOf(line, "ts") !== undefined) throw new UsageError("--ts is for reading only");
   const isDry = line.values["dry-run"] === true;
   // Before a large file is read for nothing.
   if (!isDry) pdAddressesOf(line);
@@ -119,7 +118,7 @@ class Load {
 
   async preview(print: Print): Promise<0> {
     const preview = new Preview();
-    const isEnough = (): boolean => preview.isFull && this.#stream === undefined;
+    const isEnough = (): boolean => (preview.isFull || this.#line.isJson) && this.#stream === undefined;
     await this.#eachEntry({ verb: "checked", isEnough }, (entry) => {
       this.#assertTtl(this.#line.values.txn !== true);
       if (!preview.isFull) preview.add(entry);

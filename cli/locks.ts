@@ -17,28 +17,16 @@ const BATCH = 1_024;
 
 /** Lists locks, explains those of keys, or takes away what transactions have left behind. */
 export function locks(line: CommandLine): ClientWork {
-  const [what = "list", ...keys] = line.operands;
-  switch (what) {
-    case "explain":
-      if (keys.length === 0) throw new UsageError("locks explain needs a KEY");
-      if (rangeOf(line) !== undefined) throw new UsageError("locks explain takes KEYs, and no range");
-      return (client, print) => explainAll(client, line, print);
-    case "list":
-    case "resolve":
-      if (keys.length > 0) {
-        throw new UsageError(`locks ${what} takes no KEY: give --prefix, or --start and --end`);
-      }
-      return (client, print) => (what === "list" ? list : resolve)(client, line, print);
-    default:
-      throw new UsageError(
-        `locks takes explain KEY or resolve, got "${what}": a range is given with --prefix, or --start and --end`,
-      );
+  if (line.command === "locks explain" && rangeOf(line) !== undefined) {
+    throw new UsageError("locks explain takes KEYs, not a range");
   }
+  const work = line.command === "locks explain" ? explainAll : line.command === "locks list" ? list : resolve;
+  return (client, print) => work(client, line, print);
 }
 
 async function explainAll(client: Client, line: CommandLine, print: Print): Promise<0 | 1> {
   let code: 0 | 1 = 0;
-  for (const key of line.operands.slice(1)) if (!await explain(client, { line, print }, key)) code = 1;
+  for (const key of line.operands) if (!await explain(client, { line, print }, key)) code = 1;
   return code;
 }
 

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * The command line for a TiKV cluster: it reads, writes, loads and dumps keys, finds out what is wrong, and
- * starts a cluster in memory. Run it with `npx @tikv/client` or `deno run -A jsr:@tikv/client/cli`; `--help`
- * lists the commands. A program can call it as well.
+ * The `tikv` CLI: reads, writes, loads and exports data, diagnoses clusters, and starts an in-memory
+ * emulator. Run it with `npx @tikv/client` or `deno run -A jsr:@tikv/client/cli`; `--help`
+ * lists the commands. Programs can run it in process with `main()`.
  *
- * @example Look at a cluster
+ * @example Diagnose a cluster
  * ```ts
  * import { main } from "@tikv/client/cli";
  *

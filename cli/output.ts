@@ -4,7 +4,7 @@
 import process from "node:process";
 import { printable } from "./encoding.ts";
 
-/** Prints a text and a line end; resolves when it is on its way, so that a slow reader is waited for. */
+/** Writes a string and a newline. The CLI awaits the result, which applies backpressure. */
 export type Print = (text: string) => Promise<void>;
 
 /** Whoever read the output has gone, as `head` does when it has enough. */

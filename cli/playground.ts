@@ -2,74 +2,21 @@
 // `tikv playground`: a cluster in memory on real ports, for any TiKV client.
 
 import { readFile } from "node:fs/promises";
-import { parseArgs } from "node:util";
 import type { ApiVersion, PlaygroundOptions, PlaygroundTls } from "../src/playground/mod.ts";
 import { Playground } from "../src/playground/mod.ts";
 import { suggestion, UsageError } from "./arguments.ts";
 import { stopSignal } from "./interrupt.ts";
-
-const HELP = `tikv playground [options]
-
-Starts PD and TiKV stores in this process, on ports that any TiKV client can use.
-Data lives in memory only and is gone when the process ends.
-
-  --stores N             number of stores (default 1)
-  --pd-members N         1 or 3 members of PD (default 1)
-  --services             timestamps, request units and regions have servers of their own, as with
-                         PD in microservice mode
-  --pd-port PORT         port of the first PD member, 0 for a free one (default 2379)
-  --store-port PORT      port of the first store, 0 for free ones (default 0)
-  --host ADDRESS         address to bind (default 127.0.0.1)
-  --advertise-host NAME  name or address that clients are told to use (default: the bound one)
-  --api-version VERSION  v1, v1ttl or v2 (default v1)
-  --mode MODE            raw or txn: how a v1 cluster encodes region bounds (default: as what is used first)
-  --keyspace NAME        a keyspace besides DEFAULT; may be repeated (v2 only)
-  --split KEY            a key at which a region begins; may be repeated
-  --cluster-id N         tells it from other playgrounds, which all have the same id otherwise
-  --seed N               makes chance repeatable
-  --tls-cert FILE        PEM certificate of the ports, needs --tls-key
-  --tls-key FILE         PEM key of the certificate
-  --tls-ca FILE          PEM issuer of the clients' certificates; with it clients must have one
-  --help                 this text`;
-
-const OPTIONS = {
-  "stores": { type: "string" },
-  "pd-members": { type: "string" },
-  "services": { type: "boolean" },
-  "pd-port": { type: "string" },
-  "store-port": { type: "string" },
-  "host": { type: "string" },
-  "advertise-host": { type: "string" },
-  "api-version": { type: "string" },
-  "mode": { type: "string" },
-  "keyspace": { type: "string", multiple: true },
-  "split": { type: "string", multiple: true },
-  "cluster-id": { type: "string" },
-  "seed": { type: "string" },
-  "tls-cert": { type: "string" },
-  "tls-key": { type: "string" },
-  "tls-ca": { type: "string" },
-  "help": { type: "boolean" },
-} as const;
+import type { OptionName } from "./commands.ts";
+import type { CommandLine } from "./options.ts";
 
 /** The port of PD that every tool tries first. */
 const DEFAULT_PD_PORT = 2379;
 
-type Values = ReturnType<typeof parseArgs<{ options: typeof OPTIONS }>>["values"];
-
-function parse(args: readonly string[]): Values {
-  for (const arg of args) {
-    if (!arg.startsWith("--")) continue;
-    const name = arg.slice(2).split("=", 1)[0] ?? "";
-    if (name === "" || name in OPTIONS) continue;
-    throw new UsageError(`unknown option "--${name}"${suggestion(name, Object.keys(OPTIONS), "--")}`);
-  }
-  try {
-    return parseArgs({ args: [...args], options: OPTIONS, allowPositionals: false }).values;
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error));
-  }
-}
+type Values = {
+  readonly [Name in OptionName]?: Name extends "keyspace" | "split" ? readonly string[]
+    : Name extends "services" ? boolean
+    : string;
+};
 
 function whole(
   values: Values,
@@ -213,13 +160,8 @@ function goLines(cluster: Playground, isTls: boolean): string[] {
 }
 
 /** Runs a cluster until the process is asked to stop; resolves to the exit code. */
-export async function playground(args: readonly string[]): Promise<number> {
-  const values = parse(args);
-  if (values.help === true) {
-    console.log(HELP);
-    return 0;
-  }
-  const options = await optionsOf(values);
+export async function playground(line: CommandLine): Promise<number> {
+  const options = await optionsOf(line.values as Values);
   const stopped = stopSignal();
   let cluster: Playground;
   try {

@@ -54,20 +54,17 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
     batchGet: async (keys) => await (await client.snapshot({ ts })).batchGet(keys),
     async batchPut(entries, { ttlSeconds }): Promise<void> {
       if (ttlSeconds !== undefined) throw new UsageError("--ttl does not go with --txn");
-      refuseTs(ts);
       await client.transaction((txn) => {
         for (const [key, value] of entries) txn.put(key, value);
       });
     },
     restore: (entries) => commitWrites(client, entries),
     async batchDelete(keys): Promise<void> {
-      refuseTs(ts);
       await client.transaction((txn) => {
         for (const key of keys) txn.delete(key);
       });
     },
     async deleteRange(range): Promise<void> {
-      refuseTs(ts);
       const snapshot = await client.snapshot();
       for await (const keys of snapshot.scanKeys(range).pages()) await this.batchDelete(keys);
     },
@@ -90,8 +87,4 @@ export function timestampOf(line: CommandLine): Timestamp | undefined {
     throw new UsageError(`--ts takes a timestamp, as tso prints it, not "${text}"`);
   }
   return BigInt(text) as Timestamp;
-}
-
-function refuseTs(ts: Timestamp | undefined): void {
-  if (ts !== undefined) throw new UsageError("--ts is for reading only");
 }

@@ -64,11 +64,9 @@ function typicalOf(spans: readonly RecordedSpan[]): RecordedSpan[] {
 }
 
 function readOf(line: CommandLine): Read {
-  const [what, ...texts] = line.operands;
   const limit = numberOf(line, "limit") ?? SCAN_LIMIT;
-  if (what === "get") {
-    if (texts.length === 0) throw new UsageError("trace get needs a KEY");
-    const keys = texts.map((text) => parseBytes(text, line.keys));
+  if (line.command === "trace get") {
+    const keys = line.operands.map((text) => parseBytes(text, line.keys));
     const [only] = keys;
     // A call of its own, and not a batch of one.
     if (keys.length === 1 && only !== undefined) {
@@ -78,10 +76,6 @@ function readOf(line: CommandLine): Read {
       const found = await storeOf(client, line).batchGet(keys);
       return keys.every((key) => found.get(key) !== undefined);
     };
-  }
-  if (what !== "scan") throw new UsageError(`trace takes "get KEY" or "scan", got "${what}"`);
-  if (texts.length > 0) {
-    throw new UsageError("trace scan takes no KEY: a range is given with --prefix, or --start and --end");
   }
   const range = rangeOf(line) ?? {};
   return async (client) => {

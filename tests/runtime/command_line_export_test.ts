@@ -325,7 +325,7 @@ test("an import reads back what stores cannot sum up", async () => {
 test("tikv txn refuses what it would have to guess", async () => {
   await withFolder(async (file) => {
     const cases: readonly (readonly [args: readonly string[], says: RegExp])[] = [
-      [["export"], /txn needs export FILE/],
+      [["export"], /txn export needs FILE/],
       [["dump", "a.csv"], /txn takes export FILE or import FILE/],
       [["export", "-"], /needs a FILE; for pipes/],
       [["export", file("a.txt")], /does not say what to write/],

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { type Arguments, parseArguments, UsageError } from "../../cli/arguments.ts";
 import { type Encoding, parseBytes, showBytes } from "../../cli/encoding.ts";
-import { parseCommandLine } from "../../cli/options.ts";
+import { parseCommandLine } from "../../cli/parse.ts";
 
 const TYPES = { expect: "text", yes: "flag", map: "list" } as const;
 
@@ -49,12 +49,12 @@ test("parseCommandLine() refuses words and options that a command would pass ove
   const cases: readonly (readonly [args: readonly string[], says: RegExp])[] = [
     [
       ["put", "greeting", "hello", "world"],
-      /^put takes .* got "greeting" "hello" "world": a text with spaces/,
+      /^put takes .* got "greeting" "hello" "world": quote a value/,
     ],
-    [["scan", "user/"], /^scan takes no KEY, got "user\/": a range is given with --prefix/],
-    [["load", "a.csv", "b.csv"], /^load takes a FILE .* one at a time/],
+    [["scan", "user/"], /^scan takes no arguments, got "user\/": a range is given with --prefix/],
+    [["load", "a.csv", "b.csv"], /^load takes FILE, got "a.csv" "b.csv"/],
     [["load", "a.csv", "--prefix", "user/"], /^load does not take --prefix/],
-    [["put", "k"], /^put needs a KEY and a VALUE/],
+    [["put", "k"], /^put needs KEY VALUE/],
   ];
   for (const [args, says] of cases) assert.throws(() => parseCommandLine(args), { message: says });
   // Where nothing is written, an option that has no effect does no harm.

@@ -18,15 +18,16 @@ interface Stage {
 
 /** Sections whose commands are run, and what is there before. */
 const SECTIONS: Readonly<Record<string, (stage: Stage) => Promise<unknown>>> = {
+  "Dumps": ({ client }) => client.transaction((txn) => txn.put("user/1", "Ada")),
   "Exports": ({ client }) => client.transaction((txn) => txn.put("order/1", "open")),
   "Changes": ({ client }) => client.transaction((txn) => txn.put("order/1", "open")),
   "Locks": ({ cluster }) => leaveLock(cluster, ["seat/1", "seat/12"]),
-  "The history of a key": ({ client }) => client.transaction((txn) => txn.put("seat/12", "Ada")),
+  "Key history": ({ client }) => client.transaction((txn) => txn.put("seat/12", "Ada")),
   "Spread a range": ({ client }) =>
     client.transaction((txn) => {
       for (let at = 0; at < 100; at++) txn.put(`job/${at}`, "waits");
     }),
-  "Watch a cluster": () => Promise.resolve(),
+  "Monitoring": () => Promise.resolve(),
   // What is collected already need not be waited for.
   "Garbage collection": async ({ client }) => client.gc(await client.pd.timestamp(), { waitMs: 0 }),
 };

@@ -24,6 +24,10 @@ const CASES: Readonly<Record<string, readonly [script: string, output: RegExp]>>
     `{ echo '{"key":"a","value":"v","pad":['; yes '{},' | head -1500000; echo '0]}'; } | tikv load -`,
     /1 rows loaded/,
   ],
+  "a cell of quotes": [
+    `{ printf 'key,value\\na,'; head -c 12000000 /dev/zero | tr '\\0' '"'; } | tikv load - --dry-run --json`,
+    /"rows":1/,
+  ],
   "an oversized value": [
     "head -c 50000000 /dev/zero | tikv put a - || echo ${PIPESTATUS[0]}",
     /^141\n.*size limit/,

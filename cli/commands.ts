@@ -1,0 +1,374 @@
+// SPDX-License-Identifier: Apache-2.0
+// Every command of the CLI. After a change, `deno run -A tools/cli_reference.ts` updates the reference page.
+
+import { changes } from "./changes.ts";
+import { regions, stores, tso } from "./cluster.ts";
+import type { Commands, GLOBAL_OPTIONS } from "./command.ts";
+import { completionScript } from "./completion.ts";
+import { copy } from "./copy.ts";
+import { cas, get, put, remove, scan, ttl } from "./data.ts";
+import { doctor } from "./doctor.ts";
+import { dump } from "./dump.ts";
+import { exportTo } from "./export.ts";
+import { gc } from "./gc.ts";
+import { helpText } from "./help.ts";
+import { mvcc } from "./history.ts";
+import { importFrom } from "./import.ts";
+import { importKv } from "./import_kv.ts";
+import { load } from "./load.ts";
+import { locks } from "./locks.ts";
+import { serveKvCommand } from "./serve_kv.ts";
+import { scatter, split } from "./split.ts";
+import { top } from "./top.ts";
+import { trace } from "./trace.ts";
+import { connectFor, FAILED, prepared, type Run, withClient, withPd } from "./work.ts";
+
+const RANGE = {
+  "prefix KEY": "Keys with this prefix",
+  "start KEY": "Start of the range (inclusive)",
+  "end KEY": "End of the range (exclusive)",
+} as const;
+const TXN = { "txn": "Use transactional data instead of raw data" } as const;
+const CF = { "cf NAME": "Column family (raw data, API V1)" } as const;
+const READ = { ...TXN, ...CF, "ts TIMESTAMP": "Read timestamp (with --txn; default: now)" } as const;
+const TTL = { "ttl SECONDS": "TTL (raw data)" } as const;
+const SCAN = {
+  ...RANGE,
+  "limit N": "Maximum number of entries (default: 100)",
+  "reverse": "Descending key order",
+} as const;
+const KV_PREFIX = { "prefix KEY": "Key prefix of the KV database (default: kv/)" } as const;
+
+const runLoad: Run = (line, print) => load(line, () => connectFor(line), print);
+const runTrace: Run = (line, print) => trace(line, (tracer) => connectFor(line, { tracer }), print);
+const runDoctor: Run = async (line, print) => await doctor(line, print) ? 0 : FAILED;
+const runPlayground: Run = async (line) => await (await import("./playground.ts")).playground(line);
+const runHelp: Run = ({ operands }, print) => print(helpText(COMMANDS, operands)).then(() => 0);
+const runCompletion: Run = ({ operands }, print) =>
+  print(completionScript(COMMANDS, operands[0])).then(() => 0);
+
+const DECLARED = {
+  "get": {
+    summary: "Print the values of keys",
+    details: "Exits with 1 if a key does not exist.",
+    operands: "KEY…",
+    options: READ,
+    examples: ["get user/1", "get --txn user/1 user/2 --json"],
+    run: withClient(get),
+  },
+  "put": {
+    summary: "Write a value",
+    details: "A VALUE of - is read from standard input. Arguments after -- are never options.",
+    operands: "KEY VALUE",
+    options: { ...TTL, ...TXN, ...CF },
+    examples: ["put user/1 Ada", "put session/1 ada --ttl 600", "put flags -- --verbose"],
+    isWrite: true,
+    run: withClient(put),
+  },
+  "delete": {
+    summary: "Delete keys or a range",
+    details: "Deleting a range is not atomic.",
+    operands: "[KEY…]",
+    options: { ...RANGE, "yes": "Confirm that EVERY key in the range is deleted", ...TXN, ...CF },
+    examples: ["delete user/1", "delete --prefix session/ --yes"],
+    isWrite: true,
+    run: withClient(remove),
+  },
+  "scan": {
+    summary: "List the entries of a range",
+    options: { ...SCAN, "keys-only": "Omit values", ...READ },
+    examples: ["scan --prefix user/", "scan --txn --start a --end m --limit 10"],
+    run: withClient(scan),
+  },
+  "ttl": {
+    summary: "Print the remaining TTL of a raw key",
+    operands: "KEY",
+    options: CF,
+    examples: ["ttl session/1 --api-version v2"],
+    run: withClient(ttl),
+  },
+  "cas": {
+    summary: "Compare and swap a raw value",
+    details: "Exits with 1 if the comparison fails.",
+    operands: "KEY VALUE",
+    options: {
+      "expect VALUE": "Write only if the key has this value",
+      "absent": "Write only if the key does not exist",
+      ...TTL,
+      ...CF,
+    },
+    examples: ["cas leader node-1 --absent", "cas leader node-2 --expect node-1"],
+    isWrite: true,
+    run: withClient(cas),
+  },
+  "dump": {
+    summary: "Print a range as JSON Lines",
+    details: "With --txn it reads one snapshot under a GC barrier. A raw dump is not a snapshot.",
+    options: {
+      ...RANGE,
+      "limit N": "Maximum number of entries",
+      "no-ttl": "Omit TTLs, which saves one request per key",
+      ...READ,
+    },
+    examples: ["dump --prefix user/ > users.jsonl"],
+    run: withClient(dump),
+  },
+  "load": {
+    summary: "Write the rows of a dump, JSON or CSV file",
+    details:
+      "Overwrites existing keys. A file is validated before the first write and may be gzipped. A FILE of - is standard input.",
+    operands: "FILE",
+    options: {
+      "key-column NAME": "Column with the key (default: key)",
+      "key-template TEMPLATE": "Key built from columns, such as user/{id}",
+      "value-column NAME": "Column with the value (default: value; with a key option, the row as JSON)",
+      "format json|jsonl|csv|tsv|dump|export": "File format (default: by extension or content)",
+      "encoding NAME": "Character encoding, such as windows-1252 (default: UTF-8 or UTF-16)",
+      "separator CHARACTER": "Cell separator, or tab (default: detected)",
+      "no-quotes": "Treat quotes as ordinary characters",
+      "no-header": "The first line is data; columns are named 1, 2, 3",
+      "header-line N": "Line of the header; the lines above it are skipped",
+      "ttl SECONDS": "TTL for all entries, in place of those in a dump (raw data)",
+      "no-ttl": "Discard the TTLs in a dump: even expired entries are stored permanently",
+      "skip-rows N": "Resume an interrupted load after N rows",
+      "dry-run": "Validate and preview without connecting",
+      ...TXN,
+      ...CF,
+    },
+    examples: ["load users.jsonl", "load people.csv --key-template 'person/{id}' --dry-run"],
+    isWrite: true,
+    run: runLoad,
+  },
+  "txn export": {
+    summary: "Export a snapshot of a range to a file",
+    details: "Also writes the manifest FILE.info, which txn import requires.",
+    operands: "FILE",
+    options: {
+      ...RANGE,
+      "ts TIMESTAMP": "Snapshot timestamp (default: now)",
+      "format json|csv|binary": "File format (default: by extension .jsonl, .csv or .tikv)",
+      "resume": "Resume an interrupted export at its timestamp",
+      "replace": "DELETE the contents of FILE and FILE.info, and start over",
+    },
+    examples: ["txn export orders.tikv --prefix order/", "txn export orders.tikv --resume"],
+    isWrite: true,
+    run: prepared(exportTo, "txn"),
+  },
+  "txn import": {
+    summary: "Restore an export and verify it",
+    operands: "FILE",
+    options: {
+      "replace": "OVERWRITE existing keys that are in the file; other keys are kept",
+      "skip-rows N": "Resume after N entries; the remaining ones overwrite existing keys",
+    },
+    examples: ["txn import orders.tikv"],
+    isWrite: true,
+    run: prepared(importFrom, "txn"),
+  },
+  "changes": {
+    summary: "Stream committed transactions as JSON Lines",
+    options: {
+      ...RANGE,
+      "since POSITION": "A cursor, a timestamp or an age such as 30m (default: now)",
+      "limit N": "Exit after N transactions",
+    },
+    examples: ["changes --prefix order/ --since 1h"],
+    run: prepared(changes, "txn"),
+  },
+  "copy": {
+    summary: "Replicate a transactional range to another cluster or keyspace",
+    details:
+      "Copies a snapshot, catches up, compares every entry, then follows the source. Exits with 1 on a difference.",
+    options: {
+      "to HOST:PORT": "PD of the target, or tikv://HOST:PORT?keyspaceName=NAME (required)",
+      ...RANGE,
+      "state FILE": "Checkpoint file; the same command resumes from it",
+      "once": "Exit after the comparison",
+      "keep DURATION": "With --state, hold back GC this long after exit (default: 1h; 0s releases it)",
+      "replace": "DELETE every key of the range in the target before a new copy",
+    },
+    examples: ["copy --prefix order/ --to 127.0.0.1:2380 --state order.copy"],
+    isWrite: true,
+    run: prepared(copy, "txn"),
+  },
+  "locks list": {
+    summary: "List transaction locks; short form: locks",
+    options: { ...RANGE, "limit N": "Maximum number of locks (default: 100)" },
+    examples: ["locks --prefix seat/"],
+    run: prepared(locks, "txn"),
+  },
+  "locks explain": {
+    summary: "Show which transaction holds a lock, and its status",
+    operands: "KEY…",
+    options: {},
+    examples: ["locks explain seat/12"],
+    run: prepared(locks, "txn"),
+  },
+  "locks resolve": {
+    summary: "Resolve the locks of finished and expired transactions",
+    details: "Live transactions keep their locks; the exit code is then 1.",
+    options: RANGE,
+    examples: ["locks resolve --prefix seat/"],
+    isWrite: true,
+    ignores: ["limit", "ts"],
+    run: prepared(locks, "txn"),
+  },
+  "mvcc": {
+    summary: "Show the MVCC versions and the lock of keys",
+    operands: "KEY…",
+    options: {},
+    examples: ["mvcc seat/12"],
+    run: prepared(mvcc, "txn"),
+  },
+  "gc": {
+    summary: "Show GC safe points and barriers, or run GC",
+    details: "Do not run GC on a cluster that TiDB manages.",
+    options: {
+      "keep DURATION": "DELETE MVCC history older than this, and abort older transactions",
+      "ts TIMESTAMP": "DELETE MVCC history before this timestamp, and abort older transactions",
+      "wait-ms MS": "Time for clients to see the new safe point (default: about 100 s)",
+    },
+    examples: ["gc", "gc --keep 24h"],
+    isWrite: true,
+    run: prepared(gc, "txn"),
+  },
+  "regions": {
+    summary: "List regions",
+    options: {
+      ...RANGE,
+      "limit N": "Maximum number of regions (default: 100, or 20 with --top)",
+      "top": "List the regions with the most traffic",
+      ...TXN,
+    },
+    examples: ["regions --txn --prefix order/", "regions --top"],
+    run: withPd(regions),
+  },
+  "split": {
+    summary: "Split regions at keys, or divide a range",
+    details:
+      "On API V1, pass --txn if the cluster is for transactions: they cannot read a region split at a raw key.",
+    operands: "[KEY…]",
+    options: {
+      ...RANGE,
+      "regions N": "Divide the range into N regions (with --txn)",
+      "region-mb N": "Divide the range into regions of about N MB (with --txn)",
+      ...TXN,
+    },
+    examples: ["split --txn job/3 job/6", "split --txn --prefix job/ --regions 8"],
+    isWrite: true,
+    ignores: ["ts"],
+    run: prepared(split),
+  },
+  "scatter": {
+    summary: "Distribute the regions of a range across stores",
+    options: { ...RANGE, ...TXN },
+    examples: ["scatter --txn --prefix job/"],
+    isWrite: true,
+    ignores: ["ts"],
+    run: prepared(scatter),
+  },
+  "serve-kv": {
+    summary: "Serve a KV database to Deno.openKv()",
+    details: "Reads the access token from DENO_KV_ACCESS_TOKEN.",
+    options: {
+      "port PORT": "Port (default: 4512)",
+      "host ADDRESS": "Address to bind (default: 127.0.0.1)",
+      ...KV_PREFIX,
+    },
+    examples: ["serve-kv --port 4512"],
+    isWrite: true,
+    run: prepared(serveKvCommand, "txn"),
+  },
+  "import-kv": {
+    summary: "Import a Deno KV database from a file or server",
+    details: "For a server, reads the access token from DENO_KV_ACCESS_TOKEN.",
+    operands: "FILE|URL",
+    options: {
+      ...KV_PREFIX,
+      "replace": "OVERWRITE existing keys that are in the source; other keys are kept",
+    },
+    examples: ["import-kv kv.sqlite3"],
+    isWrite: true,
+    run: prepared(importKv, "txn"),
+  },
+  "stores": { summary: "List stores", options: {}, examples: ["stores"], run: withPd(stores) },
+  "top": {
+    summary: "Show live store activity",
+    details: "Prints once with --json or if the output is not a terminal.",
+    options: {},
+    examples: ["top"],
+    run: withPd(top),
+  },
+  "tso": { summary: "Print a timestamp from the TSO", options: {}, examples: ["tso"], run: withPd(tso) },
+  "trace get": {
+    summary: "Break down the latency of a point read",
+    operands: "KEY…",
+    options: READ,
+    examples: ["trace get user/1"],
+    run: runTrace,
+  },
+  "trace scan": {
+    summary: "Break down the latency of a scan",
+    options: { ...SCAN, ...READ },
+    examples: ["trace scan --txn --prefix user/ --limit 10"],
+    run: runTrace,
+  },
+  "doctor": {
+    summary: "Diagnose connectivity and configuration",
+    details: "Exits with 3 if a check fails.",
+    options: TXN,
+    examples: ["doctor --pd 127.0.0.1:2379"],
+    run: runDoctor,
+  },
+  "playground": {
+    summary: "Start an in-memory TiKV emulator",
+    details: "Any TiKV client can connect to it. All data is lost when the process exits.",
+    options: {
+      "stores N": "Number of stores (default: 1)",
+      "pd-members 1|3": "Number of PD members (default: 1)",
+      "services": "Run PD in microservice mode",
+      "pd-port PORT": "Port of the first PD member; 0 picks a free one (default: 2379)",
+      "store-port PORT": "Port of the first store (default: free ports)",
+      "host ADDRESS": "Address to bind (default: 127.0.0.1)",
+      "advertise-host NAME": "Host advertised to clients (default: the bound address)",
+      "api-version v1|v1ttl|v2": "API version (default: v1)",
+      "mode raw|txn": "Encoding of region boundaries on API V1 (default: by first use)",
+      "keyspace NAME…": "Create a keyspace besides DEFAULT (API V2)",
+      "split KEY…": "Start a region at this key",
+      "cluster-id N": "Cluster ID (default: the same for all playgrounds)",
+      "seed N": "RNG seed",
+      "tls-cert FILE": "Server certificate (PEM)",
+      "tls-key FILE": "Server private key (PEM)",
+      "tls-ca FILE": "Require client certificates issued by this CA (PEM)",
+    },
+    examples: ["playground --stores 3", "playground --api-version v2 --keyspace shop"],
+    isLocal: true,
+    run: runPlayground,
+  },
+  "completion": {
+    summary: "Print a shell completion script",
+    details: "Source the script from the startup file of the shell; in zsh, after compinit.",
+    operands: "bash|zsh|fish",
+    options: {},
+    examples: ["completion bash > tikv.bash"],
+    isLocal: true,
+    run: runCompletion,
+  },
+  "help": {
+    summary: "Show help for a command",
+    operands: "[COMMAND…]",
+    options: {},
+    examples: ["help txn export"],
+    isLocal: true,
+    run: runHelp,
+  },
+} as const satisfies Commands;
+
+/** Every command, in the order of the help. */
+export const COMMANDS: Commands = DECLARED;
+
+type NameIn<Syntax> = Syntax extends `${infer Name} ${string}` ? Name : Syntax;
+type NamesIn<Options> = Options extends unknown ? NameIn<keyof Options> : never;
+
+/** The name of a declared option. */
+export type OptionName = NamesIn<typeof GLOBAL_OPTIONS | (typeof DECLARED)[keyof typeof DECLARED]["options"]>;

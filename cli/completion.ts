@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+// Shell completion. The scripts are static, so pressing Tab starts no JavaScript runtime.
+
+import { UsageError } from "./arguments.ts";
+import { choicesIn, type Commands, GLOBAL_OPTIONS, type Option, optionsIn } from "./command.ts";
+
+/** The completion script for a shell. */
+export function completionScript(commands: Commands, shell: string | undefined): string {
+  const contexts = contextsOf(commands);
+  if (shell === "bash") return bash(contexts);
+  if (shell === "zsh") return `autoload -U +X bashcompinit && bashcompinit\n${bash(contexts)}`;
+  if (shell === "fish") return fish(contexts);
+  throw new UsageError(`unsupported shell "${shell}": expected bash, zsh or fish`);
+}
+
+/** What may follow `tikv`, `tikv txn` or `tikv txn export`. */
+interface Context {
+  readonly path: string;
+  readonly words: readonly string[];
+  readonly options: readonly Option[];
+}
+
+function contextsOf(commands: Commands): Context[] {
+  const names = Object.keys(commands);
+  const firsts = [...new Set(names.map((name) => name.replace(/ .*/, "")))];
+  return [
+    { path: "tikv", words: firsts, options: optionsIn(GLOBAL_OPTIONS) },
+    ...Array.from(new Set([...firsts, ...names]), (name) => {
+      const command = commands[name] ?? commands[`${name} list`];
+      const subcommands = names.filter((one) => one.startsWith(`${name} `)).map((one) =>
+        one.slice(name.length + 1)
+      );
+      return {
+        path: `tikv ${name}`,
+        words: name === "help" ? firsts : [...subcommands, ...choicesIn(command?.operands)],
+        options: optionsIn({ ...command?.options, ...command?.isLocal ? { help: "" } : GLOBAL_OPTIONS }),
+      };
+    }),
+  ];
+}
+
+function valuedOptions(contexts: readonly Context[]): string[] {
+  return [
+    ...new Set(
+      contexts.flatMap(({ options }) => options).filter(({ type }) => type !== "flag").map(({ name }) =>
+        `--${name}`
+      ),
+    ),
+  ];
+}
+
+function bash(contexts: readonly Context[]): string {
+  const valued = valuedOptions(contexts).join("|");
+  const branches = contexts.flatMap(({ path, words, options }) => [
+    `"${path}:") offers="${words.join(" ")}" ;;`,
+    `"${path}:-") offers="${options.map(({ name }) => `--${name}`).join(" ")}" ;;`,
+    ...options.filter(({ choices }) => choices.length > 0).map(({ name, choices }) =>
+      `"${path}:--${name}") offers="${choices.join(" ")}" ;;`
+    ),
+  ]);
+  return `_tikv() {
+  local i word scope=tikv pending= offers= typed="\${COMP_WORDS[COMP_CWORD]}"
+  for ((i = 1; i < COMP_CWORD; i++)); do
+    word="\${COMP_WORDS[i]}"
+    if [[ $word == "=" ]]; then continue; fi
+    if [[ -n $pending ]]; then pending=; continue; fi
+    case "$word" in ${valued}) pending="$word" ;; esac
+    case "$scope $word" in ${contexts.map(({ path }) => `"${path}"`).join("|")}) scope="$scope $word" ;; esac
+  done
+  if [[ -z $pending && $typed == -* ]]; then pending=-; fi
+  case "$scope:$pending" in
+    ${branches.join("\n    ")}
+  esac
+  COMPREPLY=($(compgen -W "$offers" -- "$typed"))
+}
+complete -o default -F _tikv tikv`;
+}
+
+function fish(contexts: readonly Context[]): string {
+  const rules = contexts.flatMap(({ path, words, options }) =>
+    [
+      ...words.length === 0 ? [] : [`-f -a "${words.join(" ")}"`],
+      ...options.map(({ name, type, choices }) =>
+        `-l ${name}${choices.length > 0 ? ` -x -a "${choices.join(" ")}"` : type === "flag" ? "" : " -r"}`
+      ),
+    ].map((rule) => `complete -c tikv -n "__tikv_in ${path}" ${rule}`)
+  );
+  return `function __tikv_in
+  set -l scope tikv
+  set -l previous ""
+  for word in (commandline -opc)
+    if not contains -- $previous ${valuedOptions(contexts).join(" ")}
+      and contains -- "$scope $word" ${contexts.map(({ path }) => `"${path}"`).join(" ")}
+      set scope "$scope $word"
+    end
+    set previous $word
+  end
+  test $scope = "$argv"
+end
+${rules.join("\n")}`;
+}

@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { type Command, type Commands, GLOBAL_OPTIONS, type Options } from "./command.ts";
+
+/** What each exit code means. */
+export const EXIT_CODES: Readonly<Record<number, string>> = {
+  0: "Success",
+  1: "Key not found, comparison failed, or only partly done",
+  2: "Invalid usage or input; nothing was changed unless the message says so",
+  3: "Failure",
+  4: "Undetermined: the response to a write was lost, so it may have been applied",
+  130: "Interrupted by Ctrl-C",
+  141: "The reader closed the output pipe",
+  143: "Terminated by SIGTERM",
+};
+
+/** The help of the command, or group of subcommands, that `words` begin with; otherwise the overview. */
+export function helpText(commands: Commands, [first, second]: readonly string[]): string {
+  const all = Object.entries(commands);
+  const exact = all.filter(([name]) => name === `${first} ${second}`);
+  const chosen = exact.length > 0 ? exact : all.filter(([name]) => name.split(" ")[0] === first);
+  if (chosen.length > 0) return chosen.map(([name, command]) => commandHelp(name, command)).join("\n\n");
+  return [
+    "Usage: tikv COMMAND [OPTIONS]",
+    section("Commands", all.map(([name, { operands = "", summary }]) => [`${name} ${operands}`, summary])),
+    optionSection("Global options", GLOBAL_OPTIONS),
+    section("Exit codes", Object.entries(EXIT_CODES)),
+    "Data commands use raw data unless --txn is given. Run tikv COMMAND --help for options and examples.",
+  ].join("\n\n");
+}
+
+/** For example `tikv put KEY VALUE [OPTIONS]`. */
+export function usageOf(name: string, { operands }: Command): string {
+  return `tikv ${name}${operands === undefined ? "" : ` ${operands}`} [OPTIONS]`;
+}
+
+function commandHelp(name: string, command: Command): string {
+  const { summary, details = "", options, examples, isLocal } = command;
+  return [
+    `Usage: ${usageOf(name, command)}`,
+    `${summary}. ${details}`.replace(/(.{1,100})(?: |$)/g, "$1\n").trimEnd(),
+    ...Object.keys(options).length === 0 ? [] : [optionSection("Options", options)],
+    `Examples:${examples.map((example) => `\n  tikv ${example}`).join("")}`,
+    ...isLocal ? [] : ["Run tikv --help for global options such as --pd and --json."],
+  ].join("\n\n");
+}
+
+function optionSection(title: string, options: Options): string {
+  return section(title, Object.entries(options).map(([syntax, text]) => [`--${syntax}`, text]));
+}
+
+function section(title: string, rows: readonly (readonly [string, string])[]): string {
+  const width = Math.min(26, Math.max(...rows.map(([term]) => term.length)));
+  const lines = rows.map(([term, text]) =>
+    `  ${term.length > width ? `${term}\n  ${" ".repeat(width)}` : term.padEnd(width)}  ${text}`
+  );
+  return [`${title}:`, ...lines].join("\n");
+}

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+// What is generated from the command declarations.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readFile } from "node:fs/promises";
+import { test } from "node:test";
+import { COMMANDS } from "../../cli/commands.ts";
+import { parseCommandLine } from "../../cli/parse.ts";
+import { VERSION } from "../../src/version.ts";
+import { CLI_REFERENCE, cliReference } from "../../tools/cli_reference.ts";
+import { tikvOk } from "../helpers/command_line.ts";
+
+test("every command has its own help, with its options and valid examples", async () => {
+  for (const [name, { options, examples }] of Object.entries(COMMANDS)) {
+    const help = await tikvOk(...name.split(" "), "--help");
+    assert.ok(help.startsWith(`Usage: tikv ${name} `), help);
+    assert.equal(await tikvOk("help", ...name.split(" ")), help);
+    for (const part of [...Object.keys(options), ...examples]) assert.ok(help.includes(part), part);
+    for (const example of examples) {
+      const { command, ignored } = parseCommandLine(example.replace(/ > .*/, "").split(" "));
+      assert.deepEqual([command, ignored], [name, []]);
+    }
+  }
+  assert.match(await tikvOk("copy", "-h"), /--replace +DELETE every key of the range in the target/);
+  assert.equal(await tikvOk("--version"), `tikv ${VERSION}`);
+});
+
+test("options may precede a command, and wrappers may pass the shared ones to any", () => {
+  const cases = {
+    "-- --prefix a --txn --yes locks": "locks list",
+    "locks resolve --limit 5": "locks resolve",
+    "--cf default --keys hex txn --replace import a": "txn import",
+    "-- playground --keyspace a --keyspace b": "playground",
+  };
+  for (const [args, command] of Object.entries(cases)) {
+    assert.equal(parseCommandLine(args.split(" ")).command, command);
+  }
+  for (const args of ["copy --to a --ts 5", "cas a b --absent --ts 5", "locks resolve --dry-run"]) {
+    assert.throws(() => parseCommandLine(args.split(" ")), /does not take/);
+  }
+});
+
+test("bash completes commands, subcommands, options and their values", async () => {
+  const cases = {
+    "co": "copy completion",
+    "--keyspace scan txn e": "export",
+    "txn export a.csv --re": "--resume --replace",
+    "txn export --format ''": "json csv binary",
+    "load ''": "",
+  };
+  const calls = Object.keys(cases).map((words) =>
+    `COMP_WORDS=(tikv ${words}); COMP_CWORD=${words.split(" ").length}; _tikv; echo "\${COMPREPLY[*]}"`
+  );
+  const script = [await tikvOk("completion", "bash"), ...calls].join("\n");
+  assert.equal(
+    execFileSync("bash", ["-c", script], { encoding: "utf8" }),
+    `${Object.values(cases).join("\n")}\n`,
+  );
+});
+
+test("the command reference is up to date", async () => {
+  assert.equal(
+    await readFile(CLI_REFERENCE, "utf8"),
+    cliReference(),
+    "run `deno run -A tools/cli_reference.ts`",
+  );
+});
