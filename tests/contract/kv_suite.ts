@@ -122,6 +122,24 @@ export function kvSuite(backend: Backend): void {
     },
   );
 
+  contract(
+    backend,
+    "KV checks prevent write skew between clients",
+    { hasRivals: true },
+    async ({ client, prefix, connect }) => {
+      using one = open(client, prefix);
+      using other = open(await connect(), prefix);
+      for (let round = 0; round < 3; round++) {
+        const results = await Promise.all(
+          [one, other].map((kv, who) =>
+            kv.atomic().check({ key: [round, 1 - who], versionstamp: null }).set([round, who], 0).commit()
+          ),
+        );
+        assert.equal(results.filter(({ ok }) => ok).length, 1);
+      }
+    },
+  );
+
   contract(backend, "entries of a KV database expire", {}, async ({ client, prefix }) => {
     using kv = open(client, prefix);
     await kv.set(["a"], 1, { expireIn: 200 });

@@ -5,9 +5,6 @@ import { type Client, connect } from "../../../mod.ts";
 import { type Kv, openKv } from "../../../src/kv/mod.ts";
 import { Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
-// The client loads these on demand, and simulated time would run ahead meanwhile.
-import "../../../src/txn/changes/feed_streams.ts";
-import "../../../src/txn/changes/reader.ts";
 
 export interface Scene {
   readonly cluster: Playground;
