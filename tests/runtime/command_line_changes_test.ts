@@ -28,6 +28,16 @@ async function contentOf(client: Client): Promise<string[]> {
   return all.map(({ key, value }) => `${utf8Decode(key)}=${utf8Decode(value)}`);
 }
 
+test("tikv changes prints the feed's warnings to stderr", async () => {
+  await using cluster = await Playground.start({ ...QUICK, storeVersion: "8.5.1" });
+  await using client = await connect(cluster, { mode: "txn" });
+  await put(client, { a: "1" });
+  const args = ["changes", "--prefix", "a", "--since", "1h", "--limit", "1"];
+  const { code, err } = await tikv("--pd", cluster.pdAddresses.join(), ...args);
+  assert.equal(code, 0, err);
+  assert.match(err, /^tikv: warning: A change feed can crash store \d+, which runs TiKV 8\.5\.1/);
+});
+
 test("tikv changes prints transactions as lines of JSON, and goes on from a cursor or a time", async () => {
   await using cluster = await Playground.start(QUICK);
   await using client = await connect(cluster, { mode: "txn" });
