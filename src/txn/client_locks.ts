@@ -139,7 +139,8 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
         session,
         { name: "locks.scan", options, defaults },
         async (operation) => {
-          maxTs ??= await session.oracle.timestamp(operation);
+          // No cached timestamp is as late as MAX_TS, so this fetches a new one.
+          maxTs ??= await clock.now(operation, MAX_TS);
           await clock.assertPast(maxTs, operation, "scan locks up to");
           return await scanWholeKeys({ routing: session.routing, locks }, { range: of, maxTs }, operation);
         },
