@@ -46,26 +46,26 @@ function hasCause(error: unknown, isIt: (error: unknown) => boolean): boolean {
   return false;
 }
 
-const PD_PORT = "--pd takes the address at which PD serves clients, port 2379 unless it was changed";
+const PD_PORT = "--pd takes the client address of PD, port 2379 by default";
 
 /** The first one that fits is given. */
 const ADVICE: readonly { readonly when: (facts: Facts) => boolean; readonly advice: string }[] = [
   {
     when: ({ step, isOtherService }) => step === "pd" && isOtherService,
-    advice: `this is no PD, but perhaps a store (port 20160): ${PD_PORT}`,
+    advice: `this is not PD, but perhaps a store (port 20160): ${PD_PORT}`,
   },
   {
     when: ({ step, isOtherService }) => step === "read" && isOtherService,
     advice:
-      "what is dialled for a store is none: look at --address-map, and at the addresses in the rows above",
+      "the dialled address is not a store: look at --address-map, and at the addresses in the rows above",
   },
   {
     when: ({ hasTls, speaksTls }) => !hasTls && speaksTls === true,
-    advice: "the servers use TLS: say --tls-ca, and --tls-cert and --tls-key if clients need a certificate",
+    advice: "the servers use TLS: pass --tls-ca, and --tls-cert and --tls-key if clients need a certificate",
   },
   {
     when: ({ hasTls, speaksTls }) => hasTls && speaksTls === false,
-    advice: "there is no TLS on this port: leave --tls-ca, --tls-cert, --tls-key and --server-name out",
+    advice: "there is no TLS on this port: omit --tls-ca, --tls-cert, --tls-key and --server-name",
   },
   {
     when: ({ code }) => code === "ERR_TLS_CERT_ALTNAME_INVALID" || code === "HOSTNAME_MISMATCH",
@@ -74,14 +74,14 @@ const ADVICE: readonly { readonly when: (facts: Facts) => boolean; readonly advi
   },
   {
     when: ({ kind, code, hasCertificate }) => kind === "tls" && code.includes("_ALERT_") && !hasCertificate,
-    advice: "the servers want a certificate of their clients: say --tls-cert and --tls-key",
+    advice: "the servers require a client certificate: pass --tls-cert and --tls-key",
   },
   {
     when: ({ kind, code, speaksTls, hasCertificate }) =>
       hasCertificate &&
       (kind === "tls" ? code.includes("_ALERT_") : kind === "connection" && speaksTls === true),
     advice:
-      "the servers may not take the certificate of --tls-cert: it has to be valid today, and issued by the " +
+      "the servers may have rejected the certificate of --tls-cert: it has to be valid today, and issued by the " +
       "authority in security.ca-path of the servers",
   },
   {
@@ -96,12 +96,12 @@ const ADVICE: readonly { readonly when: (facts: Facts) => boolean; readonly advi
   },
   {
     when: ({ step, kind }) => step === "pd" && (kind === "connection" || kind === "timeout"),
-    advice: `somebody takes connections there, but does not answer as PD does: ${PD_PORT}`,
+    advice: `the port accepts connections but does not respond as PD: ${PD_PORT}`,
   },
   {
     when: ({ kind }) => kind === "mixed-mode",
     advice:
-      "regions were cut for raw data, which transactions cannot read: leave --txn out, or use API version 2",
+      "regions were split at raw keys, which transactions cannot read: omit --txn, or use API version 2",
   },
   {
     when: ({ kind }) => kind === "cluster-mismatch",
@@ -117,19 +117,19 @@ const ADVICE: readonly { readonly when: (facts: Facts) => boolean; readonly advi
   },
   {
     when: ({ kind, hasBadRows }) => hasBadRows && NOT_SERVED.has(kind),
-    advice: "it may be for what is wrong in the rows above",
+    advice: "probably caused by the failures above",
   },
   {
     when: ({ waits, hasAddressMap }) => hasAddressMap && waits.includes("regionMiss"),
-    advice: "stores say that they are others: does --address-map lead each address to its own store?",
+    advice: "store IDs do not match: does --address-map lead each address to its own store?",
   },
   {
     when: ({ waits }) => waits.includes("regionScheduling"),
-    advice: "a region has no leader: are most of the stores that have it running? tikv regions lists them",
+    advice: "a region has no leader: is a majority of its replicas running? tikv regions lists them",
   },
   {
     when: ({ kind }) => NOT_SERVED.has(kind),
-    advice: "it did not answer in time: raise --timeout-ms, and look at the logs of the stores",
+    advice: "the request timed out: raise --timeout-ms, and look at the logs of the stores",
   },
 ];
 

@@ -37,7 +37,7 @@ import type { ClientWork } from "./work.ts";
 export function copy(line: CommandLine): ClientWork {
   const to = textOf(line, "to");
   if (to === undefined) {
-    throw new UsageError("copy needs --to HOST:PORT, the placement driver of the other cluster");
+    throw new UsageError("copy needs --to HOST:PORT, the PD address of the target");
   }
   const keepMs = durationOf(line, "keep") ?? KEEP_MS;
   if (keepMs > MAX_KEEP_MS) throw new UsageError("--keep is limited to 24d");
@@ -49,7 +49,7 @@ export function copy(line: CommandLine): ClientWork {
       const [from, into] = [placeOf(source), placeOf(target)];
       if (from === into) {
         throw new InputError(
-          `both addresses are of the same data, cluster ${from}: nothing is copied ` +
+          `source and target are the same, cluster ${from}: nothing is copied ` +
             "(of two playgrounds, start one with --cluster-id 2)",
         );
       }
@@ -105,10 +105,10 @@ class Copy {
       return code;
     } catch (error) {
       const how = this.#isTooLate(error)
-        ? `what has changed since is not known any more: remove "${this.#path}" and begin anew with --replace`
+        ? `GC has passed the checkpoint: remove "${this.#path}" and start over with --replace`
         : await this.#pause();
       if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${how}`, error.exitCode);
-      console.error(`tikv: the copy has ended: ${how}`);
+      console.error(`tikv: the copy failed: ${how}`);
       throw error;
     } finally {
       this.#status.end();
@@ -123,14 +123,16 @@ class Copy {
   /** Saves how far it is, and lets PD keep what the next run needs. */
   async #pause(): Promise<string> {
     const { keepMs } = this.#options;
-    if (this.#path === undefined || this.#state === undefined) return "there is no --state to go on from";
+    if (this.#path === undefined || this.#state === undefined) {
+      return "there is no checkpoint to resume from (see --state)";
+    }
     await this.#save(true);
-    const unprotected = "the same command goes on until GC passes its checkpoint";
+    const unprotected = "rerun the command to resume before GC passes its checkpoint";
     // Closing the client releases the barrier.
     if (keepMs < MIN_KEEP_MS || this.#history === undefined) return unprotected;
     return await this.#history.detach().then(
       () =>
-        `the same command goes on, within ${
+        `rerun the command to resume within ${
           showDuration(keepMs)
         }; GC is held back until then, or until a run with --keep 0s`,
       () => `${unprotected}: the GC barrier could not be renewed`,
@@ -174,14 +176,14 @@ class Copy {
     // The first request that the stores of the other cluster get.
     await snapshot.scanKeys(range, { limit: 1 }).toArray().catch((error) => {
       if (!TikvError.is(error) || error.kind !== "unsupported") throw error;
-      const how = "its keys need --to 'tikv://HOST:PORT?keyspaceName=NAME' if it has API version 2";
-      throw new InputError(`the other cluster refuses to be read: ${how} (${error.message})`);
+      const how = "pass --to 'tikv://HOST:PORT?keyspaceName=NAME' if it has API version 2";
+      throw new InputError(`the target rejected a read: ${how} (${error.message})`);
     });
     for await (const keys of snapshot.scanKeys(range, { signal }).pages()) {
       if (line.values.replace !== true) {
         const seen = showBytes(keys[0] ?? new Uint8Array(), "typed");
         throw new InputError(
-          `the other cluster has keys there, such as ${seen}: say --replace to remove them`,
+          `the target range contains keys, such as ${seen}: pass --replace to delete them`,
         );
       }
       await target.transaction((txn) => keys.forEach((key) => txn.delete(key)));

@@ -33,14 +33,14 @@ export async function readCopyState(path: string, what: string): Promise<CopySta
   try {
     fields = JSON.parse(text) as typeof fields;
   } catch {
-    throw new InputError(`"${path}" does not say how far a copy is: want a file that tikv copy has written`);
+    throw new InputError(`"${path}" is not a state file of tikv copy`);
   }
   const { ts, next, cursor, doneTs } = fields;
   if (typeof fields.what !== "string" || typeof ts !== "string" || !/^\d+$/.test(ts)) {
-    throw new InputError(`"${path}" does not say how far a copy is: want a file that tikv copy has written`);
+    throw new InputError(`"${path}" is not a state file of tikv copy`);
   }
   if (fields.what !== what) {
-    throw new InputError(`"${path}" is about a copy of ${fields.what}, and this is one of ${what}`);
+    throw new InputError(`"${path}" belongs to a copy of ${fields.what}, not of ${what}`);
   }
   return {
     what,

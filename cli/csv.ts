@@ -4,7 +4,7 @@
 // file where a quote was left open.
 
 import { Buffer } from "node:buffer";
-import { type Cutter, isBatchFull, MAX_COLUMNS, placeIn, TextFault } from "./records.ts";
+import { type Cutter, isBatchFull, MAX_COLUMNS, MAX_STRING_BYTES, placeIn, TextFault } from "./records.ts";
 
 /** How the cells of a table are told apart. */
 export interface CsvForm {
@@ -59,8 +59,9 @@ export function rowAt(
       const closed = closingQuote(text, at);
       if (!isLast && (closed === undefined || closed === length - 1)) return undefined;
       if (closed === undefined) {
-        throw new TextFault(at, 'this quote is never closed, want another " behind the text');
+        throw new TextFault(at, 'this quote is never closed, expected another " after the text');
       }
+      if (closed - at > MAX_STRING_BYTES) throw new TextFault(at, "the cell is too long to be stored");
       const cell = text.slice(at + 1, closed);
       cells.push(cell.includes('"') ? unquoted(cell) : cell);
       at = closed + 1;
@@ -73,8 +74,8 @@ export function rowAt(
         if (code === QUOTE && form.isUnquoted !== true) {
           throw new TextFault(
             at,
-            "saw a quote within a text that does not begin with one, want the whole text in quotes and this " +
-              "one twice; where quotes have no meaning, say --no-quotes",
+            "found a quote within a string that does not begin with one, expected the whole text in quotes and this " +
+              "one twice; where quotes have no meaning, pass --no-quotes",
           );
         }
       }
@@ -114,11 +115,13 @@ function closingQuote(text: string, open: number): number | undefined {
 
 function behindQuote(text: string, at: number, cell: string): TextFault {
   const lines = placeIn(cell, cell.length).line - 1;
-  const opened = lines === 0 ? "" : ` of a text that began ${lines} lines above, and may lack its end there`;
-  const seen = `saw "${text.charAt(at)}" behind the closing quote${opened}`;
+  const opened = lines === 0
+    ? ""
+    : ` of a string that began ${lines} lines above, and may lack its end there`;
+  const seen = `found "${text.charAt(at)}" after the closing quote${opened}`;
   return new TextFault(
     at,
-    `${seen}; want a separator or the end of the line, and quotes within a text twice`,
+    `${seen}; expected a separator or the end of the line, and quotes within a string twice`,
   );
 }
 

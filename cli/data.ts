@@ -106,7 +106,7 @@ export async function remove(client: Client, line: CommandLine): Promise<ExitCod
     return 0;
   }
   if (hasKeys) throw new UsageError("delete takes KEYs or a range, not both");
-  if (line.values.yes !== true) throw new UsageError("deleting a range cannot be undone: say --yes");
+  if (line.values.yes !== true) throw new UsageError("deleting a range cannot be undone: pass --yes");
   await refuseToBreakTransactions(line, range);
   await storeOf(client, line).deleteRange(range);
   return 0;
@@ -165,7 +165,7 @@ async function tellOtherKind(line: CommandLine, range: RangeInput): Promise<void
 }
 
 function refuseTxn(line: CommandLine): void {
-  if (line.values.txn === true) throw new UsageError(`${line.command} is for raw data: leave --txn out`);
+  if (line.values.txn === true) throw new UsageError(`${line.command} is for raw data: omit --txn`);
 }
 
 /** `tikv ttl`. */

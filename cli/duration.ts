@@ -12,7 +12,7 @@ export function durationOf(line: CommandLine, name: OptionName): number | undefi
   if (text === undefined) return undefined;
   const ms = parseDuration(text);
   if (ms === undefined) {
-    throw new UsageError(`--${name} is "${text}", want a time such as 90s, 30m, 24h or 7d`);
+    throw new UsageError(`--${name} is "${text}", expected a duration such as 90s, 30m, 24h or 7d`);
   }
   return ms;
 }

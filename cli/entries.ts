@@ -31,7 +31,9 @@ export class EntryMaker {
   constructor(plan: EntryPlan) {
     this.#plan = plan;
     if (plan.keyColumn !== undefined && plan.keyTemplate !== undefined) {
-      throw new UsageError("--key-column does not go with --key-template, which names columns as {column}");
+      throw new UsageError(
+        "--key-column cannot be combined with --key-template, which names columns as {column}",
+      );
     }
     this.#keyParts = plan.keyTemplate === undefined ? [plan.keyColumn ?? "key"] : partsOf(plan.keyTemplate);
     this.#valueColumn = plan.valueColumn ?? (this.isPlain ? "value" : undefined);
@@ -107,7 +109,7 @@ function partsOf(template: string): (string | Uint8Array)[] {
     parts.some((part, at) => (at % 2 === 0 ? /[{}]/.test(part) : part === ""));
   if (isWrong) {
     throw new UsageError(
-      `--key-template is "${template}", want a text with columns in it, such as user/{id}`,
+      `--key-template is "${template}", expected a string with columns in it, such as user/{id}`,
     );
   }
   return parts.map((part, at) => (at % 2 === 0 ? parseBytes(part, "typed") : part))

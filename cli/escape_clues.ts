@@ -77,8 +77,8 @@ export class EscapeClues {
     if (this.contradiction !== undefined) throw new InputError(this.contradiction, this.#bytes);
     if (this.#literal !== undefined && !this.#isNamed) {
       throw new InputError(
-        `saw a backslash that stands for itself, and on line ${this.#bytes.line} one of a byte, \\xNN; want to ` +
-          "know how they are meant: --values utf8 if each is a backslash, --values escaped if each begins a byte",
+        `ambiguous escapes: a literal backslash here, and on line ${this.#bytes.line} a byte escape; ` +
+          "pass --values utf8 if backslashes are literal, or --values escaped if they start escapes",
         this.#literal,
       );
     }

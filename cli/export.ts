@@ -24,7 +24,7 @@ import type { ClientWork } from "./work.ts";
 
 /** How long the history of an export that was stopped is kept for the next try. */
 const KEEP_MS = 3_600_000;
-const GONE = "garbage collection has passed its moment: say --replace to begin anew at a newer one";
+const GONE = "GC has passed its timestamp: pass --replace to start over";
 
 /** Writes a range as it is at one moment, or goes on with that. */
 export async function exportTo(line: CommandLine): Promise<ClientWork> {
@@ -33,11 +33,11 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
   const info = await readInfo(path);
   if (isResumed) {
     if (rangeOf(line) !== undefined || timestampOf(line) !== undefined || line.values.replace === true) {
-      throw new UsageError("--resume goes on as the export began: leave the range, --ts and --replace out");
+      throw new UsageError("--resume reuses the original settings: omit the range, --ts and --replace");
     }
     if (info === undefined) {
       throw new InputError(
-        `Cannot go on with "${path}": there is no "${infoPathOf(path)}", which says where`,
+        `Cannot resume "${path}": there is no "${infoPathOf(path)}", which holds the checkpoint`,
       );
     }
     return (client, print) => resume(client, { line, path, info }, print);
@@ -47,8 +47,8 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
   if (line.values.replace !== true && (size !== undefined || info !== undefined)) {
     throw new InputError(
       info?.next === undefined
-        ? `"${path}" is there already: say --replace to write over it`
-        : `"${path}" is an export that was stopped: say --resume to go on, or --replace to begin anew`,
+        ? `"${path}" already exists: pass --replace to overwrite it`
+        : `"${path}" is an interrupted export: pass --resume to continue, or --replace to start over`,
     );
   }
   return async (client, print) => {
@@ -77,13 +77,15 @@ async function resume(client: Client, job: Job, print: Print): Promise<0> {
     const name = ({ clusterId, keyspace }: ExportPlace): string =>
       `cluster ${clusterId}${keyspace === undefined ? "" : `, keyspace "${keyspace}"`}`;
     throw new InputError(
-      `Cannot go on with "${path}": it is of ${name(info)}, and this is ${name({ clusterId, keyspace })}`,
+      `Cannot resume "${path}": it was exported from ${name(info)}, and this is ${
+        name({ clusterId, keyspace })
+      }`,
     );
   }
   const size = await sizeOf(path) ?? 0;
   if (size < info.fileBytes) {
     throw new InputError(
-      `Cannot go on with "${path}": it has ${size} bytes, want ${info.fileBytes}: say --replace to begin anew`,
+      `Cannot resume "${path}": it has ${size} bytes, expected ${info.fileBytes}: pass --replace to start over`,
     );
   }
   if (info.next !== undefined) return await run(client, job, { print, earlier: info });
@@ -101,7 +103,7 @@ async function run(
   const hash = await verifiedHash(job);
   const history = await client.holdHistory({ ts, name: holder, ttlMs: KEEP_MS }).catch((cause) => {
     if (!(cause instanceof SnapshotTooOldError) || fileBytes === 0) throw cause;
-    throw new InputError(`Cannot go on with "${path}": ${GONE}`);
+    throw new InputError(`Cannot resume "${path}": ${GONE}`);
   });
   let file: ExportFile;
   try {
@@ -147,10 +149,10 @@ async function pause(history: HeldHistory, file: ExportFile, path: string): Prom
   const state = `${entries} entries are in "${path}"`;
   try {
     await history.detach();
-    return `${state}; to go on, export it again with --resume within the next hour`;
+    return `${state}; rerun with --resume within the next hour`;
   } catch (cause) {
     if (cause instanceof SnapshotTooOldError) return `${state}, but ${GONE}`;
-    return `${state}; to go on, export it again with --resume, soon: PD could not be told to keep the history`;
+    return `${state}; rerun with --resume soon: the GC barrier could not be renewed`;
   }
 }
 
@@ -199,7 +201,7 @@ async function placeOf(client: Client, line: CommandLine): Promise<ExportPlace> 
 async function sizeOf(path: string): Promise<number | undefined> {
   try {
     const found = await stat(path);
-    if (!found.isFile()) throw new UsageError(`cannot export to "${path}": it is no file`);
+    if (!found.isFile()) throw new UsageError(`cannot export to "${path}": not a regular file`);
     return found.size;
   } catch (cause) {
     if ((cause as { code?: string }).code === "ENOENT") return undefined;

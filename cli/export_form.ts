@@ -29,8 +29,8 @@ export function exportFormOf(line: CommandLine, path: string): ExportForm {
   if (form !== undefined) return form;
   throw new UsageError(
     textOf(line, "format") === undefined
-      ? `"${path}" does not say what to write: end it with .jsonl, .csv or .tikv, or say --format json|csv|binary`
-      : `--format is "${asked}", want json, csv or binary`,
+      ? `"${path}" has no known extension: use .jsonl, .csv or .tikv, or pass --format json|csv|binary`
+      : `--format is "${asked}", expected json, csv or binary`,
   );
 }
 
@@ -124,7 +124,7 @@ async function* unpacked(
   rest = concatBytes(rest, ...waiting);
   const { entries, next } = cutEntries(rest, before);
   if (entries.length > 0) yield entries;
-  if (next < rest.length) throw new InputError("it ends within an entry: it was cut off");
+  if (next < rest.length) throw new InputError("the last entry is truncated");
 }
 
 function cutEntries(
@@ -140,7 +140,7 @@ function cutEntries(
     const rest = same && partAt(bytes, same.next);
     const value = rest && partAt(bytes, rest.next);
     if (value !== undefined && rest !== undefined && same !== undefined) {
-      if (same.number > before.length) throw new InputError("it is damaged: a key has no beginning");
+      if (same.number > before.length) throw new InputError("the file is corrupt: invalid key prefix length");
       const key = concatBytes(before.subarray(0, same.number), rest.part);
       entries.push({ key, value: value.part });
       before = key;
@@ -168,7 +168,7 @@ function numberAt(
   for (let at = start; at < bytes.length; at++) {
     const byte = bytes[at] as number;
     number += (byte & 0x7f) * 2 ** (7 * (at - start));
-    if (number > MOST_BYTES) throw new InputError("it is damaged: an entry is larger than any can be");
+    if (number > MOST_BYTES) throw new InputError("the file is corrupt: invalid entry length");
     if (byte < 0x80) return { number, next: at + 1 };
   }
   return undefined;

@@ -38,17 +38,19 @@ export async function importFrom(line: CommandLine): Promise<ClientWork> {
   };
   if (info === undefined) {
     return refuse(
-      `there is no "${infoPathOf(path)}", which tells whether it is whole: copy it as well` +
+      `there is no "${infoPathOf(path)}", the manifest that verifies it: copy it as well` +
         (/\.(?:csv|json|jsonl|ndjson)$/.test(path)
           ? `, or load the file unverified with tikv load --txn --format export`
           : ""),
     );
   }
   if (info.next !== undefined) {
-    return refuse("the export was stopped before its end: go on with tikv txn export --resume");
+    return refuse("the export is incomplete: finish it with tikv txn export --resume");
   }
   if (source.bytes !== info.fileBytes) {
-    return refuse(`it has ${source.bytes} bytes, want ${info.fileBytes}: it was cut off, or changed`);
+    return refuse(
+      `it has ${source.bytes} bytes, expected ${info.fileBytes}: the file is truncated or modified`,
+    );
   }
   const file: ImportFile = { line, path, source: verified(source, info), info };
   let range: RangeInput | undefined;
@@ -121,7 +123,7 @@ async function check({ line, source, info }: ImportFile): Promise<RangeInput | u
   }
   if (entries !== info.entries || checksum !== info.checksum) {
     throw new InputError(
-      `it has ${entries} entries with the checksum ${checksum}, want ${info.entries} with ${info.checksum}: ` +
+      `it has ${entries} entries with the checksum ${checksum}, expected ${info.entries} with ${info.checksum}: ` +
         "it was changed since the export",
     );
   }
@@ -150,7 +152,8 @@ async function write(client: Client, file: ImportFile, range: RangeInput): Promi
     });
   } catch (error) {
     const state = `${written} of ${info.entries} entries are written`;
-    const advice = `to write the others, import it again with --skip-rows ${written}`;
+    // Without skipped rows, a rerun would reject the entries that this one left.
+    const advice = `resume with ${written === 0 ? "--replace" : `--skip-rows ${written}`}`;
     if (error instanceof InterruptedError) {
       throw new InterruptedError(`stopped: ${state}; ${advice}`, error.exitCode);
     }
@@ -166,10 +169,8 @@ async function assertFree(client: Client, line: CommandLine, range: RangeInput):
   const snapshot = await client.snapshot();
   for await (const key of snapshot.scanKeys(range, { limit: 1 })) {
     throw new InputError(
-      `Nothing is written: there is data among these keys already, such as ${
-        showBytes(key, line.keys)
-      }; say ` +
-        "--replace to write over what has the same keys and to leave the rest, or --skip-rows after an import " +
+      `Nothing is written: there is data in the target range, such as ${showBytes(key, line.keys)}; pass ` +
+        "--replace to overwrite matching keys, or --skip-rows after an import " +
         "that has stopped",
     );
   }

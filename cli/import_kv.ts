@@ -29,7 +29,7 @@ export function importKv(line: CommandLine): ClientWork {
       limit: 1,
     }]);
     if (found !== undefined && found.length > 0 && line.values.replace !== true) {
-      throw new InputError("the database is not empty: --replace writes over entries with the same keys");
+      throw new InputError("the database is not empty: --replace overwrites entries with the same keys");
     }
     let entries = 0;
     let batch: Mutation[] = [];

@@ -56,7 +56,7 @@ export async function sourceOf(path: string): Promise<Source> {
     const why = cause.code === "ENOENT" ? "there is no such file" : cause.message;
     throw new UsageError(`cannot read "${path}": ${why}`, { cause });
   });
-  if (found.isDirectory()) throw new UsageError(`cannot read "${path}": it is a folder, want a file`);
+  if (found.isDirectory()) throw new UsageError(`cannot read "${path}": it is a directory`);
   return {
     name: `"${path}"`,
     extension,
@@ -106,7 +106,7 @@ async function* unpacked(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8
     for await (const chunk of packed.pipe(gunzip)) yield chunk;
   } catch (cause) {
     if (cause instanceof InputError) throw cause;
-    throw new InputError(`its gzip data is damaged or cut off: ${(cause as Error).message}`, undefined);
+    throw new InputError(`its gzip data is corrupt or truncated: ${(cause as Error).message}`, undefined);
   } finally {
     packed.destroy();
   }
@@ -168,9 +168,12 @@ function decoderOf(encoding: string): TextDecoder {
   try {
     return new TextDecoder(encoding, { fatal: true, ignoreBOM: true });
   } catch (cause) {
-    throw new UsageError(`--encoding is "${encoding}", want a name such as utf-8, utf-16le or windows-1252`, {
-      cause,
-    });
+    throw new UsageError(
+      `--encoding is "${encoding}", expected a name such as utf-8, utf-16le or windows-1252`,
+      {
+        cause,
+      },
+    );
   }
 }
 
@@ -228,10 +231,10 @@ function misfit(bytes: Uint8Array, encoding: string, asked: string | undefined):
   const shown = Array.from(bytes.subarray(0, 2), (byte) => `0x${byte.toString(16).padStart(2, "0")}`).join(
     " ",
   );
-  const seen = `the bytes ${shown} are no ${encoding.toUpperCase()}`;
-  if (asked !== undefined) return `${seen}, which --encoding says; want the encoding that the file is in`;
+  const seen = `the bytes ${shown} are not valid ${encoding.toUpperCase()}`;
+  if (asked !== undefined) return `${seen}, which --encoding says; expected the encoding that the file is in`;
   if (encoding !== "utf-8") return `${seen}, with which the file begins: it is damaged, or two files in one`;
-  return `${seen}, want UTF-8 or UTF-16; if it was saved by an older Excel or Notepad, say ` +
+  return `${seen}, expected UTF-8 or UTF-16; if it was saved by an older Excel or Notepad, pass ` +
     "--encoding windows-1252 (or the code page of its country)";
 }
 
@@ -252,9 +255,9 @@ const OF_SEVERAL_BYTES = /^(?:gb|big5|euc-|shift_jis)/;
 const OTHER_FORMATS: readonly { readonly signature: readonly number[]; readonly what: string }[] = [
   { signature: [0x50, 0x4b, 3, 4], what: "a ZIP archive or an Excel workbook: save the sheet as CSV UTF-8" },
   { signature: [0xd0, 0xcf, 0x11, 0xe0], what: "an old Excel workbook: save the sheet as CSV UTF-8" },
-  { signature: [0x28, 0xb5, 0x2f, 0xfd], what: "packed with zstd: zstd -dc FILE | tikv load -" },
-  { signature: [0xfd, 0x37, 0x7a, 0x58], what: "packed with xz: xz -dc FILE | tikv load -" },
-  { signature: [0x42, 0x5a, 0x68, 0x39, 0x31], what: "packed with bzip2: bzip2 -dc FILE | tikv load -" },
+  { signature: [0x28, 0xb5, 0x2f, 0xfd], what: "compressed with zstd: zstd -dc FILE | tikv load -" },
+  { signature: [0xfd, 0x37, 0x7a, 0x58], what: "compressed with xz: xz -dc FILE | tikv load -" },
+  { signature: [0x42, 0x5a, 0x68, 0x39, 0x31], what: "compressed with bzip2: bzip2 -dc FILE | tikv load -" },
   { signature: [0x50, 0x41, 0x52, 0x31, 0x15], what: "a Parquet file: write it as JSON lines or CSV" },
   { signature: [0xff, 0xfe, 0, 0], what: "UTF-32: save it as UTF-8" },
 ];

@@ -23,7 +23,7 @@ export function jsonFault(
     if (wants === "next") {
       const inner = open.at(-1);
       if (inner === undefined) {
-        return at === text.length ? undefined : fault(text, at, "nothing behind the value");
+        return at === text.length ? undefined : fault(text, at, "nothing after the value");
       }
       if (open.length === 1 && inner === "{") onMember?.(name, text.slice(valueAt, at).trimEnd());
       const closing = inner === "{" ? "}" : "]";
@@ -87,7 +87,7 @@ function fault(text: string, at: number, wanted: string): TextFault {
   const seen = seenAt(text, at);
   const before = text.slice(0, at).trimEnd();
   const isTrailing = before.endsWith(",") && /^[}\]]/.test(text.slice(at, at + 1));
-  return new TextFault(at, `saw ${seen}${isTrailing ? " behind a trailing comma" : ""}, want ${wanted}`);
+  return new TextFault(at, `found ${seen}${isTrailing ? " after a trailing comma" : ""}, expected ${wanted}`);
 }
 
 function skip(text: string, from: number): number {
@@ -108,16 +108,19 @@ function endOfString(text: string, open: number): number | TextFault {
     if (code < 0x20) {
       const what = code === 0x0a || code === 0x0d ? "the end of the line" : "a control character";
       const escaped = code === 0x0a || code === 0x0d ? "\\n" : JSON.stringify(text.charAt(at)).slice(1, -1);
-      return new TextFault(at, `saw ${what} within a text, want a closing quote, or ${escaped} in its place`);
+      return new TextFault(
+        at,
+        `found ${what} within a string, expected a closing quote, or ${escaped} in its place`,
+      );
     }
     if (code !== 0x5c) continue;
     const escape = /^\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})/.exec(text.slice(at, at + 6));
     if (escape === null) {
-      return new TextFault(at, `saw "${text.slice(at, at + 2)}", want "\\\\" for a backslash`);
+      return new TextFault(at, `found "${text.slice(at, at + 2)}", expected "\\\\" for a backslash`);
     }
     at += escape[0].length - 1;
   }
-  return new TextFault(open, "saw a text without a closing quote");
+  return new TextFault(open, "found a string without a closing quote");
 }
 
 function endOfWord(text: string, at: number): number | TextFault {
@@ -132,12 +135,12 @@ const WORD = /(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)/y;
 /** What people's files have in places where JSON has nothing of the kind. */
 const CAUSES: readonly { readonly pattern: RegExp; readonly what: string }[] = [
   { pattern: /^(?:```|~~~)/, what: "the fence of a code block, copied with it" },
-  { pattern: /^(?:\/\/|\/\*|#|--)/, what: "a comment, which JSON has none of" },
+  { pattern: /^(?:\/\/|\/\*|#|--)/, what: "a comment, which JSON does not allow" },
   {
     pattern: /^<(?:!doctype|html|\?xml|[a-z]+>)/i,
     what: "HTML or XML, perhaps the error page of a download",
   },
-  { pattern: /^['\u2018\u2019\u201c\u201d\u00ab]/u, what: "a quote that is none of JSON's" },
-  { pattern: /^\ufeff/, what: "a byte order mark within the text, as of two files in one" },
+  { pattern: /^['\u2018\u2019\u201c\u201d\u00ab]/u, what: "a single or typographic quote" },
+  { pattern: /^\ufeff/, what: "a byte order mark within the text, as in concatenated files" },
   { pattern: /^\0/, what: "a zero byte" },
 ];

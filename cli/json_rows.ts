@@ -2,7 +2,7 @@
 // Objects of JSON, one behind the other with any space between them, or as the items of one array.
 
 import { isSpace, jsonFault, seenAt } from "./json_fault.ts";
-import { type Cutter, isBatchFull, MAX_COLUMNS, TextFault } from "./records.ts";
+import { type Cutter, isBatchFull, MAX_COLUMNS, MAX_STRING_BYTES, TextFault } from "./records.ts";
 
 /** An object as it was written and as it was read. */
 export interface JsonObject {
@@ -26,7 +26,7 @@ export function jsonCutter(): Cutter<JsonObject> {
       while (isSpace(text.charCodeAt(at))) at++;
       if (at === text.length) {
         if (isLast && wants !== "anything" && wants !== "object" && wants !== "nothing") {
-          throw new TextFault(at, 'saw the end, want "]": the file is cut off');
+          throw new TextFault(at, 'found the end, expected "]": the file is truncated');
         }
         // A line feed may follow, and belongs to this line end.
         return !isLast && text.endsWith("\r") ? at - 1 : at;
@@ -39,7 +39,7 @@ export function jsonCutter(): Cutter<JsonObject> {
         continue;
       }
       if (seen !== "{" || wants === "comma or end" || wants === "nothing") {
-        throw new TextFault(at, `saw ${seenAt(text, at)}, want ${WANTED[wants]}`);
+        throw new TextFault(at, `found ${seenAt(text, at)}, expected ${WANTED[wants]}`);
       }
       const close = endOfObject(text, at);
       if (close === undefined && !isLast) return end;
@@ -65,11 +65,11 @@ const ROW = 'a row such as {"key": "…", "value": "…"}';
 
 const WANTED: Readonly<Record<Wants, string>> = {
   "anything": `${ROW}; a table is read with --format csv`,
-  "object": `${ROW} or the end; a comma stands only between the items of an array, within [ and ]`,
-  "item": `${ROW}; there is no comma behind the last one`,
+  "object": `${ROW} or the end; a comma is only allowed between the items of an array, within [ and ]`,
+  "item": `${ROW}; there is no comma after the last one`,
   "item or end": `${ROW} or "]"`,
   "comma or end": 'a comma or "]"',
-  "nothing": "nothing behind the array; several arrays are several files",
+  "nothing": "nothing after the array; several arrays are several files",
 };
 
 /** The value of a top-level member exactly as it is written. */
@@ -87,11 +87,28 @@ function parseLazily(source: string, at: number): Readonly<Record<string, unknow
   let count = 0;
   const fault = jsonFault(source, (name, value) => {
     if (++count > MAX_COLUMNS) throw new TextFault(at, `the row has more than ${MAX_COLUMNS} members`);
+    if (name.length > LONG_ROW || (value.startsWith('"') && heapBytesOf(value) > MAX_STRING_BYTES)) {
+      throw new TextFault(at, "a string in the row is too long to be stored");
+    }
     const get = (): unknown => value.startsWith("[") ? [] : value.startsWith("{") ? {} : JSON.parse(value);
     Object.defineProperty(members, JSON.parse(name), { get, enumerable: true, configurable: true });
   });
   if (fault !== undefined) throw new TextFault(at + fault.offset, fault.message);
   return members;
+}
+
+/** The size of a JSON string once it is parsed: one character above U+00FF doubles it. */
+function heapBytesOf(source: string): number {
+  let [length, width] = [0, 1];
+  for (let at = 0; at < source.length; at++, length++) {
+    const code = source.charCodeAt(at);
+    if (code > 0xff) width = 2;
+    else if (code === BACKSLASH && source[++at] === "u") {
+      if (!source.startsWith("00", at + 1)) width = 2;
+      at += 4;
+    }
+  }
+  return length * width;
 }
 
 function parse(source: string, at: number): Readonly<Record<string, unknown>> {

@@ -81,7 +81,7 @@ function readMetadata(url: string, body: Uint8Array): Metadata {
   } catch {
     // Told below, as any other answer that is none of the protocol.
   }
-  throw new InputError(`${url} answers, but not as a KV Connect server`);
+  throw new InputError(`${url} responds, but not as a KV Connect server`);
 }
 
 async function post(

@@ -34,7 +34,7 @@ export async function load(
   print: Print,
 ): Promise<number> {
   if (line.values.txn === true && textOf(line, "ttl") !== undefined) {
-    throw new UsageError("--ttl does not go with --txn");
+    throw new UsageError("--ttl cannot be combined with --txn");
   }
   const isDry = line.values["dry-run"] === true;
   // Before a large file is read for nothing.
@@ -113,7 +113,7 @@ class Load {
     // The dump or export of an empty range is a valid backup.
     if (this.#hints.keepsEmptyRows === true || (this.#maker.isPlain && !isTable)) {
       console.error(`(${source.name} has no rows)`);
-    } else throw new InputError(source.bytes === 0 ? "it is empty, want rows" : "it has no rows");
+    } else throw new InputError(source.bytes === 0 ? "it is empty, expected rows" : "it has no rows");
   }
 
   async preview(print: Print): Promise<0> {

@@ -36,11 +36,11 @@ export function faultOf(
   [key, value]: readonly [key: Uint8Array, value: Uint8Array],
   { keyBytes, entryBytes }: SizeLimits,
 ): string | undefined {
-  if (key.length > keyBytes) return `the key has ${key.length} bytes, want at most ${keyBytes}`;
+  if (key.length > keyBytes) return `the key has ${key.length} bytes, expected at most ${keyBytes}`;
   const size = key.length + value.length;
   return size <= entryBytes
     ? undefined
-    : `the key and its value have ${size} bytes, want at most ${entryBytes}`;
+    : `the key and its value have ${size} bytes, expected at most ${entryBytes}`;
 }
 
 /** Validates rows before they are written. It retains none of them. */
@@ -76,7 +76,7 @@ export class LoadCheck {
     if (earlier === undefined) return;
     if (!this.#allowsDuplicates) {
       throw new InputError(
-        `the key ${shortened(entry[0])} is also that of line ${earlier}, want a key for each row`,
+        `the key ${shortened(entry[0])} duplicates line ${earlier}, expected unique keys`,
         row.place,
       );
     }

@@ -46,12 +46,12 @@ export function hintsOf(line: CommandLine, { origin }: EntryPlan): Omit<FileHint
   const told = textOf(line, "separator");
   const separator = told === "\\t" || told === "tab" ? "\t" : told;
   if (separator !== undefined && (separator.length !== 1 || /["\r\n]/.test(separator))) {
-    throw new UsageError(`--separator is "${told}", want one character, or tab`);
+    throw new UsageError(`--separator is "${told}", expected one character, or tab`);
   }
   const isHeadless = line.values["no-header"] === true;
   const headerLine = numberOf(line, "header-line");
   if (isHeadless && headerLine !== undefined) {
-    throw new UsageError("--header-line does not go with --no-header");
+    throw new UsageError("--header-line cannot be combined with --no-header");
   }
   return {
     format: format === undefined ? undefined : FORMATS[format],
@@ -67,7 +67,7 @@ export function hintsOf(line: CommandLine, { origin }: EntryPlan): Omit<FileHint
 function formatOf(line: CommandLine): string | undefined {
   const format = textOf(line, "format")?.toLowerCase();
   if (format === undefined || Object.hasOwn(FORMATS, format)) return format;
-  throw new UsageError(`--format is "${format}", want ${Object.keys(FORMATS).join(", ")}`);
+  throw new UsageError(`--format is "${format}", expected ${Object.keys(FORMATS).join(", ")}`);
 }
 
 const FORMATS: Readonly<Record<string, FileFormat | undefined>> = {

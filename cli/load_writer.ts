@@ -68,6 +68,6 @@ export class LoadWriter {
     }
     const rows = this.#skippedRows + this.written + this.expired;
     return `${this.written} rows are written, up to line ${this.#writtenTo.line}; ` +
-      `to write the others, load it again with --skip-rows ${rows}`;
+      `resume with --skip-rows ${rows}`;
   }
 }

@@ -134,13 +134,13 @@ async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
     const { versions } = await client.keyHistory(primary);
     const end = versions.find(({ startTs }) => startTs === lock.lockVersion);
     if (end?.commitTs !== undefined) {
-      const says = `committed at ${end.commitTs}: the next one who needs the key takes the lock away`;
+      const says = `committed at ${end.commitTs}: the next reader or writer resolves the lock`;
       return { state: "committed", says };
     }
     if (end !== undefined) {
       return {
         state: "rolled back",
-        says: "rolled back: the next one who needs the key takes the lock away",
+        says: "rolled back: the next reader or writer resolves the lock",
       };
     }
   }
@@ -154,8 +154,7 @@ async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
     }
     : {
       state: "left behind",
-      says:
-        "left behind: its program gave no sign of life in time; the next one who needs the key settles it",
+      says: "left behind: its TTL has expired; the next reader or writer resolves it",
     };
 }
 

@@ -36,7 +36,7 @@ export function numberOf(line: CommandLine, name: OptionName): number | undefine
   if (text === undefined) return undefined;
   const value = Number(text);
   if (text.trim() === "" || !Number.isFinite(value) || value < 0) {
-    throw new UsageError(`--${name} is "${text}", want a number that is not negative`);
+    throw new UsageError(`--${name} is "${text}", expected a non-negative number`);
   }
   return value;
 }
@@ -46,7 +46,7 @@ export function pdAddressesOf(line: CommandLine): string[] {
   const { endpoints } = targetOf(line);
   if (endpoints === "") {
     throw new UsageError(
-      "no PD address: give --pd HOST:PORT, or set TIKV_PD_ADDRS; that of a playground is 127.0.0.1:2379",
+      "no PD address: give --pd HOST:PORT, or set TIKV_PD_ADDRS; a playground listens on 127.0.0.1:2379",
     );
   }
   return endpoints.split(",").map((address) => address.trim()).filter((address) => address !== "");
@@ -57,7 +57,7 @@ function targetOf(line: CommandLine): TikvUrl {
   const text = textOf(line, "pd") ?? process.env["TIKV_PD_ADDRS"] ?? "";
   const [, name, file] = /[?&](ca|cert|key)=([^&]*)/.exec(text) ?? [];
   if (name !== undefined) {
-    throw new UsageError(`the address of PD has "${name}" in it: say --tls-${name} ${file}`);
+    throw new UsageError(`the address of PD has "${name}" in it: pass --tls-${name} ${file}`);
   }
   return splitTikvUrl(text);
 }
@@ -92,7 +92,7 @@ function addressPair(text: string): [advertised: string, dialled: string] {
   const at = text.indexOf("=");
   if (at > 0 && at < text.length - 1) return [text.slice(0, at), text.slice(at + 1)];
   throw new UsageError(
-    `--address-map is "${text}", want ADVERTISED=DIALLED, such as tikv-0:20160=127.0.0.1:20160`,
+    `--address-map is "${text}", expected ADVERTISED=DIALLED, such as tikv-0:20160=127.0.0.1:20160`,
   );
 }
 
@@ -110,7 +110,7 @@ function apiVersionOf(line: CommandLine): ApiVersion | undefined {
     case "v2":
       return 2;
     default:
-      throw new UsageError(`--api-version is "${text}", want v1, v1ttl or v2`);
+      throw new UsageError(`--api-version is "${text}", expected v1, v1ttl or v2`);
   }
 }
 

@@ -26,7 +26,7 @@ export async function otherKindIn(
     try {
       const reader = isTxn ? client.raw : await client.snapshot();
       for await (const _ of reader.scanKeys(range, { limit: 1 })) {
-        return isTxn ? "raw data is there: leave --txn out" : "transactions have written there: say --txn";
+        return isTxn ? "the range has raw data: omit --txn" : "the range has transactional data: pass --txn";
       }
     } finally {
       await client.close();

@@ -93,6 +93,6 @@ function encodingOf(
 ): Encoding | undefined {
   if (value === undefined) return undefined;
   const found = ENCODINGS.find((encoding) => encoding === value);
-  if (found === undefined) throw new UsageError(`--${name} is "${value}", want ${ENCODINGS.join(", ")}`);
+  if (found === undefined) throw new UsageError(`--${name} is "${value}", expected ${ENCODINGS.join(", ")}`);
   return found;
 }

@@ -24,10 +24,10 @@ function whole(
 ): number | undefined {
   const text = values[name];
   if (text === undefined) return undefined;
-  if (!/^\d+$/.test(text)) throw new UsageError(`--${name} is "${text}", wanted a whole number`);
+  if (!/^\d+$/.test(text)) throw new UsageError(`--${name} is "${text}", expected a whole number`);
   const value = Number(text);
   if (name.endsWith("-port") && value > 65_535) {
-    throw new UsageError(`--${name} is ${value}, wanted 0 to 65535`);
+    throw new UsageError(`--${name} is ${value}, expected 0 to 65535`);
   }
   return value;
 }
@@ -36,7 +36,7 @@ function clusterIdOf({ "cluster-id": text }: Values): bigint | undefined {
   if (text === undefined) return undefined;
   const id = /^\d+$/.test(text) ? BigInt(text) : 0n;
   if (id > 0n && id < 2n ** 64n) return id;
-  throw new UsageError(`--cluster-id is "${text}", wanted a whole number from 1 to 2^64 - 1`);
+  throw new UsageError(`--cluster-id is "${text}", expected a whole number from 1 to 2^64 - 1`);
 }
 
 function oneOf<T extends string>(
@@ -47,7 +47,9 @@ function oneOf<T extends string>(
   if (value === undefined) return undefined;
   const found = allowed.find((one) => one === value);
   if (found !== undefined) return found;
-  throw new UsageError(`--${name} is "${value}", wanted ${allowed.join(", ")}${suggestion(value, allowed)}`);
+  throw new UsageError(
+    `--${name} is "${value}", expected ${allowed.join(", ")}${suggestion(value, allowed)}`,
+  );
 }
 
 async function read(name: string, path: string): Promise<string> {
@@ -74,7 +76,7 @@ async function tlsOf(values: Values): Promise<PlaygroundTls | undefined> {
 async function optionsOf(values: Values): Promise<PlaygroundOptions> {
   const members = whole(values, "pd-members");
   if (members !== undefined && members !== 1 && members !== 3) {
-    throw new UsageError(`--pd-members is ${members}, wanted 1 or 3`);
+    throw new UsageError(`--pd-members is ${members}, expected 1 or 3`);
   }
   return {
     stores: whole(values, "stores"),
@@ -92,7 +94,7 @@ async function optionsOf(values: Values): Promise<PlaygroundOptions> {
     seed: whole(values, "seed"),
     crashAction: "restart",
     onCrash: ({ storeId, method, reason }) =>
-      console.error(`store-${storeId} ended as TiKV does, and started again: ${method}: ${reason}`),
+      console.error(`store-${storeId} crashed as TiKV would, and restarted: ${method}: ${reason}`),
     ports: {
       pdPort: whole(values, "pd-port") ?? DEFAULT_PD_PORT,
       storePort: whole(values, "store-port"),

@@ -39,7 +39,7 @@ export function refusalOf({ host, port }: HostPort): Promise<string | undefined>
       socket.destroy();
       resolve(answer);
     };
-    const timer = setTimeout(() => end(`no answer in ${LIMIT_MS} ms`), LIMIT_MS);
+    const timer = setTimeout(() => end(`no response in ${LIMIT_MS} ms`), LIMIT_MS);
     socket.once("connect", () => end(undefined));
     socket.once("error", (error: Error & { code?: string }) => end(error.code ?? error.message));
   });

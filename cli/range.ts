@@ -12,7 +12,7 @@ export function rangeOf(line: CommandLine): RangeInput | undefined {
   const end = textOf(line, "end");
   if (prefix !== undefined) {
     if (start !== undefined || end !== undefined) {
-      throw new UsageError("--prefix does not go with --start and --end");
+      throw new UsageError("--prefix cannot be combined with --start and --end");
     }
     return { prefix: parseBytes(prefix, line.keys) };
   }

@@ -42,6 +42,9 @@ export function isBatchFull(records: readonly unknown[], characters: number): bo
 /** Most cells of a table row, and most top-level members of a JSON row. */
 export const MAX_COLUMNS = 100_000;
 
+/** Most bytes of one cell or string: the largest entry, 8 MiB, with every byte written as `\xNN`. */
+export const MAX_STRING_BYTES = 34_000_000;
+
 /** The records of a text that begins at `start`, in batches of bounded size. A batch may be empty. */
 export async function* recordsOf<T>(
   pieces: AsyncIterable<string>,

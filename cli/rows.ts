@@ -145,7 +145,7 @@ class ObjectRow implements FileRow {
     if (found !== undefined) return found;
     const seen = sourceOfMember(this.#object, `${column}Encoding`).slice(0, 40);
     throw new InputError(
-      `saw ${seen} as "${column}Encoding", want one of ${ENCODINGS.join(", ")}`,
+      `found ${seen} as "${column}Encoding", expected one of ${ENCODINGS.join(", ")}`,
       this.place,
     );
   }
@@ -183,14 +183,14 @@ function unfit(
 ): string {
   const kind = value === null ? "null" : Array.isArray(value) ? "an array" : `${ARTICLES[typeof value]}`;
   const seen = value === null || source.length > 40 ? kind : `${kind}, ${source}`;
-  if (use === "key") return `"${column}" is ${seen}, want a text or a whole number`;
-  const whole = "to store whole rows as JSON, say --key-column and leave --value-column out";
-  return `"${column}" is ${seen}, want a text, as in "${column}": "…"; ${whole}`;
+  if (use === "key") return `"${column}" is ${seen}, expected a string or an integer`;
+  const whole = "to store whole rows as JSON, pass --key-column and omit --value-column";
+  return `"${column}" is ${seen}, expected a string, as in "${column}": "…"; ${whole}`;
 }
 
 const ARTICLES: Readonly<Record<string, string>> = {
   number: "a number",
-  boolean: "a truth value",
+  boolean: "a boolean",
   object: "an object",
 };
 
@@ -222,7 +222,7 @@ class Table {
     if (index === undefined) {
       index = columnOf(this.#names, column) ?? -1;
       if (this.#names.indexOf(this.#names[index] ?? "", index + 1) >= 0) {
-        throw new InputError(`two columns are called "${column}", want one`);
+        throw new InputError(`two columns are called "${column}", expected one`);
       }
       this.#indexes.set(column, index);
     }
@@ -237,13 +237,16 @@ class Table {
       return cells.slice(0, length);
     }
     const fence = cells[0]?.startsWith("```") === true ? ": it is the fence of a code block" : "";
-    const advice = cells.length > length ? "; a text with a separator in it needs quotes" : "";
-    throw new InputError(`saw ${cells.length} cells${fence}, want ${length} as the columns${advice}`, place);
+    const advice = cells.length > length ? "; a string with a separator in it needs quotes" : "";
+    throw new InputError(
+      `found ${cells.length} cells${fence}, expected ${length} as the columns${advice}`,
+      place,
+    );
   }
 
   whole(cells: readonly string[]): string {
     if (this.#shownNames.length !== this.#distinctNames) {
-      throw new InputError("two columns have one name, want names that differ, or a --value-column");
+      throw new InputError("duplicate column names: rename one, or pass --value-column");
     }
     return `{${cells.map((cell, at) => `${this.#shownNames[at]}${JSON.stringify(cell)}`).join(",")}}`;
   }

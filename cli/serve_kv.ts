@@ -15,11 +15,11 @@ export function serveKvCommand(line: CommandLine): ClientWork {
   const accessToken = process.env["DENO_KV_ACCESS_TOKEN"];
   if (accessToken === undefined) {
     throw new UsageError(
-      "serve-kv needs DENO_KV_ACCESS_TOKEN in its environment: clients have to know the same",
+      "serve-kv needs DENO_KV_ACCESS_TOKEN in its environment: clients authenticate with it",
     );
   }
   if (!isAccessToken(accessToken)) {
-    throw new UsageError(`DENO_KV_ACCESS_TOKEN is no token: expected ${TOKEN_FORM}`);
+    throw new UsageError(`DENO_KV_ACCESS_TOKEN is invalid: expected ${TOKEN_FORM}`);
   }
   const port = numberOf(line, "port");
   const { host, prefix } = line.values;

@@ -34,7 +34,7 @@ export interface DataStore {
 export function storeOf(client: Client, line: CommandLine): DataStore {
   const columnFamily = textOf(line, "cf");
   if (line.values.txn !== true) {
-    if (textOf(line, "ts") !== undefined) throw new UsageError("--ts goes with --txn only");
+    if (textOf(line, "ts") !== undefined) throw new UsageError("--ts requires --txn");
     const raw = rawOf(client, line);
     return {
       get: (key) => raw.get(key),
@@ -47,13 +47,13 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
       scanKeys: (range, choice) => Promise.resolve(raw.scanKeys(range, choice)),
     };
   }
-  if (columnFamily !== undefined) throw new UsageError("--cf does not go with --txn");
+  if (columnFamily !== undefined) throw new UsageError("--cf cannot be combined with --txn");
   const ts = timestampOf(line);
   return {
     get: async (key) => await (await client.snapshot({ ts })).get(key),
     batchGet: async (keys) => await (await client.snapshot({ ts })).batchGet(keys),
     async batchPut(entries, { ttlSeconds }): Promise<void> {
-      if (ttlSeconds !== undefined) throw new UsageError("--ttl does not go with --txn");
+      if (ttlSeconds !== undefined) throw new UsageError("--ttl cannot be combined with --txn");
       await client.transaction((txn) => {
         for (const [key, value] of entries) txn.put(key, value);
       });

@@ -59,7 +59,7 @@ export function tableFormOf(start: string, isWhole: boolean, hints: TableHints):
   const wanted = columns.map(quoted).join(" and ");
   if (header === undefined) {
     throw new InputError(
-      `saw the columns ${listed(names)}, want ${wanted}: say which are yours with --key-column and ` +
+      `found the columns ${listed(names)}, expected ${wanted}: select columns with --key-column and ` +
         "--value-column, or --no-header if the first line is data",
       { line: first?.line ?? 1, column: 1 },
     );
@@ -159,7 +159,9 @@ function headless(tried: readonly Tried[], { columns }: TableHints): CsvForm & P
   const count = only.rows[0]?.cells.length ?? 0;
   if (!columns.every((name) => /^[1-9]\d*$/.test(name) && Number(name) <= count)) {
     throw new InputError(
-      `saw ${count} columns, want column ${columns.join(" and ")}: without a header they are called 1, 2, 3`,
+      `found ${count} columns, expected column ${
+        columns.join(" and ")
+      }: without a header they are called 1, 2, 3`,
       place,
     );
   }

@@ -91,7 +91,7 @@ test("tikv copy makes another cluster equal, follows it, and goes on after a sto
     interrupt();
     const stopped = await following;
     assert.equal(stopped.code, 130, stopped.err);
-    assert.match(stopped.err, /the same command goes on/);
+    assert.match(stopped.err, /rerun the command to resume/);
     assert.match(await readFile(state, "utf8"), /"cursor":"1-/);
 
     // Stopped before it hears of anything, it still knows from where on history is needed.
@@ -100,14 +100,14 @@ test("tikv copy makes another cluster equal, follows it, and goes on after a sto
     const short = tikv(...copy);
     await until(async () => (await client.pd.gc.state()).barriers.length === 2, "the reader", 30_000);
     interrupt();
-    assert.match((await short).err, /the same command goes on, within 1 h/);
+    assert.match((await short).err, /rerun the command to resume within 1 h/);
     cluster.troubleFeeds({});
 
     await put(client, { "a/6": "1" });
     assert.equal((await tikv(...copy, "--once", "--json", "--keep", "0s")).code, 0);
     assert.deepEqual(await contentOf(copied), await contentOf(client));
     const wrong = await tikv("--pd", cluster.pdAddresses.join(), "copy", ...to.with(3, "b/"));
-    assert.match(wrong.err, /is about a copy of/);
+    assert.match(wrong.err, /belongs to a copy of/);
 
     await put(client, { "a/7": "1" });
     const isCollected = async (): Promise<boolean> =>
@@ -115,7 +115,7 @@ test("tikv copy makes another cluster equal, follows it, and goes on after a sto
     await until(isCollected, "garbage collection", 30_000);
     const late = await tikv(...copy, "--once");
     assert.notEqual(late.code, 0);
-    assert.match(late.err, /begin anew with --replace/);
+    assert.match(late.err, /start over with --replace/);
   } finally {
     await rm(folder, { recursive: true, force: true });
   }
@@ -168,7 +168,7 @@ test("tikv copy knows keyspaces apart, and never takes one for its own copy", as
     assert.deepEqual(await contentOf(two), ["a/1=1", "a/2=1"]);
     const other = await tikv(...copy, `tikv://${pd}?keyspaceName=three`, ...state);
     assert.equal(other.code, 2, other.out);
-    assert.match(other.err, /is about a copy of/);
+    assert.match(other.err, /belongs to a copy of/);
   } finally {
     await rm(folder, { recursive: true, force: true });
   }

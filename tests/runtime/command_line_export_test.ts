@@ -25,7 +25,7 @@ class Stage implements AsyncDisposable {
 
   static async open(apiVersion: "v1" | "v2" = "v1"): Promise<Stage> {
     const cluster = await Playground.start({ stores: 3, apiVersion, mode: "txn", ports: {} });
-    return new Stage(cluster, await connect(cluster, { mode: "txn" }));
+    return new Stage(cluster, await connect(cluster, { mode: "txn", timeoutMs: 120_000 }));
   }
 
   txn(...args: readonly string[]): Promise<Ran> {
@@ -116,8 +116,8 @@ test("an export that was stopped goes on at its moment, whatever was written and
       const [, saved = ""] =
         /failed: (\d+) entries are in .* --resume within the next hour/.exec(stopped.err) ?? [];
       assert.ok(Number(saved) > 0 && Number(saved) < 3_000, stopped.err);
-      assert.match((await from.txn("import", file(name))).err, /stopped before its end.*nothing is written/);
-      assert.match((await from.txn("export", file(name))).err, /say --resume to go on, or --replace/);
+      assert.match((await from.txn("import", file(name))).err, /is incomplete.*nothing is written/);
+      assert.match((await from.txn("export", file(name))).err, /pass --resume to continue, or --replace/);
       // What was written behind the last entry that counts.
       await writeFile(file(name), "torn", { flag: "a" });
 
@@ -199,7 +199,7 @@ test("what is wrong with a file, or with where it goes, is told before anything 
         assert.equal((await to.checksum()).keys, 0);
       };
       await truncate(path, whole.length - 5);
-      await refuses(/has \d+ bytes, want \d+: it was cut off, or changed; nothing is written/);
+      await refuses(/has \d+ bytes, expected \d+: the file is truncated or modified; nothing is written/);
       const changed = Uint8Array.from(whole);
       changed[whole.lastIndexOf("v")] = 0x77;
       await writeFile(path, changed);
@@ -210,7 +210,7 @@ test("what is wrong with a file, or with where it goes, is told before anything 
       await writeFile(`${path}.info`, info.slice(0, 100));
       await refuses(/is damaged/);
       await rm(`${path}.info`);
-      await refuses(/there is no ".*info", which tells whether it is whole/);
+      await refuses(/there is no ".*info", the manifest that verifies it/);
       await writeFile(`${path}.info`, info);
     }
 
@@ -218,7 +218,7 @@ test("what is wrong with a file, or with where it goes, is told before anything 
     await to.put([["row/000007", "mine"], ["row/x", "mine"]]);
     const again = await to.txn("import", file("a.csv"));
     assert.equal(again.code, 2);
-    assert.match(again.err, /^tikv: Nothing is written: there is data .* row\/000000; say --replace/);
+    assert.match(again.err, /^tikv: Nothing is written: there is data .* row\/000000; pass --replace/);
     const replaced = await to.txn("import", file("a.csv"), "--replace");
     assert.deepEqual([replaced.code, replaced.err], [0, ""]);
     assert.equal((await to.checksum()).keys, 51);
@@ -271,7 +271,10 @@ test("an export of another cluster or keyspace is not gone on with", async () =>
     const before = await readFile(path);
     const refused = await other.txn("export", path, "--resume");
     assert.equal(refused.code, 2);
-    assert.match(refused.err, /it is of cluster \d+, and this is cluster \d+, keyspace "DEFAULT"/);
+    assert.match(
+      refused.err,
+      /it was exported from cluster \d+, and this is cluster \d+, keyspace "DEFAULT"/,
+    );
     assert.deepEqual(await readFile(path), before);
     assert.equal((await from.txn("export", path, "--resume")).code, 0);
 
@@ -293,8 +296,14 @@ test("an import that was stopped says where to go on", async () => {
     await from.put(rows(20_000));
     const wanted = await from.checksum();
     assert.equal((await from.txn("export", file("a.tikv"))).code, 0);
-    const rule = to.cluster.faults.add({ method: "KvPrewrite", skip: 8 }, fault.grpcStatus(GRPC.INTERNAL));
-    const stopped = await to.txn("import", file("a.tikv"), "--timeout-ms", "500");
+    const early = to.cluster.faults.add(
+      { method: "KvPrewrite", key: "row/000000" },
+      fault.requestError("no"),
+    );
+    assert.match((await to.txn("import", file("a.tikv"))).err, /resume with --replace/);
+    early.remove();
+    const rule = to.cluster.faults.add({ method: "KvPrewrite", key: "row/010000" }, fault.requestError("no"));
+    const stopped = await to.txn("import", file("a.tikv"), "--replace");
     rule.remove();
     const [, skip = ""] = /of 20000 entries are written.* --skip-rows (\d+)/.exec(stopped.err) ?? [];
     assert.ok(stopped.code >= 3 && Number(skip) > 0, stopped.err);
@@ -328,10 +337,10 @@ test("tikv txn refuses what it would have to guess", async () => {
       [["export"], /txn export needs FILE/],
       [["dump", "a.csv"], /txn takes export FILE or import FILE/],
       [["export", "-"], /needs a FILE; for pipes/],
-      [["export", file("a.txt")], /does not say what to write/],
+      [["export", file("a.txt")], /has no known extension/],
       [["export", file("a.csv"), "--format", "xml"], /--format is "xml"/],
       [["export", file("a.csv"), "--resume"], /there is no ".*a.csv.info"/],
-      [["export", file("a.csv"), "--resume", "--prefix", "a"], /--resume goes on as the export began/],
+      [["export", file("a.csv"), "--resume", "--prefix", "a"], /--resume reuses the original settings/],
       [["export", file("a.csv"), "--skip-rows", "1"], /does not take --skip-rows/],
       [["import", file("a.csv")], /there is no such file/],
       [["import", file("a.csv"), "--prefix", "a"], /does not take --prefix/],

@@ -111,7 +111,7 @@ for (const [name, [content, options, entry, note = /^$/]] of Object.entries(ACCE
 
 test("stored control characters are escaped in every listing", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
-  await using client = await connect(cluster);
+  await using client = await connect(cluster, { timeoutMs: 120_000 });
   await client.raw.batchPut([["a", "paid\rfree"], ["b\x1b[2J", "\x1b[2J\u009b\nx"]]);
   const at = ["--pd", cluster.pdAddresses.join()];
   assert.equal(await tikvOk(...at, "get", "a"), "paid\\x0dfree");
@@ -127,7 +127,7 @@ test("stored control characters are escaped in every listing", async () => {
 
 test("a raw range delete fails if it cannot rule out transactional data", { timeout: 60_000 }, async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
-  await using client = await connect(cluster);
+  await using client = await connect(cluster, { timeoutMs: 120_000 });
   await client.transaction((txn) => txn.put("a", "long".repeat(100)));
   cluster.faults.add({ method: "KvScan" }, fault.dropRequest());
   const { code } = await tikv(

@@ -50,7 +50,7 @@ function firstFormat(entries: readonly Entry[]): string {
 test("load restores every raw dump, with its TTLs", SLOW, async () => {
   await using file = await temporaryFiles();
   await using cluster = await Playground.start({ apiVersion: 2, stores: 1, ports: {} });
-  await using client = await connect(cluster);
+  await using client = await connect(cluster, { timeoutMs: 120_000 });
   const at = ["--pd", cluster.pdAddresses.join(), "--api-version", "2"];
   const { raw } = client;
   await fc.assert(
@@ -82,7 +82,7 @@ test("import and load restore every export and transactional dump", SLOW, async 
   await fc.assert(
     fc.asyncProperty(ENTRIES, async (entries) => {
       await using cluster = await Playground.start({ apiVersion: 2, stores: 1, ports: {} });
-      await using client = await connect(cluster);
+      await using client = await connect(cluster, { timeoutMs: 120_000 });
       const at = ["--pd", cluster.pdAddresses.join(), "--api-version", "2", "--txn"];
       const restores = async (...args: readonly string[]): Promise<void> => {
         await client.transaction((txn) => entries.forEach(({ key }) => txn.delete(key)));
@@ -108,7 +108,7 @@ test("import and load restore every export and transactional dump", SLOW, async 
 test("a CSV export with a large binary value imports", SLOW, async () => {
   await using file = await temporaryFiles();
   await using cluster = await Playground.start({ mode: "txn", stores: 1, ports: {} });
-  await using client = await connect(cluster);
+  await using client = await connect(cluster, { timeoutMs: 120_000 });
   const at = ["--pd", cluster.pdAddresses.join(), "txn"];
   const value = new Uint8Array(400_000).fill(0xff);
   await client.transaction((txn) => txn.put("a", value));

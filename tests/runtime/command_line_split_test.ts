@@ -61,7 +61,10 @@ test("tikv split does not cut transactions at raw keys, which would make them un
   await withCluster("txn", async (client, run) => {
     await client.transaction((txn) => txn.put("a", "1"));
     const { code, err } = await run("split", "m");
-    assert.deepEqual([code, err], [2, "tikv: Nothing is split: transactions have written there: say --txn"]);
+    assert.deepEqual([code, err], [
+      2,
+      "tikv: Nothing is split: the range has transactional data: pass --txn",
+    ]);
     assert.deepEqual(await bordersOf(client), [""]);
   });
 });

@@ -58,7 +58,7 @@ test("tikv trace refuses what get refuses", async () => {
   const pd = cluster.pdAddresses.join(",");
   const { code, out, err } = await tikv("--pd", pd, "--ts", "1", "trace", "get", "a");
   assert.deepEqual([code, out], [2, ""]);
-  assert.match(err, /--ts goes with --txn only/);
+  assert.match(err, /--ts requires --txn/);
 });
 
 test("tikv trace reads only, and says so", async () => {

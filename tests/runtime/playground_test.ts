@@ -176,7 +176,7 @@ test("the command says which request has ended a store, and starts the store aga
   });
   await transport.close();
   assert.deepEqual(await asked, ["failed", 'answered ""']);
-  assert.match(stderr, /^store-1 ended as TiKV does, and started again: UnsafeDestroyRange: .*get_end_key/);
+  assert.match(stderr, /^store-1 crashed as TiKV would, and restarted: UnsafeDestroyRange: .*get_end_key/);
 });
 
 test("the command refuses a port in use with exit code 1, and mistakes with exit code 2", async () => {

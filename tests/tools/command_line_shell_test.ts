@@ -77,7 +77,7 @@ for (const runtime of RUNTIMES) {
     assert.equal(out, "1 rows loaded\n2\n737 rows loaded\n");
     assert.match(
       err,
-      /line 12001, column 1: "key" is a number, 5\.5, want .*; 11264 rows are written, up to line 11264;/,
+      /line 12001, column 1: "key" is a number, 5\.5, expected .*; 11264 rows are written, up to line 11264;/,
     );
     const found = await stored(client);
     assert.deepEqual([Object.keys(found).length, found["1"], found["last"]], [12_002, "Pêche", "v"]);

@@ -56,7 +56,7 @@ test("the demo takes every line of a text, and of a folder what is text", async 
 test("the demo says what is wrong with a file that was named, and where", async () => {
   await withFolder(async (folder) => {
     const cases: readonly (readonly [name: string, content: string | Uint8Array, says: RegExp])[] = [
-      ["a.jsonl", '{"a":1}\n{"a":1,}\n', /a\.jsonl", line 2, column 8: saw "}" behind a trailing comma/],
+      ["a.jsonl", '{"a":1}\n{"a":1,}\n', /a\.jsonl", line 2, column 8: found "}" after a trailing comma/],
       ["a.csv", 'a,b\n1,"x\n', /a\.csv", line 2, column 3: this quote is never closed/],
       ["a.bin", Uint8Array.of(0x89, 0x50, 0, 0, 0xff), /a\.bin": it is neither text nor a table/],
       ["a.txt", "", /it has no line of text/],

@@ -57,17 +57,17 @@ test("doctor tells an address that is not PD's by what answers there", async () 
   const [pd = ""] = cluster.pdAddresses;
   const store = cluster.stores()[0]?.address ?? "";
   const given = ["PD as given"];
-  assertAdvice(await diagnose(store), given, /^this is no PD, but perhaps a store .* port 2379 unless/);
-  assertAdvice(await diagnose(`${pd},${store}`), given, /^this is no PD, but perhaps a store/);
+  assertAdvice(await diagnose(store), given, /^this is not PD, but perhaps a store .* port 2379 by default/);
+  assertAdvice(await diagnose(`${pd},${store}`), given, /^this is not PD, but perhaps a store/);
   await withServer(createWebServer((_, response) => response.end("hello")), async (address) => {
-    assertAdvice(await diagnose(address), given, /^another program listens there: .* port 2379 unless/);
+    assertAdvice(await diagnose(address), given, /^another program listens there: .* port 2379 by default/);
   });
   for (const server of [createServer(() => {}), createServer((socket) => socket.destroy())]) {
     await withServer(server, async (address) => {
       assertAdvice(
         await diagnose(address),
         given,
-        /^somebody takes connections there, but does not answer/,
+        /^the port accepts connections but does not respond/,
       );
     });
   }
@@ -103,7 +103,7 @@ test("doctor with --txn reads as transactions do, and knows a cluster that has r
   assertAdvice(
     await diagnose(pd, "--txn"),
     ["read (API version 1, transactions)"],
-    /^regions were cut for raw data, which transactions cannot read: leave --txn out/,
+    /^regions were split at raw keys, which transactions cannot read: omit --txn/,
   );
 });
 
@@ -116,12 +116,12 @@ test("doctor looks at where --address-map leads", async () => {
   assertAdvice(
     await diagnose(pd, ...map(`${first}=${pd}`, `${second}=${pd}`)),
     read,
-    /^what is dialled for a store is none: look at --address-map/,
+    /^the dialled address is not a store: look at --address-map/,
   );
   assertAdvice(
     await diagnose(pd, ...map(`${first}=${second}`, `${second}=${first}`)),
     read,
-    /^stores say that they are others: does --address-map lead/,
+    /^store IDs do not match: does --address-map lead/,
   );
 });
 
@@ -175,11 +175,11 @@ test("doctor tells the ways apart in which TLS goes wrong", async () => {
       cluster,
     ) => cluster.pdAddresses[0]);
     assert.equal((await diagnose(tls, ...trust)).code, 0);
-    assertAdvice(await diagnose(tls), given, /^the servers use TLS: say --tls-ca/);
+    assertAdvice(await diagnose(tls), given, /^the servers use TLS: pass --tls-ca/);
     assertAdvice(
       await diagnose(noTls, ...trust),
       given,
-      /^there is no TLS on this port: leave --tls-ca/,
+      /^there is no TLS on this port: omit --tls-ca/,
     );
     assertAdvice(
       await diagnose(tls, "--tls-ca", await file("other.pem", foreign.cert)),
@@ -190,12 +190,12 @@ test("doctor tells the ways apart in which TLS goes wrong", async () => {
     assertAdvice(
       await diagnose(mutual, ...trust),
       given,
-      /^the servers want a certificate of their clients/,
+      /^the servers require a client certificate/,
     );
     assertAdvice(
       await diagnose(mutual, ...trust, ...strange),
       given,
-      /^the servers may not take the certificate of --tls-cert/,
+      /^the servers may have rejected the certificate of --tls-cert/,
     );
   } finally {
     await rm(folder, { recursive: true, force: true });

@@ -72,7 +72,7 @@ test("textOf() reads a code page only when it is told which", async () => {
   assert.equal(await read(windows, "windows-1252"), "pêche € 5");
   await assert.rejects(read(windows), {
     name: "InputError",
-    message: /^the bytes 0xea 0x63 are no UTF-8, want UTF-8 or UTF-16; .* --encoding windows-1252/,
+    message: /^the bytes 0xea 0x63 are not valid UTF-8, expected UTF-8 or UTF-16; .* --encoding windows-1252/,
   });
   const korean = Uint8Array.of(0xb2, 0xd4, 0x20, 0xb0, 0xb4);
   assert.equal(await read(korean, "euc-kr"), "꾈 객");
@@ -81,7 +81,7 @@ test("textOf() reads a code page only when it is told which", async () => {
 test("textOf() names what is no text at all", async () => {
   await assert.rejects(read(Uint8Array.of(0x50, 0x4b, 3, 4, 20, 0)), /a ZIP archive or an Excel workbook/);
   const cutOff = gzipSync(new TextEncoder().encode(TEXT)).subarray(0, 40);
-  await assert.rejects(read(cutOff), /its gzip data is damaged or cut off/);
+  await assert.rejects(read(cutOff), /its gzip data is corrupt or truncated/);
 });
 
 async function rows(text: string, form: Partial<CsvForm> = {}): Promise<(readonly string[])[]> {
@@ -103,9 +103,9 @@ test("csvCutter() reads quotes, quotes in quotes, line ends in quotes, and any l
 test("csvCutter() names line and column of what could be read in two ways", async () => {
   const cases: readonly (readonly [text: string, place: string, says: RegExp])[] = [
     ['a,b\n1,"x\n2,3\n', "2:3", /^this quote is never closed/],
-    ['a,b\n1,"x"y\n', "2:6", /^saw "y" behind the closing quote; want a separator/],
-    ['a,b\n1,"x\n2,"y"\n', "3:4", /^saw "y" behind the closing quote of a text that began 1 lines above/],
-    ['a,b\r\n1,5" pipe\r\n', "2:4", /^saw a quote within a text/],
+    ['a,b\n1,"x"y\n', "2:6", /^found "y" after the closing quote; expected a separator/],
+    ['a,b\n1,"x\n2,"y"\n', "3:4", /^found "y" after the closing quote of a string that began 1 lines above/],
+    ['a,b\r\n1,5" pipe\r\n', "2:4", /^found a quote within a string/],
   ];
   for (const [text, place, says] of cases) {
     const error = await rows(text).then(() => undefined, (cause: InputError) => cause);
@@ -132,21 +132,21 @@ test("jsonCutter() names line, column and cause", async () => {
     [
       `${good},\n${good}`,
       "1:24",
-      /^saw ",", want a row .*; a comma stands only between the items of an array/,
+      /^found ",", expected a row .*; a comma is only allowed between the items of an array/,
     ],
-    [`[${good},\n]`, "2:1", /^saw "]", want a row .*; there is no comma behind the last one/],
-    [`[${good}\n`, "2:1", /^saw the end, want "]": the file is cut off/],
-    [`${good}\n{"key":"a","value":"b",}`, "2:24", /^saw "}" behind a trailing comma/],
-    [`${good}\n{"key":"a","value":"b"\n${good}`, "3:1", /^saw "{", want a comma or "}"/],
-    [`${good}\n{"key":"a\n","value":"b"}`, "2:10", /^saw the end of the line within a text/],
-    [`// ${good}`, "1:1", /^saw a comment/],
-    [`\`\`\`json\n${good}\n\`\`\``, "1:1", /^saw the fence of a code block/],
-    ["<!DOCTYPE html><html>", "1:1", /^saw HTML or XML/],
-    ["key,value\na,b", "1:1", /^saw "key", want a row .*; a table is read with --format csv/],
-    ['{"key":\u00a0"a"}', "1:8", /^saw the character U\+00A0, want a value/],
-    ["{'key':'a'}", "1:2", /^saw a quote that is none of JSON's, want a name in double quotes/],
-    ['{"key":"a","value":NaN}', "1:20", /^saw "NaN", want a value/],
-    ['{"key":"C:\\temp","value":"\\d"}', "1:27", /^saw "\\d", want "\\\\" for a backslash/],
+    [`[${good},\n]`, "2:1", /^found "]", expected a row .*; there is no comma after the last one/],
+    [`[${good}\n`, "2:1", /^found the end, expected "]": the file is truncated/],
+    [`${good}\n{"key":"a","value":"b",}`, "2:24", /^found "}" after a trailing comma/],
+    [`${good}\n{"key":"a","value":"b"\n${good}`, "3:1", /^found "{", expected a comma or "}"/],
+    [`${good}\n{"key":"a\n","value":"b"}`, "2:10", /^found the end of the line within a string/],
+    [`// ${good}`, "1:1", /^found a comment/],
+    [`\`\`\`json\n${good}\n\`\`\``, "1:1", /^found the fence of a code block/],
+    ["<!DOCTYPE html><html>", "1:1", /^found HTML or XML/],
+    ["key,value\na,b", "1:1", /^found "key", expected a row .*; a table is read with --format csv/],
+    ['{"key":\u00a0"a"}', "1:8", /^found the character U\+00A0, expected a value/],
+    ["{'key':'a'}", "1:2", /^found a single or typographic quote, expected a name in double quotes/],
+    ['{"key":"a","value":NaN}', "1:20", /^found "NaN", expected a value/],
+    ['{"key":"C:\\temp","value":"\\d"}', "1:27", /^found "\\d", expected "\\\\" for a backslash/],
   ];
   for (const [text, place, says] of cases) {
     const error = await objects(text).then(() => undefined, (cause: InputError) => cause);
@@ -229,10 +229,10 @@ test("rowsOf() finds the columns of a table, whatever its separator and whatever
 
 test("rowsOf() refuses a table that lacks a column, or a row that lacks a cell", async () => {
   await assert.rejects(table("id;name\n1;Ada\n", { columns: ["key"] }), {
-    message: /^saw the columns "id", "name", want "key": say which are yours with --key-column/,
+    message: /^found the columns "id", "name", expected "key": select columns with --key-column/,
   });
   await assert.rejects(table("key,value\na,1,234\n", { columns: ["key", "value"] }), {
-    message: "saw 3 cells, want 2 as the columns; a text with a separator in it needs quotes",
+    message: "found 3 cells, expected 2 as the columns; a string with a separator in it needs quotes",
     place: { line: 2, column: 1 },
   });
   await assert.rejects(

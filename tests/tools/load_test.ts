@@ -132,7 +132,7 @@ test("load says how it took backslashes that may be meant in two ways, and --val
   assert.equal(refused.code, 2);
   assert.match(
     refused.err,
-    /line 1, column 1: saw a backslash that stands for itself, and on line 2 one of a byte/,
+    /line 1, column 1: ambiguous escapes: a literal backslash here, and on line 2 a byte escape/,
   );
 });
 
@@ -147,8 +147,16 @@ test("load writes nothing of a file that has a fault anywhere", async () => {
       `${good}\n{"key":"x"}`,
       /"a\.jsonl", line 3001, column 1: line 3001 is not \{"key": …, "value": …\}/,
     ],
-    ["a.jsonl", `${good}\n{"key":"x","value":5}`, /line 3001, column 1: "value" is a number, 5, want a text/],
-    ["a.jsonl", `${good}\n{"key":"x","value":null}`, /line 3001, column 1: "value" is null, want a text/],
+    [
+      "a.jsonl",
+      `${good}\n{"key":"x","value":5}`,
+      /line 3001, column 1: "value" is a number, 5, expected a string/,
+    ],
+    [
+      "a.jsonl",
+      `${good}\n{"key":"x","value":null}`,
+      /line 3001, column 1: "value" is null, expected a string/,
+    ],
     [
       "a.csv",
       "key,value\na,1\n,total\n",
@@ -159,18 +167,18 @@ test("load writes nothing of a file that has a fault anywhere", async () => {
       Uint8Array.from(`${good}\n{"key":"p\xeache","value":"v"}`, (c) => c.charCodeAt(0)),
       /line 3001, column 10: the bytes 0xea/,
     ],
-    ["a.csv", "key,value\na,1\nb,2\na,3\n", /line 4, column 1: the key a is also that of line 2/],
-    ["a.csv", "", /^tikv: Cannot load "a\.csv": it is empty, want rows; nothing is written$/],
+    ["a.csv", "key,value\na,1\nb,2\na,3\n", /line 4, column 1: the key a duplicates line 2/],
+    ["a.csv", "", /^tikv: Cannot load "a\.csv": it is empty, expected rows; nothing is written$/],
     ["a.csv", "key,value\n", /"a\.csv": it has no rows; nothing is written$/],
     [
       "a.jsonl",
       `${good}\n${JSON.stringify({ key: "k".repeat(200_000), value: "v" })}`,
-      /line 3001, column 1: the key has 200000 bytes, want at most 8188/,
+      /line 3001, column 1: the key has 200000 bytes, expected at most 8188/,
     ],
     [
       "a.jsonl",
       `${good}\n${JSON.stringify({ key: "x", value: "v".repeat(9_000_000) })}`,
-      /line 3001, column 1: the key and its value have 9000001 bytes, want at most 8388608/,
+      /line 3001, column 1: the key and its value have 9000001 bytes, expected at most 8388608/,
     ],
   ];
   for (const [name, content, says] of cases) {
@@ -255,7 +263,7 @@ test("a load that fails says what is written, and --skip-rows goes on from there
   assert.equal(failed.code, 3);
   assert.match(
     failed.err,
-    /2048 rows are written, up to line 2048; to write the others, load it again with --skip-rows 2048/,
+    /2048 rows are written, up to line 2048; resume with --skip-rows 2048/,
   );
   refusal.remove();
   assert.equal((await stage.load("a.jsonl", content, "--skip-rows", "2048")).out, "452 rows loaded");
@@ -288,7 +296,7 @@ test("delete of a range leaves what transactions wrote alone, unless --txn is sa
   try {
     const args = ["--pd", cluster.pdAddresses.join(","), "delete", "--prefix", "", "--yes"];
     assert.equal(await main(args), 2);
-    assert.match(err.join("\n"), /nothing is deleted: transactions have written there: say --txn/);
+    assert.match(err.join("\n"), /nothing is deleted: the range has transactional data: pass --txn/);
     assert.equal(await main([...args, "--txn"]), 0);
     assert.equal(await (await client.snapshot()).has("a"), false);
   } finally {
@@ -312,11 +320,11 @@ test("dump and scan of what transactions wrote say that --txn is missing", async
           (text) => Promise.resolve(void out.push(text)),
         );
       assert.equal(await run("dump"), 2);
-      assert.match(err.join("\n"), /nothing is dumped, but transactions have written there: say --txn/);
+      assert.match(err.join("\n"), /nothing is dumped, but the range has transactional data: pass --txn/);
       assert.equal(await run("dump", "--prefix", "b"), 0);
       assert.deepEqual(out, []);
       assert.equal(await run("scan"), 0);
-      assert.match(err.at(-1) ?? "", /nothing found, but transactions have written there/);
+      assert.match(err.at(-1) ?? "", /nothing found, but the range has transactional data/);
       assert.equal(await run("dump", "--txn"), 0);
       assert.equal(out.at(-1), '{"key":"a","value":"1"}');
     } finally {
