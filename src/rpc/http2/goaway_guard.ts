@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Http2Session } from "node:http2";
-import { setImmediate } from "node:timers";
+import { nextTurn } from "../../async/clock.ts";
 
 /**
  * Keeps a peer's GOAWAY from crashing Deno (denoland/deno#36788). `node:http2` reacts to the frame by destroying
@@ -11,6 +11,6 @@ export function guardAgainstGoaway(session: Http2Session): void {
   if (!("Deno" in globalThis)) return;
   session.once("goaway", () => {
     const destroy = session.destroy.bind(session);
-    session.destroy = (error, code): void => void setImmediate(() => destroy(error, code));
+    session.destroy = (error, code): void => void nextTurn().then(() => destroy(error, code));
   });
 }
