@@ -3,7 +3,7 @@
 // versions, so that a machine with only Deno, or only Node and npm, needs nothing else.
 
 import { existsSync } from "node:fs";
-import { mkdir, writeFile } from "node:fs/promises";
+import { mkdir, rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 
 /** Folder of everything that is installed or built for development; never committed. */
@@ -69,7 +69,10 @@ export async function installPackages(
   await mkdir(folder, { recursive: true });
   const specifiers = Object.entries(versions).map(([name, version]) => [name, `npm:${name}@${version}`]);
   const manifest = { nodeModulesDir: "auto", lock: false, imports: Object.fromEntries(specifiers) };
-  await writeFile(join(folder, "deno.json"), JSON.stringify(manifest));
+  // Concurrent steps install into one folder, and must not read a partial manifest.
+  const part = join(folder, `${crypto.randomUUID()}.part`);
+  await writeFile(part, JSON.stringify(manifest));
+  await rename(part, join(folder, "deno.json"));
   const command = new Deno.Command(Deno.execPath(), {
     args: ["install", "--quiet"],
     cwd: folder,

@@ -37,10 +37,12 @@ async function standIns(env = (folder: string): object => ({ TIKV_BIN: folder })
   }
   const run = (...args: string[]) =>
     execute(Deno.execPath(), ["run", "-A", "tools/cluster.ts", ...args], {
-      TIKV_STATE_DIR: folder,
-      // The stand-in stores serve nothing, and the playground's HTTP API has no operators.
-      TIKV_LACKS: "stores,merge,leaders",
-      ...env(folder),
+      env: {
+        TIKV_STATE_DIR: folder,
+        // The stand-in stores serve nothing, and the playground's HTTP API has no operators.
+        TIKV_LACKS: "stores,merge,leaders",
+        ...env(folder),
+      },
     });
   return {
     folder,

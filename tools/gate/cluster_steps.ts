@@ -62,7 +62,7 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
   const contracts = CONFIGURATIONS.map(([apiVersion, mode], index): Step => {
     const name = `${apiVersion} ${mode}`;
     const contract = contractSuite(mode, RUNTIMES[index % RUNTIMES.length] ?? "deno");
-    const suites = mode === "txn" ? [adapterSuite(), contract] : [contract];
+    const suites = mode === "txn" ? [contract, adapterSuite()] : [contract];
     return {
       name,
       run: async (print) =>

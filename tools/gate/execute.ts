@@ -1,18 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs the child processes of a test run.
 
+import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 
 /** The root of the repository. */
 export const ROOT: string = join(import.meta.dirname ?? ".", "..", "..");
 
-const TIMEOUT_MINUTES = 20;
+const TIMEOUT_MINUTES = 30;
+
+/** Options of {@linkcode execute}. */
+export interface ExecuteOptions {
+  readonly env?: Readonly<Record<string, string>> | undefined;
+  /** A file that the output is appended to as it arrives. */
+  readonly log?: string;
+}
 
 /** Runs a program in the root. Returns whether it succeeded, and its output. */
 export async function execute(
   program: string,
   args: readonly string[],
-  env: Readonly<Record<string, string>> = {},
+  { env, log }: ExecuteOptions = {},
 ): Promise<{ readonly success: boolean; readonly code: number; readonly text: string }> {
   // Tests must not write to a cluster that happens to be named in the developer's shell.
   const inherited = Deno.env.toObject();
@@ -27,15 +35,20 @@ export async function execute(
     stdout: "piped",
     stderr: "piped",
   }).spawn();
-  let note = "";
+  let text = "";
+  const read = async (stream: typeof child.stdout): Promise<void> => {
+    for await (const chunk of stream.pipeThrough(new TextDecoderStream())) {
+      text += chunk;
+      if (log !== undefined) appendFileSync(log, chunk);
+    }
+  };
   const timeout = setTimeout(() => {
-    note = `\n${program} ${args.join(" ")}: timed out after ${TIMEOUT_MINUTES} minutes`;
+    text += `\n${program} ${args.join(" ")}: timed out after ${TIMEOUT_MINUTES} minutes`;
     child.kill("SIGKILL");
   }, TIMEOUT_MINUTES * 60_000);
   try {
-    const { success, code, stdout, stderr } = await child.output();
-    const decoder = new TextDecoder();
-    return { success, code, text: decoder.decode(stdout) + decoder.decode(stderr) + note };
+    const [{ success, code }] = await Promise.all([child.status, read(child.stdout), read(child.stderr)]);
+    return { success, code, text };
   } finally {
     clearTimeout(timeout);
   }

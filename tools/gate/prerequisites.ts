@@ -26,7 +26,7 @@ export const JSR: Prerequisite = {
   name: "jsr",
   remedy: "run it where the JSR registry is reachable",
   isPresent: () =>
-    prints([Deno.execPath(), "eval", "--no-config", 'import "jsr:@std/async@1"; console.log("ok")'], /^ok/),
+    prints([Deno.execPath(), "eval", "--no-config", 'import "jsr:@std/async@1"; console.log("ok")'], /^ok/m),
 };
 
 /** Everything that `--require` accepts. */

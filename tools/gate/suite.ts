@@ -42,13 +42,12 @@ export function testFiles(...paths: readonly string[]): string[] {
 /** Runs a suite. It fails if the runner crashes or no test passes. */
 export async function runSuite({ name, runtime, files, env }: Suite, print: Print): Promise<Outcome> {
   const base = join(REPORTS, name.replace(/\W+/g, "_").replace(/_$/, ""));
-  const [entry, report] = [`${base}_test.ts`, `${base}.xml`];
+  const [entry, report, log] = [`${base}_test.ts`, `${base}.xml`, `${base}.log`];
   await mkdir(REPORTS, { recursive: true });
-  await rm(report, { force: true });
+  for (const file of [report, log]) await rm(file, { force: true });
   await writeFile(entry, entryModule(files));
   const args = [...runnerArguments(runtime, report), entry];
-  const { success, text } = await execute(await runtimeBinary(runtime), args, env);
-  await writeFile(`${base}.log`, text);
+  const { success, text } = await execute(await runtimeBinary(runtime), args, { env, log });
 
   const outcome = { passed: 0, failed: 0, skipped: 0 };
   let isComplete = false;
@@ -66,7 +65,7 @@ export async function runSuite({ name, runtime, files, env }: Suite, print: Prin
   if (omitted.length > 0) {
     print(`  not applicable: ${omitted.map(([, count, need]) => `${need} ${count}`).join(", ")}`);
   }
-  if (outcome.failed > 0) print(`  full output: ${base}.log`);
+  if (outcome.failed > 0) print(`  full output: ${log}`);
   if (outcome.failed > 0 || (isComplete && outcome.passed > 0)) return outcome;
   print(
     `${text.slice(-5_000)}\n  FAILED: ${
@@ -98,6 +97,8 @@ function runnerArguments(runtime: RuntimeName, report: string): string[] {
         "--test",
         "--test-isolation=none",
         "--no-warnings",
+        "--test-reporter=spec",
+        "--test-reporter-destination=stdout",
         "--test-reporter=junit",
         `--test-reporter-destination=${report}`,
       ];
