@@ -50,12 +50,16 @@ export class EntryStore<T> {
   readonly #encoded: ExpiringLayout<Keys, typeof bytes>;
   readonly #sweeper: Sweeper | undefined;
 
-  constructor(client: Client, { prefix = "", sweepEveryMs = 30_000 }: StoreOptions) {
+  constructor(
+    client: Client,
+    { prefix = "", sweepEveryMs = 30_000 }: StoreOptions,
+    values: Codec<T> = structured<T>(),
+  ) {
     checkMethods("client", client, ["transaction", "snapshot"]);
     checkNumber("sweepEveryMs", sweepEveryMs, { min: 0, max: 1_000_000_000 });
     this.client = client;
     this.prefix = prefix;
-    this.#layout = layoutOf({ prefix, key: utf8, value: structured<T>() });
+    this.#layout = layoutOf({ prefix, key: utf8, value: values });
     this.#encoded = { ...this.#layout, coding: subCoding(ROOT_CODING, "", { key: utf8, value: bytes }) };
     this.#sweeper = sweepEveryMs === 0
       ? undefined

@@ -37,6 +37,7 @@ import { internalsOf } from "../client/internals.ts";
 import { TikvError } from "../errors.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { EntryStore, type StoreOptions, storeOptions } from "./entry_store.ts";
+import { type MarkedValue, markedValues } from "./marked_value.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
 
@@ -73,7 +74,7 @@ export interface KeyvStore {
 
 /** Creates a Keyv storage adapter. The default `prefix` is `keyv/`. */
 export function createKeyvStore(client: Client, options: StoreOptions = {}): KeyvStore {
-  return new KeyvAdapter(new EntryStore(client, storeOptions(options, "keyv/")));
+  return new KeyvAdapter(new EntryStore(client, storeOptions(options, "keyv/"), markedValues()));
 }
 
 /**
@@ -87,14 +88,14 @@ class KeyvAdapter implements KeyvStore {
   namespace: string | undefined;
   // Version 5 iterates over stores with the name of a known database only.
   readonly opts = { dialect: "etcd", url: "" };
-  readonly #store: EntryStore<unknown>;
+  readonly #store: EntryStore<MarkedValue<unknown>>;
   /** The key prefixes of Keyv instances that attached before the last one. */
   readonly #earlier = new Set<string>();
   #version: 5 | 6 | undefined;
   /** Undefined until the first key. */
   #hasBareKeys: boolean | undefined;
 
-  constructor(store: EntryStore<unknown>) {
+  constructor(store: EntryStore<MarkedValue<unknown>>) {
     this.#store = store;
   }
 
@@ -114,16 +115,17 @@ class KeyvAdapter implements KeyvStore {
   async get<T>(key: string): Promise<T | undefined> {
     if (this.#storedKey(key) !== key) return (await this.getMany<T>([key]))[0];
     // What comes out is what the caller has put in.
-    return await this.#store.get(key) as T | undefined;
+    return (await this.#store.get(key))?.value as T | undefined;
   }
 
   async getMany<T>(keys: string[]): Promise<(T | undefined)[]> {
     if (keys.length === 0) return [];
     const { places, stored, legacy, marker } = this.#locate(keys);
     const found = await (await this.#store.snapshot(stored)).batchGet([...stored, ...legacy]);
-    return places.map(({ key, at }) =>
-      found.get(found.has(at) || found.has(marker) ? at : key) as T | undefined
-    );
+    return places.map(({ key, at }) => {
+      const usesLegacy = !found.has(at) && !found.has(marker) && found.get(key)?.isLegacy === true;
+      return found.get(usesLegacy ? key : at)?.value as T | undefined;
+    });
   }
 
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
@@ -134,7 +136,11 @@ class KeyvAdapter implements KeyvStore {
   async setMany(entries: { key: string; value: unknown; ttl?: number | undefined }[]): Promise<boolean[]> {
     const location = this.#locate(entries.map(({ key }) => key));
     await this.#store.set(
-      entries.map(({ key, value, ttl }) => ({ key: this.#storedKey(key), value, ttlMs: ttl ?? undefined })),
+      entries.map(({ key, value, ttl }) => ({
+        key: this.#storedKey(key),
+        value: { value, isLegacy: false },
+        ttlMs: ttl ?? undefined,
+      })),
       // A legacy entry would reappear when its replacement expires.
       (txn) => this.#deleteLegacy(txn, location),
     );
@@ -160,14 +166,14 @@ class KeyvAdapter implements KeyvStore {
     this.#assertNotShared();
     const prefix = prefixOf(this.namespace);
     if (this.#version === 5 && prefix !== "" && this.#hasBareKeys !== false) {
-      await this.#store.set([{ key: BARE + prefix, value: true }]);
+      await this.#store.set([{ key: BARE + prefix, value: { value: true, isLegacy: false } }]);
     }
     await this.#store.clear(prefix);
   }
 
   async *iterator<T>(namespace?: string): AsyncGenerator<[string, T], void, undefined> {
     const bare = prefixOf(namespace) + BARE;
-    for await (const { key, value } of this.#store.list(prefixOf(namespace))) {
+    for await (const { key, value: { value } } of this.#store.list(prefixOf(namespace))) {
       if (!key.startsWith(BARE)) yield [key.startsWith(bare) ? key.slice(bare.length) : key, value as T];
     }
   }
@@ -192,10 +198,11 @@ class KeyvAdapter implements KeyvStore {
   async #deleteLegacy(txn: Transaction, { legacy, marker }: Location): Promise<Set<string>> {
     if (legacy.length === 0) return new Set();
     const all = this.#store.in(txn);
-    const found = new Set((await all.batchGet(legacy)).keys());
+    const found = await all.batchGet(legacy);
     if (found.has(marker)) return new Set();
-    for (const key of found) all.delete(key);
-    return found;
+    const keys = legacy.filter((key) => found.get(key)?.isLegacy);
+    for (const key of keys) all.delete(key);
+    return new Set(keys);
   }
 
   #locate(keys: readonly string[]): Location {

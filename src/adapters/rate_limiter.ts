@@ -24,6 +24,7 @@ import type { LastingValue } from "../expiry/layout.ts";
 import { checkNumber } from "../options.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { EntryStore } from "./entry_store.ts";
+import { type MarkedValue, markedValues } from "./marked_value.ts";
 
 /** What {@linkcode defineRateLimiter} needs of the package `rate-limiter-flexible`: all that it exports will do. */
 export interface RateLimiterPackage {
@@ -44,7 +45,7 @@ export interface RateLimiterTikvOptions {
   readonly storePrefix?: string | undefined;
   /**
    * Like `storePrefix`, which takes precedence. Earlier releases ignored it, so a key without a counter under this
-   * prefix continues from its counter under `limit/`, if there is one.
+   * prefix continues from the counter that such a release left under `limit/`, if there is one.
    */
   readonly prefix?: string | undefined;
   /** As in `createKeyvStore()`. @default {30000} */
@@ -59,6 +60,8 @@ export type RateLimiterClass<P extends RateLimiterPackage> = new (
   /** Stops background work and waits for queued writes. The client stays open. */
   close(): Promise<void>;
 };
+
+type Counter = LastingValue<MarkedValue<number>>;
 
 interface Count {
   readonly points: number;
@@ -75,9 +78,9 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
   const { RateLimiterRes } = limiters;
   const RateLimiterStoreAbstract = baseOf(limiters);
   class RateLimiterTikv extends RateLimiterStoreAbstract {
-    readonly #counts: EntryStore<number>;
+    readonly #counts: EntryStore<MarkedValue<number>>;
     /** Where earlier releases kept the counters and blocks of a limiter with `prefix`. */
-    readonly #legacy: EntryStore<number> | undefined;
+    readonly #legacy: EntryStore<MarkedValue<number>> | undefined;
 
     constructor(options: RateLimiterTikvOptions) {
       const { storeClient, storePrefix, prefix, sweepEveryMs, ...others } = options;
@@ -85,9 +88,9 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
       this.#counts = new EntryStore(storeClient, {
         prefix: storePrefix ?? (prefix || DEFAULT_PREFIX),
         sweepEveryMs,
-      });
+      }, markedValues<number>());
       this.#legacy = storePrefix === undefined && this.#counts.prefix !== DEFAULT_PREFIX
-        ? new EntryStore(storeClient, { prefix: DEFAULT_PREFIX, sweepEveryMs })
+        ? new EntryStore(storeClient, { prefix: DEFAULT_PREFIX, sweepEveryMs }, markedValues<number>())
         : undefined;
     }
 
@@ -99,9 +102,9 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
     async _get(id: string | number): Promise<Count | null> {
       const key = String(id);
       const counts = await this.#counts.snapshot([key]);
-      const found = await counts.getEntry(key) ?? await this.#legacy?.getEntry(key);
+      const found = await counts.getEntry(key) ?? ifLegacy(await this.#legacy?.getEntry(key));
       if (found === undefined) return null;
-      return { points: found.value, leftMs: leftOf(found.expiresAtMs, counts.nowMs), isFirst: false };
+      return { points: found.value.value, leftMs: leftOf(found.expiresAtMs, counts.nowMs), isFirst: false };
     }
 
     async _delete(id: string | number): Promise<boolean> {
@@ -109,7 +112,7 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
       return await this.#counts.write([key], async (txn) => {
         if (await this.#read(txn, key) === undefined) return false;
         this.#counts.in(txn).delete(key);
-        this.#legacy?.in(txn).delete(key);
+        await this.#deleteLegacy(txn, key);
         return true;
       });
     }
@@ -127,11 +130,13 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
         const counts = this.#counts.in(txn);
         const before = forceExpire ? undefined : await this.#read(txn, key);
         const expiresAtMs = before?.expiresAtMs ?? (durationMs > 0 ? counts.nowMs + durationMs : Infinity);
-        const sum = (before?.value ?? 0) + added;
+        const sum = (before?.value.value ?? 0) + added;
+        // A window that an earlier release started may also belong to limiters with a prefix.
+        const counter = { value: sum, isLegacy: before?.value.isLegacy ?? false };
         if (forceExpire) {
-          counts.put(key, sum, { expiresAtMs });
-          this.#legacy?.in(txn).delete(key);
-        } else await counts.replace(key, sum, { expiresAtMs });
+          counts.put(key, counter, { expiresAtMs });
+          await this.#deleteLegacy(txn, key);
+        } else await counts.replace(key, counter, { expiresAtMs });
         return { points: sum, leftMs: leftOf(expiresAtMs, counts.nowMs), isFirst: before === undefined };
       });
     }
@@ -141,8 +146,13 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
       await this.#legacy?.close();
     }
 
-    async #read(txn: Transaction, key: string): Promise<LastingValue<number> | undefined> {
-      return await this.#counts.in(txn).getEntry(key) ?? await this.#legacy?.in(txn).getEntry(key);
+    async #read(txn: Transaction, key: string): Promise<Counter | undefined> {
+      return await this.#counts.in(txn).getEntry(key) ?? ifLegacy(await this.#legacy?.in(txn).getEntry(key));
+    }
+
+    async #deleteLegacy(txn: Transaction, key: string): Promise<void> {
+      const legacy = this.#legacy?.in(txn);
+      if (ifLegacy(await legacy?.getEntry(key)) !== undefined) legacy?.delete(key);
     }
   }
 
@@ -155,6 +165,10 @@ function baseOf(
   if (RateLimiterStoreAbstract !== undefined) return RateLimiterStoreAbstract;
   if (RateLimiterRedis !== undefined) return Object.getPrototypeOf(RateLimiterRedis);
   throw new TypeError('Cannot define the limiter: expected what the package "rate-limiter-flexible" exports');
+}
+
+function ifLegacy(counter: Counter | undefined): Counter | undefined {
+  return counter?.value.isLegacy === true ? counter : undefined;
 }
 
 function leftOf(endsAtMs: number, nowMs: number): number {

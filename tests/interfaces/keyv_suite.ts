@@ -9,6 +9,7 @@ import { createKeyvStore, type KeyvStore } from "../../src/adapters/keyv.ts";
 import { openCluster } from "./cluster.ts";
 import { framework } from "./expectations.ts";
 import { compareKeyv } from "./keyv_differential.ts";
+import { legacyEntries } from "./legacy_entries.ts";
 
 const require = createRequire(`${process.env["PACKAGES"]}/`);
 const { default: Keyv } = require("keyv");
@@ -29,7 +30,9 @@ test("entries that were stored without their namespace stay readable until it is
     new Keyv({ store: store(), namespace, useKeyPrefix: false });
   const [a, b] = [open("a"), open("b")];
   const keys = ["kept", "replaced", "deleted", "expired"];
-  for (const key of keys) await store().set(key, '{"value":"old"}');
+  await client.transaction((txn) => {
+    for (const key of keys) legacyEntries(prefix).in(txn).put(key, '{"value":"old"}');
+  });
   await a.set("replaced", "new");
   await a.set("expired", "new", -1);
   assert.equal(await a.delete("deleted"), true);
@@ -41,6 +44,23 @@ test("entries that were stored without their namespace stay readable until it is
     false,
   ]);
   assert.equal(await b.get("kept"), "old");
+});
+
+test("a namespace without key prefixes neither reads nor removes the entries of others", async () => {
+  const bare = new Keyv({ store: store(), namespace: "cache", useKeyPrefix: false });
+  const others = [
+    [{ namespace: "user" }, "1", "user:1"],
+    [{ namespace: "post", useKeyPrefix: false }, "post:1", "post:1"],
+    [{ namespace: undefined }, "plain", "plain"],
+  ] as const;
+  for (const [options, key, stored] of others) {
+    const other = new Keyv({ ...options, store: store() });
+    await other.set(key, "theirs");
+    assert.deepEqual([await bare.get(stored), await bare.delete(stored)], [undefined, false]);
+    await bare.set(stored, "mine");
+    assert.deepEqual([await bare.get(stored), await other.get(key)], ["mine", "theirs"]);
+    assert.equal(await legacyEntries(prefix).get(client, stored), '{"value":"theirs"}');
+  }
 });
 
 test("a store that two namespaces share refuses clear(), but a renamed namespace is cleared", async () => {

@@ -19,6 +19,7 @@ import { inWorld } from "../helpers/adapter_world.ts";
 import { until } from "../helpers/until.ts";
 import { lacks, openCluster } from "./cluster.ts";
 import type { Untyped } from "./differential.ts";
+import { legacyEntries } from "./legacy_entries.ts";
 
 const require = createRequire(`${process.env["PACKAGES"]}/`);
 const { client, prefix, close } = await openCluster();
@@ -163,13 +164,29 @@ test("rate-limiter-flexible counts for all at once", async () => {
 test("a limiter with a prefix keeps the counters and blocks stored while that option was ignored", async () => {
   const Limiter: Untyped = defineRateLimiter(require("rate-limiter-flexible"));
   const options = { storeClient: client, points: 3, duration: 3_600, keyPrefix: prefix, sweepEveryMs: 0 };
-  const old = new Limiter(options);
-  await old.consume("ada");
-  await old.block("eve", 0);
+  await client.transaction((txn) => {
+    const old = legacyEntries("limit/").in(txn);
+    old.put(`${prefix}:ada`, 1, { ttlMs: 3_600_000 });
+    old.put(`${prefix}:eve`, 4);
+  });
+  await assert.rejects(new Limiter(options).consume("eve"), { msBeforeNext: -1 });
   const [a, b] = ["a/", "b/"].map((name) => new Limiter({ ...options, prefix: prefix + name }));
   for (const limiter of [a, b]) assert.equal((await limiter.consume("ada")).consumedPoints, 2);
   await assert.rejects(a.consume("eve"), { msBeforeNext: -1 });
   assert.deepEqual([await a.delete("eve"), await a.get("eve")], [true, null]);
+});
+
+test("a limiter with a prefix neither reads nor removes the counters of one without", async () => {
+  const Limiter: Untyped = defineRateLimiter(require("rate-limiter-flexible"));
+  const options = { storeClient: client, points: 3, duration: 3_600, keyPrefix: prefix, sweepEveryMs: 0 };
+  const [plain, own] = [new Limiter(options), new Limiter({ ...options, prefix: `${prefix}own/` })];
+  await plain.block("bob", 0);
+  assert.deepEqual([await own.get("bob"), await own.delete("bob")], [null, false]);
+  assert.equal((await own.consume("bob")).consumedPoints, 1);
+  await own.set("bob", 2, 60);
+  await own.delete("bob");
+  await assert.rejects(plain.consume("bob"), { msBeforeNext: -1 });
+  assert.equal(await legacyEntries("limit/").get(client, `${prefix}:bob`), 5);
 });
 
 test("100 concurrent calls of two limiters are merged, also when a response is lost", () =>
