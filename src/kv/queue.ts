@@ -11,7 +11,7 @@ import { structured } from "../codec/structured.ts";
 import { tuple } from "../codec/tuple.ts";
 import { TikvError } from "../errors.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { fateOf } from "../txn/write_queue.ts";
+import { fateOf, type WriteQueueClient } from "../txn/write_queue.ts";
 import { physicalMsOf, type Timestamp } from "../types.ts";
 import type { Message } from "./request.ts";
 import { ENCODING, type KvEntries } from "./row.ts";
@@ -136,7 +136,10 @@ export class MessageQueue {
     const { message } = lease;
     const [waitMs, ...backoffMs] = message.backoffMs;
     const undelivered = action === "fail" && waitMs === undefined ? message.keysIfUndelivered : [];
-    const stamp = await store.client.transaction(async (txn) => {
+    // A poll can commit while the client closes. Its leases must be released, or they would count as failed attempts.
+    const { draining = store.client } = internalsOf(store.client);
+    const client: WriteQueueClient = store.client.isClosed ? draining : store.client;
+    const stamp = await client.transaction(async (txn) => {
       const messages = this.#in(txn);
       const [key] = (await messages.batchGet(lease.keys)).keys();
       if (key === undefined) return txn.startTs;

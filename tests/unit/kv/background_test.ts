@@ -126,6 +126,20 @@ test("a slow handler keeps its lease, and its exception is logged", () =>
     await listening;
   }));
 
+test("a listener whose client closes during a poll uses up no attempt", () =>
+  simulate(async ({ kv, client, remote, pass }) => {
+    await kv.enqueue("once", { backoffSchedule: [] });
+    const closing = kv.listenQueue(() => assert.fail("delivered after close()"));
+    kv.close();
+    await Promise.all([client.close(), closing]);
+    const seen: unknown[] = [];
+    const listening = remote.listenQueue((value) => void seen.push(value));
+    await pass(500);
+    remote.close();
+    await listening;
+    assert.deepEqual(seen, ["once"]);
+  }));
+
 test("a listener that closes during a poll uses up no attempt", () =>
   simulate(async ({ kv, remote }) => {
     await kv.enqueue("once", { backoffSchedule: [] });
