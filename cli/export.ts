@@ -54,12 +54,13 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
   return async (client, print) => {
     const ts = timestampOf(line) ?? await client.pd.timestamp();
     const range = toRange(rangeOf(line) ?? {});
+    const place = await placeOf(client, line);
     const start: ExportInfo = {
-      ...await placeOf(client, line),
+      ...place,
       form,
       range,
       ts,
-      holder: barrierName(path, range),
+      holder: barrierName(path, range, place),
       sha256: undefined,
       entries: 0,
       checksum: 0n,
@@ -187,8 +188,8 @@ async function report({ line, path, info }: Job, print: Print): Promise<void> {
 }
 
 /** The same for every export of a range to a file, so that a rerun takes over the barrier of a killed one. */
-function barrierName(path: string, { start, end }: KeyRange): string {
-  const hash = createHash("sha256").update(`${hex(start)} ${hex(end)} ${resolve(path)}`);
+function barrierName(path: string, { start, end }: KeyRange, { keyspace = "" }: ExportPlace): string {
+  const hash = createHash("sha256").update(`${keyspace} ${hex(start)} ${hex(end)} ${resolve(path)}`);
   return `tikv-export-${hash.digest("hex").slice(0, 16)}`;
 }
 

@@ -139,6 +139,21 @@ test("an export that was stopped goes on at its moment, whatever was written and
   });
 });
 
+test("exports of two keyspaces to the same path hold separate GC barriers", async () => {
+  await withFolder(async (file) => {
+    await using from = await Stage.open("v2");
+    await from.cluster.createKeyspace("second");
+    await from.put(rows(3_000));
+    const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+    assert.match((await from.txn("export", file("a.tikv"), "--timeout-ms", "1500")).err, /--resume/);
+    rule.remove();
+    // As in another container, with a volume of its own.
+    for (const name of ["a.tikv", "a.tikv.info"]) await rm(file(name));
+    assert.equal((await from.txn("export", file("a.tikv"), "--keyspace", "second")).code, 0);
+    assert.equal((await from.client.pd.gc.state()).barriers.length, 1);
+  });
+});
+
 /** Does work, and between its requests what happens to clusters. */
 async function amidTrouble<T>({ cluster }: Stage, method: string, work: () => Promise<T>): Promise<T> {
   const store = cluster.stores()[1]?.id ?? 0n;
