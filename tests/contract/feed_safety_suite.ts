@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { tmpdir } from "node:os";
-import { codec } from "../../mod.ts";
+import { type ChangeEvent, codec } from "../../mod.ts";
 import { changesUpTo, leaveStaleLock, started } from "../helpers/feed_events.ts";
 import { type Backend, contract } from "./backend.ts";
 import { namesOf, splitAt, text, write } from "./txn_scene.ts";
@@ -38,6 +38,33 @@ export function feedSafetySuite(backend: Backend): void {
     assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), ["s=1", "s2=2"]);
     assert.equal(text(await (await client.snapshot()).get(`${prefix}s`)), "1");
   });
+
+  contract(
+    backend,
+    'feed: the commit of a neighboring "r" key does not stall it',
+    { needs },
+    async (scene) => {
+      const { client } = scene;
+      const prefix = `q${scene.prefix}`;
+      const { ts: since } = await client.snapshot();
+      const readers = [client, await scene.connect()];
+      const feeds: AsyncIterator<ChangeEvent, never>[] = [];
+      const writer = await scene.connect({
+        interceptors: [async (call, next) => {
+          // The feeds find the lock in their scans. Each keeps the store's lock tracker alive for the other.
+          for (const reader of call.method === "KvCommit" ? readers.splice(0) : []) {
+            feeds.push(await started(reader.changes({ prefix }, { since }).sub(prefix)));
+          }
+          return await next(call);
+        }],
+      });
+      // In API V1 the store's feed takes a commit record that ends in this byte for raw data.
+      await writer.transaction((txn) => txn.put(`r${scene.prefix}`, Uint8Array.of(0)), { commit: "2pc" });
+      await write({ client, prefix }, { a: "1" });
+      const end = await client.pd.timestamp();
+      assert.deepEqual(await Promise.all(feeds.map((feed) => changesUpTo(feed, end))), [["a=1"], ["a=1"]]);
+    },
+  );
 
   contract(backend, "feed: a slow flashback reaches readers of a part of its range", {
     needs: ["change-feed", "split"],

@@ -217,7 +217,8 @@ class StoreFeeds {
     };
   }
 
-  #onWrite({ region, changes, isOnePc }: AppliedWrite): void {
+  #onWrite({ region, changes: applied, isOnePc }: AppliedWrite): void {
+    const changes = applied.filter((change) => !isUnseenRawKey(change));
     if (!isOnePc) this.#trackers.get(region.id)?.apply(changes);
     const found = this.#subscriptionsOf(region.id).filter(({ subscription }) => !subscription.options.isRaw);
     if (found.length === 0) return;
@@ -331,6 +332,13 @@ class StoreFeeds {
   }
 }
 
+/** The feed skips deletes, and takes the commit of an `r` key for raw data if its last byte is valid as flags. */
+function isUnseenRawKey(change: AppliedWrite["changes"][number]): boolean {
+  if (change.key[0] !== RAW_MODE) return false;
+  if (change.column === "lock") return change.lock === undefined;
+  return change.column === "write" && (change.write?.shortValue?.at(-1) ?? Infinity) <= RAW_FLAGS;
+}
+
 /** The keys of a request; if a bound does not decode, as an empty one does not, the whole region. */
 function observedRange({ startKey, endKey }: ChangeDataRequest): SortedRange {
   try {
@@ -358,4 +366,5 @@ const FIRST_GROUP = 8;
 const GROUP_GROWTH = 4;
 const FALLBACK_MS = 2_500n;
 const RAW_MODE = 0x72;
+const RAW_FLAGS = 0b11;
 const TS_BYTES = 8;

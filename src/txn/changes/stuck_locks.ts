@@ -3,12 +3,13 @@
 import { Op } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
-import type { KeyRange } from "../../bytes/key_range.ts";
+import { contains, type KeyRange } from "../../bytes/key_range.ts";
 import { sendToKey } from "../../plan/dispatch.ts";
 import { COMMANDS } from "../../rpc/commands/table.ts";
 import { scanWholeKeys } from "../gc/lock_scan.ts";
 import { keyErrorOf } from "../locks/key_error.ts";
 import { MAX_TS } from "../timestamps.ts";
+import { RAW_KEYS } from "./feed_error.ts";
 import type { FeedParts } from "./feed_parts.ts";
 import type { RowChange } from "./row_matcher.ts";
 
@@ -54,7 +55,10 @@ export async function clearLocksIn(
   // that overlaps a commit writes none, nor does a range deletion. CheckSecondaryLocks writes the missing rollback
   // record. It changes nothing if the key is still prewritten or has been committed.
   for (const [key, starts] of vanished) {
-    for (const startVersion of starts) {
+    // In API V1 the tracker also misses commits of `r` keys, which it takes for raw data. A rollback record at an
+    // unused timestamp does not decode as raw data, so the store resets the region's feeds and their tracker.
+    const isMisread = keys.apiVersion !== "v2" && contains(RAW_KEYS, key);
+    for (const startVersion of isMisread ? [maxTs] : starts) {
       const request = routing.sender.request(COMMANDS.KvCheckSecondaryLocks, { keys: [key], startVersion });
       const { error } = await sendToKey(routing, key, { request, operation });
       if (error !== undefined) throw keyErrorOf(error, { method: "KvCheckSecondaryLocks", revealKeys });
