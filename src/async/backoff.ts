@@ -74,6 +74,8 @@ export interface WaitOptions {
 
 /** Options of new {@linkcode Backoffs}. */
 export interface BackoffsOptions {
+  /** The operation named in error messages, such as `"raw.get"`. */
+  readonly operation?: string | undefined;
   readonly deadline: Deadline;
   readonly random: Random;
   /** Time that may be spent waiting; only the deadline bounds it when absent. 0 means no retry. */
@@ -138,7 +140,7 @@ export class Backoffs {
     onWait?.({ reason: name, attempt: attempts + 1, waitMs, regionId, storeId });
     const { closing, tracing } = this.#options;
     const until = closing === undefined ? deadline : deadline.withSignal(closing);
-    const sleep = (): Promise<void> => until.sleep(waitMs, `wait for ${name}`);
+    const sleep = (): Promise<void> => until.sleep(waitMs, `retry after ${name} backoff`);
     await (tracing === undefined
       ? sleep()
       : tracing.run("back-off", { attributes: { "tikv.reason": name }, work: sleep }));
@@ -201,10 +203,10 @@ export class Backoffs {
       context: { elapsedMs: Math.round(this.#options.deadline.elapsedMs()), causes },
     };
     const waits = causes.reduce((sum, { count }) => sum + count, 0);
-    const last = options.cause instanceof Error ? `; the last error was: ${options.cause.message}` : "";
-    const message = `Cannot wait for ${reason} any longer: no time is left after ${waits} waits of ${
-      Math.round(this.#totalWaitMs)
-    } ms in all${last}`;
+    const { operation = "The operation" } = this.#options;
+    const retries = waits === 1 ? "1 retry" : `${waits} retries`;
+    const why = options.cause instanceof Error ? `: ${options.cause.message}` : "";
+    const message = `${operation} timed out after ${retries}${why} [backoff: ${reason}]`;
     const { exhausted } = BACKOFF_KINDS[reason];
     return exhausted === "timeout"
       ? new TimeoutError(message, options)

@@ -80,7 +80,7 @@ export class Deadline {
   /** The error for an operation that ran out of time while doing `what`. */
   timeoutError(what: string, cause?: unknown): TimeoutError {
     const elapsedMs = Math.round(this.elapsedMs());
-    return new TimeoutError(`Cannot ${what}: the deadline passed after ${elapsedMs} ms`, {
+    return new TimeoutError(`Timed out after ${elapsedMs} ms trying to ${what}`, {
       cause,
       context: { elapsedMs },
     });

@@ -132,6 +132,7 @@ export class Operation {
   /** The waits between attempts; made when the first one is needed. */
   get backoffs(): Backoffs {
     return this.#backoffs ??= this.#parent?.backoffs.fork(this.deadline) ?? new Backoffs({
+      operation: this.name,
       deadline: this.deadline,
       random: this.environment.random,
       budgetMs: this.#options.budgetMs,
@@ -213,7 +214,7 @@ export class Operation {
   }
 
   #undetermined(seen: string, cause: unknown, context: ErrorContext): UndeterminedError {
-    const doubt = new UndeterminedError(`Cannot tell whether "${this.name}" took effect: ${seen}`, {
+    const doubt = new UndeterminedError(`Outcome of "${this.name}" is undetermined: ${seen}`, {
       cause,
       context: { ...context, ...this.#context() },
     });

@@ -26,7 +26,7 @@ export class Running {
 
   /** Throws where a new call must not begin. */
   assertOpen(name: string): void {
-    if (this.#isShut) throw new TikvError("closed", `Cannot do ${name}: the client is closed`);
+    if (this.#isShut) throw new TikvError("closed", `Cannot run ${name}: the client is closed`);
   }
 
   /** Counts a call until {@linkcode Running.leave}. */

@@ -21,7 +21,7 @@ export function keysOf(settings: Settings, keyspace: Keyspace | undefined, mode:
   if (keyspace !== undefined) return v2Codec(mode, keyspace.id);
   if (settings.apiVersion !== "v1ttl") return v1Codec(mode);
   if (mode === "raw") return v1TtlCodec();
-  throw new TikvError("unsupported", 'Cannot use transactions: API version "v1ttl" has raw data only');
+  throw new TikvError("unsupported", 'Cannot use transactions: API version "v1ttl" supports raw data only');
 }
 
 /** The keys of requests to a store as a whole, which tell by nothing else which kind of data is meant. */
@@ -62,7 +62,7 @@ function assertPlainBounds({ startKey = EMPTY, endKey = EMPTY }: BodyOf<"UnsafeD
   if (Math.max(startKey.length, endKey.length) < 8) return;
   throw new TikvError(
     "unsupported",
-    "Cannot send UnsafeDestroyRange: for raw data of API version 1 stores misread bounds of 8 bytes and more; " +
-      "expected shorter ones, or raw.deleteRange()",
+    "Cannot send UnsafeDestroyRange: with raw data in API version 1, " +
+      "TiKV misreads bounds of 8 bytes or more; use shorter bounds, or raw.deleteRange()",
   );
 }

@@ -83,7 +83,7 @@ async function sumUp(
   operation: Operation,
 ): Promise<RangeChecksum> {
   const moment = new Moment(parts, ts, transactionReads(undefined, undefined));
-  moment.assertOneMoment("sum up a range");
+  moment.assertOneMoment("checksum a range");
   const { routing: { regions, concurrency }, settings } = moment.parts.session;
   const rule = ruleWithout(keyPrefix);
   let [checksum, keys, bytes] = [0n, 0, 0];

@@ -35,12 +35,12 @@ class CborReader {
   read(): unknown {
     const version = this.#buf[0];
     if (version !== VERSION) {
-      const seen = version === undefined ? "there are none" : `they begin with 0x${version.toString(16)}`;
+      const seen = version === undefined ? "the input is empty" : `version byte 0x${version.toString(16)}`;
       throw this.#malformed(`${seen}, expected 0x01`);
     }
     this.#pos = 1;
     const value = this.#value();
-    if (this.#pos < this.#buf.length) throw this.#malformed(`${this.#buf.length - this.#pos} are left over`);
+    if (this.#pos < this.#buf.length) throw this.#malformed(`${this.#buf.length - this.#pos} trailing bytes`);
     return value;
   }
 
@@ -61,7 +61,7 @@ class CborReader {
     }
     // Only what is an object is a level of the value.
     if (major === MAJOR.tag && NO_LEVELS.has(argument)) return this.#tagged(argument);
-    if (++this.#depth > MAX_DEPTH) throw this.#malformed(`they have more than ${MAX_DEPTH} levels`);
+    if (++this.#depth > MAX_DEPTH) throw this.#malformed(`nested more than ${MAX_DEPTH} levels`);
     const value = major === MAJOR.array
       ? this.#items(argument, this.#keep([]))
       : major === MAJOR.map
@@ -88,14 +88,14 @@ class CborReader {
       case SIMPLE.double:
         return this.#view.getFloat64(this.#pos - 8);
       default:
-        throw this.#malformed(`they have the unknown simple value ${info}`);
+        throw this.#malformed(`unknown simple value ${info}`);
     }
   }
 
   #tagged(tag: number): unknown {
     switch (tag) {
       case TAG.shared: {
-        if (this.#mark !== undefined) throw this.#malformed("they have an object with two marks");
+        if (this.#mark !== undefined) throw this.#malformed("an object is marked as shared twice");
         const place = this.#shared.push(UNREAD) - 1;
         this.#mark = place;
         const value = this.#value();
@@ -105,7 +105,7 @@ class CborReader {
       }
       case TAG.reference: {
         const value = this.#shared[this.#number(MAJOR.unsigned)] ?? UNREAD;
-        if (value === UNREAD) throw this.#malformed("they refer to an object that is not there");
+        if (value === UNREAD) throw this.#malformed("reference to a missing object");
         return value;
       }
       case TAG.date:
@@ -148,7 +148,7 @@ class CborReader {
     const isHole = first === (MAJOR.tag << 5 | 24) && second === TAG.hole;
     if (!isHole) return false;
     if (third !== (MAJOR.simple << 5 | SIMPLE.undefined)) {
-      throw this.#malformed("they have a hole with a value");
+      throw this.#malformed("an array hole has a value");
     }
     this.#pos = at + 3;
     return true;
@@ -158,7 +158,7 @@ class CborReader {
     this.#assertRoom(2 * count);
     for (let i = 0; i < count; i++) {
       const name = this.#string();
-      if (Object.hasOwn(object, name)) throw this.#malformed("they have a field twice");
+      if (Object.hasOwn(object, name)) throw this.#malformed("duplicate field");
       const value = this.#value();
       // As an assignment this would set the prototype.
       if (name === "__proto__") {
@@ -184,14 +184,14 @@ class CborReader {
   /** How some libraries write dates by default. */
   #dateOfText(): Date {
     const date = new Date(this.#string());
-    if (Number.isNaN(date.getTime())) throw this.#malformed("they have a date that is none");
+    if (Number.isNaN(date.getTime())) throw this.#malformed("invalid date");
     return date;
   }
 
   /** The one time in milliseconds that has these seconds, however far from 1970. */
   #date(): Date {
     const seconds = this.#value();
-    if (typeof seconds !== "number") throw this.#malformed("they have a date that is no number");
+    if (typeof seconds !== "number") throw this.#malformed("non-numeric date");
     const ms = Math.round(seconds * 1_000);
     const exact = [ms, ms - 1, ms + 1].find((one) => one / 1_000 === seconds);
     return new Date(exact ?? ms);
@@ -199,23 +199,23 @@ class CborReader {
 
   #regExp(): RegExp {
     const count = this.#number(MAJOR.array);
-    if (count !== 1 && count !== 2) throw this.#malformed("they have a regular expression of other parts");
+    if (count !== 1 && count !== 2) throw this.#malformed("malformed regular expression record");
     const source = this.#string();
     const flags = count === 2 ? this.#string() : "";
     try {
       return this.#keep(new RegExp(source, flags));
     } catch (cause) {
-      throw this.#malformed("they have a regular expression that is none", cause);
+      throw this.#malformed("invalid regular expression", cause);
     }
   }
 
   #object(): unknown {
-    if (this.#number(MAJOR.array) !== 2) throw this.#malformed("they have an object of other parts");
+    if (this.#number(MAJOR.array) !== 2) throw this.#malformed("malformed object record");
     const type = this.#string();
     if (type === "ArrayBuffer") return this.#keep(copyBytes(this.#take(this.#number(MAJOR.bytes))).buffer);
     if (type === "AggregateError") return this.#error(new AggregateError([]), type);
     const known = Object.hasOwn(ERRORS, type) ? ERRORS[type] : undefined;
-    if (known === undefined) throw this.#malformed("they have an object of an unknown class");
+    if (known === undefined) throw this.#malformed("object of an unknown class");
     return this.#error(new known(), type);
   }
 
@@ -235,12 +235,12 @@ class CborReader {
 
   #typedArray(tag: number): unknown {
     const name = NAMES_BY_TAG.get(tag);
-    if (name === undefined) throw this.#malformed(`they have the unknown tag ${tag}`);
+    if (name === undefined) throw this.#malformed(`unknown tag ${tag}`);
     const type = (globalThis as unknown as Record<string, Float64ArrayConstructor | undefined>)[name];
-    if (type === undefined) throw this.#malformed(`they have a ${name}, which this runtime does not`);
+    if (type === undefined) throw this.#malformed(`this runtime does not support ${name}`);
     const size = type.BYTES_PER_ELEMENT;
     const bytes = this.#take(this.#number(MAJOR.bytes));
-    if (bytes.length % size !== 0) throw this.#malformed(`they have a ${name} with a part of an item`);
+    if (bytes.length % size !== 0) throw this.#malformed(`${name} with a partial element`);
     // A copy begins where every item may begin.
     return this.#keep(new type(toLittleEndian(copyBytes(bytes), size).buffer));
   }
@@ -274,7 +274,7 @@ class CborReader {
   #number(expected: number): number {
     const major = this.#head();
     if (major === expected) return this.#argument;
-    throw this.#malformed(`they have an item of kind ${major}, expected ${expected}`);
+    throw this.#malformed(`major type ${major}, expected ${expected}`);
   }
 
   /** Reads the first byte of an item with its argument; returns its kind. */
@@ -287,7 +287,7 @@ class CborReader {
       return first >> 5;
     }
     // What has no length up front is not written, and not read.
-    if (info > 27) throw this.#malformed("they have an item of unknown length");
+    if (info > 27) throw this.#malformed("item of unknown length");
     const at = this.#pos;
     const length = 1 << (info - 24);
     this.#assertRoom(length);
@@ -316,7 +316,7 @@ class CborReader {
 
   /** Each item takes a byte at least, so that no number alone can ask for memory. */
   #assertRoom(length: number): void {
-    if (length > this.#buf.length - this.#pos) throw this.#malformed("they end too early");
+    if (length > this.#buf.length - this.#pos) throw this.#malformed("unexpected end of input");
   }
 
   #malformed(what: string, cause?: unknown): TikvError {

@@ -73,7 +73,9 @@ function boundOf(
 ): Uint8Array {
   if (bound === undefined) return new Uint8Array(0);
   if (!keys.ordered) {
-    throw new TypeError("Cannot use the range: this key codec keeps no order, so bounds have no meaning");
+    throw new TypeError(
+      "Cannot use the range: this key codec does not preserve order, so bounds have no meaning",
+    );
   }
   return toOwnBytes(keys.rangeOfPrefix === undefined ? keys.encode(bound) : keys.rangeOfPrefix(bound).start);
 }

@@ -224,7 +224,7 @@ function hasEmptyPart({ key, value }: Entry): boolean {
 function bytesOf(encoded: unknown, what: string): Uint8Array {
   const own = asBytes(encoded);
   if (own !== undefined) return own;
-  throw new TypeError(`Cannot use ${nameOf(encoded)} that the codec made of the ${what}: expected bytes`);
+  throw new TypeError(`The codec returned ${nameOf(encoded)} for the ${what}: expected bytes`);
 }
 
 /** A string is iterable too, but never meant as a list of keys. */

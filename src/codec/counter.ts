@@ -18,16 +18,17 @@ export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
  */
 export function stepOf(by: unknown, encode: (value: never) => unknown): bigint | number {
   if (typeof by === "bigint" || (typeof by === "number" && Number.isFinite(by))) return by;
-  if (by !== undefined) throw new TypeError(`Cannot count by ${nameOf(by)}: expected a finite number`);
+  if (by !== undefined) throw new TypeError(`Cannot increment by ${nameOf(by)}: expected a finite number`);
   const [one, other] = [1n, 1].filter((kind) => isTaken(kind, encode));
   if (one === undefined) {
     throw new TypeError(
-      'Cannot count: the values of this view are not numbers, expected a view with a codec such as "uint64"',
+      "Cannot increment: the values of this view are not numbers, " +
+        'expected a view with a codec such as "uint64"',
     );
   }
   if (other !== undefined) {
     throw new TypeError(
-      "Cannot count: the codec takes 1 and 1n, expected one of them as the second argument",
+      "Cannot increment: the codec accepts both 1 and 1n, pass one of them as the second argument",
     );
   }
   return one;
@@ -43,7 +44,7 @@ export function countUp(value: unknown, by: bigint | number): bigint | number {
   const sum = value + by;
   // Beyond it a number stays what it is when one is added, and the counter would stand still unseen.
   if (Number.isInteger(sum) && !Number.isSafeInteger(sum)) {
-    throw new RangeError(`Cannot count to ${sum}: a number is exact up to 2^53 only, expected a bigint`);
+    throw new RangeError(`Cannot increment to ${sum}: numbers are only exact up to 2^53, expected a bigint`);
   }
   return sum;
 }

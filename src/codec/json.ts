@@ -21,7 +21,7 @@ export function json<T>(): Codec<T> {
     encode(value: T): Uint8Array {
       const text: string | undefined = JSON.stringify(value);
       if (text === undefined) {
-        throw new TypeError(`Cannot encode ${nameOf(value)} as JSON: it has no JSON text`);
+        throw new TypeError(`Cannot encode ${nameOf(value)} as JSON: it has no JSON representation`);
       }
       return utf8Encode(text);
     },

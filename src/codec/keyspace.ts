@@ -85,7 +85,7 @@ export function parseKeyspaceId(encoded: Uint8Array): number {
   if (low === undefined || (mode !== MODE_BYTE.raw && mode !== MODE_BYTE.txn)) {
     throw new TikvError(
       "codec",
-      `Cannot read the keyspace of key ${shortKey(encoded, false)}: it is no key of API V2`,
+      `Cannot read the keyspace of key ${shortKey(encoded, false)}: it is not an API V2 key`,
     );
   }
   return ((high ?? 0) << 16) | ((middle ?? 0) << 8) | low;

@@ -196,7 +196,7 @@ class TupleReader {
       escapes++;
       end = this.#bytes.indexOf(END, end + 2);
     }
-    if (end < 0) throw this.#malformed(`the bytes from byte ${start} on have no end`);
+    if (end < 0) throw this.#malformed(`unterminated byte string at byte ${start}`);
     this.#pos = end + 1;
     if (escapes === 0) return copyBytes(this.#bytes.subarray(start, end));
     const plain = new Uint8Array(end - start - escapes);
@@ -224,7 +224,7 @@ class TupleReader {
 
   #byte(): number {
     const byte = this.#bytes[this.#pos];
-    if (byte === undefined) throw this.#malformed("it ends within an item");
+    if (byte === undefined) throw this.#malformed("the last item is truncated");
     this.#pos++;
     return byte;
   }
@@ -232,7 +232,7 @@ class TupleReader {
   #take(length: number): Uint8Array {
     const start = this.#pos;
     this.#pos += length;
-    if (this.#pos > this.#bytes.length) throw this.#malformed("it ends within an item");
+    if (this.#pos > this.#bytes.length) throw this.#malformed("the last item is truncated");
     return this.#bytes.subarray(start, this.#pos);
   }
 

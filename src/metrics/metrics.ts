@@ -55,7 +55,7 @@ export function createMetrics(options: MetricsOptions = {}): Metrics {
   const { prefix = "tikv_client_go_" } = options;
   if (typeof prefix !== "string" || !NAME.test(`${prefix}x`)) {
     throw new RangeError(
-      `Cannot begin names of metrics with ${JSON.stringify(prefix)}: expected letters, digits and "_"`,
+      `Invalid metric prefix ${JSON.stringify(prefix)}: expected letters, digits and "_"`,
     );
   }
   const families = new ClientFamilies(prefix);

@@ -81,13 +81,48 @@ function messageOf(event: ClientEvent): string {
     case "slow-call":
       return `${event.operation} took ${Math.round(event.durationMs)} ms`;
     case "hung-request":
-      return `${event.requests} ${event.method} without an answer after ${Math.round(event.waitedMs)} ms`;
+      return `${event.requests} ${event.method} without a response after ${Math.round(event.waitedMs)} ms`;
     case "slow-timestamp":
       return `PD took ${Math.round(event.durationMs)} ms for a timestamp`;
+    case "store":
+      return `store ${event.storeId} ${STORE_STATES[event.state]} ${event.address}`;
+    case "pd-leader":
+      return `PD leader is ${event.address}`;
+    case "large-commit":
+      return `large commit of transaction ${event.startTs}: ${event.keys} keys, ${event.sizeBytes} bytes`;
+    case "retry":
+      return `retrying ${event.operation} in ${Math.round(event.waitMs)} ms: ${event.reason}`;
+    case "connection":
+      return `connection to ${event.address} is ${event.state}${event.reason ? `: ${event.reason}` : ""}`;
+    case "region-load":
+      return `region lookup (${event.reason}) ${event.isError ? "failed" : `found ${event.regions}`}`;
+    case "region-invalidated":
+      return `cached region ${event.regionId} was invalidated: ${event.reason}`;
+    case "region-leader":
+      return `leader of region ${event.regionId} is on store ${event.storeId}`;
+    case "region-outdated":
+      return `PD returned stale ${event.isBuckets ? "buckets" : "metadata"} for region ${event.regionId}`;
+    case "no-replica":
+      return `region ${event.regionId} has no available replica`;
+    case "lock":
+      return `${event.operation} encountered a lock of transaction ${event.lockTs} (${event.state})`;
+    case "probe":
+      return `health check of store ${event.storeId} ${event.isReachable ? "passed" : "failed"}`;
+    case "store-slowness":
+      return `slow score of store ${event.storeId}: ${event.reported} reported, ${event.measured} measured`;
+    case "flush":
+      return `transaction ${event.startTs} flushed ${event.keys} keys, ${event.sizeBytes} bytes`;
     default:
       return event.type;
   }
 }
+
+const STORE_STATES = {
+  reachable: "is reachable at",
+  unreachable: "is unreachable at",
+  moved: "moved to",
+  removed: "was removed from",
+};
 
 type Format = (message: string, event: ClientEvent) => readonly unknown[];
 

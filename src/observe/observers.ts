@@ -38,7 +38,7 @@ export function observerOf(
   const isWritten = observe !== undefined && !(ONLY_COUNTS in observe);
   const told = new Set<string>();
   const onFault = (listener: Listener, event: ClientEvent, cause: unknown): void => {
-    const message = `Ignored an error of "${listener.name}" on an event of type "${event.type}"`;
+    const message = `Ignored an error from "${listener.name}" on an event of type "${event.type}"`;
     if (told.has(message)) return;
     told.add(message);
     const warning: ClientEvent = withJson({ type: "warning", message, cause });

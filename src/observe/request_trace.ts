@@ -51,7 +51,7 @@ export function requestTracerOf(
       return withActive(asked === undefined ? undefined : fieldsOf(asked), active);
     } catch (cause) {
       // It is for logs: the request is sent all the same.
-      observe({ type: "warning", message: 'Ignored an error of "requestTrace"', cause });
+      observe({ type: "warning", message: 'Ignored an error from "requestTrace"', cause });
       return undefined;
     }
   };

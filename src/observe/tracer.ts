@@ -141,7 +141,7 @@ export class GuardedTracer implements Tracing {
     try {
       return action();
     } catch (cause) {
-      const message = 'Ignored an error of "tracer"; its further errors are not told';
+      const message = 'Ignored an error from "tracer"; further errors are not reported';
       if (!this.#hasFailed) this.#observe({ type: "warning", message, cause });
       this.#hasFailed = true;
       return undefined;

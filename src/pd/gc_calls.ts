@@ -270,8 +270,10 @@ export class GcCalls {
         const { txnSafePoint, gcSafePoint } = await this.#state({ keyspaceId }, call);
         if (target <= gcSafePoint) return gcSafePoint;
         if (target <= txnSafePoint) throw error;
-        const seen = `the safe point of transactions is ${txnSafePoint}`;
-        throw new RangeError(`Cannot let stores collect up to ${target}: ${seen}, expected one up to it`);
+        const seen = `the transaction safe point is ${txnSafePoint}`;
+        throw new RangeError(
+          `Cannot advance the GC safe point to ${target}: ${seen}, which must not be exceeded`,
+        );
       }
     }, async () => {
       const request = { header, safePoint: target };
@@ -319,7 +321,7 @@ export function checkBarrierName(name: string): string {
     throw new TypeError(`Cannot use ${nameOf(name)} as "name": expected a string`);
   }
   if (name !== "" && name !== GC_WORKER_NAME) return name;
-  throw new RangeError(`Cannot use "${name}" as "name": expected one that is not empty, nor PD's own`);
+  throw new RangeError(`Cannot use "${name}" as "name": expected a non-empty name that PD does not reserve`);
 }
 
 /** Asks anew each time, as these calls are rare, and PD may be replaced by a newer one. */

@@ -63,7 +63,7 @@ export class KeyspaceCalls {
     const keyspace = await this.byName(name, call);
     if (keyspace?.state === "enabled") return keyspace;
     const seen = keyspace === undefined
-      ? "PD does not know it"
+      ? "it does not exist"
       : `its state is "${keyspace.state}", expected "enabled"`;
     throw new TikvError("keyspace-not-found", `Cannot use keyspace "${name}": ${seen}`);
   }

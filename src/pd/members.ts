@@ -74,7 +74,7 @@ export class Members {
   /** What is known now. */
   get current(): Membership {
     if (this.#current === undefined) {
-      throw new TikvError("misuse", "Cannot use PD: it was not asked for its members");
+      throw new TikvError("misuse", "Cannot use PD: member discovery has not run");
     }
     return this.#current;
   }
@@ -108,7 +108,7 @@ export class Members {
       grace?.cancel();
       leaveAlone.abort();
     }
-    const late = new TikvError("timeout", "it did not answer in time");
+    const late = new TikvError("timeout", "the request timed out");
     return seeds.map((address) => results.get(address) ?? { address, error: late });
   }
 
@@ -194,7 +194,7 @@ export class Members {
     }
     if (clusterId === 0n || leader === undefined || url === undefined) {
       // Seen while PD elects its first leader.
-      const seen = clusterId === 0n ? "it has no cluster id yet" : "it knows no leader yet";
+      const seen = clusterId === 0n ? "it has no cluster id yet" : "it has no leader yet";
       throw new TikvError("connection", `Cannot use PD at ${address}: ${seen}`);
     }
     const followers = reply.members
@@ -228,7 +228,7 @@ export class Members {
       this.refresh(deadline).catch((cause) => {
         // Calls find out for themselves; nobody waits for this one.
         if (!this.#closing.signal.aborted) {
-          this.#options.observe({ type: "warning", message: "Cannot refresh the members of PD", cause });
+          this.#options.observe({ type: "warning", message: "Failed to refresh the PD member list", cause });
         }
       }).then(() => {
         if (!this.#closing.signal.aborted) this.#schedule();

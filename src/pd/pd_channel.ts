@@ -85,7 +85,7 @@ export class PdChannel {
       const connect = this.connect(address);
       const replies = await connect.stream(method, signal, timeoutMs, metadata, once(request));
       for await (const message of replies.message) return message;
-      throw new TikvError("connection", `Cannot call ${method.name} at ${address}: PD ended the stream`);
+      throw new TikvError("connection", `RPC error (${method.name} to ${address}): PD ended the stream`);
     });
   }
 

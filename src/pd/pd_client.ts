@@ -530,7 +530,7 @@ export class Pd {
     const { isTls: wanted } = this.#core.link.options;
     if (isTls === undefined || isTls === wanted) return addresses;
     const scheme = wanted ? "https" : "http";
-    throw new TypeError(`Cannot ask members of PD at ${members}: expected ${scheme}, as this client has it`);
+    throw new TypeError(`Cannot use PD members at ${members}: this client is configured for ${scheme}`);
   }
 
   async *#pages(range: KeyRange, pageSize: number, options: CallOptions): AsyncGenerator<PdRegion, void> {

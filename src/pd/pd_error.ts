@@ -250,7 +250,7 @@ export function errorOfRefusal(
   // A type that is not known yet is as good as PD's own "UNKNOWN".
   const code = CODE_OF_TYPE.get(refusal.type) ?? "UNKNOWN";
   const said = refusal.message === "" ? code : `${code}: ${refusal.message}`;
-  return new PdError(code, `Cannot call ${about.method} at ${about.address}: PD answered ${said}`);
+  return new PdError(code, `RPC error (${about.method} to ${about.address}): PD returned ${said}`);
 }
 
 /** The JSON of an answer over plain HTTP; the error for one that is a refusal, or no JSON. */
@@ -259,7 +259,7 @@ export function answerOfHttp(
   about: { readonly method: string; readonly address: string },
 ): unknown {
   const text = new TextDecoder().decode(body).trim();
-  const what = `Cannot call ${about.method} at ${about.address}`;
+  const what = `RPC error (${about.method} to ${about.address})`;
   let answer: unknown;
   try {
     answer = text === "" ? undefined : parseBigJson(text);
@@ -267,16 +267,16 @@ export function answerOfHttp(
     if (status < 300) {
       // PD says of some changes in plain words that they were made.
       if (!/^[[{]/.test(text)) return text;
-      throw new TikvError("protocol", `${what}: the answer is no JSON`, { cause });
+      throw new TikvError("protocol", `${what}: the response is not valid JSON`, { cause });
     }
     // So says what looks for pages, and no page.
     const isUnknown = status === 404 && text === "404 page not found";
-    const seen = isUnknown ? "PD knows no such request" : `PD answered ${status}: ${text}`;
+    const seen = isUnknown ? "PD does not support this request" : `PD returned ${status}: ${text}`;
     throw new PdHttpError(status, `${what}: ${seen}`, isUnknown ? "unsupported" : undefined);
   }
   if (status < 300) return answer;
   const said = typeof answer === "string" ? answer : text;
-  throw new PdHttpError(status, `${what}: PD answered ${status}${said === "" ? "" : `: ${said}`}`);
+  throw new PdHttpError(status, `${what}: PD returned ${status}${said === "" ? "" : `: ${said}`}`);
 }
 
 /** What to do about an error of one attempt. */

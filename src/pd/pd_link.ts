@@ -133,7 +133,7 @@ export class PdLink {
     this.members.onLeader(() => this.#stopProbe());
     const { circuitBreaker: breaker } = options;
     if (breaker !== undefined) {
-      const message = `PD is overloaded: it is not asked for regions for ${breaker.coolDownMs} ms`;
+      const message = `PD is overloaded: region lookups are suspended for ${breaker.coolDownMs} ms`;
       const onOpen = () => this.observe({ type: "warning", message });
       this.regionBreaker = new CircuitBreaker(this.environment.clock, breaker, onOpen);
     }

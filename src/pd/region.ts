@@ -175,7 +175,7 @@ function decodeBorders(
     return keys.decodeRegionRange({ start: region.startKey, end: region.endKey });
   } catch (cause) {
     if (!TikvError.is(cause)) throw cause;
-    const what = `Cannot read the borders of region ${region.id}: ${cause.message}`;
+    const what = `Cannot read the boundaries of region ${region.id}: ${cause.message}`;
     if (keys.apiVersion === "v1" && keys.mode === "txn") {
       // Trap 38: raw data cuts regions at plain keys, transactional data at encoded ones.
       const advice = "raw and transactional data were mixed in one cluster of API version 1";

@@ -158,7 +158,7 @@ export class PdStorage {
   watch(range: RangeInput, options: PdStorageWatchOptions = {}): AsyncIterable<PdStorageRevision> {
     checkCallOptions(options, WATCH_NAMES);
     if (isEmptyRange(toRange(range))) {
-      throw new RangeError("Cannot watch an empty range: it never has a change");
+      throw new RangeError("Cannot watch an empty range: it contains no keys");
     }
     return this.#watch({
       name: "pd.storage.watch",

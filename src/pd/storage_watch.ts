@@ -115,7 +115,9 @@ class WatchStream {
       // A member that lost its lead may be cut off from the others, and tell nothing any more.
       link.members.onLeader(({ address }) => {
         this.isMoved = true;
-        this.#controller.abort(new TikvError("connection", `Cannot ${WHAT}: PD is led by ${address}`));
+        this.#controller.abort(
+          new TikvError("connection", `Cannot ${WHAT}: the PD leader is now ${address}`),
+        );
       }),
     ];
     this.#replies = this.#open(watch);
@@ -139,7 +141,7 @@ class WatchStream {
 
   close(): void {
     for (const stop of this.#stops) stop();
-    this.#controller.abort(new TikvError("connection", "The watch is over"));
+    this.#controller.abort(new TikvError("connection", "The watch was closed"));
   }
 
   async *#open({ range, withPrevious }: StorageWatch): AsyncGenerator<WatchResponse, void> {
@@ -188,11 +190,12 @@ class WatchStream {
     if (error === undefined || error.type === ErrorType.OK) return reply;
     if (error.type === ErrorType.DATA_COMPACTED) {
       const { compactRevision: oldest } = reply;
-      const seen = `it has forgotten what was before revision ${oldest}, wanted all after ${this.after}`;
+      const seen =
+        `history before revision ${oldest} was compacted, but the watch needs everything after ${this.after}`;
       throw new PdCompactedError(`Cannot ${WHAT} at ${this.#address}: ${seen}`, oldest);
     }
     // The watch of the member itself has failed, not what was asked.
-    throw this.#lost(`PD answered ${error.message}`);
+    throw this.#lost(`PD returned ${error.message}`);
   }
 
   #lost(seen: string): TikvError {

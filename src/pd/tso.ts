@@ -177,7 +177,7 @@ export class Tso {
     }
     const stream = this.#straightStream() ?? this.#open();
     const timer = this.#link.environment.clock.timer(this.#link.options.pdTimeoutMs, () => {
-      const seen = `no answer after ${this.#link.options.pdTimeoutMs} ms`;
+      const seen = `no response after ${this.#link.options.pdTimeoutMs} ms`;
       const error = new TikvError("timeout", `Cannot get timestamps from ${stream.route.address}: ${seen}`);
       this.#source.noteFailure(stream.route, error);
       this.#broken(error);
@@ -193,7 +193,7 @@ export class Tso {
     if (
       this.#stream !== undefined && this.#batches.length === 0 && this.#source.isOutdated(this.#stream.route)
     ) {
-      this.#dropStream(new TikvError("connection", "Timestamps come from somewhere else"));
+      this.#dropStream(new TikvError("connection", "The TSO source has changed"));
     }
     return this.#stream;
   }
@@ -219,7 +219,7 @@ export class Tso {
   #receive(reply: TsoReply, stream: OpenStream): void {
     const [batch] = this.#batches;
     if (batch === undefined) {
-      return this.#broken(protocolError(stream, "it answered without having been asked"));
+      return this.#broken(protocolError(stream, "it sent an unsolicited response"));
     }
     const { clusterId } = this.#link.header;
     if (reply.clusterId !== 0n && reply.clusterId !== clusterId) {
@@ -233,12 +233,12 @@ export class Tso {
     if (reply.count !== count || first < 0n || reply.logical > MAX_LOGICAL || reply.physicalMs <= 0n) {
       // PD-032: which of the callers a wrong answer belongs to cannot be told, and so neither can
       // what the next answer on this stream belongs to.
-      const seen = `it answered ${reply.count} of ${count} with counter ${reply.logical}`;
+      const seen = `it returned ${reply.count} of ${count} timestamps with logical counter ${reply.logical}`;
       return this.#refuseBatch(batch, protocolError(stream, seen));
     }
     const earliest = timestampOf(reply.physicalMs, first);
     if (earliest <= this.#last) {
-      const seen = `it answered ${earliest} after ${this.#last}: time went backwards`;
+      const seen = `it returned ${earliest} after ${this.#last}: time went backwards`;
       return this.#goneBackwards(batch, stream, protocolError(stream, seen));
     }
     this.#lastSource = nameOf(stream);
@@ -332,7 +332,7 @@ export class Tso {
     if (stream === undefined || stream.route.service !== undefined || stream.route.leader === leader) return;
     // What is under way at a member that does not lead any more is asked for again at the new one.
     this.#takeBack();
-    this.#dropStream(new TikvError("connection", `PD is led by ${leader}`));
+    this.#dropStream(new TikvError("connection", `the PD leader is now ${leader}`));
     this.#schedule();
   }
 

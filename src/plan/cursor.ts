@@ -29,18 +29,18 @@ export function encodeCursor(scope: CursorScope, key: Uint8Array): string {
 /** The key of a cursor. One that is damaged, or of another range or direction, is a `RangeError`. */
 export function decodeCursor(scope: CursorScope, cursor: unknown): Uint8Array {
   if (typeof cursor !== "string") {
-    throw new TypeError(`Cannot use ${nameOf(cursor)} as "cursor": expected the text that a page came with`);
+    throw new TypeError(`Cannot use ${nameOf(cursor)} as "cursor": expected the string returned with a page`);
   }
   const bytes = bytesOf(cursor);
   const end = bytes.length - CHECK_BYTES;
   const body = bytes.subarray(0, Math.max(0, end));
   const isWhole = body.length > MARK_BYTES && isEqual(checksumOf(body), bytes.subarray(end));
   if (!isWhole || body[0] !== VERSION[0]) {
-    throw new RangeError('Cannot use "cursor": it is damaged, expected the text that a page came with');
+    throw new RangeError('Cannot use "cursor": it is damaged, expected the string returned with a page');
   }
   if (!isEqual(markOf(scope), body.subarray(1, 1 + MARK_BYTES))) {
     throw new RangeError(
-      'Cannot use "cursor": it is of another range or direction, expected those of the page that it came with',
+      'Cannot use "cursor": it belongs to a scan with another range or direction',
     );
   }
   return body.subarray(1 + MARK_BYTES);

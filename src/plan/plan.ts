@@ -194,8 +194,8 @@ class PlanBuilder<O, A> implements Plan<O, A> {
         if (isRetried) return await part.again(ofPart);
         throw new TikvError(
           "region-unavailable",
-          `Cannot send ${command.name}: its region has split or moved, or its leader was lost; ` +
-            "expected retryRegionErrors() for that",
+          `Cannot send ${command.name}: its region has split or moved, ` +
+            "or its leader was lost; use retryRegionErrors() to retry",
         );
       }, { operation, concurrency });
     });

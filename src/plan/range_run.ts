@@ -221,8 +221,8 @@ function restOf(whole: KeyRange, owner: Uint8Array, cursor: string): KeyRange {
   const body = decodeCursor({ range: whole, isReverse: false }, cursor);
   if (!owner.every((byte, index) => byte === body[index])) {
     throw new RangeError(
-      'Cannot use "cursor": it is of another cluster or keyspace, or of a scan; ' +
-        "expected one of work over the same range of this cluster and keyspace",
+      'Cannot use "cursor": it belongs to another cluster or keyspace, or to a scan; ' +
+        "expected one from a job over the same range, cluster and keyspace",
     );
   }
   const start = body.slice(OWNER_BYTES);

@@ -181,7 +181,7 @@ async function loadPage<E extends { readonly key: Uint8Array }>(
     if (range === undefined) {
       throw new TikvError(
         "protocol",
-        `Cannot scan: region ${region.id} was found for a range that it does not have`,
+        `Cannot scan: the lookup returned region ${region.id}, which does not cover the range`,
       );
     }
     const request = { region, range, limit: Math.min(size.next(), remaining) };
@@ -299,4 +299,4 @@ class PageSize<E> {
 const FIRST_PAGE_KEYS = 256;
 // The largest page that client-go asks for (`MaxRawKVScanLimit`); stores are known to serve it.
 const MAX_PAGE_KEYS = 10_240;
-const LEFT = new DOMException("The scan was left before its end", "AbortError");
+const LEFT = new DOMException("The scan was closed early", "AbortError");

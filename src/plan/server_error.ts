@@ -23,18 +23,18 @@ const KNOWN_TEXTS: readonly KnownText[] = [
     texts: ["ttl is not enabled", "TtlNotEnabled"],
     kind: "unsupported",
     hint:
-      'the stores keep no TTL: they need "storage.enable-ttl" and the client apiVersion "v1ttl", or API version 2',
+      'TTL is not enabled on the stores: use "storage.enable-ttl" with apiVersion "v1ttl", or API version 2',
   },
   {
     texts: ["Api version in request does not match", "ApiVersionNotMatched"],
     kind: "unsupported",
-    hint: 'the stores use another API version: set "apiVersion" to what "storage.api-version" says',
+    hint: `API version mismatch: set "apiVersion" to match the stores' "storage.api-version"`,
   },
   {
     texts: ["Key mode mismatched with the request mode", "InvalidKeyMode", "InvalidKeyRangeMode"],
     kind: "unsupported",
-    hint:
-      'the key is not one of a keyspace for this kind of data: set "apiVersion" to what "storage.api-version" says',
+    hint: "the key is not in a keyspace of this data mode: " +
+      `set "apiVersion" to match the stores' "storage.api-version"`,
     hasKey: true,
   },
   {
@@ -50,7 +50,8 @@ const KNOWN_TEXTS: readonly KnownText[] = [
   {
     texts: ["max key size exceeded", "KeyTooLarge"],
     kind: "too-large",
-    hint: 'set "maxKeyBytes" to what "storage.max-key-size" says, to find out before sending',
+    hint:
+      'key too large: set "maxKeyBytes" to match "storage.max-key-size" to reject such keys before sending',
   },
   {
     texts: ["Coprocessor plugin is disabled"],
@@ -68,11 +69,11 @@ const KNOWN_TEXTS: readonly KnownText[] = [
 export function serverError(method: string, text: string): TikvError {
   const known = KNOWN_TEXTS.find(({ texts }) => texts.some((part) => text.includes(part)));
   if (known === undefined) {
-    return new TikvError("server", `Cannot do ${method}: the store answered "${text}"`, {
+    return new TikvError("server", `${method} failed: the store returned "${text}"`, {
       context: { method },
     });
   }
   const shown = known.hasKey === true ? known.texts[0] : text;
-  const message = `Cannot do ${method}: ${known.hint} (the store answered "${shown}")`;
+  const message = `${method} failed: ${known.hint} (the store returned "${shown}")`;
   return new TikvError(known.kind, message, { context: { method } });
 }

@@ -73,7 +73,7 @@ export function sessionOfBegun<S extends Session>(session: S): S {
 
 function begin(session: Session, { name, options, defaults }: OperationStart): Operation {
   const { settings, closing } = session;
-  if (closing.aborted) throw new TikvError("closed", `Cannot do ${name}: the client is closed`);
+  if (closing.aborted) throw new TikvError("closed", `Cannot run ${name}: the client is closed`);
   session.onUse?.();
   let { timeoutMs = settings.timeoutMs, signal } = defaults;
   if (options !== undefined) {

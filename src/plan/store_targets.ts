@@ -35,7 +35,7 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
       if (silent === undefined) return stores;
       throw new TikvError(
         "region-unavailable",
-        `Cannot ask every store: PD has no address of store ${silent.id}`,
+        `Cannot reach every store: PD has no address for store ${silent.id}`,
         { context: { storeId: silent.id } },
       );
     },

@@ -215,7 +215,7 @@ const MATCH_NAMES = namesOf<FaultMatch>({
 
 // A rule that can never hit, or hits everything by mistake, would let a test pass for nothing.
 function checkMatch(match: FaultMatch): void {
-  checkNames("what the fault hits", match, MATCH_NAMES);
+  checkNames("the fault's match options", match, MATCH_NAMES);
   for (const name of ["skip", "times"] as const) {
     const value = match[name];
     if (value !== undefined && !(Number.isInteger(value) && value >= 0)) {

@@ -28,7 +28,7 @@ export async function changeValue(
   for (let failures = 0;; failures++) {
     // A copy: the function may change the bytes in place, and these are compared with.
     const changing = change(current === undefined ? undefined : copyBytes(current));
-    const value = await deadline.race(changing, "make the new value");
+    const value = await deadline.race(changing, "run the update callback");
     if (value === undefined) return current;
     assertEntrySize(scope, key, value);
     // When its answer is lost this throws: whether it was written decides what the next value would be.
@@ -65,7 +65,10 @@ async function giveWay(
   if (failures < EAGER_TRIES) return;
   const mostMs = Math.min(MOST_PAUSE_MS, 2 ** (failures - EAGER_TRIES + 1));
   const pauseMs = environment.random.next() * mostMs;
-  await deadline.withSignal(session.closing).sleep(pauseMs, "change the value: others were faster each time");
+  await deadline.withSignal(session.closing).sleep(
+    pauseMs,
+    "update the value: every attempt conflicted with a concurrent write",
+  );
 }
 
 // A value that is put in its own place can be put there twice.

@@ -75,10 +75,14 @@ export async function getTtl(
 }
 
 function noTtlError(): TikvError {
-  const hint = 'set "apiVersion" to "v1ttl" if they have "storage.enable-ttl", or use API version 2';
-  return new TikvError("unsupported", `Cannot tell a TTL: stores of plain API version 1 keep none; ${hint}`, {
-    context: { method: "RawGetKeyTTL" },
-  });
+  const hint = 'set "apiVersion" to "v1ttl" if the stores have "storage.enable-ttl", or use API version 2';
+  return new TikvError(
+    "unsupported",
+    `Cannot read a TTL: plain API version 1 does not support TTL; ${hint}`,
+    {
+      context: { method: "RawGetKeyTTL" },
+    },
+  );
 }
 
 /** What a compare-and-swap compares with and writes; `expect` is undefined for "no such key". */

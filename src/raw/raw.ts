@@ -128,7 +128,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
   ): Promise<ValueOut<V> | undefined> {
     const ttl = checkPutOptions(options, this.#scope.ttl);
     if (typeof change !== "function") {
-      throw new TypeError(`Cannot use ${nameOf(change)} to make the new value: expected a function`);
+      throw new TypeError(`Cannot use ${nameOf(change)} as the update callback: expected a function`);
     }
     return await this.#change("raw.update", { key, ttl, change }, options);
   }

@@ -22,5 +22,5 @@ interface PairError {
 export function assertNoPairError(method: string, error: PairError | undefined): void {
   if (error === undefined) return;
   const text = [error.abort, error.retryable].find((part) => part !== undefined && part !== "");
-  throw serverError(method, text ?? "an error without text");
+  throw serverError(method, text ?? "an error without a message");
 }

@@ -177,7 +177,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> imp
     if ((this.#scope.columnFamily ?? "") !== "") {
       throw new TikvError(
         "unsupported",
-        "Cannot digest a column family: the request is for the default one only",
+        "Cannot checksum a column family: only the default one is supported",
       );
     }
     const encoded = this.#coding.encodeRange(range);

@@ -206,7 +206,7 @@ export class RegionCall<I, O> {
     const { command } = this.#parts.request;
     const error = regionErrorOf(this.#options.api.decodeReply(command.name, outcome.reply), command);
     if (error === undefined) {
-      throw new TikvError("protocol", "Cannot use the reply: its region error is gone");
+      throw new TikvError("protocol", "Invalid response: its region error is missing");
     }
     return await this.#judgeRegionError(target, error);
   }
@@ -220,7 +220,7 @@ export class RegionCall<I, O> {
     // The caller left, or ran out of time: nothing is tried any more, nor found out.
     if (deadline.isAborted) throw deadline.signal?.reason;
     if (isLost && !command.isIdempotent) {
-      throw new UndeterminedError(`Cannot tell whether ${command.name} took effect: its answer was lost`, {
+      throw new UndeterminedError(`Outcome of ${command.name} is undetermined: the response was lost`, {
         cause: error,
         context: this.#context(target),
       });
@@ -409,7 +409,7 @@ export class RegionCall<I, O> {
     // Both the text and the fields may name keys of the user.
     const isShown = this.#options.settings.revealKeys === true || !namesKeys(error);
     const seen = error.message === "" || !isShown ? name : `${name}: ${error.message}`;
-    const message = `Cannot call ${request.command.name} in region ${region.id}: ${seen}`;
+    const message = `Region error (${request.command.name} in region ${region.id}): ${seen}`;
     const options = { context: this.#context(target), cause: isShown ? error : undefined };
     return kind === "undetermined"
       ? new UndeterminedError(message, options)

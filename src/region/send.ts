@@ -81,7 +81,9 @@ export class RegionSender {
     try {
       const made = typeof tagger === "function" ? copyTree(tagger(request)) : undefined;
       tag = asBytes(made);
-      if (made !== tag && tag === undefined) throw new TypeError(`It gave ${nameOf(made)}: expected bytes`);
+      if (made !== tag && tag === undefined) {
+        throw new TypeError(`The callback returned ${nameOf(made)}: expected bytes`);
+      }
     } catch (cause) {
       // It is for statistics: the request is counted elsewhere, and done all the same.
       const message = `Cannot tag ${request.method}: "resourceGroupTag" failed`;

@@ -183,7 +183,8 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
     if (this.#end !== undefined) return;
     this.#queuedBytes += bytes.length;
     if (this.#queuedBytes > this.#maxQueuedBytes) {
-      const what = `${this.#queuedBytes} bytes wait for the reader, ${this.#maxQueuedBytes} are allowed`;
+      const what =
+        `${this.#queuedBytes} bytes are queued for the reader, ${this.#maxQueuedBytes} are allowed`;
       return this.#fail(new TikvError("overloaded", `Cannot read ${this.#method.name}: ${what}`));
     }
     // A view would pin the buffer it came in for as long as the reader takes.
@@ -234,7 +235,9 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
         this.#queue.length = 0;
         const isOpen = this.#end === undefined;
         this.#close({});
-        if (isOpen) this.#wire.cancel(new TikvError("connection", `The reader of ${this.#method.name} left`));
+        if (isOpen) {
+          this.#wire.cancel(new TikvError("connection", `The reader of ${this.#method.name} was closed`));
+        }
         return Promise.resolve(finished);
       },
     };
@@ -253,8 +256,8 @@ function decode<O extends DescMessage>(desc: O, bytes: Uint8Array, from: Endpoin
   try {
     return fromBinary(desc, bytes);
   } catch (cause) {
-    const what = `${bytes.length} bytes from ${from.address} are no ${desc.typeName}`;
-    throw new TikvError("protocol", `Cannot decode the answer: ${what}`, { cause });
+    const what = `${bytes.length} bytes from ${from.address} are not a valid ${desc.typeName}`;
+    throw new TikvError("protocol", `Cannot decode the response: ${what}`, { cause });
   }
 }
 

@@ -82,7 +82,7 @@ export function errorOfStatus(status: WireStatus, path: string, address: string)
   // That of a plain HTTP request has its method in front, and a query that may hold keys.
   const method = path.startsWith("/") ? path.slice(path.lastIndexOf("/") + 1) : path.replace(/\?.*/, "");
   const seen = status.message === "" ? `status ${status.code}` : status.message;
-  return new RpcError(kindOfStatus(status), `Cannot call ${method} at ${address}: ${seen}`, {
+  return new RpcError(kindOfStatus(status), `RPC error (${method} to ${address}): ${seen}`, {
     code: status.code,
     origin: status.origin,
     isMaybeExecuted: status.isMaybeExecuted && !isRefusedUnread(status),

@@ -28,8 +28,8 @@ export function startInBackground(
   let finish: () => void = () => {};
   const done = new Promise<void>((resolve) => finish = resolve);
   if (session.background.size >= MAX_RUNNING) {
-    const message =
-      `Cannot do "${name}": ${MAX_RUNNING} pieces of work run already, whoever meets the locks resolves them`;
+    const message = `Skipped background task "${name}": ${MAX_RUNNING} tasks are already running; ` +
+      "other transactions will resolve its locks";
     observer({ type: "warning", message });
     finish();
     return done;

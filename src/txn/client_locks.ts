@@ -210,7 +210,7 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
 
 function checkLock(lock: unknown): LockInfo {
   if (isMessage(lock, LockInfoSchema)) return copyTree(lock);
-  throw new TypeError(`Cannot resolve ${nameOf(lock)}: expected a lock as stores tell of it`);
+  throw new TypeError(`Cannot resolve ${nameOf(lock)}: expected a lock as returned by TiKV`);
 }
 
 const SCAN_NAMES: ReadonlySet<string> = new Set([...CALL_NAMES, "maxTs"]);

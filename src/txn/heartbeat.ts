@@ -174,7 +174,7 @@ class Beat {
       if (this.#controller.signal.aborted) return;
       // client-go gives up silently when it gets no timestamp; here that is like any failure.
       if (this.#now() - this.#aliveAt > this.#ttlMs * GIVE_UP) {
-        return this.#onLost(this.#lost("its primary could not be reached", error));
+        return this.#onLost(this.#lost("the primary key could not be reached", error));
       }
       // The next sign of life in its time would come when the lock is over.
       nextMs = this.#ttlMs * AGAIN;
@@ -197,7 +197,7 @@ class Beat {
     const uptimeMs = physicalMsOf(now) - physicalMsOf(startTs);
     if (uptimeMs > this.#maxAgeMs) {
       this.#isTooOld = true;
-      return this.#lost(`it is ${uptimeMs} ms old, at most ${this.#maxAgeMs} are allowed`);
+      return this.#lost(`the transaction is ${uptimeMs} ms old, the limit is ${this.#maxAgeMs} ms`);
     }
     const { minCommitTs } = this.#txn;
     if (this.#onAlive !== undefined) minCommitTs.raise(now, "heartbeat");
@@ -214,14 +214,14 @@ class Beat {
       return undefined;
     }
     return this.#lost(
-      "its primary is not locked any more",
+      "the primary key is no longer locked",
       writeErrorOf(reply.error, { txn: this.#txn, method: "KvTxnHeartBeat" }),
     );
   }
 
   #lost(seen: string, cause?: unknown): TxnAbortedError {
     const { startTs } = this.#txn;
-    return new TxnAbortedError(`Cannot keep the transaction alive: ${seen}`, { startTs, cause });
+    return new TxnAbortedError(`Transaction heartbeat stopped: ${seen}`, { startTs, cause });
   }
 }
 
@@ -236,4 +236,4 @@ const AGAIN = 1 / 20;
 const GIVE_UP = 10 * BEAT;
 /** client-go's `MaxTxnTTL`. */
 const MAX_AGE_MS = 3_600_000;
-const STOPPED = new DOMException("The transaction needs no more signs of life", "AbortError");
+const STOPPED = new DOMException("The transaction needs no more heartbeats", "AbortError");

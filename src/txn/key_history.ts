@@ -77,7 +77,9 @@ export async function readKeyHistory(
     const request = routing.sender.request(COMMANDS.MvccGetByKey, { key });
     const { error, info } = await sendToKey(routing, key, { request, operation });
     if (error !== "") throw serverError("MvccGetByKey", error);
-    if (info === undefined) throw new TikvError("protocol", "Cannot read the history: the answer has none");
+    if (info === undefined) {
+      throw new TikvError("protocol", "Cannot read the history: the response has no MVCC info");
+    }
     return withJsonWithin(copyTree(historyOf(info)));
   });
 }

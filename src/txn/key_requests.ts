@@ -74,7 +74,7 @@ export async function sendPrimary(
     operation.deadline.throwIfOver("send the primary");
     const parts = await keyParts(txn, candidates, operation);
     const part = parts.find(({ items }) => items.some((key) => equalBytes(key, primary)));
-    if (part === undefined) throw new TikvError("protocol", "Cannot send the primary: no region has it");
+    if (part === undefined) throw new TikvError("protocol", "Cannot send the primary: no region contains it");
     candidates = part.items;
     if (await send(part, operation) === STALE) continue;
     const done = new Set(candidates);

@@ -181,7 +181,7 @@ function isIdle({ isHeld, waiters }: Latch): boolean {
 function staleError({ key, commitTs }: Latch, { startTs, revealKeys }: LatchCall): WriteConflictError {
   const shown = shortKey(key, revealKeys);
   return new WriteConflictError(
-    `Cannot commit: another transaction of this client has committed key ${shown} meanwhile`,
+    `Write conflict on key ${shown}: another transaction of this client committed it first`,
     {
       key,
       startTs,

@@ -11,6 +11,6 @@ export function tellCaller<T>(
   try {
     callback?.(value);
   } catch (cause) {
-    session.settings.observe({ type: "warning", message: `Ignored an error of "${name}"`, cause });
+    session.settings.observe({ type: "warning", message: `Ignored an error from "${name}"`, cause });
   }
 }

@@ -90,7 +90,10 @@ export class Transactions {
     checkNumber("maxAttempts", maxAttempts, { min: 1, max: Infinity });
     checkNumber("pessimisticAfter", pessimisticAfter, { min: 1, max: Infinity });
     if (settings.pipelined !== undefined && pessimisticAfter !== Infinity) {
-      throw new TypeError('Cannot use "pipelined" together with "pessimisticAfter": it has no locks ahead');
+      throw new TypeError(
+        'Cannot use "pipelined" together with "pessimisticAfter": ' +
+          "pipelined transactions take no pessimistic locks",
+      );
     }
     const call = { timeoutMs: options.timeoutMs, signal: options.signal };
     const start = { name: "transaction", options: call, defaults: this.#defaults };

@@ -104,7 +104,7 @@ export function pagingSuite(backend: Backend): void {
     async (scene) => {
       await eachReader(scene, isRaw, async (numbers) => {
         const { cursor = "" } = await numbers.scanKeys({}, { limit: 2 }).toPage();
-        const other = { name: "RangeError", message: /of another range or direction/ };
+        const other = { name: "RangeError", message: /with another range or direction/ };
         assert.throws(() => numbers.scanKeys({}, { cursor, reverse: true }), other);
         assert.throws(() => numbers.scanKeys({ start: 1n }, { cursor }), other);
         const damaged = { name: "RangeError", message: /damaged/ };

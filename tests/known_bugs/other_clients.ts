@@ -134,7 +134,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/unit/async/backoff_test.ts",
       filter: "a fork starts its curves anew",
-      failure: "after 2 waits",
+      failure: "after 2 retries",
     },
   },
   {
@@ -179,7 +179,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/protocol/pd_tso_test.ts",
       filter: "a stream that breaks is opened again",
-      failure: "pd-1:2379: the connection was lost",
+      failure: "pd-1:2379): the connection was lost",
     },
   },
   {

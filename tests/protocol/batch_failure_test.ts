@@ -166,7 +166,7 @@ test("a store that is older than a command does not know it, and has done nothin
   store.stream(0).answer(batch, { responses: [create(BatchCommandsResponse_ResponseSchema)] });
   const error = await failure;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["unsupported", false]);
-  assert.match(error.message, /TiKV 8.0 and newer/);
+  assert.match(error.message, /TiKV 8.0 or newer/);
 });
 
 test("answers to nothing are counted and told at most once a second", async () => {
@@ -185,8 +185,8 @@ test("answers to nothing are counted and told at most once a second", async () =
   store.stream(0).answer(strangers.slice(0, 1));
   await store.settle();
   assert.deepEqual(store.warnings(), [
-    `1 answers of ${ADDRESS} belong to no request`,
-    `3 answers of ${ADDRESS} belong to no request`,
+    `1 responses from ${ADDRESS} match no request`,
+    `3 responses from ${ADDRESS} match no request`,
   ]);
 });
 

@@ -99,8 +99,8 @@ test("a commit whose time is up says whose lock it waited for, and since when th
   const error = await failureOf(clock, client.transaction((txn) => txn.put("secret", "v")));
   assert.ok(error instanceof TimeoutError);
   const since = new Date(Number(startTs >> 18n)).toISOString();
-  const whose = `it belongs to the transaction that began at ${startTs} (${since})`;
-  assert.ok(error.message.endsWith(`Cannot lock key ? (6 bytes): it is held, ${whose}`), error.message);
+  const whose = `locked by transaction ${startTs} (${since})`;
+  assert.ok(error.message.endsWith(`Key ? (6 bytes) is ${whose}: the prewrite is blocked [backoff: txnLock]`), error.message);
   await clock.run(release());
 });
 
@@ -116,8 +116,8 @@ test("a body whose time is up says which lock it waits for; the key only if keys
     const since = new Date(Number(startTs >> 18n)).toISOString();
     assert.equal(
       error.message,
-      "Cannot run the transaction: the deadline passed after 2000 ms; " +
-        `it waits for key ${shown}, locked by the transaction that began at ${startTs} (${since})`,
+      "Timed out after 2000 ms trying to run the transaction; " +
+        `it is waiting for key ${shown}, locked by transaction ${startTs} (${since})`,
     );
     await clock.run(release());
   }
@@ -140,9 +140,9 @@ test("a body that waits for another transaction on a key that it has locked is t
   const since = new Date(Number(inner >> 18n)).toISOString();
   assert.equal(
     error.message,
-    "Cannot run the transaction: the deadline passed after 4000 ms; it has key ? (1 byte) locked, for " +
-      `which the transaction that began at ${inner} (${since}) waits in this client; ` +
-      "a body must not wait for that one",
+    "Timed out after 4000 ms trying to run the transaction; it holds the lock on key ? (1 byte), " +
+      `which transaction ${inner} (${since}) in this client is waiting for; ` +
+      "the callback must not await that transaction",
   );
 });
 
@@ -158,7 +158,7 @@ test("a commit within the body of a transaction that has its key locked says who
       await client.transaction((nested) => nested.put("k", "v"));
     }, { mode: "pessimistic" }),
   );
-  assert.match(error.message, new RegExp(`it belongs to the transaction that began at ${outer} `));
+  assert.match(error.message, new RegExp(`locked by transaction ${outer} `));
 });
 
 test("a body whose time is up says which calls had not ended, or that it had not", async () => {
@@ -168,12 +168,12 @@ test("a body whose time is up says which calls had not ended, or that it had not
   const reading = await failureOf(clock, client.transaction((txn) => txn.get("k"), { timeoutMs: 1_000 }));
   assert.equal(
     reading.message,
-    'Cannot run the transaction: the deadline passed after 1000 ms; "txn.get" had not ended',
+    'Timed out after 1000 ms trying to run the transaction; "txn.get" had not finished',
   );
   const idle = await failureOf(clock, client.transaction(() => new Promise(() => {}), { timeoutMs: 1_000 }));
   assert.equal(
     idle.message,
-    "Cannot run the transaction: the deadline passed after 1000 ms; its body had not ended",
+    "Timed out after 1000 ms trying to run the transaction; its callback had not finished",
   );
 });
 
@@ -184,5 +184,5 @@ test("[REG-059] a request whose time is up says what it had waited for before", 
   cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
   const error = await failureOf(clock, client.raw.get("k"));
   assert.ok(error instanceof TimeoutError);
-  assert.match(error.message, /the deadline passed after 4000 ms; the last error was: .*serverIsBusy/);
+  assert.match(error.message, /Timed out after 4000 ms trying to .*; the last error was: .*serverIsBusy/);
 });

@@ -354,7 +354,7 @@ test("[PD-019] [REG-019] with pdCircuitBreaker an overloaded PD is left alone fo
     [1n, 2n, 3n, 4n].map((id) => client.pd.region(`z${id}`, { timeoutMs: 15_000 })),
   );
   await clock.advance(3_000);
-  assert.deepEqual(events, ["PD is overloaded: it is not asked for regions for 8000 ms"]);
+  assert.deepEqual(events, ["PD is overloaded: region lookups are suspended for 8000 ms"]);
   cluster.calls.clear();
   await clock.advance(5_000);
   assert.equal(cluster.calls.get("GetRegion"), 0);

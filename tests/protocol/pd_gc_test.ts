@@ -36,7 +36,10 @@ test("[PD-073] safe points never go back, whoever moves them, and stores do not 
     const { gc } = client.pd;
     const early = await client.pd.timestamp();
     const late = await client.pd.timestamp();
-    await assert.rejects(gc.advanceGcSafePoint(early), { name: "RangeError", message: /transactions is 0/ });
+    await assert.rejects(gc.advanceGcSafePoint(early), {
+      name: "RangeError",
+      message: /transaction safe point is 0/,
+    });
     const moved = await gc.advanceTxnSafePoint(late);
     assert.deepEqual({ ...moved }, { before: 0n, now: late, blocker: undefined });
     await assert.rejects(gc.advanceTxnSafePoint(early), {

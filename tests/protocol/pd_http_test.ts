@@ -42,7 +42,7 @@ test("[PD-080] http() tries again what PD could not serve, and not what it refus
     cluster.faults.add({ method, times: 2 }, fault.grpcStatus(GRPC.UNAVAILABLE));
     await pd.http("GET", STORES);
     assert.equal(cluster.calls.get(method), 3);
-    const missing = { kind: "server", status: 404, message: /PD answered 404: .*store 99 not found/ };
+    const missing = { kind: "server", status: 404, message: /PD returned 404: .*store 99 not found/ };
     await assert.rejects(pd.http("GET", "/pd/api/v1/store/99"), missing);
     assert.equal(cluster.calls.get("GET /pd/api/v1/store/{id}"), 1);
     await assert.rejects(pd.http("GET", "/pd/api/v9/stores"), (error) => {

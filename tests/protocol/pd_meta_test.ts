@@ -415,7 +415,7 @@ test("[PD-075] [KS-013] keyspaces are found by name, by id and as a list", async
   for (
     const [name, state] of [["ks5", "disabled"], ["ks6", "archived"], ["ks7", "tombstone"], [
       "nowhere",
-      "know",
+      "does not exist",
     ]]
   ) {
     const error = await rejectsKind(clock.run(pd.keyspaces.getEnabled(name ?? "")), "keyspace-not-found");

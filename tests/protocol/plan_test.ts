@@ -128,7 +128,7 @@ test("a plan for what no store does any more says so at once", async () => {
   for (const plan of plans) {
     assert.match(
       (await rejectsKind(plan.run(), "unsupported")).message,
-      /only stores of old have this request/,
+      /only old TiKV versions support this request/,
     );
   }
 });

@@ -71,7 +71,7 @@ test("[REG-018] a refresh waits until a region was used, and gets over a PD that
     await clock.run(client.raw.put("k", "v"));
     const away = cluster.faults.add({ method: LOOKUPS }, fault.dropReply());
     await clock.advance(30_000);
-    assert.ok(warnings.includes("Cannot refresh the regions"));
+    assert.ok(warnings.includes("Failed to refresh the region cache"));
     assert.equal((await clock.run(client.raw.get("k")))?.length, 1);
     away.remove();
     warnings.length = 0;

@@ -147,7 +147,7 @@ test("an object as a value, and options of raw data, are TypeErrors that say wha
   });
   assert.throws(() => (txn.put as (...input: unknown[]) => void)("k", "v", { ttlSeconds: 1 }), {
     name: "TypeError",
-    message: /options of txn\.put\(\).*not expire/,
+    message: /options of txn\.put\(\).*only raw data has a native TTL/,
   });
   assert.equal(txn.keyCount, 0);
   await run(txn.rollback());

@@ -206,7 +206,7 @@ for (const [forgotten, call] of Object.entries(AWAITED)) {
         assert.ok(TikvError.is(error) && error.kind === "misuse", String(error));
         assert.equal(
           error.message,
-          `Cannot commit: "${forgotten.split(" ")[0]}" still runs, expected every call to be awaited`,
+          `Cannot commit: "${forgotten.split(" ")[0]}" is still running; await every call first`,
         );
         return true;
       });

@@ -347,7 +347,7 @@ test("[TXN-170] who asks how a transaction ended waits no longer than it may, an
   const before = world.clock.now();
   await assert.rejects(
     world.clock.run(world.locks.endOf({ startTs: LOCK_TS, primary: bytes("p") }, world.operation(2_000))),
-    (error) => hasKind("timeout")(error) && /still runs/.test(String((error as Error).message)),
+    (error) => hasKind("timeout")(error) && /is still running/.test(String((error as Error).message)),
   );
   assert.ok(world.clock.now() - before <= 2_000);
 });

@@ -584,7 +584,7 @@ test("[TXN-131] what was written without a wait can be taken back, what has been
   txn.delete("b");
   txn.rollbackTo(savepoint);
   await flushed(scene, txn, () => txn.put("c", "1"));
-  assert.throws(() => txn.rollbackTo(savepoint), /has written to stores since/);
+  assert.throws(() => txn.rollbackTo(savepoint), /flushed its writes/);
   await scene.run(txn.commit());
   assert.deepEqual(await scene.all(), { a: "1", c: "1" });
 });

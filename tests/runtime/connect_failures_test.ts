@@ -58,15 +58,15 @@ test("connect() says at once that nothing listens at any address", async () => {
   assert.equal(
     error.message,
     "Cannot connect to PD: " +
-      `"127.0.0.1:${first}": Cannot call GetMembers at 127.0.0.1:${first}: nothing listens there (ECONNREFUSED); ` +
-      `"localhost:${second}": Cannot call GetMembers at localhost:${second}: nothing listens there (ECONNREFUSED)`,
+      `"127.0.0.1:${first}": RPC error (GetMembers to 127.0.0.1:${first}): connection refused (ECONNREFUSED); ` +
+      `"localhost:${second}": RPC error (GetMembers to localhost:${second}): connection refused (ECONNREFUSED)`,
   );
 });
 
 test("connect() says at once that a host name does not exist", async () => {
   const error = await failureOf("no-such-host.invalid:2379", PATIENT);
   assert.equal(error.kind, "connection");
-  assert.match(error.message, /no-such-host\.invalid:2379: the host name does not resolve \(ENOTFOUND\)$/);
+  assert.match(error.message, /no-such-host\.invalid:2379\): the host name does not resolve \(ENOTFOUND\)$/);
 });
 
 if ("Deno" in globalThis) {
@@ -118,8 +118,8 @@ test("connect() gives a port that says nothing its whole time, and tells what wa
     assert.equal(error.kind, "timeout");
     assert.equal(
       error.message,
-      `Cannot connect to PD: "127.0.0.1:${silent.port}": Cannot call GetMembers at 127.0.0.1:${silent.port}: ` +
-        "the deadline passed, the peer took the connection but sent no HTTP/2 SETTINGS (is it a gRPC server?)",
+      `Cannot connect to PD: "127.0.0.1:${silent.port}": RPC error (GetMembers to 127.0.0.1:${silent.port}): ` +
+        "deadline exceeded, the peer accepted the connection but sent no HTTP/2 SETTINGS (is it a gRPC server?)",
     );
   } finally {
     await silent.close();

@@ -83,7 +83,7 @@ if (isDeno) {
     async () => {
       await assert.rejects(connect("127.0.0.1:1", { transport: createConnectNodeTransport }), {
         kind: "unsupported",
-        message: /Deno.*leave out the option "transport"/,
+        message: /Deno.*omit the option "transport"/,
       });
     },
   );

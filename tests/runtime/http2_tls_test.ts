@@ -62,7 +62,7 @@ test("[CFG-020] mutual TLS passes with a certificate of the right CA", async () 
 test("[CFG-020] mutual TLS without a certificate fails and says what is missing (alert after the handshake)", async () => {
   const tls = { ...server, ca, requireClientCertificate: true };
   await withListener(echoService(), { tls }, async (listener) => {
-    assertTls(await failureOver(listener.address, { ca }), /give "cert" and "key"/);
+    assertTls(await failureOver(listener.address, { ca }), /set "cert" and "key"/);
   });
 });
 
@@ -73,7 +73,7 @@ test("[CFG-020] mutual TLS with a certificate of another CA fails", async () => 
     // The listener closes without an alert; a peer that sends one makes it kind "tls".
     assert.ok(error.kind === "connection" || error.kind === "tls", error.kind);
     assert.equal(error.isMaybeExecuted, false);
-    assert.match(error.message, /certificate of the client/);
+    assert.match(error.message, /client certificate/);
   });
 });
 

@@ -47,14 +47,14 @@ const DAMAGED: readonly (readonly [what: string, tls: object, seen: RegExp])[] =
   ["an empty file", { ca: "" }, /"tls\.ca": it is empty/],
   ["a file with nothing but a mark", { ca: utf8("\ufeff\n") }, /"tls\.ca": it is empty/],
   ["a path", { ca: "/etc/tikv/ca.crt" }, /"tls\.ca": .*looks like a path, expected the contents/],
-  ["literal line ends", { ca: ESCAPED }, /"tls\.ca": its line ends are written as "\\n"/],
-  ["spaces for line ends", { ca: ONE_LINE }, /"tls\.ca": its line ends are missing/],
-  ["no line ends", { ca: ca.replaceAll("\n", "") }, /"tls\.ca": its line ends are missing/],
+  ["literal line ends", { ca: ESCAPED }, /"tls\.ca": its line breaks are written as "\\n"/],
+  ["spaces for line ends", { ca: ONE_LINE }, /"tls\.ca": its line breaks are missing/],
+  ["no line ends", { ca: ca.replaceAll("\n", "") }, /"tls\.ca": its line breaks are missing/],
   ["DER", { ca: derOf(ca) }, /"tls\.ca": it is binary/],
   ["DER read as text", { ca: new TextDecoder().decode(derOf(ca)) }, /"tls\.ca": it is binary/],
-  ["PEM in base64", { ca: btoa(ca) }, /"tls\.ca": .*base64, expected it decoded/],
+  ["PEM in base64", { ca: btoa(ca) }, /"tls\.ca": .*base64-encoded PEM, decode it first/],
   ["base64 alone", { ca: ca.split("\n").slice(1, -2).join("\n") }, /"tls\.ca": it has no line "-----BEGIN/],
-  ["another file", { ca: "apiVersion: v1\nkind: Secret\n" }, /"tls\.ca": it is no PEM/],
+  ["another file", { ca: "apiVersion: v1\nkind: Secret\n" }, /"tls\.ca": it is not PEM/],
   ["half a file", { ca: ca.slice(0, 200) }, /"tls\.ca": it ends before the line "-----END CERTIFICATE-----"/],
   [
     "a lost line",
@@ -184,7 +184,7 @@ test("[CFG-020] reload() that returns no material is told so, and which field of
   assert.match(await failureWith(() => ({ certificate: "x" })), /unknown option "certificate"/);
   assert.match(
     await failureWith(() => ({ ca: ESCAPED })),
-    /"tls\.reload\(\)\.ca": its line ends are written/,
+    /"tls\.reload\(\)\.ca": its line breaks are written/,
   );
 });
 

@@ -69,7 +69,7 @@ test("a server that ends answers what it has begun, and nothing more", async () 
   const first = post(session, "/", "");
   await begun.promise;
   const closing = server.close(5_000);
-  assert.deepEqual(await post(session, "/", ""), [503, "The server is about to end"]);
+  assert.deepEqual(await post(session, "/", ""), [503, "The server is shutting down"]);
   finish.resolve();
   assert.deepEqual(await first, [200, "true"]);
   await closing;

@@ -215,9 +215,8 @@ export class GroupBudget {
       addTo(this.#used, cost, -1);
       throw new TikvError(
         "overloaded",
-        `Cannot ${what}: there are none for the next ${Math.ceil(waitMs)} ms, the call has ${
-          Math.ceil(deadline.remainingMs())
-        } ms left`,
+        `Cannot ${what}: none are available for ${Math.ceil(waitMs)} ms, ` +
+          `and the call has ${Math.ceil(deadline.remainingMs())} ms left`,
       );
     }
     return new Promise((resolve, reject) => {

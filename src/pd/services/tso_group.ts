@@ -42,7 +42,7 @@ export class TsoGroupFinder {
     const isGood = ({ primary }: TsoGroup): boolean => primary !== undefined && primary !== suspect;
     const ask = (some: readonly string[]): Promise<TsoGroup> =>
       firstGood(some.map((address) => this.#ask(address, deadline)), isGood);
-    if (addresses.length === 0) throw noPrimary(this.#keyspaceId, "PD knows of no server for them");
+    if (addresses.length === 0) throw noPrimary(this.#keyspaceId, "PD lists no TSO server");
     let group = await ask(addresses);
     const others = group.members.filter((member) => !addresses.includes(member));
     if (group.primary === undefined && others.length > 0) group = await ask(others);

@@ -150,7 +150,7 @@ export class TsoSource {
     if (this.#isLooking || scope.isClosed) return;
     this.#isLooking = true;
     const deadline = Deadline.after(clock, options.pdTimeoutMs);
-    outside(() => scope.run(deadline, "find who has the timestamps", (inner) => this.#find(inner)))
+    outside(() => scope.run(deadline, "find the TSO primary", (inner) => this.#find(inner)))
       .catch(() => this.#goThroughPd())
       .finally(() => this.#isLooking = false);
   }

@@ -368,7 +368,9 @@ export class Cluster {
 
   /** Stores propose nothing else to a region while it is flashed back (`check_flashback_state`). */
   #assertNoFlashback(what: "split" | "merge", id: bigint): void {
-    if (this.mvcc.flashbacks.has(id)) throw new RangeError(`Cannot ${what} region ${id}: it is flashed back`);
+    if (this.mvcc.flashbacks.has(id)) {
+      throw new RangeError(`Cannot ${what} region ${id}: a flashback is in progress`);
+    }
   }
 
   /** The bytes in front of the keys of a keyspace, by the mode of this cluster. */
@@ -448,7 +450,7 @@ export class Cluster {
       return member !== undefined && member.isRunning && (name === undefined || member.name === name);
     });
     if (name !== undefined && next === undefined) {
-      throw new RangeError(`Cannot let "${name}" lead PD: it does not run`);
+      throw new RangeError(`Cannot make "${name}" the PD leader: it is not running`);
     }
     return next;
   }

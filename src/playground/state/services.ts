@@ -149,7 +149,7 @@ export class Services {
     const next = to ?? this.nextOf(groupId);
     if (next === undefined || !this.#runningOf(group).includes(next)) {
       throw new RangeError(
-        `Cannot move group ${groupId} to ${next ?? "another server"}: it is no running member`,
+        `Cannot move group ${groupId} to ${next ?? "another server"}: it is not a running member`,
       );
     }
     this.#elect(group, next);

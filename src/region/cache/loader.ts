@@ -48,7 +48,7 @@ export class RegionLoader {
   /** The region that has the key. */
   async byKey(key: Uint8Array, options: LoadOptions): Promise<Region> {
     const meta = await this.#timed("key", options, (o) => this.#options.meta.regionByKey(key, o));
-    if (meta === undefined || !contains(meta, key)) throw notFound("no region that has the key");
+    if (meta === undefined || !contains(meta, key)) throw notFound("no region that contains the key");
     return await this.build(meta, this.#metaOptions(options).deadline);
   }
 
@@ -114,9 +114,13 @@ export class RegionLoader {
     await this.#resolveStores([meta], deadline);
     const region = this.#make(meta);
     if (region !== undefined) return region;
-    throw new TikvError("region-unavailable", `Cannot use region ${meta.id}: no store of it has an address`, {
-      context,
-    });
+    throw new TikvError(
+      "region-unavailable",
+      `Cannot use region ${meta.id}: none of its stores has an address`,
+      {
+        context,
+      },
+    );
   }
 
   async #resolveStores(metas: readonly RegionMeta[], deadline: Deadline): Promise<void> {

@@ -29,7 +29,9 @@ export function startRefresh(options: RefreshOptions): void {
         observe({ type: "warning", message });
       } catch (cause) {
         // What is known goes on being used.
-        if (!closing.aborted) observe({ type: "warning", message: "Cannot refresh the regions", cause });
+        if (!closing.aborted) {
+          observe({ type: "warning", message: "Failed to refresh the region cache", cause });
+        }
       }
     }
   };

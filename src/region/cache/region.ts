@@ -289,9 +289,9 @@ export function leaderIndexIn(peers: readonly NewPeer[], leader: PeerMeta | unde
 export function whyUnusable(region: Region): string {
   const { liveness, id, address } = region.leader.store;
   const why = region.isValid && liveness !== "reachable"
-    ? `store ${id} at ${address}, which leads it, is ${liveness}`
-    : "it is outdated";
-  return `Cannot use region ${region.id}: ${why}`;
+    ? `store ${id} is ${liveness} at ${address}`
+    : "its cached metadata is outdated";
+  return `${why} (region ${region.id})`;
 }
 
 function sizeOf(region: Region): number {

@@ -297,7 +297,7 @@ export class RegionCache {
         };
         const isComplete = await operation.during("region", () => this.#scans.run(name, load));
         if (isComplete || leaderOnly) return;
-        cause = new TikvError("region-unavailable", "Cannot load regions: the answer of PD has gaps");
+        cause = new TikvError("region-unavailable", "Cannot load regions: PD's response has gaps");
         leaderOnly = true;
       } catch (error) {
         if (operation.deadline.isOver() || isFinalMetaError(error)) throw error;

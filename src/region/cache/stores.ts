@@ -332,7 +332,7 @@ export class StoreCache {
           await this.#refresh(signal);
         } catch (cause) {
           if (signal.aborted) return;
-          this.#options.observe({ type: "warning", message: "Cannot refresh the stores", cause });
+          this.#options.observe({ type: "warning", message: "Failed to refresh the store list", cause });
         }
       }
     };

@@ -28,7 +28,7 @@ export function doubtProposal(proposal: LostProposal, operation: Operation): voi
   operation.noteDoubt("decided");
   if (command.isIdempotent || (mayBeCommitted === "late" && elapsedMs < ELECTION_MS)) return;
   throw new UndeterminedError(
-    `Cannot tell whether ${command.name} took effect: its region lost sight of it`,
+    `Outcome of ${command.name} is undetermined: the region could not confirm the write`,
     {
       cause,
       context,
@@ -44,7 +44,7 @@ export function settleByAnswer<O>(command: Command<never, O>, reply: O, operatio
   if (textErrorOf(reply) !== undefined) return;
   if (command.meetsItself?.(reply) === true) {
     throw new UndeterminedError(
-      `Cannot tell whether ${command.name} took effect: it was sent again, and may have found what it wrote before`,
+      `Outcome of ${command.name} is undetermined: the retry may have seen the write of an earlier attempt`,
       { context: { method: command.name } },
     );
   }

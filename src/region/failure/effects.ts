@@ -70,7 +70,7 @@ export async function applyEffect(effect: Effect, options: SenderOptions, site: 
     case "warn":
       settings.observe({
         type: "warning",
-        message: `Region ${region.id} does not have a key that it was asked for`,
+        message: `Region ${region.id} does not contain a requested key`,
         cause: settings.revealKeys === true ? error.message : undefined,
       });
       return;

@@ -111,7 +111,7 @@ export class Entry implements BatchItem, AbortListener {
   /** Ends it because its deadline has passed. */
   expire(now: number): void {
     const waited = `${Math.round(now - this.startedAt)} ms`;
-    const seen = this.isSent ? `no answer within ${waited}` : `it could not be sent within ${waited}`;
+    const seen = this.isSent ? `no response within ${waited}` : `it could not be sent within ${waited}`;
     this.reject(this.error("timeout", seen, GRPC.DEADLINE_EXCEEDED));
   }
 
@@ -122,7 +122,7 @@ export class Entry implements BatchItem, AbortListener {
 
   /** Ends it because its answer is larger than this client takes. The command was executed. */
   refuse(size: number, limit: number): void {
-    const seen = `its answer has ${size} bytes, the limit is ${limit}`;
+    const seen = `the response has ${size} bytes, the limit is ${limit}`;
     this.reject(this.error("too-large", seen, GRPC.RESOURCE_EXHAUSTED));
   }
 
@@ -133,9 +133,9 @@ export class Entry implements BatchItem, AbortListener {
   decline(since: string): void {
     const { address } = this.#owner;
     const method = this.command.name;
-    const seen = `the store does not know it, TiKV ${since} and newer do`;
+    const seen = `the store does not support it, TiKV ${since} or newer is required`;
     this.reject(
-      new RpcError("unsupported", `Cannot call ${method} at ${address}: ${seen}`, {
+      new RpcError("unsupported", `RPC error (${method} to ${address}): ${seen}`, {
         code: GRPC.UNIMPLEMENTED,
         origin: "peer",
         isMaybeExecuted: false,
@@ -149,7 +149,7 @@ export class Entry implements BatchItem, AbortListener {
     const { address } = this.#owner;
     const method = this.command.name;
     const seen = "a store of another cluster has this address";
-    return new RpcError("cluster-mismatch", `Cannot call ${method} at ${address}: ${seen}`, {
+    return new RpcError("cluster-mismatch", `RPC error (${method} to ${address}): ${seen}`, {
       code: GRPC.INVALID_ARGUMENT,
       origin: "peer",
       isMaybeExecuted: false,
@@ -167,7 +167,7 @@ export class Entry implements BatchItem, AbortListener {
   ): RpcError {
     const { address } = this.#owner;
     const method = this.command.name;
-    return new RpcError(kind, `Cannot call ${method} at ${address}: ${seen}`, {
+    return new RpcError(kind, `RPC error (${method} to ${address}): ${seen}`, {
       code,
       origin: kind === "protocol" || kind === "too-large" ? "transport" : "caller",
       isMaybeExecuted: this.isSent,

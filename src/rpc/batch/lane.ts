@@ -137,12 +137,12 @@ export class BatchLanes implements EntryOwner, StreamOwner {
       return;
     }
     if (request.deadline.at <= now) {
-      entry.reject(entry.error("timeout", "the deadline had passed before", GRPC.DEADLINE_EXCEEDED));
+      entry.reject(entry.error("timeout", "timed out before it was sent", GRPC.DEADLINE_EXCEEDED));
       return;
     }
     if (this.#queue.length > 0 && this.#queue.bytes + size > this.#limits.maxQueuedBytes) {
       const seen =
-        `${this.#queue.bytes} bytes wait for the store, the limit is ${this.#limits.maxQueuedBytes}`;
+        `${this.#queue.bytes} bytes are queued for the store, the limit is ${this.#limits.maxQueuedBytes}`;
       entry.reject(entry.error("overloaded", seen, GRPC.RESOURCE_EXHAUSTED));
       return;
     }

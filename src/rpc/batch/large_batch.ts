@@ -61,7 +61,7 @@ export class LargeBatch {
     const head = this.#head;
     const last = head[head.length - 1] as number;
     if (last >= 0x80) {
-      if (head.length > 2 * MAX_VARINT) throw unreadable("a number in it does not end");
+      if (head.length > 2 * MAX_VARINT) throw unreadable("unterminated varint");
       return;
     }
     const tagBytes = head.findIndex((byte) => byte < 0x80) + 1;

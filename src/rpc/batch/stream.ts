@@ -262,12 +262,12 @@ function deliver(entry: Entry, reader: Reader): void {
       hasReply = true;
     }
   } catch (cause) {
-    entry.garble("its answer cannot be read", cause);
+    entry.garble("the response cannot be decoded", cause);
     return;
   }
   if (hasReply) entry.resolve(reply);
   else if (isEmpty && entry.command.since !== undefined) entry.decline(entry.command.since);
-  else entry.garble("it was answered with another command's reply, or with none");
+  else entry.garble("the response is empty or belongs to another command");
 }
 
 const BYTES = 2;

@@ -99,7 +99,7 @@ export class BatchAnswers {
       else reader.skip(tag);
     }
     if (ids !== answers) {
-      throw new TikvError("protocol", `Cannot read the batch: it has ${answers} answers for ${ids} ids`);
+      throw new TikvError("protocol", `Cannot read the batch: it has ${answers} responses for ${ids} ids`);
     }
     this.count = answers;
   }

@@ -91,7 +91,7 @@ function facts<C extends CommandName>(
   };
 }
 
-const OLD = "only stores of old have this request, garbage is collected without it today";
+const OLD = "only old TiKV versions support this request; GC no longer uses it";
 
 /** The requests by name. What can be batched has a tag. */
 export const COMMANDS: Commands = {
@@ -279,7 +279,7 @@ export const COMMANDS: Commands = {
   }),
   Compact: generated("Compact", [kvrpc.CompactRequestSchema, kvrpc.CompactResponseSchema], {
     keys: "any",
-    gone: "only stores of TiFlash have this request",
+    gone: "only TiFlash supports this request",
     hasContext: false,
     isLong: true,
     isWrite: true,

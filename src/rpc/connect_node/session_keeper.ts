@@ -17,7 +17,7 @@ export async function loadSessionKeeper(): Promise<ConnectionKeeper> {
       createConnection: (...about) => {
         // The manager would go on with a second connection behind our back. What is said of a connection, such
         // as "close this one", has to mean one only; so the next one gets a manager of its own.
-        if (isUsed || createConnection === undefined) throw new Error("The connection is over");
+        if (isUsed || createConnection === undefined) throw new Error("The connection is closed");
         isUsed = true;
         return createConnection(...about);
       },
@@ -36,8 +36,8 @@ async function loadLibrary(): Promise<{ readonly Http2SessionManager: typeof Htt
   if ("Deno" in globalThis) {
     throw new TikvError(
       "unsupported",
-      'Cannot use "@connectrpc/connect-node" in Deno: a connection that breaks while it is made could end the ' +
-        'program; leave out the option "transport"',
+      'Cannot use "@connectrpc/connect-node" in Deno: ' +
+        'a failure while connecting could crash the process; omit the option "transport"',
     );
   }
   try {

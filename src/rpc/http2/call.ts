@@ -224,9 +224,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     if (status !== 200 || type === undefined || !type.startsWith("application/grpc")) {
       this.#fail(
         status === undefined ? GRPC.UNKNOWN : CODE_OF_HTTP_STATUS[status] ?? GRPC.UNKNOWN,
-        `Cannot use the answer: it has HTTP status ${status}, content type "${
-          type ?? ""
-        }" and no gRPC status`,
+        `Invalid response: it has HTTP status ${status}, content type "${type ?? ""}" and no gRPC status`,
       );
       return;
     }
@@ -325,7 +323,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     const { deadline } = this.#options;
     const isTimeout = !deadline.isAborted && TikvError.is(cause) && cause.kind === "timeout";
     const waitsFor = this.#stream === undefined ? this.#lane.waitsFor : undefined;
-    const late = waitsFor === undefined ? "the deadline passed" : `the deadline passed, ${waitsFor}`;
+    const late = waitsFor === undefined ? "deadline exceeded" : `deadline exceeded, ${waitsFor}`;
     const status: WireStatus = {
       code: isTimeout ? GRPC.DEADLINE_EXCEEDED : GRPC.CANCELLED,
       message: isTimeout ? late : "the caller cancelled the call",
@@ -369,7 +367,7 @@ function nameOfReset(code: number): string {
 }
 
 const COALESCE_BYTES = 64 * 1024;
-const MISSING_STATUS = "Cannot use the answer: it ended without a gRPC status";
+const MISSING_STATUS = "Invalid response: it ended without a gRPC status";
 const NO_STATUS = { code: -1, message: "" };
 
 /** RFC 9113 7. */

@@ -72,11 +72,11 @@ export function isNetworkCode(code: string | undefined): boolean {
 }
 
 const MEANING: Readonly<Record<string, string>> = {
-  ECONNREFUSED: "nothing listens there",
+  ECONNREFUSED: "connection refused",
   ECONNRESET: "the peer reset the connection",
   EPIPE: "the peer closed the connection",
   ENOTFOUND: "the host name does not resolve",
-  EAI_AGAIN: "the host name could not be resolved at the moment",
+  EAI_AGAIN: "temporary DNS failure",
   EHOSTUNREACH: "there is no route to the host",
   ENETUNREACH: "there is no route to the network",
   ETIMEDOUT: "the connection timed out",

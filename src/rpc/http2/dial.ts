@@ -66,10 +66,10 @@ type Stage = "preparing" | "socket" | "handshake" | "settings" | "connected" | "
 const WAITING_FOR: Readonly<Record<Stage, string>> = {
   preparing: "the address was not resolved or the TLS material not loaded",
   socket: "no TCP connection was made",
-  handshake: "the TLS handshake did not end",
-  settings: "the peer took the connection but sent no HTTP/2 SETTINGS (is it a gRPC server?)",
-  connected: "nothing is waited for",
-  over: "the dial did not end",
+  handshake: "the TLS handshake did not complete",
+  settings: "the peer accepted the connection but sent no HTTP/2 SETTINGS (is it a gRPC server?)",
+  connected: "no connection step is pending",
+  over: "the connection attempt did not complete",
 };
 
 class DialAttempt implements Dialing {
@@ -94,7 +94,7 @@ class DialAttempt implements Dialing {
 
   cancel(): void {
     this.#stage = "over";
-    this.#discard(new ConnectionLost("the dial was given up"));
+    this.#discard(new ConnectionLost("the connection attempt was aborted"));
   }
 
   describeStage(): string {
@@ -209,7 +209,7 @@ class DialAttempt implements Dialing {
     if (material === undefined) return " (does it expect TLS?)";
     if (material.cert === undefined) return "";
     const validity = describeValidity(material, this.#plan.clock.wallNow());
-    return ` (did it refuse the certificate of the client?${validity})`;
+    return ` (did it refuse the client certificate?${validity})`;
   }
 
   #fail(loss: ConnectionLost): void {

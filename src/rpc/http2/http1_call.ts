@@ -53,7 +53,7 @@ export async function callHttp(plan: HttpPlan, request: HttpRequest, deadline: D
       throw errorOfStatus(
         {
           code: GRPC.DEADLINE_EXCEEDED,
-          message: "no answer came in time",
+          message: "the request timed out",
           trailers: {},
           origin: "caller",
           isMaybeExecuted: dialled !== undefined,
@@ -117,10 +117,10 @@ async function read(response: IncomingMessage, maxBytes: number): Promise<Uint8A
     size += chunk.length;
     chunks.push(chunk);
     if (size <= maxBytes) continue;
-    const message = `the answer is larger than the limit of ${maxBytes} bytes`;
+    const message = `the response is larger than the limit of ${maxBytes} bytes`;
     throw new ConnectionLost(message, { cause: new TikvError("too-large", `Cannot receive: ${message}`) });
   }
-  if (!response.complete) throw new ConnectionLost("the peer closed the connection within its answer");
+  if (!response.complete) throw new ConnectionLost("the peer closed the connection during the response");
   return joinBytes(chunks);
 }
 

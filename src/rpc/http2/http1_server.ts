@@ -127,7 +127,7 @@ class PlainCall implements ServerCall {
 
   closed(): void {
     if (this.#hasEnded || this.#exchange.isOpen()) return;
-    this.#abort.abort(new TikvError("connection", "Cannot serve the request: the caller is gone"));
+    this.#abort.abort(new TikvError("connection", "Cannot serve the request: the caller disconnected"));
   }
 }
 

@@ -88,7 +88,7 @@ export class Lane implements SessionOwner {
     if (this.#waiting.size >= this.#plan.maxWaitingCalls) {
       const error = new TikvError(
         "overloaded",
-        `Cannot send the request: ${this.#waiting.size} others wait for the connection to it`,
+        `Request queue is full: ${this.#waiting.size} requests are waiting for the connection`,
       );
       waiter.refuse(new ConnectionLost(error.message, { cause: error }), undefined);
       return;

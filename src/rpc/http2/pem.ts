@@ -18,7 +18,7 @@ export function readPem(name: string, value: unknown, wanted: PemContent): strin
   const text = textOf(name, value);
   if (text.trim() === "") refuse(`it is empty, expected PEM: the contents of a file with ${wanted}`);
   if (!text.includes(BEGIN)) refuse(withoutPem(text));
-  if (/-----(\\r)?\\n/.test(text)) refuse('its line ends are written as "\\n", expected real ones');
+  if (/-----(\\r)?\\n/.test(text)) refuse('its line breaks are written as "\\n", expected real ones');
   const { label: expected, fitting } = WANTED[wanted];
   const blocks = blocksOf(text, refuse);
   const found = blocks.filter(({ label }) => fitting.test(label));
@@ -64,11 +64,11 @@ function withoutPem(text: string): string {
   if (/[\0-\x08\ufffd]/.test(whole)) {
     return 'it is binary (DER or PKCS #12), expected PEM, as "openssl x509", "openssl pkey" or "openssl pkcs12" write it';
   }
-  if (whole.startsWith("LS0tLS1CRUdJTi")) return "it is PEM once more encoded as base64, expected it decoded";
+  if (whole.startsWith("LS0tLS1CRUdJTi")) return "it is base64-encoded PEM, decode it first";
   if (/^[A-Za-z0-9+/=\s]{100,}$/.test(whole)) return `it has no line "${BEGIN}...", expected PEM with it`;
   return /[\r\n]/.test(whole) || whole.length > 4096
-    ? `it is no PEM, expected a text with "${BEGIN}..."`
-    : "it is no PEM but looks like a path, expected the contents of the file";
+    ? `it is not PEM, expected text with "${BEGIN}..."`
+    : "it is not PEM but looks like a path, expected the contents of the file";
 }
 
 type Refuse = (seen: string) => never;
@@ -89,7 +89,7 @@ function blocksOf(text: string, refuse: Refuse): Block[] {
     if (line.includes(BEGIN)) {
       if (open !== undefined) refuse(`it has no line "${endOf(open.label)}" before the next block`);
       const label = /^-----BEGIN ([A-Z0-9 ]+)-----$/.exec(line)?.[1] ??
-        refuse("its line ends are missing, expected one behind each line of the file");
+        refuse("its line breaks are missing, expected one after each line of the file");
       open = { label, headers: [], body: [] };
     } else if (open !== undefined && line === endOf(open.label)) {
       blocks.push({ label: open.label, headers: open.headers.join(), body: open.body.join("") });

@@ -88,7 +88,7 @@ class Http2ServerCall implements ServerCall {
     else if (this.timeoutMs !== undefined && !this.#hasEnded) {
       const left = this.#arrivedAt + this.timeoutMs - this.#plan.clock.now();
       this.#timer = this.#plan.clock.timer(left, () => {
-        abort.abort(new TikvError("timeout", "Cannot serve the call: the time of the caller is up"));
+        abort.abort(new TikvError("timeout", "Cannot serve the call: deadline exceeded"));
       }, { background: true });
     }
     return abort.signal;
@@ -169,7 +169,7 @@ class Http2ServerCall implements ServerCall {
 }
 
 function cancelled(): TikvError {
-  return new TikvError("connection", "Cannot serve the call: the caller cancelled it or is gone");
+  return new TikvError("connection", "Cannot serve the call: the caller cancelled it or disconnected");
 }
 
 function statusOfError(error: unknown): ServerStatus {

@@ -107,7 +107,8 @@ async function dialTargetOf(
     return { host, port: Number(port), serverName };
   }
   throw new TypeError(
-    `"resolveAddress" gave neither undefined, "host:port" nor an object with "host" and "port" for ${address}`,
+    '"resolveAddress" returned neither undefined, ' +
+      `"host:port" nor an object with "host" and "port" for ${address}`,
   );
 }
 

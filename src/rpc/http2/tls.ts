@@ -200,8 +200,8 @@ const EXPIRED: Explain = () => "the server's certificate is not valid at this ti
 
 const CLIENT_REFUSED: Explain = (_name, _error, material) =>
   material.cert === undefined
-    ? 'the server wants a certificate of the client, give "cert" and "key"'
-    : "the server refused the certificate of the client";
+    ? 'the server requires a client certificate, set "cert" and "key"'
+    : "the server refused the client certificate";
 
 const NOT_TLS: Explain = () => "the server does not speak TLS on this port";
 

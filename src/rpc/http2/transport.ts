@@ -234,7 +234,7 @@ class Transport2 implements Http2Transport {
   closeAddress(address: string, version: number = Infinity): void {
     const lanes = this.#lanes.get(address);
     if (lanes === undefined) return;
-    const loss = new ConnectionLost("the connection was closed by this client, it was given up");
+    const loss = new ConnectionLost("the connection was closed by this client as unusable");
     for (const lane of lanes) lane.closeSessions(version, loss);
     if (lanes.every((lane) => lane.isDisposable())) this.#lanes.delete(address);
   }
@@ -312,7 +312,7 @@ function errorOfUnary(status: WireStatus, replies: number, path: string, address
   if (code === GRPC.OK) {
     const error = new TikvError(
       "protocol",
-      `Cannot use the answer: it has ${replies} messages instead of one`,
+      `Invalid response: it has ${replies} messages instead of one`,
     );
     return errorOfStatus(
       { ...status, code: GRPC.INTERNAL, message: error.message, origin: "transport", cause: error },

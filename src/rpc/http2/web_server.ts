@@ -132,7 +132,7 @@ async function exchange(request: AnyRequest, response: AnyResponse, plan: Exchan
   const answer = refusal !== undefined
     ? refusal
     : plan.ending.aborted
-    ? new Response("The server is about to end", { status: 503 })
+    ? new Response("The server is shutting down", { status: 503 })
     : body === "too large"
     ? new Response(`The body has more than ${plan.maxBodyBytes} bytes`, { status: 413 })
     : await answerOf(() => plan.handler(webRequest(request, { ...head, body, signal })));

@@ -114,7 +114,7 @@ export class MemoryCall implements WireStream {
     const isAbort = this.#options.deadline.isAborted;
     this.#close({
       code: isAbort ? GRPC.CANCELLED : GRPC.DEADLINE_EXCEEDED,
-      message: isAbort ? "the caller aborted" : "the deadline passed",
+      message: isAbort ? "the caller aborted" : "deadline exceeded",
       origin: "caller",
       cause: reason,
     });
@@ -294,7 +294,7 @@ class MemoryServerCall implements ServerCall {
 }
 
 function lostReason(): TikvError {
-  return new TikvError("connection", "Cannot answer the call: the caller is gone");
+  return new TikvError("connection", "Cannot respond: the caller disconnected");
 }
 
 /** As `Deadline.onOver`, but never calls back before it returns. */

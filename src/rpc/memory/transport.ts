@@ -274,7 +274,7 @@ function serviceWithProbe(service: Service | undefined): Service | undefined {
 function wrongCount(status: WireStatus, received: number): WireStatus {
   const cause = new TikvError(
     "protocol",
-    `Cannot use the answer: it has ${received} messages instead of one`,
+    `Invalid response: it has ${received} messages instead of one`,
   );
   return {
     ...status,

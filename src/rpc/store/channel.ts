@@ -167,7 +167,7 @@ export class StoreChannel implements LanesOwner {
     this.#unknownSinceWarning++;
     const now = this.#shared.clock.now();
     if (now < this.#warnedAt + WARNING_INTERVAL_MS) return;
-    this.#warn(`${this.#unknownSinceWarning} answers of ${this.address} belong to no request`);
+    this.#warn(`${this.#unknownSinceWarning} responses from ${this.address} match no request`);
     this.#warnedAt = now;
     this.#unknownSinceWarning = 0;
   }
@@ -218,10 +218,10 @@ export class StoreChannel implements LanesOwner {
     },
   ): void {
     if (hasAnswered) {
-      this.#warn(`${this.address} does not know a command of a batch: they are sent one by one`);
+      this.#warn(`${this.address} does not support a batched command: falling back to unary calls`);
     } else {
       this.#isUnsupported = true;
-      this.#warn(`${this.address} does not take batches: commands are sent one by one from now on`);
+      this.#warn(`${this.address} does not support batching: using unary calls from now on`);
     }
     for (const entry of entries) void this.#sendAgain(entry, forwardedHost);
   }
@@ -318,7 +318,7 @@ export class StoreChannel implements LanesOwner {
     if (command.path === "") {
       throw new TikvError(
         "unsupported",
-        `Cannot call ${command.name} at ${this.address}: it exists in batches only`,
+        `RPC error (${command.name} to ${this.address}): the command requires batching`,
       );
     }
     // The first connection until its streams are many, then the next: as with batches.
@@ -350,7 +350,7 @@ export class StoreChannel implements LanesOwner {
     } catch (cause) {
       throw new RpcError(
         "protocol",
-        `Cannot call ${command.name} at ${this.address}: its answer cannot be read`,
+        `RPC error (${command.name} to ${this.address}): the response cannot be decoded`,
         {
           code: GRPC.INTERNAL,
           origin: "transport",
@@ -366,7 +366,8 @@ export class StoreChannel implements LanesOwner {
     const size = messageSize(context, body);
     return new RpcError(
       "too-large",
-      `Cannot call ${command.name} at ${this.address}: the request has ${size} bytes, the limit is ${this.#shared.maxRequestBytes}`,
+      `RPC error (${command.name} to ${this.address}): ` +
+        `the request has ${size} bytes, the limit is ${this.#shared.maxRequestBytes}`,
       {
         code: GRPC.RESOURCE_EXHAUSTED,
         origin: "caller",

@@ -281,7 +281,7 @@ export class StoreClient {
       const end = (reason: unknown): void => {
         leave();
         if (!TikvError.is(reason) || options.deadline.isAbortReason(reason)) return reject(reason);
-        const message = `Cannot call ${command.name} at ${store.address}: ${reason.message}`;
+        const message = `RPC error (${command.name} to ${store.address}): ${reason.message}`;
         const isTimeout = reason.kind === "timeout";
         reject(
           new RpcError(reason.kind, message, {
@@ -306,7 +306,7 @@ export class StoreClient {
         leave();
         if (reply !== undefined) return resolve(reply);
         reject(
-          new TikvError("misuse", `Cannot use the reply to ${command.name}: an interceptor returned none`),
+          new TikvError("misuse", `Invalid response to ${command.name}: an interceptor returned none`),
         );
       }, (error) => {
         leave();

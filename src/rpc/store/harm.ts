@@ -25,7 +25,7 @@ export function harmOf(name: CommandName, body: unknown, facts: StoreFacts): str
 
 /** The error of a request that is not sent because of its harm. */
 export function harmError(name: CommandName, harm: string, address: string): RpcError {
-  const message = `Cannot send ${name}: ${harm}; without that a store ends its process, or hangs`;
+  const message = `Cannot send ${name}: ${harm}; otherwise TiKV crashes or hangs`;
   return new RpcError(name === "RawGetKeyTTL" ? "unsupported" : "misuse", message, {
     code: GRPC.INVALID_ARGUMENT,
     origin: "caller",
@@ -45,8 +45,8 @@ const HARMS: Harms = {
   // `RawStore::V1` of `raw_get_key_ttl` in `src/storage/raw/store.rs`.
   RawGetKeyTTL: (_, { apiVersion }) =>
     apiVersion === "v1"
-      ? 'stores of plain API version 1 keep no TTL; set "apiVersion" to "v1ttl" if they have ' +
-        '"storage.enable-ttl", or use API version 2'
+      ? "plain API version 1 does not support TTL; " +
+        'set "apiVersion" to "v1ttl" if the stores have "storage.enable-ttl", or use API version 2'
       : undefined,
 
   KvPrewrite: (body) => {
@@ -99,7 +99,7 @@ function harmOfStart(startTs: bigint | undefined): string | undefined {
 
 /** Of the largest number there is no next one (`TimeStamp::next`). */
 function harmOfEnd(name: string, ts: bigint | undefined): string | undefined {
-  return ts === MAX_TS ? `${name} must be one that PD gave` : undefined;
+  return ts === MAX_TS ? `${name} must be issued by PD` : undefined;
 }
 
 /** A write that has nothing to lock panics (`TaskContext::new` in `src/storage/txn/scheduler.rs`). */
@@ -118,7 +118,7 @@ function harmOfTwins(mutations: readonly { readonly key?: Uint8Array | undefined
   if (isRising || new KeySet(mutations.map(({ key = EMPTY }) => key)).size === mutations.length) {
     return undefined;
   }
-  return "it must have each key once";
+  return "its keys must be unique";
 }
 
 /** Memory for all that could be found is taken at once (`Scanner::scan` in `src/storage/txn/store.rs`). */

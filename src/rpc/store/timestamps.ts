@@ -48,12 +48,12 @@ export async function assertReached(
     now = await time.timestamp(deadline);
   } catch (cause) {
     const kind = TikvError.is(cause) ? cause.kind : "connection";
-    throw fail(kind, "PD did not say whether the cluster has reached the timestamp in it", cause);
+    throw fail(kind, "its timestamp could not be validated with PD", cause);
   }
   if (ts <= now) return;
   const aheadMs = physicalMsOf(ts as Timestamp) - physicalMsOf(now as Timestamp);
   const seen = `it has a timestamp more than ${aheadMs} ms ahead of the cluster, whose newest is ${now}`;
-  throw fail("misuse", `${seen}; a store ends its process when it gets such a request`);
+  throw fail("misuse", `${seen}; such a request crashes TiKV`);
 }
 
 /** Stands for "the newest" and "the end of time", which every store takes. */

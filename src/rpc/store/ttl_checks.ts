@@ -46,9 +46,8 @@ export class TtlChecks {
 
 function refusal(address: string, text: string): RpcError {
   const method = "RawGetKeyTTL";
-  const message =
-    `Cannot send ${method}: "apiVersion" is "v1ttl", but the store at ${address} takes no TTL ` +
-    `("${text}") and would end its process; expected "storage.enable-ttl" there`;
+  const message = `Cannot send ${method}: "apiVersion" is "v1ttl", ` +
+    `but the store at ${address} has TTL disabled ("${text}") and would crash; set "storage.enable-ttl" there`;
   return new RpcError("unsupported", message, {
     code: GRPC.FAILED_PRECONDITION,
     origin: "caller",

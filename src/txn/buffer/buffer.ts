@@ -123,7 +123,7 @@ export class WriteBuffer implements BufferView {
   put(key: Uint8Array, value: Uint8Array, changes: readonly FlagChange[] = NO_CHANGES): void {
     if (value.length === 0) {
       throw new RangeError(
-        "Cannot put an empty value: other clients take it for a missing key, expected a byte",
+        "Cannot put an empty value: other clients treat it as a missing key, expected at least one byte",
       );
     }
     this.#write(key, value, changes);
@@ -283,7 +283,7 @@ export class WriteBuffer implements BufferView {
   take(): WriteBuffer {
     this.#assertFree("flush the writes");
     if (this.depth > 0) {
-      throw new TikvError("misuse", "Cannot flush the writes: a statement has begun that could undo them");
+      throw new TikvError("misuse", "Cannot flush the writes: an open statement could still roll them back");
     }
     const taken = new WriteBuffer();
     taken.#store = this.#store;
@@ -410,7 +410,7 @@ export class WriteBuffer implements BufferView {
 
   #assertValues(verb: string): void {
     if (this.#hasValues) return;
-    throw new TikvError("misuse", `Cannot ${verb}: the buffer has no values any more, they are committed`);
+    throw new TikvError("misuse", `Cannot ${verb}: the buffered values were discarded during commit`);
   }
 }
 

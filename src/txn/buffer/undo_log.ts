@@ -111,14 +111,14 @@ export class UndoLog {
     if (at < 0) {
       throw new TikvError(
         "misuse",
-        "Cannot go back to the savepoint: it is of another transaction, or this one has gone back beyond it, " +
-          "or has written to stores since",
+        "Cannot roll back to the savepoint: it belongs to another transaction, " +
+          "or this one has since rolled back past it or flushed its writes",
       );
     }
     if (this.#marks.slice(at).some((mark) => mark.stage !== undefined)) {
       throw new TikvError(
         "misuse",
-        "Cannot go back to the savepoint: a statement began after it, expected that to be over",
+        "Cannot roll back to the savepoint: a statement that began after it is still running",
       );
     }
     this.#marks = this.#marks.slice(0, at + 1);

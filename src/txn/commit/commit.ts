@@ -83,7 +83,7 @@ async function laterTimestamp(run: CommitRun, error: KeyError, operation: Operat
     const aheadMs = physicalMsOf((minCommitTs - attemptedCommitTs) as Timestamp);
     throw new TikvError(
       "protocol",
-      `Cannot commit: the primary wants a timestamp that is ${aheadMs} ms ahead of the present one`,
+      `Cannot commit: the primary lock requires a commit timestamp ${aheadMs} ms ahead of the current one`,
     );
   }
   return await timestampForCommit(run, operation);

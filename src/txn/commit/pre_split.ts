@@ -34,7 +34,7 @@ export async function preSplit(run: CommitRun, operation: Operation): Promise<vo
     await splitter.split(keys, part);
   } catch (cause) {
     operation.deadline.throwIfOver("split regions before a huge transaction");
-    const message = "Cannot split regions before a huge transaction: it is written to those that there are";
+    const message = "Failed to pre-split regions for a large transaction; using the existing regions";
     settings.observe({ type: "warning", message, cause });
   } finally {
     operation.join(part);

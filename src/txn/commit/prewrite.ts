@@ -56,7 +56,7 @@ export async function prewriteAll(run: CommitRun, operation: Operation): Promise
     }
     if (!isUndetermined(error, whole)) throw error;
     const { startTs } = run.options.txn;
-    throw new TxnAbortedError("Cannot commit: a store does not know what became of a prewrite", {
+    throw new TxnAbortedError("Transaction aborted: a store could not confirm a prewrite", {
       startTs,
       cause: error,
     });
@@ -195,7 +195,7 @@ async function prewritePart(
         // Without keys elsewhere it has none locked, and keeps nobody waiting.
         const hasOthers = part.mutations.length < run.options.mutations.length;
         if (run.options.yieldsToLocks === true && hasOthers) throw conflictWithLock(run.options.txn, blocker);
-        const cause = lockWaitError(run.options.txn, blocker, "it is held");
+        const cause = lockWaitError(run.options.txn, blocker, "the prewrite is blocked");
         await operation.backoffs.wait("txnLock", cause, { regionId: part.region.id, maxMs: waitMs });
       }
     }
@@ -244,12 +244,12 @@ function onPrewritten(run: CommitRun, part: PrewritePart, reply: PrewriteReply):
     // Locks were written that are none of an async commit.
     run.fallBack();
     if (reply.minCommitTs !== 0n) {
-      throw new TikvError("protocol", "Cannot use the prewrite: it has fallen back and has a timestamp");
+      throw new TikvError("protocol", "Invalid prewrite response: it fell back from 1PC but has a timestamp");
     }
   } else if (reply.onePcCommitTs !== 0n) {
     // Whatever that store has done cannot be taken back.
     throw run.undetermined(
-      new TikvError("protocol", "Cannot use the prewrite: it was committed in one phase unasked"),
+      new TikvError("protocol", "Invalid prewrite response: unrequested one-phase commit"),
     );
   } else if (run.usesAsyncCommit) {
     // Nothing is to be concluded from a lock that is no async commit's.

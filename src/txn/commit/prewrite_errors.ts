@@ -63,7 +63,7 @@ function failureOf(run: CommitRun, error: KeyError): TikvError {
   if (mutation?.op !== "insert" && mutation?.op !== "check-not-exists") {
     return new TikvError(
       "protocol",
-      "Cannot use the reply to KvPrewrite: a key exists that was not to be inserted",
+      'Invalid response to KvPrewrite: "already exists" for a key that was not inserted',
       { cause: failure },
     );
   }

@@ -165,7 +165,7 @@ export class CommitRun {
     const isOurs = error instanceof UndeterminedError && operation?.deadline.isAbortReason(error) !== true;
     const cause = isOurs ? error.cause ?? error : error;
     const seen = error instanceof Error ? `: ${error.message}` : "";
-    return this.doubt ??= new UndeterminedError(`Cannot tell whether the transaction was committed${seen}`, {
+    return this.doubt ??= new UndeterminedError(`Commit outcome is undetermined${seen}`, {
       cause,
       startTs: txn.startTs,
       primary,

@@ -31,7 +31,7 @@ export async function timestampForCommit(run: CommitRun, operation: Operation): 
   await checkSchema?.(commitTs);
   assertAge(run, commitTs);
   if (acceptsCommitTs?.(commitTs) === false) {
-    throw new TxnAbortedError("Cannot commit: the caller refused the timestamp of the commit", {
+    throw new TxnAbortedError("Cannot commit: the caller rejected the commit timestamp", {
       startTs: txn.startTs,
     });
   }
@@ -69,7 +69,7 @@ async function timestampAfterWait(run: CommitRun, operation: Operation): Promise
 function lagError(lagMs: number): TikvError<"timeout"> {
   return new TikvError(
     "timeout",
-    `Cannot commit: timestamps of the cluster are ${lagMs} ms behind the one that was to be waited for`,
+    `Cannot commit: the TSO is ${lagMs} ms behind the commit-wait timestamp`,
   );
 }
 
@@ -78,7 +78,7 @@ function assertAge({ options, elapsedMs }: CommitRun, now: Timestamp): void {
   const ageMs = Math.max(physicalMsOf(now) - physicalMsOf(startTs), elapsedMs);
   if (ageMs < MAX_AGE_MS) return;
   throw new TxnAbortedError(
-    `Cannot commit: the transaction is ${ageMs} ms old, it has to be younger than ${MAX_AGE_MS} ms`,
+    `Cannot commit: the transaction is ${ageMs} ms old, the limit is ${MAX_AGE_MS} ms`,
     { startTs },
   );
 }

@@ -40,7 +40,7 @@ export function keyErrorOf(error: KeyError, facts: KeyErrorFacts): TikvError {
     const made = row(error, facts);
     if (made !== undefined) return made;
   }
-  return new TikvError("protocol", `Cannot use the reply to ${facts.method}: its error says nothing`, {
+  return new TikvError("protocol", `Invalid response to ${facts.method}: empty key error`, {
     context: contextOf(facts),
   });
 }
@@ -59,17 +59,22 @@ const ROWS: readonly Row[] = [
   (error, facts) => {
     const { commitTsExpired: one } = error;
     if (one === undefined) return undefined;
-    const seen = `${at(one.attemptedCommitTs)} is before ${at(one.minCommitTs)}, when it was read last`;
+    const seen = `${at(one.attemptedCommitTs)} is below minCommitTs ${at(one.minCommitTs)}`;
     return aborted(facts, one.startTs, `its commit timestamp ${seen}`);
   },
   ({ commitTsTooLarge: one }, facts) =>
     one && aborted(facts, undefined, `its commit timestamp ${at(one.commitTs)} would be too large`),
   ({ txnNotFound: one }, facts) =>
-    one && aborted(facts, one.startTs, `its primary key ${shown(one.primaryKey, facts)} has nothing of it`),
+    one &&
+    aborted(
+      facts,
+      one.startTs,
+      `its primary key ${shown(one.primaryKey, facts)} has no lock or commit record`,
+    ),
   ({ txnLockNotFound: one }, facts) =>
-    one && aborted(facts, undefined, `its lock of key ${shown(one.key, facts)} is gone`),
+    one && aborted(facts, undefined, `its lock on key ${shown(one.key, facts)} is gone`),
   ({ primaryMismatch: one }, facts) =>
-    one && broken(facts, "the key that was asked is not the primary of the transaction"),
+    one && broken(facts, "the queried key is not the primary of the transaction"),
   ({ locked: one }, facts) =>
     one && broken(facts, `key ${shown(one.key, facts)} is locked by transaction ${one.lockVersion}`),
   ({ retryable }, facts) =>
@@ -81,9 +86,10 @@ function conflictOf({ conflict: one }: KeyError, facts: KeyErrorFacts): TikvErro
   if (one === undefined) return undefined;
   const reason = REASONS[one.reason] ?? "unknown";
   const other = one.conflictCommitTs === 0n
-    ? `transaction ${at(one.conflictTs)}`
-    : `a transaction that was committed at ${at(one.conflictCommitTs)}`;
-  const message = `Cannot do ${facts.method}: ${other} was at key ${shown(one.key, facts)} (${reason})`;
+    ? `conflicting startTs ${at(one.conflictTs)}`
+    : `conflicting commitTs ${at(one.conflictCommitTs)}`;
+  const timestamps = `startTs ${at(one.startTs)}, ${other}`;
+  const message = `Write conflict on key ${shown(one.key, facts)}: ${timestamps} (${reason})`;
   return new WriteConflictError(message, {
     key: one.key,
     startTs: one.startTs as Timestamp,
@@ -96,7 +102,7 @@ function conflictOf({ conflict: one }: KeyError, facts: KeyErrorFacts): TikvErro
 
 function existingOf({ alreadyExist: one }: KeyError, facts: KeyErrorFacts): TikvError | undefined {
   if (one === undefined) return undefined;
-  return new KeyExistsError(`Cannot insert key ${shown(one.key, facts)}: it exists already`, {
+  return new KeyExistsError(`Key ${shown(one.key, facts)} already exists`, {
     key: one.key,
     context: contextOf(facts),
   });
@@ -104,8 +110,8 @@ function existingOf({ alreadyExist: one }: KeyError, facts: KeyErrorFacts): Tikv
 
 function deadlockOf({ deadlock: one }: KeyError, facts: KeyErrorFacts): TikvError | undefined {
   if (one === undefined) return undefined;
-  const seen = `transaction ${at(one.lockTs)} has it and waits for this one`;
-  return new DeadlockError(`Cannot lock key ${shown(one.lockKey, facts)}: ${seen}`, {
+  const seen = `Deadlock with transaction ${at(one.lockTs)}`;
+  return new DeadlockError(`${seen} while locking key ${shown(one.lockKey, facts)}`, {
     key: one.lockKey,
     lockTs: one.lockTs as Timestamp,
     deadlockKey: one.deadlockKey,
@@ -123,7 +129,7 @@ function deadlockOf({ deadlock: one }: KeyError, facts: KeyErrorFacts): TikvErro
 function assertionOf({ assertionFailed: one }: KeyError, facts: KeyErrorFacts): TikvError | undefined {
   if (one === undefined) return undefined;
   const assertion = ASSERTIONS[one.assertion] ?? "none";
-  const message = `Cannot do ${facts.method}: key ${shown(one.key, facts)} is not as asserted (${assertion})`;
+  const message = `Assertion "${assertion}" failed on key ${shown(one.key, facts)} in ${facts.method}`;
   return new AssertionFailedError(message, {
     key: one.key,
     startTs: one.startTs as Timestamp,
@@ -139,14 +145,14 @@ function abortOf(text: string, facts: KeyErrorFacts): TikvError {
   const seen = textOf(text, facts);
   const known = KNOWN_ABORTS.find(({ name }) => text.includes(name));
   if (known === undefined) {
-    return new TikvError("server", `Cannot do ${facts.method}: the store answered "${seen}"`, {
+    return new TikvError("server", `${facts.method} failed: the store returned "${seen}"`, {
       context: contextOf(facts),
     });
   }
   if (known.kind === "txn-aborted") return aborted(facts, undefined, known.hint);
   return new TikvError(
     known.kind,
-    `Cannot do ${facts.method}: ${known.hint} (the store answered "${seen}")`,
+    `${facts.method} failed: ${known.hint} (the store returned "${seen}")`,
     {
       context: contextOf(facts),
     },
@@ -155,14 +161,14 @@ function abortOf(text: string, facts: KeyErrorFacts): TikvError {
 
 function aborted(facts: KeyErrorFacts, startTs: bigint | undefined, seen: string): TikvError {
   const whose = startTs === undefined ? "the transaction" : `transaction ${at(startTs)}`;
-  return new TxnAbortedError(`Cannot do ${facts.method}: ${whose} cannot be committed, ${seen}`, {
+  return new TxnAbortedError(`${facts.method} aborted ${whose}: ${seen}`, {
     startTs: startTs as Timestamp | undefined,
     context: contextOf(facts),
   });
 }
 
 function broken(facts: KeyErrorFacts, seen: string): TikvError {
-  return new TikvError("protocol", `Cannot use the reply to ${facts.method}: ${seen}`, {
+  return new TikvError("protocol", `Invalid response to ${facts.method}: ${seen}`, {
     context: contextOf(facts),
   });
 }
@@ -196,34 +202,35 @@ const KNOWN_ABORTS: readonly KnownAbort[] = [
   {
     name: "PessimisticLockNotFound",
     kind: "txn-aborted",
-    hint: "a lock that it had taken is gone, as when the leader of its region was lost",
+    hint: "a pessimistic lock was lost, for example in a leader failover",
   },
   {
     name: "PessimisticLockRolledBack",
     kind: "txn-aborted",
-    hint: "somebody has rolled it back at the key that it was to lock",
+    hint: "it was already rolled back on the key being locked",
   },
   {
     name: "KeyTooLarge",
     kind: "too-large",
-    hint: 'set "maxKeyBytes" to what "storage.max-key-size" says, to find out before sending',
+    hint:
+      'key too large: set "maxKeyBytes" to match "storage.max-key-size" to reject such keys before sending',
   },
   {
     name: "ApiVersionNotMatched",
     kind: "unsupported",
-    hint: 'the stores use another API version: set "apiVersion" to what "storage.api-version" says',
+    hint: `API version mismatch: set "apiVersion" to match the stores' "storage.api-version"`,
   },
   {
     name: "InvalidKeyMode",
     kind: "unsupported",
-    hint:
-      'the key is not one of a keyspace for transactions: set "apiVersion" to what "storage.api-version" says',
+    hint: "the key is not in a transactional keyspace: " +
+      `set "apiVersion" to match the stores' "storage.api-version"`,
   },
   {
     name: "InvalidKeyRangeMode",
     kind: "unsupported",
-    hint:
-      'the range is not in a keyspace for transactions: set "apiVersion" to what "storage.api-version" says',
+    hint: "the range is not in a transactional keyspace: " +
+      `set "apiVersion" to match the stores' "storage.api-version"`,
   },
 ];
 

@@ -19,7 +19,7 @@ export function isPrimaryLock({ key, primaryLock }: Pick<LockInfo, "key" | "prim
 /** Whose a lock is and since when, as messages say it; by its start alone a transaction can be asked for. */
 export function ownerText(startTs: bigint): string {
   const since = new Date(physicalMsOf(startTs as Timestamp)).toISOString();
-  return `the transaction that began at ${startTs} (${since})`;
+  return `transaction ${startTs} (${since})`;
 }
 
 /**

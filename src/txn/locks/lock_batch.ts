@@ -69,8 +69,8 @@ async function commitTsOf(
   }
   if (answer.state === "committed") return answer.commitTs;
   if (answer.state === "rolled-back") return 0n;
-  const seen = `its primary is "${answer.state}" although it was told to end`;
-  throw new TikvError("protocol", `Cannot end transaction ${lock.lockVersion}: ${seen}`);
+  const seen = `its primary is "${answer.state}" after a forced rollback`;
+  throw new TikvError("protocol", `Cannot resolve transaction ${lock.lockVersion}: ${seen}`);
 }
 
 function askToEnd(

@@ -230,7 +230,7 @@ export class LockCalls {
 
   #errorOf(method: string, error: Parameters<typeof keyErrorOf>[0] | undefined): TikvError {
     const { revealKeys } = this.#settings;
-    if (error === undefined) return new TikvError("protocol", `Cannot use the reply to ${method}`);
+    if (error === undefined) return new TikvError("protocol", `Invalid response to ${method}`);
     // None of these requests is one of the transaction that the caller has: whatever is wrong with the
     // other one is nothing that the caller's own could be retried for.
     const cause = keyErrorOf(error, { method, revealKeys });

@@ -98,7 +98,8 @@ export class CleanUp {
   }
 
   #warn(cause: unknown): void {
-    const message = "Cannot resolve locks of a transaction that is over: left to whoever meets them next";
+    const message =
+      "Failed to resolve locks of a finished transaction; the next reader or writer will resolve them";
     this.#options.observe({ type: "warning", message, cause });
   }
 }

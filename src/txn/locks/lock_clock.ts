@@ -63,7 +63,7 @@ export class LockClock implements Oracle {
     if (ts <= now) return;
     const ahead = physicalMsOf(ts) - physicalMsOf(now);
     const seen = `it is ${ahead} ms ahead of the cluster, whose newest is ${now}`;
-    const hint = what === READ ? '; "latest" reads the newest of one key' : "";
+    const hint = what === READ ? '; "latest" reads the newest version of one key' : "";
     throw new RangeError(`Cannot ${what} ${ts}: ${seen}${hint}`);
   }
 
@@ -81,7 +81,7 @@ export class LockClock implements Oracle {
     } catch (error) {
       operation.deadline.throwIfOver("get a timestamp");
       // Locks of transactions that are over can be resolved all the same; the others live longer.
-      const message = "Cannot get a timestamp to judge locks by: an older one is used";
+      const message = "Failed to get a timestamp for lock TTL checks; using an older one";
       this.#observe({ type: "warning", message, cause: error });
       return last.ts;
     }

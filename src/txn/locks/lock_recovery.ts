@@ -43,7 +43,7 @@ export class Secondaries {
     }
     for (const lock of locks) {
       if (lock.lockVersion !== this.#startTs) {
-        throw this.#broken(`the answer has a lock of transaction ${lock.lockVersion}`);
+        throw this.#broken(`the response has a lock of transaction ${lock.lockVersion}`);
       }
       if (!lock.useAsyncCommit) this.#isSync = true;
       if (lock.minCommitTs > this.#minCommitTs) this.#minCommitTs = lock.minCommitTs;
@@ -57,13 +57,15 @@ export class Secondaries {
     if (this.#decidedTs === 0n) return { state: "rolled-back" };
     if (this.#decidedTs === undefined) return { state: "committed", commitTs: this.#minCommitTs };
     if (this.#decidedTs < this.#minCommitTs) {
-      throw this.#broken(`one key was committed at ${this.#decidedTs}, another demands ${this.#minCommitTs}`);
+      throw this.#broken(
+        `one key was committed at ${this.#decidedTs}, another requires at least ${this.#minCommitTs}`,
+      );
     }
     return { state: "committed", commitTs: this.#decidedTs };
   }
 
   #broken(seen: string): TikvError {
-    return new TikvError("protocol", `Cannot tell how transaction ${this.#startTs} ended: ${seen}`);
+    return new TikvError("protocol", `Cannot determine the status of transaction ${this.#startTs}: ${seen}`);
   }
 }
 

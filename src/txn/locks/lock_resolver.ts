@@ -142,7 +142,7 @@ export class LockResolver {
     await clock.assertPast(startTs as Timestamp, operation, "ask about transaction");
     let forcesSyncCommit = false;
     for (;;) {
-      operation.deadline.throwIfOver("ask how a transaction ended");
+      operation.deadline.throwIfOver("check the status of a transaction");
       const before = known.get(txn);
       if (before !== undefined) return before.status;
       const now = await clock.now(operation);
@@ -172,7 +172,7 @@ export class LockResolver {
       }
       if (answer.state !== "alive") {
         const seen = `its primary is "${answer.state}"`;
-        throw new TikvError("protocol", `Cannot tell how transaction ${startTs} ended: ${seen}`);
+        throw new TikvError("protocol", `Cannot determine the status of transaction ${startTs}: ${seen}`);
       }
       const leftMs = isGivenUp ? 0 : remainingMs(startTs, answer.ttlMs, now);
       const { asyncPrimary } = answer;
@@ -189,7 +189,7 @@ export class LockResolver {
         known.settle(txn);
         return end;
       }
-      const cause = new TikvError("timeout", `Transaction ${startTs} still runs`);
+      const cause = new TikvError("timeout", `Transaction ${startTs} is still running`);
       await operation.backoffs.wait("txnLock", cause, { maxMs: Math.max(1, leftMs) });
     }
   }

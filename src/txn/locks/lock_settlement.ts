@@ -314,6 +314,6 @@ function idOf({ startTs, commitTs }: Ending): string {
 }
 
 function unfound(lock: LockInfo, found: string): TikvError {
-  const message = `Cannot tell how transaction ${lock.lockVersion} ended: its primary is "${found}"`;
+  const message = `Cannot determine the status of transaction ${lock.lockVersion}: its primary is "${found}"`;
   return new TikvError("protocol", message);
 }

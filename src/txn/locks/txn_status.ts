@@ -145,7 +145,7 @@ export class TxnStatusCache {
     if (before !== undefined) {
       if (!isSame(before.status, status)) {
         const seen = `it was ${textOf(before.status)} before and is ${textOf(status)} now`;
-        throw new TikvError("protocol", `Cannot tell how transaction ${txn.startTs} ended: ${seen}`);
+        throw new TikvError("protocol", `Cannot determine the status of transaction ${txn.startTs}: ${seen}`);
       }
       return;
     }

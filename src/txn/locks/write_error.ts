@@ -25,7 +25,7 @@ export function conflictWithLock(
   const { lockVersion, key } = lock;
   const shown = shortKey(key, session.settings.revealKeys);
   return new WriteConflictError(
-    `Cannot write key ${shown}: it is locked by ${ownerText(lockVersion)}`,
+    `Write conflict on key ${shown}: locked by ${ownerText(lockVersion)}`,
     {
       key,
       startTs,
@@ -41,7 +41,7 @@ export function lockWaitError({ session }: TxnIdentity, lock: LockInfo, why: str
   const { lockVersion, key } = lock;
   const shown = shortKey(key, session.settings.revealKeys);
   return new LockWaitTimeoutError(
-    `Cannot lock key ${shown}: ${why}, it belongs to ${ownerText(lockVersion)}`,
+    `Key ${shown} is locked by ${ownerText(lockVersion)}: ${why}`,
     { key, lockTs: lockVersion as Timestamp },
   );
 }

@@ -97,7 +97,7 @@ export class FairStage {
     }
     if (!this.#canReuse(last, wishes, now)) return undefined;
     if (shouldNotExist && exists === true) {
-      throw new KeyExistsError(`Cannot insert key ${this.#shown(key)}: it exists already`, { key });
+      throw new KeyExistsError(`Key ${this.#shown(key)} already exists`, { key });
     }
     this.#last.delete(key);
     this.#current.set(key, last);

@@ -64,6 +64,6 @@ export function needsLock(held: HeldLock | undefined, isShared: boolean): boolea
   if (isShared || !held.isShared) return false;
   throw new TikvError(
     "misuse",
-    "Cannot lock the key: the transaction has it in share mode, which cannot be changed",
+    "Cannot lock the key: the transaction holds it in share mode, which cannot be upgraded",
   );
 }

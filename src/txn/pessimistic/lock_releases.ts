@@ -56,7 +56,7 @@ export class LockReleases {
    */
   async wait(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
     const waits = keys.flatMap((key) => this.#running.get(key) ?? []);
-    if (waits.length > 0) await operation.deadline.race(Promise.all(waits), "give locks back");
+    if (waits.length > 0) await operation.deadline.race(Promise.all(waits), "release locks");
   }
 }
 

@@ -147,7 +147,7 @@ export class PessimisticLocks {
   /** From here on locks are those of a statement that may be run again. */
   startFair(): void {
     if (this.#fair !== undefined) {
-      throw new TikvError("misuse", "Cannot begin fair locking: it is on already");
+      throw new TikvError("misuse", "Cannot begin fair locking: it is already active");
     }
     this.#fair = new FairStage(this.#now(), (key) => this.#shown(key));
   }
@@ -343,7 +343,7 @@ export class PessimisticLocks {
     const released = this.#giveBack(keys);
     // The others of the circle wait for just these locks.
     const isDeadlock = TikvError.is(error) && error.kind === "deadlock";
-    if (isDeadlock) await operation.deadline.race(released, "give locks back").catch(() => {});
+    if (isDeadlock) await operation.deadline.race(released, "release locks").catch(() => {});
   }
 
   /**

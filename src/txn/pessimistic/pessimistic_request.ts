@@ -184,7 +184,7 @@ async function lockPart(
     // Not what the last request was told is what it waited for.
     const shown = shortKey(blocker.key, call.txn.session.settings.revealKeys);
     const late = deadline.timeoutError(
-      `lock key ${shown}, which belongs to ${ownerText(blocker.lockVersion)}`,
+      `lock key ${shown}, held by ${ownerText(blocker.lockVersion)}`,
       error,
     );
     throw withContext(late, { causes: operation.backoffs.causes() });
@@ -281,7 +281,7 @@ function takeReply(call: LockCall, { targets }: LockPart, reply: PessimisticLock
 function shortReply(asked: number, answered: number): TikvError<"protocol"> {
   return new TikvError(
     "protocol",
-    `Cannot use the locks: ${asked} were asked for, ${answered} were answered`,
+    `Invalid lock response: ${asked} keys requested, ${answered} results returned`,
   );
 }
 
@@ -318,11 +318,13 @@ async function getPast(
   );
   if (aliveMs === 0) return;
   const [blocker] = locks;
-  if (blocker === undefined) throw new TikvError("protocol", "Cannot lock keys: the store did not say why");
-  if (waitUntil === undefined) throw lockWaitError(txn, blocker, "it was not to be waited for");
-  if (clock.now() >= waitUntil) throw lockWaitError(txn, blocker, "it was held for longer than allowed");
+  if (blocker === undefined) {
+    throw new TikvError("protocol", "Cannot lock keys: the store returned no reason");
+  }
+  if (waitUntil === undefined) throw lockWaitError(txn, blocker, "lock waiting is disabled");
+  if (clock.now() >= waitUntil) throw lockWaitError(txn, blocker, "lock wait timed out");
   if (aliveMs === undefined) {
-    await operation.backoffs.wait("txnLockFast", lockWaitError(txn, blocker, "its holder is at work"), {
+    await operation.backoffs.wait("txnLockFast", lockWaitError(txn, blocker, "the holder is still active"), {
       regionId: part.region.id,
       maxMs: ACTIVE_WAIT_MS,
     });

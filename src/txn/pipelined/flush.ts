@@ -103,7 +103,7 @@ async function flushPart(
         // Whoever has it may wait for a lock of this transaction, which no store finds out.
         heldUpAt ??= clock.now();
         if (clock.now() - heldUpAt >= LOCK_WAIT_MS) throw conflictWithLock(txn, blocker);
-        const cause = lockWaitError(txn, blocker, "it is held");
+        const cause = lockWaitError(txn, blocker, "the flush is blocked");
         await operation.backoffs.wait("txnLock", cause, { regionId: region.id, maxMs: waitMs });
       }
     }

@@ -302,7 +302,7 @@ export class Pipeline {
   }
 }
 
-const OVER = new DOMException("The transaction is over", "AbortError");
+const OVER = new DOMException("The transaction has ended", "AbortError");
 /** client-go's `MaxPipelinedTxnTTL`. */
 const MAX_AGE_MS = 24 * 3_600_000;
 /** What a flush may wait for stores and locks: three times as long as in client-go, for a store that restarts. */

@@ -123,7 +123,7 @@ export class Moment {
   /** Refuses what would show several moments as one. */
   assertOneMoment(what: string): void {
     if (!this.isLatest) return;
-    throw new TikvError("misuse", `Cannot ${what} at the latest timestamp: each would be of another moment`);
+    throw new TikvError("misuse", `Cannot ${what} at "latest": a consistent result needs a fixed timestamp`);
   }
 
   /** The error for one of a key that is no lock. */

@@ -56,7 +56,7 @@ export class SafeTs {
     if (age >= REFRESH_MS) {
       const reading = this.#refresh();
       // An old answer is as true as a new one, but no help to who wants something new.
-      if (age >= OLD_MS) await operation.deadline.race(reading, "ask the stores how far they are");
+      if (age >= OLD_MS) await operation.deadline.race(reading, "get safe timestamps from the stores");
     }
     const wanted = this.#readings.filter((one) => matches(one.labels, labels));
     const known = (wanted.length > 0 ? wanted : this.#readings).map(({ ts }) => ts);
@@ -74,7 +74,7 @@ export class SafeTs {
           await this.#read(new Operation(NAME, { deadline, environment, observer: observe }));
         } catch (error) {
           if (signal.aborted) return;
-          const message = "Cannot ask the stores how far they are: older answers are used";
+          const message = "Failed to get safe timestamps from the stores; using cached values";
           observe({ type: "warning", message, cause: error });
         } finally {
           this.#reading = undefined;

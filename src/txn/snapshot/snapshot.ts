@@ -243,7 +243,7 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> implem
     const { parts, settings } = this.#reads;
     const checked = checkReadTs(ts) ?? MAX_TS as Timestamp;
     if (checked === MAX_TS && settings.routes?.isStale === true) {
-      throw new RangeError("Cannot read the latest data without the leader: expected a timestamp");
+      throw new RangeError('Reads at "latest" must go to the leader: follower reads need a fixed timestamp');
     }
     return new SnapshotView(new SnapshotReads(parts, checked, settings), this.#coding, this.#defaults);
   }

@@ -52,7 +52,7 @@ export function versionedOf(
 ): Versioned {
   if (!needsCommitTs) return { value, commitTs: 0n };
   if (commitTs !== 0n) return { value, commitTs };
-  throw new TikvError("unsupported", "Cannot tell when the value was committed: the store does not say");
+  throw new TikvError("unsupported", "Commit timestamp is unavailable: the store did not return it");
 }
 
 async function send(

@@ -77,11 +77,11 @@ export class LockedRead {
   #error(locks: readonly LockInfo[]): TikvError {
     const { revealKeys } = this.#moment.parts.session.settings;
     const [first] = locks;
-    if (first === undefined) return new TikvError("timeout", "Cannot read keys: they are locked");
+    if (first === undefined) return new TikvError("timeout", "The requested keys are locked");
     const key = shortKey(first.key, revealKeys);
     return new TikvError(
       "timeout",
-      `Cannot read key ${key}: it is locked by ${ownerText(first.lockVersion)}`,
+      `Key ${key} is locked by ${ownerText(first.lockVersion)}`,
     );
   }
 }

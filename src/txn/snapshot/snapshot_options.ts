@@ -202,7 +202,7 @@ function checkStale({ ts, staleMs, maxStaleMs, staleRead }: SnapshotOptions): bo
   const isPast = staleMs !== undefined || maxStaleMs !== undefined;
   if (staleRead === undefined || !checkBoolean("staleRead", staleRead)) return staleRead ?? isPast;
   if (isPast || (ts !== undefined && ts !== "latest" && ts !== MAX_TS)) return true;
-  throw new TypeError('Cannot use "staleRead" for what is new: expected a "ts", "staleMs" or "maxStaleMs"');
+  throw new TypeError('Cannot use "staleRead" for current data: expected a "ts", "staleMs" or "maxStaleMs"');
 }
 
 function contextOf(options: SnapshotOptions): ContextFields | undefined {

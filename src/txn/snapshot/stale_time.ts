@@ -38,10 +38,10 @@ export class StaleTime {
     if (age > ms) await clock.timestamp(operation);
     else if (age > ms / 2) this.#askSoon();
     const { last } = clock;
-    if (last === undefined) throw new RangeError("Cannot tell the time: no timestamp was handed out");
+    if (last === undefined) throw new RangeError("Cluster time is unknown: no timestamp has been received");
     const physicalMs = physicalMsOf(last.ts) + Math.floor(Math.max(0, this.#age())) - ms;
     if (physicalMs <= 0) {
-      throw new RangeError(`Cannot read what was there ${ms} ms ago: the clock of the cluster began later`);
+      throw new RangeError(`Cannot read ${ms} ms in the past: that is before the cluster's first timestamp`);
     }
     const ago = timestampOf(BigInt(physicalMs), 0n);
     return ago < last.ts ? ago : last.ts;
@@ -78,7 +78,7 @@ export class StaleTime {
         await clock.timestamp(new Operation(NAME, { deadline, environment, observer: observe }));
       } catch (error) {
         if (signal.aborted) return;
-        const message = "Cannot get a timestamp ahead of time: the next read of the past may wait for one";
+        const message = "Failed to prefetch a timestamp; the next stale read may wait for one";
         observe({ type: "warning", message, cause: error });
       } finally {
         this.#isAsking = false;

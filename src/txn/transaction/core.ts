@@ -162,8 +162,7 @@ export class TransactionCore implements TransactionData {
       await this.#calls.settled();
       if (this.#state.name !== "active" || !pipeline.hasFlushed) return;
       const message =
-        `Transaction ${startTs} was undone: it was neither committed nor rolled back, and nobody ` +
-        "has it any more";
+        `Transaction ${startTs} was rolled back: it was garbage-collected without commit() or rollback()`;
       observe({ type: "warning", message });
       this.fail(new TikvError("misuse", message));
     });
@@ -287,7 +286,7 @@ export class TransactionCore implements TransactionData {
     if (names.length > 0) {
       const left = names.map((name) => `"${name}"`).join(", ");
       return Promise.reject(
-        new TikvError("misuse", `Cannot commit: ${left} still runs, expected every call to be awaited`),
+        new TikvError("misuse", `Cannot commit: ${left} is still running; await every call first`),
       );
     }
     this.#move(states.committing());
@@ -356,13 +355,13 @@ export class TransactionCore implements TransactionData {
       try {
         // A lock that is still being taken is given back with the others.
         await run(async (operation) => {
-          await operation.deadline.race(this.#calls.settled(), "wait for calls that go on");
+          await operation.deadline.race(this.#calls.settled(), "wait for pending calls");
           await this.locks.release(operation);
         });
       } catch (error) {
         // Nobody keeps them alive, so they go away by themselves if that does not help either.
         this.locks.releaseInBackground("undone");
-        const message = "Cannot release the locks of a transaction in time: that goes on in the background";
+        const message = "Failed to release the locks of a transaction in time; continuing in the background";
         this.txn.session.settings.observe({ type: "warning", message, cause: error });
       }
     }
@@ -420,8 +419,8 @@ export class TransactionCore implements TransactionData {
 
 /** What helps against a full buffer. */
 function adviceFor({ pipelined, isPessimistic }: TxnSettings): string | undefined {
-  if (pipelined !== undefined) return "await txn.ready() between the writes makes room";
-  return isPessimistic ? undefined : "{ pipelined: true } lets a transaction be larger";
+  if (pipelined !== undefined) return "await txn.ready() between writes to let the buffer drain";
+  return isPessimistic ? undefined : "{ pipelined: true } allows larger transactions";
 }
 
 function flagsOf({ exists, isShared }: HeldLock): FlagChange[] {
@@ -436,4 +435,4 @@ const LATE_MS = 5_000;
 const ROLLBACK_MS = 20_000;
 
 /** Ends what was read ahead of the user, who is not told of it. */
-const OVER = new DOMException("The transaction is over", "AbortError");
+const OVER = new DOMException("The transaction has ended", "AbortError");

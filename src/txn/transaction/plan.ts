@@ -224,7 +224,7 @@ function assertAllowed({ locks, txn }: TransactionData, { op, key }: CommitMutat
   if (op !== "shared-lock") locks.assertExclusive(key);
   if (op !== "insert" || locks.heldLock(key)?.exists !== true) return;
   const shown = shortKey(key, txn.session.settings.revealKeys);
-  throw new KeyExistsError(`Cannot insert key ${shown}: it exists already`, { key });
+  throw new KeyExistsError(`Key ${shown} already exists`, { key });
 }
 
 /** Whether what a lock told of its key is not what is asserted of it. */
@@ -237,7 +237,7 @@ function contradictionOf(
   if (exists === undefined || exists === (assertion === "exists")) return undefined;
   const shown = shortKey(key, txn.session.settings.revealKeys);
   return new AssertionFailedError(
-    `Cannot commit: key ${shown} was not as asserted (${assertion}) when it was locked`,
+    `Assertion "${assertion}" failed on key ${shown} when it was locked`,
     {
       key,
       startTs: txn.startTs,

@@ -118,7 +118,7 @@ export function moveTransaction<S extends TransactionState>(from: TransactionSta
   const allowed: readonly TransactionStateName[] = TRANSACTION_MOVES[from.name];
   if (allowed.includes(to.name)) return to;
   const expected = allowed.length === 0
-    ? "expected no further move, it is over"
+    ? "which is a final state"
     : `expected ${allowed.map((name) => `"${name}"`).join(" or ")}`;
   throw new TikvError(
     "misuse",
@@ -137,7 +137,7 @@ const WHERE: Readonly<Record<TransactionStateName, string>> = {
   "active": "goes on",
   "committing": "is being committed",
   "committed": "was committed",
-  "undetermined": "was committed, or not: the answer was lost",
+  "undetermined": "has an undetermined commit outcome",
   "rolling-back": "is being rolled back",
   "rolled-back": "was rolled back",
 };

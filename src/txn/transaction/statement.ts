@@ -169,7 +169,7 @@ function assertInnermost(core: TransactionCore, stage: number, cause?: unknown):
   if (core.buffer.depth === stage) return;
   const error = new TikvError(
     "misuse",
-    "Cannot end a statement: one that began after it still runs, expected every statement to be awaited",
+    "Cannot end a statement: one that began after it is still running; await every statement",
     { cause },
   );
   core.fail(error);

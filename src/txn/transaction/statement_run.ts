@@ -72,7 +72,7 @@ export class StatementRun {
       if (this.#readTs === undefined || forUpdateTs <= this.#readTs) continue;
       const shown = shortKey(target.key, session.settings.revealKeys);
       const error = new WriteConflictError(
-        `Cannot go on with the statement: key ${shown} was written at ${forUpdateTs}, after it was read`,
+        `Write conflict on key ${shown}: written at ${forUpdateTs}, after the statement read it`,
         {
           key: target.key,
           startTs: this.#readTs,
@@ -96,7 +96,7 @@ export class StatementRun {
 
   /** Ends the run, for a reason that the calls that are left get. */
   end(): void {
-    this.#over.abort(new TikvError("misuse", "Cannot go on: the statement that it belongs to is over"));
+    this.#over.abort(new TikvError("misuse", "Cannot continue: the statement has ended"));
   }
 
   /** The circle was one because of keys of the call that failed, which are free again. */

@@ -19,17 +19,17 @@ export interface UnfinishedFacts {
 export function whyUnfinished({ startTs, waits, calls, revealKeys }: UnfinishedFacts): string {
   const own = waits.find(({ callerTs }) => callerTs === startTs);
   if (own !== undefined) {
-    return `it waits for key ${shortKey(own.key, revealKeys)}, locked by ${ownerText(own.lockTs)}`;
+    return `it is waiting for key ${shortKey(own.key, revealKeys)}, locked by ${ownerText(own.lockTs)}`;
   }
   const other = waits.find(({ lockTs }) => lockTs === startTs);
   if (other !== undefined) {
     // The usual way to get here: a transaction begun in the body, whose end the body awaits.
-    return `it has key ${shortKey(other.key, revealKeys)} locked, for which ${
+    return `it holds the lock on key ${shortKey(other.key, revealKeys)}, which ${
       ownerText(other.callerTs)
-    } waits ` +
-      "in this client; a body must not wait for that one";
+    } in this client is waiting for; ` +
+      "the callback must not await that transaction";
   }
   return calls.length === 0
-    ? "its body had not ended"
-    : `${calls.map((name) => `"${name}"`).join(", ")} had not ended`;
+    ? "its callback had not finished"
+    : `${calls.map((name) => `"${name}"`).join(", ")} had not finished`;
 }

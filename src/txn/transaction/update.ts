@@ -53,7 +53,7 @@ export async function updateKey(
   }
   throw new TikvError(
     "misuse",
-    `Cannot update the value: the key was written during each of ${MOST_ROUNDS} runs of the function`,
+    `Cannot update the value: the key was written during each of ${MOST_ROUNDS} runs of the update callback`,
   );
 }
 

@@ -283,12 +283,12 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   }
 
   savepoint(): Savepoint {
-    this.#core.assertActive("make a savepoint");
+    this.#core.assertActive("create a savepoint");
     return this.#core.buffer.checkpoint();
   }
 
   rollbackTo(savepoint: Savepoint): void {
-    this.#core.assertActive("go back to a savepoint");
+    this.#core.assertActive("roll back to a savepoint");
     this.#core.buffer.revert(savepoint);
   }
 
@@ -321,7 +321,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   async ready(options?: CallOptions): Promise<void> {
     checkCallOptions(options);
     const core = this.#core;
-    core.assertActive("wait for room");
+    core.assertActive("wait for buffer space");
     const { pipeline } = core;
     if (pipeline === undefined) return;
     // A loop that only awaits what is there already keeps everybody else waiting, the flushes as well.
@@ -369,7 +369,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
     return core.call({ name, isUsers: true }, async () => {
       checkCallOptions(options, UPDATE_NAMES);
       if (typeof change !== "function") {
-        throw new TypeError(`Cannot use ${nameOf(change)} to make the new value: expected a function`);
+        throw new TypeError(`Cannot use ${nameOf(change)} as the update callback: expected a function`);
       }
       const encoded = this.#keyOf(key);
       const { waitMs, ...call } = options ?? {};
@@ -471,10 +471,8 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
 
 function optionsError(options: unknown): TypeError {
   return new TypeError(
-    `Cannot use ${
-      nameOf(options)
-    } as options of txn.put(): it has none, and what transactions write does not ` +
-      "expire; raw data can",
+    `Cannot use ${nameOf(options)} as options of txn.put(): ` +
+      "it takes none, and only raw data has a native TTL",
   );
 }
 

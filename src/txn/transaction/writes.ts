@@ -81,5 +81,8 @@ function contradiction(
   said: string,
 ): TikvError<"misuse"> {
   const shown = shortKey(key, txn.session.settings.revealKeys);
-  return new TikvError("misuse", `Cannot ${call} key ${shown}: this transaction has said that it ${said}`);
+  return new TikvError(
+    "misuse",
+    `Cannot ${call} key ${shown}: this transaction has asserted that it ${said}`,
+  );
 }

@@ -32,7 +32,7 @@ test("race() ends with a timeout that says what was not done", async () => {
   await assert.rejects(clock.run(racing), (error) => {
     assert.ok(error instanceof TimeoutError);
     assert.deepEqual(error.context, { elapsedMs: 5 });
-    return error.message.startsWith("Cannot load the region: ");
+    return error.message.startsWith("Timed out after 5 ms trying to load the region");
   });
 });
 

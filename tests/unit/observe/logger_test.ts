@@ -43,7 +43,7 @@ const method = (): void => {};
 
 test("[REG-061] [OBS-076] the console and what is like it get the event behind the message", () => {
   assert.deepEqual(linesOf({}), [
-    ["debug", "tikv: retry", RETRY],
+    ["debug", "tikv: retrying raw.get in 2 ms: regionMiss", RETRY],
     ["warn", "tikv: Cannot {do} it", WARNING],
   ]);
 });
@@ -51,7 +51,7 @@ test("[REG-061] [OBS-076] the console and what is like it get the event behind t
 test("pino and bunyan get the details before the message, in a form that JSON has", () => {
   for (const own of [{ child: method, bindings: method }, { child: method, fields: {} }]) {
     assert.deepEqual(linesOf(own), [
-      ["debug", RETRY_DETAILS, "tikv: retry"],
+      ["debug", RETRY_DETAILS, "tikv: retrying raw.get in 2 ms: regionMiss"],
       ["warn", WARNING_DETAILS, "tikv: Cannot {do} it"],
     ]);
   }
@@ -59,7 +59,7 @@ test("pino and bunyan get the details before the message, in a form that JSON ha
 
 test("winston gets the details behind the message, without another message in them", () => {
   assert.deepEqual(linesOf({ child: method, transports: [] }), [
-    ["debug", "tikv: retry", RETRY_DETAILS],
+    ["debug", "tikv: retrying raw.get in 2 ms: regionMiss", RETRY_DETAILS],
     ["warn", "tikv: Cannot {do} it", WARNING_DETAILS],
   ]);
 });
@@ -67,7 +67,7 @@ test("winston gets the details behind the message, without another message in th
 test("@std/log, which shows the message only, has the details in it", () => {
   for (const own of [{ handlers: [] }, { setup: method }]) {
     assert.deepEqual(linesOf(own), [
-      ["debug", `tikv: retry ${JSON.stringify(RETRY_DETAILS)}`, RETRY],
+      ["debug", `tikv: retrying raw.get in 2 ms: regionMiss ${JSON.stringify(RETRY_DETAILS)}`, RETRY],
       ["warn", `tikv: Cannot {do} it ${JSON.stringify(WARNING_DETAILS)}`, WARNING],
     ]);
   }
@@ -75,7 +75,7 @@ test("@std/log, which shows the message only, has the details in it", () => {
 
 test("LogTape gets a template that shows all details", () => {
   assert.deepEqual(linesOf({ getChild: method }), [
-    ["debug", "tikv: retry {*}", RETRY_DETAILS],
+    ["debug", "tikv: retrying raw.get in 2 ms: regionMiss {*}", RETRY_DETAILS],
     ["warn", "tikv: Cannot {{do}} it {*}", WARNING_DETAILS],
   ]);
 });

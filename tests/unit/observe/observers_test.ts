@@ -36,7 +36,7 @@ async function saidDuring(action: () => unknown): Promise<unknown[][]> {
 
 const ignored = (name: string, type: string): ClientEvent => ({
   type: "warning",
-  message: `Ignored an error of "${name}" on an event of type "${type}"`,
+  message: `Ignored an error from "${name}" on an event of type "${type}"`,
   cause: FAULT,
 });
 
@@ -45,10 +45,14 @@ test("what an observer throws is a warning in the log, once for each type of eve
   const observe = observerOf({ observe: fail, logger: loggerTo(lines) });
   const said = await saidDuring(() => [STORE, STORE, LEADER].forEach(observe));
   assert.deepEqual(lines.filter(([level]) => level === "warn"), [
-    ["warn", 'tikv: Ignored an error of "observe" on an event of type "store"', ignored("observe", "store")],
     [
       "warn",
-      'tikv: Ignored an error of "observe" on an event of type "pd-leader"',
+      'tikv: Ignored an error from "observe" on an event of type "store"',
+      ignored("observe", "store"),
+    ],
+    [
+      "warn",
+      'tikv: Ignored an error from "observe" on an event of type "pd-leader"',
       ignored("observe", "pd-leader"),
     ],
   ]);
@@ -80,7 +84,7 @@ test("a logger that throws is told to the observer", async () => {
 
 test("what nobody takes is written to the console", async () => {
   const said = await saidDuring(() => [STORE, STORE].forEach(observerOf({ observe: fail })));
-  assert.deepEqual(said, [['tikv: Ignored an error of "observe" on an event of type "store"', FAULT]]);
+  assert.deepEqual(said, [['tikv: Ignored an error from "observe" on an event of type "store"', FAULT]]);
 });
 
 test("what a tracer throws fails nothing, and the first of it is a warning", async () => {
@@ -92,7 +96,7 @@ test("what a tracer throws fails nothing, and the first of it is a warning", asy
     assert.equal(await run(() => Promise.resolve(1)), 1);
     await assert.rejects(run(() => Promise.reject(new RangeError("own"))), RangeError);
   }
-  const message = 'Ignored an error of "tracer"; its further errors are not told';
+  const message = 'Ignored an error from "tracer"; further errors are not reported';
   const warning: ClientEvent = { type: "warning", message, cause: FAULT };
   assert.deepEqual(events, [warning, warning]);
 });

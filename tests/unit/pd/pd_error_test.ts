@@ -52,7 +52,7 @@ test("[PD-013] each of PD's error types has its row", () => {
     assert.equal(error?.kind, kind, name);
     assert.equal(error?.code, name);
     assert.equal(actionOf(error), action, name);
-    assert.equal(error?.message, `Cannot call GetStore at pd:2379: PD answered ${name}: why`);
+    assert.equal(error?.message, `RPC error (GetStore to pd:2379): PD returned ${name}: why`);
   }
   const unknown = errorOfRefusal({ type: 99, message: "new" }, ABOUT);
   assert.deepEqual([unknown?.kind, unknown?.code], ["server", "UNKNOWN"]);

@@ -51,5 +51,5 @@ test("[RAW-005] an error of a pair is one whatever field it is in", () => {
   for (const error of [{ abort: "broken" }, { retryable: "broken" }, { abort: "", retryable: "broken" }]) {
     assert.throws(() => assertNoPairError("RawScan", error), /broken/);
   }
-  assert.throws(() => assertNoPairError("RawScan", {}), /without text/);
+  assert.throws(() => assertNoPairError("RawScan", {}), /without a message/);
 });

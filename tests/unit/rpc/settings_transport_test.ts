@@ -18,7 +18,7 @@ test("what resolveAddress gives is named when nothing can be dialled by it", asy
       new Uint8Array(0),
       options,
     );
-    await assert.rejects(call, /"resolveAddress" gave neither .* for store-1:20160/);
+    await assert.rejects(call, /"resolveAddress" returned neither .* for store-1:20160/);
     await transport.close();
   }
 });

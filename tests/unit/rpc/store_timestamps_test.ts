@@ -130,7 +130,7 @@ test("what an interceptor puts into a request is held against PD as well", async
   await assert.rejects(store.clock.run(store.send("KvGet", { key, version: LAST })), {
     kind: "misuse",
     message: `Cannot send KvGet: it has a timestamp more than 5 ms ahead of the cluster, whose newest is ` +
-      `${LAST}; a store ends its process when it gets such a request`,
+      `${LAST}; such a request crashes TiKV`,
   });
   assert.equal(physicalMsOf(LAST as Timestamp), 1_790_000_000_000);
 });

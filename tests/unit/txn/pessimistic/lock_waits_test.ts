@@ -291,7 +291,7 @@ test("[TXN-113] a lock call whose time is over tells which transaction it waited
     clock.run(txn.lock(["a"], { timeoutMs: 2_500 })),
     (error) =>
       error instanceof TimeoutError && error.context.operation === "txn.lock" &&
-      error.message.includes(`belongs to the transaction that began at ${holder.startTs} (`),
+      error.message.includes(`by transaction ${holder.startTs} (`),
   );
   await clock.run(txn.rollback());
   await clock.run(holder.rollback());
