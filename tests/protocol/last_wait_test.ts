@@ -100,7 +100,10 @@ test("a commit whose time is up says whose lock it waited for, and since when th
   assert.ok(error instanceof TimeoutError);
   const since = new Date(Number(startTs >> 18n)).toISOString();
   const whose = `locked by transaction ${startTs} (${since})`;
-  assert.ok(error.message.endsWith(`Key ? (6 bytes) is ${whose}: the prewrite is blocked [backoff: txnLock]`), error.message);
+  assert.ok(
+    error.message.endsWith(`Key ? (6 bytes) is ${whose}: the prewrite is blocked [backoff: txnLock]`),
+    error.message,
+  );
   await clock.run(release());
 });
 

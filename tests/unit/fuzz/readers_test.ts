@@ -199,11 +199,15 @@ function usedBytes(): number {
   return heapUsed + external;
 }
 
+const KV_REFUSALS =
+  /^(Invalid (versionstamp|mutation|expiry time|KvU64)|Unknown value encoding|Key cannot be empty)/;
+
 /** Errors of the library and its command line, and none that a runtime has made because something was forgotten. */
 function isRefusal(error: unknown): boolean {
   if (TikvError.is(error) || error instanceof InputError) return true;
   if (!(error instanceof TypeError || error instanceof RangeError || error instanceof SyntaxError)) {
     return false;
   }
+  if (KV_REFUSALS.test(error.message)) return true;
   return /^Cannot (?!read propert|destructure|convert|access|set propert|mix)/.test(error.message);
 }

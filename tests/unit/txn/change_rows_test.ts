@@ -158,7 +158,7 @@ test("a cursor comes back as it was, and belongs to its cluster and range", () =
       ranges: [range("a", "c")],
     }]
   ) {
-    assert.throws(() => new CursorFormat(other).read(own.write(position)), /Cannot go on/);
+    assert.throws(() => new CursorFormat(other).read(own.write(position)), /The cursor belongs to another/);
   }
   assert.throws(() => own.read("1-2-3"), RangeError);
 });
