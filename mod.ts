@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * A client of TiKV in TypeScript, for Deno, Bun and Node.
+ * A TiKV client in TypeScript, for Deno, Bun and Node.
  *
- * {@linkcode connect} makes a {@linkcode Client} of the addresses of PD, or of a cluster in this
- * process. `client.transaction()` runs a body in a transaction, and again when others were in its way;
- * `client.snapshot()` reads one moment; `client.raw` reads and writes without transactions. Keys and
- * values are bytes and strings, or typed through views with codecs. Everything that fails rejects with a {@linkcode TikvError}, whose `kind`
- * says what happened and whose `retry` says what may be done about it.
+ * {@linkcode connect} creates a {@linkcode Client} from PD addresses or an in-process cluster.
+ * `client.transaction()` runs a callback in a transaction and retries it on conflict; `client.snapshot()`
+ * reads at one timestamp; `client.raw` reads and writes without transactions. Keys and values are bytes or
+ * strings, or typed through views with codecs. Failed operations reject with a {@linkcode TikvError}, whose
+ * `kind` identifies the failure and whose `retry` says what can be retried.
  *
  * @example Connect, write and read
  * ```ts

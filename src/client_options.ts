@@ -17,11 +17,11 @@ import type { ApiVersionInput } from "./types.ts";
 export type ApiVersion = 1 | "v1ttl" | 2;
 
 /**
- * Certificates as PEM, in text or bytes. Reading files is up to the caller. What cannot be read, or does not
- * belong together, is a `TypeError` of `connect()`, before anything is dialled.
+ * PEM certificates and keys, as strings or bytes (not paths). If they are malformed or mismatched,
+ * `connect()` fails with a `TypeError` before connecting.
  */
 export interface TlsMaterial {
-  /** Authorities that may have signed the servers' certificates. Default: those of the runtime. */
+  /** Trusted CA certificates. Defaults to the runtime's. */
   readonly ca?: string | Uint8Array | undefined;
   /** The client's certificate; needs `key`. */
   readonly cert?: string | Uint8Array | undefined;
@@ -29,18 +29,18 @@ export interface TlsMaterial {
   readonly key?: string | Uint8Array | undefined;
 }
 
-/** How connections are secured. */
+/** TLS and mTLS options. */
 export interface TlsOptions extends TlsMaterial {
   /** Name that the servers' certificates must have, instead of the host that is dialled. */
   readonly serverName?: string | undefined;
   /**
-   * Gives the material for each new connection, instead of the fields above: certificates that
-   * rotate, the authorities among them, are then picked up without a restart.
+   * Returns the TLS material for each new connection, replacing the fields above, so that rotated
+   * certificates and CAs take effect without a restart.
    */
   readonly reload?: (() => TlsMaterial | Promise<TlsMaterial>) | undefined;
 }
 
-/** Where an address of the cluster is really dialled. */
+/** The endpoint to connect to for an advertised address. */
 export interface DialTarget {
   /** Name or address, IPv6 without brackets. */
   readonly host: string;
@@ -50,10 +50,7 @@ export interface DialTarget {
   readonly serverName?: string | undefined;
 }
 
-/**
- * Translates an address that PD hands out (`host:port`) into one that can be reached from here.
- * `undefined` leaves it as it is.
- */
+/** Maps an address advertised by PD (`host:port`) to a reachable one. `undefined` leaves it unchanged. */
 export type ResolveAddress = (
   address: string,
   about: { readonly kind: "pd" | "store" },
@@ -61,71 +58,70 @@ export type ResolveAddress = (
 
 /** Options of {@linkcode ClientOptions.pdCircuitBreaker}. */
 export interface PdCircuitBreakerOptions {
-  /** The share of failed questions from which on no more are asked, from 1 to 100. */
+  /** Percentage of failed requests at which the breaker opens, from 1 to 100. */
   readonly errorPercent: number;
   /**
-   * Questions are counted for this long, and then judged.
+   * Window over which the error rate is measured.
    *
    * @default {30000} as client-go
    */
   readonly windowMs?: number | undefined;
   /**
-   * With fewer questions a second nothing is judged: they are no burden to PD.
+   * Request rate below which the breaker stays closed.
    *
    * @default {10} as client-go
    */
   readonly minCallsPerSecond?: number | undefined;
   /**
-   * How long PD is left alone.
+   * How long the breaker stays open.
    *
    * @default {10000} as client-go
    */
   readonly coolDownMs?: number | undefined;
   /**
-   * After that, so many questions have to be answered before all are asked again.
+   * Successful probes required after the cooldown to close the breaker.
    *
    * @default {1} as client-go
    */
   readonly probes?: number | undefined;
 }
 
-/** What one thing that a store counts costs in units of version 2, and what all of them are multiplied with. */
+/** Weights and scale factor for version 2 request units (RU). */
 export interface Version2Weights {
   /** @default {2.1} so that the units are about as many as those of version 1 */
   readonly scale: number;
-  /** A request that writes. @default {0.09642181} */
+  /** Per write request. @default {0.09642181} */
   readonly write: number;
-  /** A byte that a write gives to the log. @default {0.000061} */
+  /** Per byte written to the Raft log. @default {0.000061} */
   readonly writeByte: number;
-  /** A key that was read alone. @default {0.01416829} */
+  /** Per key of a point read. @default {0.01416829} */
   readonly key: number;
-  /** A key that was read with others. @default {0.00266791} */
+  /** Per key of a batch read. @default {0.00266791} */
   readonly batchKey: number;
-  /** Something that was not in the cache of the engine. @default {0.45975389} */
+  /** Per storage engine cache miss. @default {0.45975389} */
   readonly cacheMiss: number;
-  /** A round of a coprocessor. @default {0.05775369} */
+  /** Per coprocessor iteration. @default {0.05775369} */
   readonly round: number;
-  /** A row that a coprocessor looked at. @default {0.0000315} */
+  /** Per row processed by a coprocessor. @default {0.0000315} */
   readonly row: number;
-  /** A byte that a coprocessor answered with. @default {0.00000087} */
+  /** Per byte of a coprocessor response. @default {0.00000087} */
   readonly answerByte: number;
 }
 
 /** Options of {@linkcode ClientOptions.resourceControl}. */
 export interface ResourceControlOptions {
   /**
-   * Other weights for units of version 2, which stores are about to be measured in. PD adds these units up beside the
-   * others, and holds nobody back by them.
+   * Overrides the weights of version 2 request units. PD records these units but does not throttle by them.
    *
    * @default those of client-go (`ru-v2`)
    */
   readonly version2?: Partial<Version2Weights> | undefined;
 }
 
-/** Options of a client, without the network that it uses. */
+/** Client options, excluding the transport. */
 export interface ClientOptions {
   /**
-   * What the stores are configured with.
+   * The API version that the stores are configured with.
    *
    * @default {1} or 2 when a keyspace is named
    */
@@ -137,162 +133,158 @@ export interface ClientOptions {
    */
   readonly keyspace?: string | undefined;
   /**
-   * What the data is. In API version 1, raw data and transactions share their keys: each writes over
-   * the other, and regions that were cut for one cannot be read by the other. Whichever is used first
-   * is therefore the only one, and the other fails with `unsupported`; `"mixed"` allows both, for
-   * clusters where somebody keeps the keys apart. It also says whose keys `client.pd` is about: raw
-   * ones when both are allowed and neither is used yet, or `"mixed"`.
+   * The data mode. In API version 1, raw and transactional data share one key space: they overwrite each
+   * other, and region boundaries created for one are unreadable to the other. The first API used therefore
+   * fixes the mode, and the other fails with `unsupported`. `"mixed"` allows both; you must keep their keys
+   * apart. The mode also determines how `client.pd` encodes keys: as raw keys under `"mixed"` and, for
+   * lookups, while the mode is still unknown.
    *
    * @default what is used first; in API version 2, where keys do not meet, both
    */
   readonly mode?: "raw" | "txn" | "mixed" | undefined;
   /**
-   * Time for one call with all its retries, unless the call says otherwise.
+   * Default timeout for a call, including retries.
    *
    * @default {20000} the retry budget of a raw call in client-go (`rawkvMaxBackoff`)
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * Time for one request to one store, after which another replica or connection is tried. Far
-   * below `timeoutMs`, so that a store that hangs does not use it up.
+   * Timeout for one request to one store, after which another replica or connection is tried. Keep it well
+   * below `timeoutMs`, so that a hung store leaves time for failover.
    *
    * @default {5000} client-go waits 30 s (`ReadTimeoutShort`), longer than its whole budget
    */
   readonly attemptTimeoutMs?: number | undefined;
   /**
-   * Time for one request that walks a whole region: delete range, checksum, coprocessor.
+   * Timeout for one request that processes a whole region: delete range, checksum, coprocessor.
    *
    * @default {60000} `ReadTimeoutMedium` of client-go
    */
   readonly longAttemptTimeoutMs?: number | undefined;
   /**
-   * Time for {@linkcode connect}, and for opening a connection later.
+   * Timeout for {@linkcode connect}, and for opening a connection later.
    *
    * @default {10000} twice client-go's dial timeout (5 s): two members may be tried
    */
   readonly connectTimeoutMs?: number | undefined;
   /**
-   * Time for `close()` to let calls finish that run, unless it is given another one.
+   * Default grace period that `close()` gives pending calls.
    *
    * @default {5000} half of what `docker stop` gives a process
    */
   readonly closeTimeoutMs?: number | undefined;
   /**
-   * Keeps trying until `connectTimeoutMs` while nobody is at any address of PD: for a program that may start
-   * before its database. Without it {@linkcode connect} fails at once then.
+   * Retries until `connectTimeoutMs` while no PD address accepts connections, for programs that may start
+   * before the cluster. Otherwise {@linkcode connect} fails immediately.
    *
    * @default {false} mostly the address is wrong, or the cluster is not meant to run
    */
   readonly waitForPd?: boolean | undefined;
   /**
-   * Lets a store, or a member of PD, that cannot be reached from here be asked through another one: the way
-   * out when a network is cut in part. Costs the other one the traffic.
+   * Forwards requests for an unreachable store or PD member through another one, to survive a partial network
+   * partition. The proxy carries the extra traffic.
    *
    * @default {false} a region whose leader cannot be reached is waited for until it has another one
    */
   readonly allowForwarding?: boolean | undefined;
   /**
-   * How many requests for timestamps may be under way, 10 at most. With more than one, a transaction that begins
-   * just after a request has left does not wait for the answer to that; PD gets more and smaller requests. It is
-   * one with `timestampsThroughFollowers`.
+   * Maximum concurrent TSO requests, up to 10. Above 1, a new transaction need not wait for the request in
+   * flight, but PD receives more and smaller batches. Always 1 with `timestampsThroughFollowers`.
    *
    * @default {1} as client-go (`TSOClientRPCConcurrency`)
    */
   readonly parallelTimestampRequests?: number | undefined;
   /**
-   * Gets timestamps through any member of PD, and not only from the one that leads: for many clients that are
-   * together too much for it. Members that do not lead join the requests of their clients into one. It costs one
-   * more hop.
+   * Sends TSO requests through any PD member (TSO follower proxy). Followers batch their clients' requests,
+   * which reduces load on the leader at the cost of one extra hop.
    *
    * @default {false}
    */
   readonly timestampsThroughFollowers?: boolean | undefined;
   /**
-   * Time for one request to PD, after which another member is tried.
+   * Timeout for one request to PD, after which another member is tried.
    *
    * @default {3000} `pd-server-timeout`
    */
   readonly pdTimeoutMs?: number | undefined;
   /**
-   * Stops asking PD where regions are while it is overloaded, so that it can recover: when too many of these
-   * questions time out or are turned away. Calls that need an answer wait for it within their time; those whose
-   * regions are known go on.
+   * Suspends region lookups when too many time out or are rejected, so that an overloaded PD can recover.
+   * Calls that need a lookup wait within their timeout; calls to cached regions are unaffected.
    *
    * @default none: each call asks, and asks again after a wait
    */
   readonly pdCircuitBreaker?: PdCircuitBreakerOptions | undefined;
-  /** Secures all connections; `https://` addresses turn TLS on with the runtime's authorities. */
+  /** Enables TLS on all connections. `https://` addresses enable it with the runtime's CAs. */
   readonly tls?: TlsOptions | undefined;
-  /** Addresses that PD hands out → addresses that can be reached from here, both `host:port`. */
+  /** Maps addresses advertised by PD to reachable ones, both as `host:port`. */
   readonly addressMap?: Readonly<Record<string, string>> | ReadonlyMap<string, string> | undefined;
-  /** Translates addresses that `addressMap` does not have. */
+  /** Maps addresses that are not in `addressMap`. */
   readonly resolveAddress?: ResolveAddress | undefined;
   /**
-   * Connections to one store; the next one is used when one is full, so that batches stay whole.
+   * Connection pool size per store. The next connection is used only when one is full, to keep batches large.
    *
    * @default {4} `grpc-connection-count`
    */
   readonly connectionsPerStore?: number | undefined;
   /**
-   * Commands in one batch on the wire; 0 sends every command alone.
+   * Maximum commands per batch; 0 disables batching.
    *
    * @default {128} `max-batch-size`
    */
   readonly maxBatchSize?: number | undefined;
   /**
-   * Requests to one store that may be unanswered at a time; more wait for their turn. Those that were given
-   * up count for as long as the store was told that it may take.
+   * Maximum in-flight requests per store; further requests are queued. An abandoned request counts until its
+   * server-side timeout expires.
    *
    * @default {16384} bounds the memory of a store that stalls; far above what saturates one
    */
   readonly maxInFlightRequests?: number | undefined;
   /**
-   * Parts of one call (regions, or pieces of a region) that are sent at a time.
+   * Maximum concurrent requests of one call that spans several regions or batches.
    *
    * @default {32} keeps a large batch from pushing all other calls aside; client-go has no limit
    */
   readonly maxConcurrentParts?: number | undefined;
   /**
-   * Memory for the region cache; the least recently used regions go first.
+   * Memory limit of the region cache (LRU).
    *
    * @default {67108864} 64 MiB, some hundred thousand regions
    */
   readonly regionCacheBytes?: number | undefined;
   /**
-   * How long a cached region is used without having been asked for.
+   * Idle TTL of a cached region.
    *
    * @default {600000} `region-cache-ttl`
    */
   readonly regionCacheTtlMs?: number | undefined;
   /**
-   * How long a store that does not answer may take to show that it is alive.
+   * Timeout for the health check of an unresponsive store.
    *
    * @default {1000} `store-liveness-timeout`
    */
   readonly storeLivenessTimeoutMs?: number | undefined;
   /**
-   * Reads all regions anew this often, so that no call has to wait for one that was split or moved. It costs PD
-   * a page for every thousand regions, and the client the memory for all of them. Call `warmUp()` to have them
-   * from the start.
+   * Interval for reloading all regions, so that calls need not wait for a lookup after a split or move. Costs
+   * one PD request per thousand regions, and memory for all of them. Call `warmUp()` to load them at startup.
    *
    * @default none: regions are looked up when they are needed
    */
   readonly regionsRefreshMs?: number | undefined;
   /**
-   * How often the addresses and states of stores are read again from PD.
+   * Interval for reloading store addresses and states from PD.
    *
    * @default {60000} `stores-refresh-interval`
    */
   readonly storesRefreshMs?: number | undefined;
   /**
-   * Silence on a connection with calls in flight after which it is pinged. PD is never pinged more often than
-   * every 5 s: it closes connections that do that.
+   * Keepalive interval: a connection with calls in flight is pinged after this much silence. PD is pinged at
+   * most every 5 s, because it closes connections that ping more often.
    *
    * @default {10000} `grpc-keepalive-time`
    */
   readonly keepAliveMs?: number | undefined;
   /**
-   * Time for the answer to a ping, after which the connection is given up.
+   * Timeout for a keepalive ping, after which the connection is closed.
    *
    * @default {3000} `grpc-keepalive-timeout`
    */
@@ -304,65 +296,63 @@ export interface ClientOptions {
    */
   readonly idleCloseMs?: number | undefined;
   /**
-   * The largest answer to one request that is taken; a larger one is refused before it is buffered, and
-   * harms no other request.
+   * Maximum response size. A larger response is rejected before it is buffered, without affecting other
+   * requests.
    *
    * @default {67108864} 64 MiB: eight of TiKV's largest entries; client-go has no limit
    */
   readonly maxResponseBytes?: number | undefined;
   /**
-   * The largest key, checked before sending.
+   * Maximum key size, checked before sending.
    *
    * @default {8192} `storage.max-key-size` of TiKV, which counts the 4 bytes of a keyspace too
    */
   readonly maxKeyBytes?: number | undefined;
   /**
-   * The largest key with its value, checked before sending.
+   * Maximum size of a key plus its value, checked before sending.
    *
    * @default {8388608} `raftstore.raft-entry-max-size` of TiKV
    */
   readonly maxEntryBytes?: number | undefined;
   /**
-   * About how many bytes one page of a scan should have; the number of keys per request follows.
+   * Target size of a scan page in bytes; the number of keys per request adapts to it.
    *
    * @default {1048576} 1 MiB: large enough to hide the round trip, small enough to wait for
    */
   readonly scanPageBytes?: number | undefined;
   /**
-   * The zone that this client is in, such as `"eu-1a"`: short for the label `zone` in `labels`. Reads that ask for
-   * the `"closest"` replicas stay within it where they can, and the bytes that go to other zones, which clouds
-   * charge for, are in `details`, in the `rpc` events and in the metrics.
+   * This client's availability zone, such as `"eu-1a"`; shorthand for `zone` in `labels`. `"closest"` reads
+   * stay in the zone where possible. Cross-zone traffic is reported in `details`, `rpc` events and metrics.
    *
    * @default none
    */
   readonly zone?: string | undefined;
   /**
-   * Where this client is, in the labels that stores have, such as `{ zone: "a" }`: reads that ask for
-   * the `"closest"` replicas go to stores with the same.
+   * This client's location labels, such as `{ zone: "a" }`. `"closest"` reads go to stores with matching
+   * labels.
    *
    * @default none
    */
   readonly labels?: Readonly<Record<string, string>> | undefined;
   /**
-   * Slots in which this client remembers its newest commits by key: optimistic transactions that it has
-   * at the same time then wait for each other at the commit, first come, first served, and one that comes
-   * too late fails with `write-conflict` before anything is sent. Worth it where many transactions of
-   * one process write the same keys; of other processes it knows nothing, and stores check as always. A
-   * slot remembers up to 16 keys, for about two minutes.
+   * Number of local latch slots. With latches, this client's optimistic transactions on the same keys commit
+   * in FIFO order, and a stale one fails with `write-conflict` before anything is sent. Useful for contention
+   * within one process; stores still detect all other conflicts. A slot tracks up to 16 keys for about two
+   * minutes.
    *
    * @default {0} none, as `txn-local-latches` of client-go
    */
   readonly localLatches?: number | undefined;
   /**
-   * The resource group of all requests that name no other; see {@linkcode Pd.resourceGroups}.
+   * The default resource group; see {@linkcode Pd.resourceGroups}.
    *
    * @default none, which stores take for `"default"`
    */
   readonly resourceGroup?: string | undefined;
   /**
-   * Holds requests back whose resource group has used up its request units, until there are new ones. It is for
-   * requests that name a group, by `resourceGroup` here, of a view, a snapshot or a transaction. A group that does
-   * not exist is then a `misuse` error; a call that cannot get its turn in time fails with `overloaded`.
+   * Throttles requests whose resource group has run out of request units. Applies when `resourceGroup` is set
+   * on the client, a view, a snapshot or a transaction. An unknown group fails with `misuse`; a call that
+   * cannot get units before its timeout fails with `overloaded`.
    *
    * @default {false} stores alone see to it, when they are busy
    */
@@ -370,42 +360,42 @@ export interface ClientOptions {
   /** Wrap each attempt of each request to a store. */
   readonly interceptors?: readonly Interceptor[] | undefined;
   /**
-   * An OpenTelemetry tracer, or what looks like one. Each call is a span, such as `txn.get`, and so is each
-   * page of a scan; `transaction` is one with all of its attempts in it. What a call consists of is in it: its
-   * requests with the time of the stores, its waits, and calls to PD. Keys and values are in none.
+   * An OpenTelemetry-compatible tracer. Each call (such as `txn.get`) and scan page is a span; a
+   * `transaction` span covers all attempts. Child spans show requests with server-side timings, waits and PD
+   * calls. Spans contain no keys or values.
    */
   readonly tracer?: TracerLike | undefined;
   /**
-   * Which trace requests belong to, for the logs of stores; a function is asked for each request.
+   * Trace context for the stores' logs; a function is called for each request.
    *
    * @default the trace of the span that is active, with a `tracer`
    */
   readonly requestTrace?: RequestTrace | (() => RequestTrace | undefined) | undefined;
   /**
-   * An OpenTelemetry meter, or what looks like one, for `db.client.operation.duration` and what the client does
-   * for it. The `./metrics` entry has the same for Prometheus.
+   * An OpenTelemetry-compatible meter, for `db.client.operation.duration` and client internals. For
+   * Prometheus, use the `./metrics` entry point.
    */
   readonly meter?: MeterLike | undefined;
   /**
-   * Tells of each call that takes longer, also when it goes well, and where its time went: the event `slow-call`,
-   * which a `logger` gets as a warning. Errors then have all of it in their `context`, too.
+   * Calls slower than this, successful or not, emit a `slow-call` event with a latency breakdown, which
+   * `logger` receives as a warning. Also adds the breakdown to the `context` of errors.
    *
    * @default none: an account of each call has a small price
    */
   readonly slowCallMs?: number | undefined;
   /**
-   * Tells of requests to stores that have no answer after this time, while they wait: the event `hung-request`,
-   * which a `logger` gets as a warning. What works on a whole region has ten times as long.
+   * Store requests still pending after this time emit a `hung-request` event, which `logger` receives as a
+   * warning. The threshold is ten times higher for whole-region requests.
    *
    * @default {3000} client-go says so after 30 s; here a request is given up after 5 (`attemptTimeoutMs`)
    */
   readonly hungRequestMs?: number | undefined;
-  /** Gets to know what the client does. */
+  /** Receives client events. */
   readonly observe?: Observer | undefined;
-  /** Is told the events as log lines: `console` and loggers of the usual libraries fit as they are. */
+  /** Receives events as log lines. Accepts `console` and the common logging libraries. */
   readonly logger?: LoggerLike | undefined;
   /**
-   * Shows the first 32 bytes of keys in messages, as hex. Otherwise their length only.
+   * Shows the first 32 bytes of keys in messages, as hex. Otherwise keys are redacted to their length.
    *
    * @default {false} keys are the caller's data
    */
@@ -413,10 +403,10 @@ export interface ClientOptions {
   /** Refuses a cluster with another id. */
   readonly expectClusterId?: bigint | undefined;
   /**
-   * Carries the calls to PD, for example gRPC-web through a proxy: one transport for all members, or
-   * one for each address (`host:port`). Plain HTTP requests, such as those of `pd.http()`, do not go there.
+   * Transport for PD calls, such as gRPC-web through a proxy: one for all members, or one per address
+   * (`host:port`). Not used for plain HTTP requests such as `pd.http()`.
    */
   readonly controlTransport?: ConnectTransport | ((address: string) => ConnectTransport) | undefined;
-  /** Clock and chance, for tests and embedded clusters. @default the system's */
+  /** Clock and RNG, for tests and embedded clusters. @default the system's */
   readonly environment?: Environment | undefined;
 }

@@ -72,17 +72,17 @@ const RETRY_ADVICE: Readonly<Record<ErrorKind, RetryAdvice>> = {
   "server": "never",
 };
 
-/** How often one reason made an operation wait, and for how long. */
+/** Backoff statistics of an operation for one retry reason. */
 export interface RetryCause {
-  /** Name of the back-off kind, such as `"regionMiss"` or `"tikvServerBusy"`. */
+  /** Name of the backoff kind, such as `"regionMiss"` or `"tikvServerBusy"`. */
   readonly reason: string;
-  /** How often it was waited for this reason. */
+  /** Number of backoffs. */
   readonly count: number;
-  /** Time of these waits in all. */
+  /** Total backoff time. */
   readonly waitedMs: number;
 }
 
-/** Facts about the operation that failed. What is not known is absent. */
+/** Details of the failed operation. Unknown fields are absent. */
 export interface ErrorContext {
   /** The public operation, such as `"raw.get"`. */
   readonly operation?: string | undefined;
@@ -90,7 +90,7 @@ export interface ErrorContext {
   readonly method?: string | undefined;
   /** How many requests were sent. */
   readonly attempts?: number | undefined;
-  /** How often the body of a transaction was run. */
+  /** Number of times the transaction callback ran. */
   readonly transactionAttempts?: number | undefined;
   /** Time from the start of the operation to its end. */
   readonly elapsedMs?: number | undefined;
@@ -100,22 +100,19 @@ export interface ErrorContext {
   readonly storeId?: bigint | undefined;
   /** Address as dialled. */
   readonly address?: string | undefined;
-  /** What the retries waited for, the longest first. */
+  /** Backoffs by reason, longest first. */
   readonly causes?: readonly RetryCause[] | undefined;
-  /**
-   * What was sent to which store, and how long that took, the longest first. Requests that had a use are among
-   * it only if the client has `slowCallMs`.
-   */
+  /** Request latency by store, longest first. Includes successful requests only if `slowCallMs` is set. */
   readonly requests?: readonly StoreTimes[] | undefined;
-  /** What else took time, if the client has `slowCallMs`. */
+  /** Time spent in other steps, if `slowCallMs` is set. */
   readonly steps?: StepTimes | undefined;
 }
 
 /** Options of a new {@linkcode TikvError}. */
 export interface TikvErrorOptions {
-  /** What led to the error. */
+  /** The underlying error. */
   readonly cause?: unknown;
-  /** What is known of the operation. */
+  /** Details of the failed operation. */
   readonly context?: ErrorContext | undefined;
 }
 
@@ -136,7 +133,7 @@ export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
   /** Facts about the failed operation; keys in it are redacted. */
   readonly context: ErrorContext;
 
-  /** Makes an error of a kind; `docs/contributing/style.md` says how messages are written. */
+  /** Creates an error of the given kind. */
   constructor(kind: K, message: string, options: TikvErrorOptions = {}) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.name = "TikvError";
@@ -146,15 +143,12 @@ export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
     Object.defineProperty(this, BRAND, { value: true });
   }
 
-  /**
-   * What `JSON.stringify()` shows: all that is printed of the error, with 64-bit numbers as text, and
-   * what led to it. Keys are not among it, nor the stack.
-   */
+  /** Serializes the error and its causes, with 64-bit integers as strings. Omits keys and the stack. */
   toJSON(): Record<string, unknown> {
     return jsonOf(this, MAX_CAUSES);
   }
 
-  /** Tells whether a caught value is an error of this library, also of another copy of it. */
+  /** Returns whether a value is an error from this library, including another installed copy of it. */
   static is(value: unknown): value is AnyTikvError {
     return typeof value === "object" && value !== null && BRAND in value;
   }
@@ -177,19 +171,16 @@ function jsonOf(error: TikvError, depth: number): Record<string, unknown> {
 // Of a chain of causes; a circle, which only a caller can make, ends there.
 const MAX_CAUSES = 8;
 
-/** The deadline of an operation passed before it had an answer. Nothing was written by it. */
+/** An operation timed out. It wrote nothing. */
 export class TimeoutError extends TikvError<"timeout"> {
-  /** Makes the error of a deadline that passed. */
+  /** Creates the error. */
   constructor(message: string, options: TikvErrorOptions = {}) {
     super("timeout", message, options);
     this.name = "TimeoutError";
   }
 }
 
-/**
- * What became of a write in the end; `unknown` where it leaves no trace that could be asked for, as raw data,
- * or where garbage collection has taken it.
- */
+/** The final outcome of a write; `unknown` for raw writes, or if GC has removed the transaction's records. */
 export type WriteFate =
   | { readonly state: "committed"; readonly commitTs: Timestamp }
   | { readonly state: "rolled-back" }
@@ -197,28 +188,28 @@ export type WriteFate =
 
 /** Options of a new {@linkcode UndeterminedError}. */
 export interface UndeterminedErrorOptions extends TikvErrorOptions {
-  /** When the transaction began. */
+  /** The transaction's start timestamp. */
   readonly startTs?: Timestamp | undefined;
-  /** The key that decides over the transaction. */
+  /** The transaction's primary key. */
   readonly primary?: Uint8Array | undefined;
-  /** Finds out what became of it. */
+  /** Determines the outcome of the write. */
   readonly resolve?: ((options?: CallOptions) => Promise<WriteFate>) | undefined;
 }
 
 /**
- * A write was sent and its answer was lost: it may have happened, or may still happen.
+ * A write was sent but its response was lost: it may have been applied, or may still be.
  *
- * Of a transaction, {@linkcode UndeterminedError.resolve} tells; of raw data, read before writing
- * again. `cause` tells how the answer was lost; when the caller aborted, it is the signal's reason.
+ * For a transaction, call {@linkcode UndeterminedError.resolve}; for raw data, read before writing again.
+ * `cause` is the underlying error, or the signal's reason if the caller aborted.
  */
 export class UndeterminedError extends TikvError<"undetermined"> {
-  /** When the transaction began; undefined for raw data. */
+  /** The transaction's start timestamp; undefined for raw data. */
   readonly startTs: Timestamp | undefined;
-  /** The key that decides over the transaction; undefined for raw data. */
+  /** The transaction's primary key; undefined for raw data. */
   declare readonly primary: Uint8Array | undefined;
   readonly #resolve: ((options?: CallOptions) => Promise<WriteFate>) | undefined;
 
-  /** Makes the error of a write that may have happened. */
+  /** Creates the error. */
   constructor(message: string, options: UndeterminedErrorOptions = {}) {
     super("undetermined", message, options);
     this.name = "UndeterminedError";
@@ -229,13 +220,12 @@ export class UndeterminedError extends TikvError<"undetermined"> {
   }
 
   /**
-   * Asks the key that decides over the transaction whether it was committed. What was not is rolled
-   * back by that, so that the answer stays true, also if the lost request is still on its way. Raw
-   * data has no such key: its fate is `unknown`, as that of a transaction that garbage collection has passed.
+   * Checks the primary key to determine whether the transaction committed. An uncommitted transaction is
+   * rolled back, so the result is final even if the lost request is still in flight. The result is `unknown`
+   * for raw writes and for transactions that GC has passed.
    *
-   * Needs one round trip, or two for an async commit, and one to PD when it was not committed. It fails with
-   * `timeout` where stores do not answer within `timeoutMs`, by default that of the client. It may be called
-   * again.
+   * Costs one round trip (two for async commit), plus one to PD if the transaction did not commit. Fails with
+   * `timeout` after `timeoutMs`, which defaults to the client's. Safe to call again.
    */
   async resolve(options?: CallOptions): Promise<WriteFate> {
     return await this.#resolve?.(options) ?? { state: "unknown" };
@@ -244,21 +234,21 @@ export class UndeterminedError extends TikvError<"undetermined"> {
 
 /** Options of a new {@linkcode UnfinishedFlashbackError}. */
 export interface UnfinishedFlashbackErrorOptions extends TikvErrorOptions {
-  /** When the flashback began. */
+  /** The flashback's start timestamp. */
   readonly startTs: Timestamp;
-  /** Goes on with it. */
+  /** Resumes the flashback. */
   readonly cursor: string;
 }
 
 /**
- * A flashback has ended half-way: some regions of the range have their old data again, and the others refuse
- * reads and writes until it is finished. Make the same call again with the `cursor`.
+ * A flashback was interrupted: some regions are restored, and the others reject reads and writes until it
+ * completes. Repeat the call with `cursor`.
  */
 export class UnfinishedFlashbackError extends UndeterminedError {
-  /** Goes on with the same timestamps, as an option of the same call. */
+  /** Pass this to the same call to resume with the same timestamps. */
   readonly cursor: string;
 
-  /** Makes the error of a flashback that is not finished. */
+  /** Creates the error. */
   constructor(message: string, { startTs, cursor, ...options }: UnfinishedFlashbackErrorOptions) {
     super(message, { ...options, startTs });
     this.name = "UnfinishedFlashbackError";
@@ -267,8 +257,8 @@ export class UnfinishedFlashbackError extends UndeterminedError {
 }
 
 /**
- * Which check found another transaction in the way; the words are those of the protocol. `local-latch`
- * was found by this client, before anything was sent; see `localLatches`.
+ * The check that detected a conflict, as named in the protocol. `local-latch` is detected by this client
+ * before sending; see `localLatches`.
  */
 export type WriteConflictReason =
   | "unknown"
@@ -282,32 +272,32 @@ export type WriteConflictReason =
 
 /** Options of a new {@linkcode WriteConflictError}. */
 export interface WriteConflictErrorOptions extends TikvErrorOptions {
-  /** The key on which they met. */
+  /** The conflicting key. */
   readonly key: Uint8Array;
-  /** When the own transaction, or its statement, began. */
+  /** Start timestamp of this transaction or its statement. */
   readonly startTs: Timestamp;
-  /** When the other transaction began; 0 when that is not known. */
+  /** Start timestamp of the conflicting transaction; 0 if unknown. */
   readonly conflictTs: Timestamp;
-  /** When the other transaction was committed; 0 when it is not, or that is not known. */
+  /** Commit timestamp of the conflicting transaction; 0 if uncommitted or unknown. */
   readonly conflictCommitTs: Timestamp;
-  /** Which check found it. */
+  /** The check that detected the conflict. */
   readonly reason: WriteConflictReason;
 }
 
 /** Another transaction has written, or is about to write, what this one read or writes. */
 export class WriteConflictError extends TikvError<"write-conflict"> {
-  /** The key on which they met. */
+  /** The conflicting key. */
   declare readonly key: Uint8Array;
-  /** When the own transaction, or its statement, began. */
+  /** Start timestamp of this transaction or its statement. */
   readonly startTs: Timestamp;
-  /** When the other transaction began; 0 when that is not known. */
+  /** Start timestamp of the conflicting transaction; 0 if unknown. */
   readonly conflictTs: Timestamp;
-  /** When the other transaction was committed; 0 when it is not, or that is not known. */
+  /** Commit timestamp of the conflicting transaction; 0 if uncommitted or unknown. */
   readonly conflictCommitTs: Timestamp;
-  /** Which check found it. */
+  /** The check that detected the conflict. */
   readonly reason: WriteConflictReason;
 
-  /** Makes the error of a conflict. */
+  /** Creates the error. */
   constructor(message: string, options: WriteConflictErrorOptions) {
     super("write-conflict", message, options);
     this.name = "WriteConflictError";
@@ -319,11 +309,11 @@ export class WriteConflictError extends TikvError<"write-conflict"> {
   }
 }
 
-/** One transaction that waits for another. */
+/** An edge of the wait-for graph. */
 export interface DeadlockWait {
-  /** When the one that waits began. */
+  /** Start timestamp of the waiter. */
   readonly startTs: Timestamp;
-  /** When the one that is waited for began. */
+  /** Start timestamp of the lock holder. */
   readonly waitsForTs: Timestamp;
   /** The key that it waits for. */
   readonly key: Uint8Array;
@@ -335,30 +325,30 @@ export interface DeadlockWait {
 export interface DeadlockErrorOptions extends TikvErrorOptions {
   /** The key that could not be locked. */
   readonly key: Uint8Array;
-  /** When the transaction began that has the key. */
+  /** Start timestamp of the lock holder. */
   readonly lockTs: Timestamp;
-  /** The key whose lock closes the circle; empty when that is not known. */
+  /** The key whose lock completes the cycle; empty if unknown. */
   readonly deadlockKey: Uint8Array;
   /** Hash of that key as stores compute it. */
   readonly deadlockKeyHash: bigint;
-  /** Who waits for whom, from the one that has the key. */
+  /** The wait-for chain, starting at the lock holder. */
   readonly waitChain: readonly DeadlockWait[];
 }
 
-/** Transactions wait for each other in a circle, and this one was chosen to give way. */
+/** A deadlock was detected, and this transaction was chosen as the victim. */
 export class DeadlockError extends TikvError<"deadlock"> {
   /** The key that could not be locked. */
   declare readonly key: Uint8Array;
-  /** When the transaction began that has the key. */
+  /** Start timestamp of the lock holder. */
   readonly lockTs: Timestamp;
-  /** The key whose lock closes the circle; empty when that is not known. */
+  /** The key whose lock completes the cycle; empty if unknown. */
   declare readonly deadlockKey: Uint8Array;
   /** Hash of that key as stores compute it. */
   readonly deadlockKeyHash: bigint;
-  /** Who waits for whom, from the one that has the key. */
+  /** The wait-for chain, starting at the lock holder. */
   declare readonly waitChain: readonly DeadlockWait[];
 
-  /** Makes the error of a circle. */
+  /** Creates the error. */
   constructor(message: string, options: DeadlockErrorOptions) {
     super("deadlock", message, options);
     this.name = "DeadlockError";
@@ -372,20 +362,20 @@ export class DeadlockError extends TikvError<"deadlock"> {
 
 /** Options of a new {@linkcode KeyExistsError}. */
 export interface KeyExistsErrorOptions extends TikvErrorOptions {
-  /** The key that is there. */
+  /** The existing key. */
   readonly key: Uint8Array;
-  /** What was to be written; absent when that is not known, or nothing was. */
+  /** The value being inserted, if there is one and it is known. */
   readonly value?: Uint8Array | undefined;
 }
 
-/** A key that was to be inserted is there already. */
+/** An inserted key already exists. */
 export class KeyExistsError extends TikvError<"key-exists"> {
-  /** The key that is there. */
+  /** The existing key. */
   declare readonly key: Uint8Array;
-  /** What was to be written; undefined when that is not known, or nothing was. */
+  /** The value being inserted, if there is one and it is known. */
   declare readonly value: Uint8Array | undefined;
 
-  /** Makes the error of a key that is there. */
+  /** Creates the error. */
   constructor(message: string, options: KeyExistsErrorOptions) {
     super("key-exists", message, options);
     this.name = "KeyExistsError";
@@ -398,18 +388,18 @@ export class KeyExistsError extends TikvError<"key-exists"> {
 export interface LockWaitTimeoutErrorOptions extends TikvErrorOptions {
   /** The key that could not be locked. */
   readonly key: Uint8Array;
-  /** When the transaction began that has the key. */
+  /** Start timestamp of the lock holder. */
   readonly lockTs: Timestamp;
 }
 
-/** A lock was not free within the time that the caller gave for it. */
+/** A lock was not released within the lock wait timeout. */
 export class LockWaitTimeoutError extends TikvError<"lock-wait-timeout"> {
   /** The key that could not be locked. */
   declare readonly key: Uint8Array;
-  /** When the transaction began that has the key. */
+  /** Start timestamp of the lock holder. */
   readonly lockTs: Timestamp;
 
-  /** Makes the error of a lock that was not free. */
+  /** Creates the error. */
   constructor(message: string, options: LockWaitTimeoutErrorOptions) {
     super("lock-wait-timeout", message, options);
     this.name = "LockWaitTimeoutError";
@@ -420,32 +410,32 @@ export class LockWaitTimeoutError extends TikvError<"lock-wait-timeout"> {
 
 /** Options of a new {@linkcode AssertionFailedError}. */
 export interface AssertionFailedErrorOptions extends TikvErrorOptions {
-  /** The key that is not as it was said to be. */
+  /** The key whose assertion failed. */
   readonly key: Uint8Array;
-  /** When the transaction began. */
+  /** The transaction's start timestamp. */
   readonly startTs: Timestamp;
-  /** What was said of the key. */
+  /** The assertion that was made. */
   readonly assertion: "exists" | "not-exists" | "none";
-  /** When the transaction began that wrote the key; 0 if it does not exist. */
+  /** Start timestamp of the existing version; 0 if the key does not exist. */
   readonly existingStartTs: Timestamp;
-  /** When that one was committed; 0 if the key does not exist. */
+  /** Commit timestamp of the existing version; 0 if the key does not exist. */
   readonly existingCommitTs: Timestamp;
 }
 
-/** A key is not as the transaction said it would be. */
+/** An assertion about the existence of a key failed. */
 export class AssertionFailedError extends TikvError<"assertion-failed"> {
-  /** The key that is not as it was said to be. */
+  /** The key whose assertion failed. */
   declare readonly key: Uint8Array;
-  /** When the transaction began. */
+  /** The transaction's start timestamp. */
   readonly startTs: Timestamp;
-  /** What was said of the key. */
+  /** The assertion that was made. */
   readonly assertion: "exists" | "not-exists" | "none";
-  /** When the transaction began that wrote the key; 0 if it does not exist. */
+  /** Start timestamp of the existing version; 0 if the key does not exist. */
   readonly existingStartTs: Timestamp;
-  /** When that one was committed; 0 if the key does not exist. */
+  /** Commit timestamp of the existing version; 0 if the key does not exist. */
   readonly existingCommitTs: Timestamp;
 
-  /** Makes the error of an assertion that does not hold. */
+  /** Creates the error. */
   constructor(message: string, options: AssertionFailedErrorOptions) {
     super("assertion-failed", message, options);
     this.name = "AssertionFailedError";
@@ -459,16 +449,16 @@ export class AssertionFailedError extends TikvError<"assertion-failed"> {
 
 /** Options of a new {@linkcode TxnAbortedError}. */
 export interface TxnAbortedErrorOptions extends TikvErrorOptions {
-  /** When the transaction began; undefined when the answer does not tell. */
+  /** The transaction's start timestamp; undefined if the response omits it. */
   readonly startTs?: Timestamp | undefined;
 }
 
-/** The transaction cannot be committed any more: somebody rolled it back, or a lock of it is gone. */
+/** The transaction can no longer commit: it was rolled back, or lost a lock. */
 export class TxnAbortedError extends TikvError<"txn-aborted"> {
-  /** When the transaction began; undefined when the answer does not tell. */
+  /** The transaction's start timestamp; undefined if the response omits it. */
   readonly startTs: Timestamp | undefined;
 
-  /** Makes the error of a transaction that is over. */
+  /** Creates the error. */
   constructor(message: string, options: TxnAbortedErrorOptions = {}) {
     super("txn-aborted", message, options);
     this.name = "TxnAbortedError";
@@ -478,20 +468,20 @@ export class TxnAbortedError extends TikvError<"txn-aborted"> {
 
 /** Options of a new {@linkcode SnapshotTooOldError}. */
 export interface SnapshotTooOldErrorOptions extends TikvErrorOptions {
-  /** The timestamp that was read at. */
+  /** The read timestamp. */
   readonly ts: Timestamp;
-  /** Data from before this may be gone. */
+  /** The GC safe point; older versions may have been removed. */
   readonly safePoint: Timestamp;
 }
 
-/** What was read may have been collected as garbage: the timestamp is before the safe point. */
+/** The read timestamp is below the GC safe point, so the MVCC versions it needs may have been removed. */
 export class SnapshotTooOldError extends TikvError<"snapshot-too-old"> {
-  /** The timestamp that was read at. */
+  /** The read timestamp. */
   readonly ts: Timestamp;
-  /** Data from before this may be gone. */
+  /** The GC safe point; older versions may have been removed. */
   readonly safePoint: Timestamp;
 
-  /** Makes the error of a read that came too late. */
+  /** Creates the error. */
   constructor(message: string, options: SnapshotTooOldErrorOptions) {
     super("snapshot-too-old", message, options);
     this.name = "SnapshotTooOldError";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** A timestamp of the cluster: milliseconds since 1970 shifted left by 18, plus a counter. */
+/** A TSO timestamp: Unix milliseconds shifted left by 18 bits, plus a logical counter. */
 export type Timestamp = bigint & { readonly __brand: "Timestamp" };
 
 /** Identifier of a region. */
@@ -9,7 +9,7 @@ export type RegionId = bigint;
 /** Identifier of a store. */
 export type StoreId = bigint;
 
-/** Makes a {@linkcode Timestamp} of its parts. */
+/** Composes a {@linkcode Timestamp} from its physical and logical parts. */
 export function timestampOf(physicalMs: bigint, logical: bigint): Timestamp {
   return ((physicalMs << 18n) + logical) as Timestamp;
 }
@@ -19,17 +19,17 @@ export function physicalMsOf(timestamp: Timestamp): number {
   return Number(timestamp >> 18n);
 }
 
-/** The counter part of a timestamp. */
+/** The logical counter of a timestamp. */
 export function logicalOf(timestamp: Timestamp): number {
   return Number(timestamp & 0x3ffffn);
 }
 
 /** Options that every call takes. */
 export interface CallOptions {
-  /** Ends the call when aborted; the call then rejects with the signal's own reason. */
+  /** Cancels the call, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Time for the whole call with all its retries, in milliseconds.
+   * Timeout for the whole call, including retries, in milliseconds.
    *
    * @default {20000} the budget that client-go gives a raw call
    */
@@ -37,8 +37,8 @@ export interface CallOptions {
 }
 
 /**
- * An API version as every option takes it: 1 or `"v1"`, `"v1ttl"` (version 1 with `enable-ttl`), and 2 or
- * `"v2"` (with keyspaces). It is what the stores are configured with (`storage.api-version`).
+ * An API version: 1 or `"v1"`, `"v1ttl"` (version 1 with `enable-ttl`), or 2 or `"v2"` (with keyspaces). Must
+ * match the stores' `storage.api-version`.
  */
 export type ApiVersionInput = 1 | 2 | "v1" | "v1ttl" | "v2";
 

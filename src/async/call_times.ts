@@ -8,7 +8,7 @@ interface RetryCause {
   readonly waitedMs: number;
 }
 
-/** What a call waits for besides answers of stores, and besides the waits between attempts. */
+/** A step that a call waits for, other than store responses and backoff. */
 export type CallStep = "turn" | "timestamp" | "region" | "units";
 
 /** One request to a store that is over. */
@@ -28,7 +28,7 @@ export interface RequestTimes {
   readonly isError?: boolean | undefined;
 }
 
-/** What was sent to one store, of one kind. Times are those of all requests together. */
+/** Total latency of the requests of one method to one store. */
 export interface StoreTimes {
   /** The RPC, such as `KvGet`. */
   readonly method: string;
@@ -37,14 +37,14 @@ export interface StoreTimes {
   /** The region of the request that took the longest. */
   readonly regionId?: bigint | undefined;
   readonly count: number;
-  /** How many of them had no answer. */
+  /** Number of requests without a response. */
   readonly errors: number;
   readonly totalMs: number;
-  /** Of that, before they were sent: others had their turn. */
+  /** The part spent queued before sending. */
   readonly queueMs: number;
-  /** Of that, while a connection was being made. */
+  /** The part spent connecting. */
   readonly connectMs: number;
-  /** Of that, in the store, as far as it tells; the rest is the network, and this process. */
+  /** The part spent in the store, where reported. The remainder is network and client time. */
   readonly storeMs: number;
 }
 

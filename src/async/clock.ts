@@ -10,9 +10,9 @@ export interface Timer {
   cancel(): void;
 }
 
-/** Where time comes from. Simulations and tests pass their own. */
+/** The time source. Simulations and tests pass their own. */
 export interface Clock {
-  /** Milliseconds on a clock that never goes back; only differences mean anything. */
+  /** Monotonic time in milliseconds; only differences are meaningful. */
   now(): number;
   /** Milliseconds since 1970, for what the protocol sends as wall time. No decision relies on it. */
   wallNow(): number;
@@ -21,21 +21,17 @@ export interface Clock {
    * where the runtime can tell the two apart, and belongs to no call of the program.
    */
   timer(ms: number, callback: () => void, options?: { readonly background?: boolean }): Timer;
-  /**
-   * Runs the callback in a later turn of the runtime's loop, after timers and sockets that are due. A
-   * clock that stands still unless it is moved leaves it out.
-   */
+  /** Runs the callback in a later event loop turn, after due timers and I/O. Fake clocks omit it. */
   turn?(callback: () => void): void;
   /**
-   * Runs the callback some time after nobody can reach the object any more, unless it is cancelled before. A
-   * clock by which everything happens the same way each time leaves it out.
+   * Runs the callback after the object is garbage-collected, unless cancelled. Deterministic clocks omit it.
    */
   afterLife?(object: object, callback: () => void): Timer;
   /** Stops a virtual clock until real work, such as loading a module, has settled. Real clocks omit it. */
   pauseFor?<T>(work: Promise<T>): Promise<T>;
 }
 
-/** Where chance comes from. */
+/** A random number generator. */
 export interface Random {
   /** A number in `[0, 1)`. */
   next(): number;
@@ -43,9 +39,9 @@ export interface Random {
 
 /** Everything from outside that the library depends on besides the network. */
 export interface Environment {
-  /** Where time comes from. */
+  /** The time source. */
   readonly clock: Clock;
-  /** Where chance comes from. */
+  /** A random number generator. */
   readonly random: Random;
 }
 

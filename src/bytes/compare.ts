@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * The order of keys in TiKV: byte by byte, unsigned, a prefix before what it is a prefix of.
+ * Compares keys in TiKV's order: lexicographically by unsigned byte.
  *
- * Returns a negative number, zero or a positive number, as `Array.prototype.sort` wants it.
+ * Returns a negative number, zero or a positive number, as `Array.prototype.sort` expects.
  */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   const length = a.length < b.length ? a.length : b.length;

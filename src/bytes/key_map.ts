@@ -5,21 +5,21 @@ import { KeyTable } from "./key_table.ts";
 import { type KeyInput, toBytes } from "./utf8.ts";
 
 /**
- * How keys that come out as `K` may go in: byte keys also as strings, which stand for their UTF-8. `K` itself
- * is always one of them, also where it is a type parameter that is not known yet.
+ * The input type for keys of type `K`. Byte keys also accept strings, encoded as UTF-8. Always includes `K`,
+ * even when it is generic.
  */
 export type KeyArgument<K> = K | (K extends Uint8Array ? KeyInput : never);
 
 /**
- * The reading half of a {@linkcode KeyMap} or {@linkcode TypedKeyMap}: values of type `V` by
- * keys that come out as `K` and go in as `A`. Byte keys may also be given as strings.
+ * A read-only {@linkcode KeyMap} or {@linkcode TypedKeyMap} with values `V`, output keys `K` and input keys
+ * `A`. Byte keys also accept strings.
  */
 export interface ReadonlyKeyMap<V, K = Uint8Array, A = KeyArgument<K>> extends Iterable<[K, V]> {
   /** Number of keys. */
   readonly size: number;
   /** The value of the key with this content, `undefined` if it is absent. */
   get(key: A): V | undefined;
-  /** Tells whether there is a key with this content. */
+  /** Returns whether the key is present. */
   has(key: A): boolean;
   /** The keys, in the order in which they were first set. */
   keys(): IterableIterator<K>;
@@ -66,7 +66,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
     return this.#entries.table.find(key) >= 0;
   }
 
-  /** Sets the value; a key that is there keeps its place. */
+  /** Sets the value; an existing key keeps its position. */
   set(key: KeyInput, value: V): this {
     const bytes = toBytes(key);
     const number = this.#entries.table.find(bytes);
@@ -75,7 +75,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
     return this;
   }
 
-  /** Sets the value of a key that is not there, and tells whether it was not. */
+  /** Sets the value if the key is absent, and returns whether it was added. */
   add(key: KeyInput, value: V): boolean {
     const bytes = toBytes(key);
     if (this.#entries.table.find(bytes) >= 0) return false;
@@ -83,7 +83,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
     return true;
   }
 
-  /** Sets the value of a key that is there, and tells whether it was. */
+  /** Sets the value if the key is present, and returns whether it was replaced. */
   replace(key: KeyInput, value: V): boolean {
     const { table, values } = this.#entries;
     const number = table.find(key);
@@ -92,13 +92,13 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
     return true;
   }
 
-  /** Makes room for this many keys: many that come one by one are quicker then. */
+  /** Preallocates capacity for this many keys. */
   reserve(count: number): this {
     this.#entries.table.reserve(count);
     return this;
   }
 
-  /** Removes the key and tells whether it was there. */
+  /** Removes the key and returns whether it was present. */
   delete(key: KeyInput): boolean {
     const { table, values } = this.#entries;
     const number = table.find(key);
@@ -121,7 +121,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
     return mapped;
   }
 
-  /** The same without the keys whose new value is undefined. */
+  /** Like `mapValues`, but omits keys mapped to undefined. */
   mapDefined<T>(valueOf: (value: V) => T | undefined): KeyMap<T> {
     const mapped = new KeyMap<T>();
     const entries = mapped.#entries = this.#entries.with(valueOf);
@@ -152,7 +152,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
     return this.entries();
   }
 
-  /** What `JSON.stringify()` shows: the entries, as lists of a key and a value; bytes as hex, 64-bit numbers as text. */
+  /** Serializes the entries as key-value pairs, with bytes as hex and 64-bit integers as strings. */
   toJSON(): unknown[] {
     return Array.from(this, jsonFormOf);
   }
@@ -332,24 +332,24 @@ export class KeySet implements Iterable<Uint8Array> {
     return this.#keys.has(key);
   }
 
-  /** Adds the key; one that is there stays as it is, in its place. */
+  /** Adds the key; an existing key keeps its position. */
   add(key: KeyInput): this {
     this.#keys.add(key, true);
     return this;
   }
 
-  /** Adds the key if it is not there, and tells whether it was not. */
+  /** Adds the key if absent, and returns whether it was added. */
   tryAdd(key: KeyInput): boolean {
     return this.#keys.add(key, true);
   }
 
-  /** Makes room for this many keys. */
+  /** Preallocates capacity for this many keys. */
   reserve(count: number): this {
     this.#keys.reserve(count);
     return this;
   }
 
-  /** Removes the key and tells whether it was there. */
+  /** Removes the key and returns whether it was present. */
   delete(key: KeyInput): boolean {
     return this.#keys.delete(key);
   }
@@ -366,7 +366,7 @@ export class KeySet implements Iterable<Uint8Array> {
     return this.#keys.keys();
   }
 
-  /** What `JSON.stringify()` shows: the keys; bytes as hex, 64-bit numbers as text. */
+  /** Serializes the keys, with bytes as hex and 64-bit integers as strings. */
   toJSON(): unknown[] {
     return Array.from(this, jsonFormOf);
   }

@@ -6,10 +6,7 @@ import { shortKey } from "./hex.ts";
 import { toOwnBytes } from "./ownership.ts";
 import { type KeyInput, nameOf } from "./utf8.ts";
 
-/**
- * The keys from `start` (in it) to `end` (not in it). An empty `end` is unbounded; an empty
- * `start` needs no rule, because no key is before it.
- */
+/** The keys from `start` (inclusive) to `end` (exclusive). An empty bound is unbounded. */
 export interface KeyRange {
   /** The first key that may be in the range. */
   readonly start: Uint8Array;
@@ -21,19 +18,19 @@ export interface KeyRange {
 export interface PrefixInput<P = KeyInput> {
   /** What the keys begin with. */
   readonly prefix: P;
-  /** Not with a prefix. */
+  /** Not allowed with a prefix. */
   readonly start?: never;
-  /** Not with a prefix. */
+  /** Not allowed with a prefix. */
   readonly end?: never;
 }
 
-/** From `start` (in the range, default: the first key) to `end` (not in it, default: unbounded). */
+/** From `start` (inclusive, default: the first key) to `end` (exclusive, default: unbounded). */
 export interface BoundsInput<B = KeyInput> {
-  /** In the range. The first key if absent. */
+  /** Inclusive. Defaults to the first key. */
   readonly start?: B | undefined;
-  /** Not in the range. Unbounded if absent. */
+  /** Exclusive. Unbounded if absent. */
   readonly end?: B | undefined;
-  /** Not with bounds. */
+  /** Not allowed with bounds. */
   readonly prefix?: never;
 }
 
@@ -112,7 +109,7 @@ export function prefixEnd(prefix: Uint8Array): Uint8Array {
 }
 
 /**
- * The key right after this one: nothing fits between them.
+ * Returns the immediate successor of a key.
  *
  * @example Go on behind the last key that was read
  * ```ts

@@ -2,7 +2,7 @@
 
 import { TikvError } from "../errors.ts";
 
-/** What may be given as a key or a raw value: bytes, or a string that stands for its UTF-8 bytes. */
+/** A key or raw value: bytes, or a string that is encoded as UTF-8. */
 export type KeyInput = Uint8Array | string;
 
 /**

@@ -7,21 +7,21 @@ import { toOwnBytes } from "../bytes/ownership.ts";
 /**
  * Turns values into bytes and back: `decode(encode(value))` equals `value`.
  *
- * `encode` throws a `TypeError` or `RangeError` for a value that it cannot keep; `decode` throws
- * a `codec` error for bytes that it did not write.
+ * `encode` throws a `TypeError` or `RangeError` for a value that it cannot represent; `decode` throws a
+ * `codec` error for bytes that it did not write.
  */
 export interface Codec<T> {
-  /** The bytes of a value. */
+  /** Encodes a value. */
   encode(value: T): Uint8Array;
-  /** The value of bytes that `encode` made. */
+  /** Decodes bytes produced by `encode`. */
   decode(bytes: Uint8Array): T;
 }
 
 /** A codec that can be used for keys. */
 export interface KeyCodec<T> extends Codec<T> {
   /**
-   * Whether encoded keys have the order of their values. Without it `{ start, end }` has no
-   * meaning for the values and is refused; single keys and whole views work.
+   * Whether the encoding preserves order. If not, `{ start, end }` ranges are rejected; single keys and
+   * whole-view scans still work.
    */
   readonly ordered: boolean;
 }
@@ -51,10 +51,10 @@ export type BoundOf<C> = C extends { rangeOfPrefix(prefix: infer P): KeyRange } 
 export type RangeInputOf<C> = PrefixInput<PrefixOf<C>> | BoundsInput<BoundOf<C>>;
 
 /**
- * The bounds of a range that a caller wrote in keys of a codec.
+ * Encodes a range of typed keys as byte bounds.
  *
- * Besides what a range of bytes refuses, `{ prefix }` with a codec that has no prefixes and
- * bounds with a codec that keeps no order are a `TypeError`.
+ * In addition to the checks on byte ranges, throws a `TypeError` for `{ prefix }` if the codec has no
+ * prefixes, and for bounds if it does not preserve order.
  */
 export function toKeyRange<C extends KeyCodec<unknown>>(codec: C, input: RangeInputOf<C>): KeyRange {
   const keys: KeyCodec<unknown> & Partial<PrefixKeyCodec<unknown, unknown>> = codec;

@@ -30,21 +30,21 @@ import {
 import { bytes } from "./scalars.ts";
 import type { Entry } from "../types.ts";
 
-/** The type of a view's keys as they come out. */
+/** The output type of a view's keys. */
 export type KeyOut<K> = ValueOf<K>;
-/** The type of a view's keys as they go in: where they are bytes, a string stands for its UTF-8. */
+/** The input type of a view's keys. Byte keys also accept strings, encoded as UTF-8. */
 export type KeyIn<K> = KeyArgument<ValueOf<K>>;
-/** The type of a view's values as they come out. */
+/** The output type of a view's values. */
 export type ValueOut<V> = ValueOf<V>;
-/** The type of a view's values as they go in: where they are bytes, a string stands for its UTF-8. */
+/** The input type of a view's values. Byte values also accept strings, encoded as UTF-8. */
 export type ValueIn<V> = KeyArgument<ValueOf<V>>;
 /**
- * A range of a view: `{ prefix }`, or `{ start, end }` with `start` in it and `end` not. Both bounds
- * may be left out; `{}` is the whole view.
+ * A range of a view: `{ prefix }`, or `{ start, end }` with `start` inclusive and `end` exclusive. Both
+ * bounds are optional; `{}` is the whole view.
  */
 export type RawRange<K> = PrefixInput<KeyArgument<PrefixOf<K>>> | BoundsInput<KeyArgument<BoundOf<K>>>;
 
-/** The codecs of a view; what is absent stays as it is in the view that it is made of. */
+/** The codecs of a view. Omitted ones are inherited from the parent view. */
 export interface ViewCodecs<K, V> {
   /** Codec of the keys. */
   readonly key?: K | undefined;
@@ -52,9 +52,9 @@ export interface ViewCodecs<K, V> {
   readonly value?: V | undefined;
 }
 
-/** The key codec of a view without one. */
+/** The default key codec. */
 export type ByteKeys = PrefixKeyCodec<Uint8Array>;
-/** The value codec of a view without one. */
+/** The default value codec. */
 export type ByteValues = Codec<Uint8Array>;
 
 /**

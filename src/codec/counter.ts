@@ -5,10 +5,10 @@ import { nameOf } from "../bytes/utf8.ts";
 import type { ValueOf } from "./codec.ts";
 import type { ValueIn } from "./coding.ts";
 
-/** What the function of an `update()` returns: the new value, or `undefined` to leave the key as it is. */
+/** What an `update()` callback returns: the new value, or `undefined` to leave the key as it is. */
 export type Changed<V> = ValueIn<V> | undefined;
 
-/** What a counter of a view is, and grows by: `bigint` or `number`, as its codec has it. */
+/** The counter type of a view: `bigint` or `number`, depending on its codec. */
 export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
 
 /**

@@ -5,16 +5,16 @@ import { TikvError } from "../errors.ts";
 import type { Codec } from "./codec.ts";
 
 /**
- * Values as JSON text in UTF-8, which every other program can read.
+ * Encodes values as UTF-8 JSON.
  *
- * What JSON cannot say is lost without an error, as with `JSON.stringify()`: a `Date` comes back as a string; a
- * `Map`, a `Set` and an error as `{}`; a typed array as an object with numbers as names; `NaN` and the infinities
- * as `null`, -0 as 0; an object of a class as a plain one. Fields that are `undefined`, a function or a symbol are left
- * out, and such items of an array are `null`. A `bigint`, an object within itself, and a value without any JSON text
- * are a `TypeError`. {@linkcode structured} keeps all of that.
+ * Lossy in the same way as `JSON.stringify()`: a `Date` becomes a string; a `Map`, `Set` or error becomes
+ * `{}`; a typed array becomes an object with numeric keys; `NaN` and infinities become `null`; -0 becomes 0;
+ * a class instance becomes a plain object. `undefined`, functions and symbols are omitted from objects and
+ * become `null` in arrays. A `bigint`, a circular reference or a value with no JSON representation is a
+ * `TypeError`. Use {@linkcode structured} for richer data.
  *
- * `T` is the caller's word: what was written by others is not checked against it. Bytes that are no JSON are a
- * `codec` error with the parser's error as its `cause`; only that one may quote the stored text.
+ * `T` is not validated at runtime. Invalid JSON is a `codec` error whose `cause` is the parser's error; only
+ * the cause may quote stored data.
  */
 export function json<T>(): Codec<T> {
   return {

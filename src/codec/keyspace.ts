@@ -10,12 +10,12 @@ import { TikvError } from "../errors.ts";
 /** How a cluster stores keys: as they are (`v1`), with a TTL per value, or in keyspaces (`v2`). */
 export type ApiVersion = "v1" | "v1ttl" | "v2";
 
-/** Which of TiKV's two kinds of data: raw pairs or transactional ones. */
+/** The data mode: raw or transactional. */
 export type KeyMode = "raw" | "txn";
 
 /**
- * The keys of one API version, mode and keyspace: what the user sees on one side, what requests
- * and region borders hold on the other.
+ * Converts between user keys and the keys in requests and region boundaries, for one API version, mode and
+ * keyspace.
  */
 export interface ApiKeyCodec {
   readonly apiVersion: ApiVersion;
@@ -23,29 +23,29 @@ export interface ApiKeyCodec {
   /** {@linkcode NULL_KEYSPACE_ID} unless the API version is `v2`. */
   readonly keyspaceId: number;
 
-  /** A key as requests hold it. */
+  /** Encodes a key for a request. */
   encodeKey(key: Uint8Array): Uint8Array;
   /**
-   * A key of an answer as the user knows it; a view where nothing has to change. An empty key
-   * is a field that was not set, and stays empty. A key of another keyspace is a `codec` error.
+   * Decodes a key from a response, without copying where possible. An empty (unset) key stays empty. A key
+   * from another keyspace is a `codec` error.
    */
   decodeKey(encoded: Uint8Array): Uint8Array;
-  /** A range as requests hold it; unbounded becomes the end of the keyspace. */
+  /** Encodes a range for a request; unbounded becomes the end of the keyspace. */
   encodeRange(range: KeyRange): KeyRange;
   /** The part of a range that is in the keyspace; `undefined` if all of it is outside. */
   decodeRange(encoded: KeyRange): KeyRange | undefined;
-  /** A key as PD and region borders hold it. */
+  /** Encodes a key for PD and region boundaries. */
   encodeRegionKey(key: Uint8Array): Uint8Array;
-  /** A key of PD or a region border; malformed or foreign bytes are a `codec` error. */
+  /** Decodes a PD key or region boundary; malformed or foreign bytes are a `codec` error. */
   decodeRegionKey(encoded: Uint8Array): Uint8Array;
-  /** A range as PD holds it. */
+  /** Encodes a range for PD. */
   encodeRegionRange(range: KeyRange): KeyRange;
   /**
-   * The part of a region that is in the keyspace; `undefined` if all of it is outside.
-   * Malformed borders are a `codec` error.
+   * The part of a region that is in the keyspace; `undefined` if all of it is outside. Malformed boundaries
+   * are a `codec` error.
    */
   decodeRegionRange(encoded: KeyRange): KeyRange | undefined;
-  /** The borders of a region's buckets, clamped to the keyspace. */
+  /** The boundaries of a region's buckets, clamped to the keyspace. */
   decodeBucketKeys(encoded: readonly Uint8Array[]): Uint8Array[];
 }
 

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * Codecs: how keys and values of a program become the bytes that TiKV stores.
+ * Codecs convert keys and values to and from the bytes that TiKV stores.
  *
- * A typed view takes one codec for its keys and one for its values; this entry point has them
- * without the client, for tools that read or write the same data. Key codecs say whether their
- * bytes keep the order of the values, which is what makes ranges over typed keys possible.
+ * A typed view takes a key codec and a value codec. This entry point exports them without the client, for
+ * tools that handle the same data. Order-preserving key codecs support range scans over typed keys.
  *
  * @example Keys that sort like the values they were made of
  * ```ts

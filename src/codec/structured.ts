@@ -5,19 +5,17 @@ import { writeCbor } from "./cbor_write.ts";
 import type { Codec } from "./codec.ts";
 
 /**
- * Values with everything that JavaScript data has: besides what JSON keeps, also `undefined`, `bigint`, `NaN`,
- * infinities and -0, `Date`, `Map`, `Set`, `RegExp`, errors, `ArrayBuffer` and typed arrays, holes in arrays, and
- * objects that are in a value several times, or in themselves.
+ * Encodes JSON types plus `undefined`, `bigint`, `NaN`, infinities, -0, `Date`, `Map`, `Set`, `RegExp`,
+ * errors, `ArrayBuffer`, typed arrays, sparse arrays, and shared or circular references.
  *
- * What is no data is a `TypeError` that names the place: functions, symbols, and objects of classes, which would
- * come back without their methods. Errors keep their name, message, stack and cause; other fields and the
- * class of their own are left out. Of a typed array only its own bytes are stored, not the rest of its buffer. `T` is
- * the caller's word: what was written by others is not checked against it.
+ * Functions, symbols and class instances throw a `TypeError` with their path. Errors keep their name,
+ * message, stack and cause, but not other fields or a custom class. A typed array stores only its own bytes,
+ * not its whole buffer. `T` is not validated at runtime.
  *
- * The bytes are the same in every runtime: the version byte 0x01, and one item of CBOR (RFC 8949) of definite length
- * with registered tags, so that other languages can read them; see "Structured values" in `docs/data.md`. Other
- * bytes are a `codec` error; no length in them makes room for more than they have. A value may have 1,000 levels;
- * more are a `RangeError`.
+ * The format is the same in every runtime: the version byte 0x01, then one definite-length CBOR item (RFC
+ * 8949) with registered tags; see "Structured values" in `docs/data.md`. Other input is a `codec` error, and
+ * declared lengths are checked against the input before allocating. Nesting beyond 1,000 levels is a
+ * `RangeError`.
  *
  * @example Keep dates, sets and large numbers
  * ```ts

@@ -12,21 +12,19 @@ import { getOrderedFloat64, setOrderedFloat64 } from "./scalars.ts";
  */
 export type TupleItem = null | Uint8Array | string | bigint | number | boolean | readonly TupleItem[];
 
-/** What a tuple may begin with: no item, its first, its first two, and so on up to all of them. */
+/** Any leading part of a tuple, from empty to complete. */
 export type TuplePrefix<T extends readonly unknown[]> = T extends readonly [...infer Head, unknown]
   ? Readonly<T> | TuplePrefix<Head>
   : Readonly<T>;
 
 /**
- * Tuples in bytes that keep their order, the same bytes as FoundationDB's tuple layer.
+ * An order-preserving tuple encoding, byte-compatible with FoundationDB's tuple layer.
  *
- * Order of types: `null`, bytes, strings, nested tuples, integers, doubles, booleans; within a
- * type the order of the values, item by item, a shorter tuple before one that goes on. Integers
- * have up to 255 bytes, tuples are nested up to 64 deep. `undefined` is a `TypeError`: it would
- * not come back.
+ * Types sort as `null`, bytes, strings, nested tuples, integers, doubles, booleans. Tuples compare item by
+ * item, and a prefix sorts first. Integers are limited to 255 bytes and nesting to 64 levels. `undefined` is
+ * a `TypeError`.
  *
- * `T` is the caller's word: tuples of another shape under the same keys are not refused. Type
- * codes that this codec does not write are a `codec` error.
+ * `T` is not validated at runtime. Unsupported type codes are a `codec` error.
  *
  * @see the list of type codes in FoundationDB's repository, `design/tuple.md`
  */

@@ -9,7 +9,7 @@ import { type FamilyOptions, HistogramFamily, labelText, NumberFamily, SummaryFa
 /** Options of {@linkcode createMetrics}. */
 export interface MetricsOptions {
   /**
-   * What the names begin with. Dashboards of TiDB want `tidb_tikvclient_`.
+   * Prefix of metric names. TiDB dashboards expect `tidb_tikvclient_`.
    *
    * @default {"tikv_client_go_"} as client-go has them, so that its dashboards work
    */
@@ -18,19 +18,19 @@ export interface MetricsOptions {
   readonly labels?: Readonly<Record<string, string>> | undefined;
 }
 
-/** What one or more clients did, as numbers. */
+/** Prometheus metrics of one or more clients. */
 export interface Metrics {
   /** The `observe` option of each client that is to be measured. */
   readonly observe: Observer;
   /** The `content-type` of the text. */
   readonly contentType: string;
-  /** All numbers, in the text format of Prometheus. */
+  /** Renders all metrics in the Prometheus text format. */
   text(): string;
 }
 
 /**
- * Counts and measures what clients do, with the names and labels of client-go, so that dashboards that were made
- * for it work. `store` is the address of a store.
+ * Creates Prometheus metrics with client-go's names and labels, so that its dashboards work. The `store`
+ * label is the store's address.
  *
  * @example A page that Prometheus reads
  * ```ts

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * Numbers about clients for Prometheus, with the names of client-go. For OpenTelemetry give the client a
- * `meter` instead.
+ * Prometheus metrics with client-go's names. For OpenTelemetry, use the client's `meter` option instead.
  *
  * @example What a client has done so far
  * ```ts

@@ -4,24 +4,24 @@ import type { StepTimes, StoreTimes } from "../async/call_times.ts";
 import type { ErrorKind, RetryCause } from "../errors.ts";
 
 /**
- * Something that the client did or noticed. Keys never appear in an event. `JSON.stringify()` writes 64-bit
- * numbers as text; of an event itself, not of a copy of its fields, so nest it: `{ at, event }`.
+ * An event emitted by the client. Events never contain keys. `JSON.stringify()` writes an event's 64-bit
+ * integers as strings, but not those of a spread copy, so nest it: `{ at, event }`.
  */
 export type ClientEvent =
   | {
-    /** A call of the program ended, or the commit of `client.transaction()`, or a page of a scan was read. */
+    /** An API call, a commit of `client.transaction()` or a scan page finished. */
     readonly type: "call";
     /** Such as `raw.get`. */
     readonly operation: string;
     readonly durationMs: number;
-    /** The `kind` of the error that it failed with; `other` for one that is not of this library. */
+    /** The error's `kind`; `other` for errors from outside this library. */
     readonly error?: ErrorKind | "other" | undefined;
   }
   | {
-    /** A request failed in a way that is tried again. */
+    /** A request will be retried. */
     readonly type: "retry";
     readonly operation: string;
-    /** Name of the back-off kind, or of the region error when there was no wait. */
+    /** Name of the backoff kind, or of the region error when there was no wait. */
     readonly reason: string;
     readonly attempt: number;
     readonly waitMs: number;
@@ -33,7 +33,7 @@ export type ClientEvent =
     readonly type: "rpc";
     readonly method: string;
     readonly address: string;
-    /** Who was asked. */
+    /** The type of server called. */
     readonly peer?: "store" | "pd" | undefined;
     readonly durationMs: number;
     readonly isError: boolean;
@@ -43,23 +43,23 @@ export type ClientEvent =
     readonly operation?: string | undefined;
     readonly storeId?: bigint | undefined;
     readonly regionId?: bigint | undefined;
-    /** Until it was written to the connection. */
+    /** Time queued before being written to the connection. */
     readonly queueMs?: number | undefined;
-    /** From its arrival at the store to the answer, by the clock of the store; not all answers tell. */
+    /** Server-side latency, if the response reports it. */
     readonly storeMs?: number | undefined;
-    /** Without what is around it on the wire. */
+    /** Request size, excluding framing. */
     readonly sentBytes?: number | undefined;
-    /** Those of the answer. */
+    /** Response size, excluding framing. */
     readonly answerBytes?: number | undefined;
-    /** The store that the one at `address` passed it on to. */
+    /** The target store, if `address` acted as a proxy. */
     readonly forwardedTo?: string | undefined;
-    /** The request source that it names. */
+    /** The request source. */
     readonly source?: string | undefined;
-    /** Which replica was asked, of a read. */
+    /** For reads, the role of the replica. */
     readonly reader?: "leader" | "follower" | undefined;
-    /** It reads the past, for which a replica need not ask its leader. */
+    /** Whether this was a stale read. */
     readonly isStaleRead?: boolean | undefined;
-    /** It went together with others, or could have. */
+    /** Whether the request used batching. */
     readonly isBatched?: boolean | undefined;
     /** The store is in the zone of this client, by their `labels`; absent when one of them has none. */
     readonly isSameZone?: boolean | undefined;
@@ -69,20 +69,20 @@ export type ClientEvent =
     readonly valueBytes?: number | undefined;
   }
   | {
-    /** Commands were sent to a store together. */
+    /** A batch was sent to a store. */
     readonly type: "batch";
     readonly address: string;
     readonly commands: number;
-    /** Those that have to wait because the store has as many as it may have. */
+    /** Commands queued because of the store's in-flight limit. */
     readonly waiting: number;
   }
   | {
-    /** A store has answered a command whose caller had left. */
+    /** A response arrived for an abandoned command. */
     readonly type: "late-answer";
     readonly address: string;
   }
   | {
-    /** A region has answered after more than one attempt, or to a read that need not go to its leader. */
+    /** A region responded after a retry, or to a read that followers may serve. */
     readonly type: "region-answer";
     readonly method: string;
     readonly regionId: bigint;
@@ -94,14 +94,14 @@ export type ClientEvent =
     readonly isStaleRead: boolean;
   }
   | {
-    /** No replica of a region could be asked any more: it is looked up again. */
+    /** A region has no usable replica and will be reloaded. */
     readonly type: "no-replica";
     readonly regionId: bigint;
-    /** `exhausted`: all were tried; `invalid`: the region had been given up meanwhile. */
+    /** `exhausted`: all were tried; `invalid`: the region had been invalidated meanwhile. */
     readonly reason: "exhausted" | "invalid";
   }
   | {
-    /** A store was asked whether it is alive. */
+    /** A store health check finished. */
     readonly type: "probe";
     readonly storeId: bigint;
     readonly address: string;
@@ -109,120 +109,120 @@ export type ClientEvent =
     readonly isReachable: boolean;
   }
   | {
-    /** A store is slower than before, or quicker: from 1, not slow at all, to 100. */
+    /** A store's slow score changed. Scores range from 1 (healthy) to 100. */
     readonly type: "store-slowness";
     readonly storeId: bigint;
     readonly address: string;
-    /** What it says of itself. */
+    /** The score reported by the store. */
     readonly reported: number;
-    /** What reads see of it. */
+    /** The score measured from this client's reads. */
     readonly measured: number;
   }
   | {
-    /** A transaction with writes has ended its commit. */
+    /** The commit of a transaction with writes finished. */
     readonly type: "commit";
     readonly startTs: bigint;
     readonly path: "1pc" | "async" | "2pc";
-    /** It was begun in one phase, and could not be ended so. */
+    /** Whether one-phase commit fell back to another protocol. */
     readonly hasOnePcFallback: boolean;
     readonly error?: ErrorKind | "other" | undefined;
     readonly keys: number;
-    /** Of keys and values. */
+    /** Total size of keys and values. */
     readonly sizeBytes: number;
     /** Regions that it wrote to; 0 when it did not get there. */
     readonly regions: number;
     /** Keys that were asserted to exist, and not to. */
     readonly asserted: readonly [exist: number, notExist: number];
-    /** Waits between attempts. */
+    /** Backoffs by reason. */
     readonly waits: readonly RetryCause[];
-    /** How long the cluster's time was waited for; see `commitWait`. */
+    /** Time spent in commit wait; see `commitWait`. */
     readonly lagMs?: number | undefined;
     readonly lagRetries?: number | undefined;
   }
   | {
-    /** Keys were locked fairly: whoever waited was given them in line. */
+    /** Keys were locked with fair locking. */
     readonly type: "fair-lock";
     readonly keys: number;
     /** Those that had been written since the timestamp of the lock. */
     readonly conflicts: number;
   }
   | {
-    /** A transaction needs no more signs of life. */
+    /** A transaction's heartbeat stopped. */
     readonly type: "heartbeat-end";
     readonly durationMs: number;
-    /** It was given up because it had become too old. */
+    /** Whether the transaction exceeded its maximum age. */
     readonly isTooOld: boolean;
   }
   | {
-    /** What a transaction had left to do has ended; see `onBackground`. */
+    /** A transaction's background task finished; see `onBackground`. */
     readonly type: "background";
     readonly kind: "commit" | "clean-up" | "release";
     readonly durationMs: number;
     readonly isError: boolean;
   }
   | {
-    /** A pipelined transaction has written a part ahead of its commit. */
+    /** A pipelined transaction flushed writes. */
     readonly type: "flush";
     readonly startTs: bigint;
     readonly keys: number;
-    /** Of keys and values. */
+    /** Total size of keys and values. */
     readonly sizeBytes: number;
     readonly durationMs: number;
-    /** How long it had been held back before; see `writeThrottleRatio`. */
+    /** Time throttled before the flush; see `writeThrottleRatio`. */
     readonly pausedMs: number;
   }
   | {
-    /** A request was done in the name of a resource group; only with `resourceControl`. */
+    /** A request was charged to a resource group; only with `resourceControl`. */
     readonly type: "units";
     readonly group: string;
-    /** The request source that it names. */
+    /** The request source. */
     readonly source?: string | undefined;
     /** Request units of reading. */
     readonly read: number;
     /** Request units of writing. */
     readonly write: number;
-    /** All of it in units of version 2, if the store counts for them. */
+    /** Total in version 2 units, where stores report them. */
     readonly version2?: number | undefined;
-    /** How long it waited because the group had none left. */
+    /** Time spent throttled. */
     readonly waitMs: number;
-    /** It did not get its turn in time. */
+    /** Whether the request could not get units before its timeout. */
     readonly isRefused?: boolean | undefined;
   }
   | {
-    /** A commit has waited for others of this process that write the same keys; see `localLatches`. */
+    /** A commit waited for a local latch; see `localLatches`. */
     readonly type: "latch";
     readonly waitMs: number;
   }
   | {
-    /** A store was asked up to when its replicas have everything. */
+    /** A store's safe timestamp was queried. */
     readonly type: "safe-ts";
     readonly storeId: bigint;
     readonly address: string;
-    /** `none`: it does not know. */
+    /** `none` means that the store has no safe timestamp. */
     readonly result: "newer" | "same" | "none" | "failed";
     /** How far it is behind the clock of this process. */
     readonly lagMs?: number | undefined;
   }
   | {
-    /** A call took longer than `slowCallMs`, and this is where its time went. Parts that ran at the same time add up. */
+    /** The latency breakdown of a call that exceeded `slowCallMs`. Concurrent parts are summed. */
     readonly type: "slow-call";
     readonly operation: string;
     readonly durationMs: number;
-    /** As of `call`; absent when it was slow and went well. */
+    /** As in the `call` event; absent on success. */
     readonly error?: ErrorKind | "other" | undefined;
-    /** What was sent to which store, the longest first. */
+    /** Request latency by store, longest first. */
     readonly requests: readonly StoreTimes[];
-    /** Waits between attempts, the longest first. */
+    /** Backoffs by reason, longest first. */
     readonly waits: readonly RetryCause[];
-    /** What else it waited for, in milliseconds. */
+    /** Time spent in other steps, in milliseconds. */
     readonly steps: StepTimes;
   }
   | {
-    /** Requests to a store are without an answer for longer than `hungRequestMs`. They go on. */
+    /** Requests to a store have been pending for longer than `hungRequestMs`. They are not cancelled. */
     readonly type: "hung-request";
     readonly method: string;
     readonly address: string;
-    /** How many of this kind hang there. What follows is about the oldest one. */
+    /** Number of hung requests of this method. The following fields describe the oldest. */
     readonly requests: number;
     readonly waitedMs: number;
     readonly operation?: string | undefined;
@@ -230,33 +230,33 @@ export type ClientEvent =
     readonly regionId?: bigint | undefined;
   }
   | {
-    /** PD gave timestamps, to all who waited for one. */
+    /** A batched TSO request finished. */
     readonly type: "timestamps";
     readonly address: string;
-    /** From the request to its answer. */
+    /** Latency of the request. */
     readonly durationMs: number;
-    /** How long each of those who got one has waited. */
+    /** Wait time of each caller in the batch. */
     readonly waitsMs: readonly number[];
   }
   | {
-    /** A call has a timestamp that this client has not got from PD, which is asked about it. */
+    /** A caller-supplied timestamp is being validated with PD. */
     readonly type: "timestamp-check";
     /** The call, such as `snapshot`. */
     readonly operation?: string | undefined;
   }
   | {
-    /** PD took more than 30 ms for timestamps; told once a minute. */
+    /** A TSO request took more than 30 ms. Emitted at most once a minute. */
     readonly type: "slow-timestamp";
     readonly address: string;
-    /** The longest since the last time. */
+    /** The highest latency since the previous event. */
     readonly durationMs: number;
     /** How many requests were slow since then. */
     readonly requests: number;
   }
   | {
-    /** A store answered that it cannot serve the region now; mostly a `retry` follows. */
+    /** A store returned a region error; a `retry` usually follows. */
     readonly type: "region-error";
-    /** The field of `errorpb.Error` that the answer had, such as `notLeader`. */
+    /** The field of `errorpb.Error` that the response had, such as `notLeader`. */
     readonly reason: string;
     readonly regionId: bigint;
     readonly storeId: bigint;
@@ -268,13 +268,13 @@ export type ClientEvent =
     readonly address: string;
     readonly state: "connecting" | "ready" | "draining" | "closed";
     readonly reason?: string | undefined;
-    /** Tells the connections of a client apart. */
+    /** Identifies the connection within the client. */
     readonly connection?: number | undefined;
-    /** How long it took to make it, when it is ready. */
+    /** Time to establish the connection, once it is ready. */
     readonly durationMs?: number | undefined;
-    /** How long there was none, when it takes the place of one that was lost. */
+    /** Duration of the outage, if this connection replaces a lost one. */
     readonly outageMs?: number | undefined;
-    /** It was lost, or could not be made; otherwise nobody needed it any more. */
+    /** Whether the connection was lost or failed, rather than closed normally. */
     readonly isError?: boolean | undefined;
   }
   | {
@@ -284,76 +284,79 @@ export type ClientEvent =
     readonly regions: number;
     readonly durationMs: number;
     readonly isError?: boolean | undefined;
-    /** Why it was not known: `missing`, `expired`, or why it had been given up. */
+    /** The cause of the cache miss: `missing`, `expired`, or the invalidation reason. */
     readonly why?: string | undefined;
   }
   | {
-    /** PD gave a region that is older than what is known: its leader is asked for it. */
+    /** PD returned a region older than the cached one; the PD leader is queried instead. */
     readonly type: "region-outdated";
     readonly regionId: bigint;
-    /** Only the borders of its buckets are older, and are not taken over. */
+    /** Only the bucket boundaries are stale; they are ignored. */
     readonly isBuckets?: boolean | undefined;
   }
   | {
-    /** A cached region was given up. */
+    /** A cached region was invalidated. */
     readonly type: "region-invalidated";
     readonly regionId: bigint;
     readonly reason: string;
   }
   | {
-    /** A request goes to another peer from now on. */
+    /** A region's cached leader changed. */
     readonly type: "region-leader";
     readonly regionId: bigint;
     readonly storeId: bigint;
   }
   | {
-    /** A store was found dead, alive, moved or removed. */
+    /** A store became unreachable or reachable, moved, or was removed. */
     readonly type: "store";
     readonly storeId: bigint;
     readonly state: "reachable" | "unreachable" | "moved" | "removed";
     readonly address: string;
-    /** Where it was before it has moved. */
+    /** The address before the move. */
     readonly previousAddress?: string | undefined;
   }
   | {
-    /** PD has another leader. */
+    /** The PD leader changed. */
     readonly type: "pd-leader";
     readonly address: string;
   }
   | {
-    /** Locks of another transaction were met, and its primary was asked. */
+    /** Another transaction's locks were encountered, and its status was checked. */
     readonly type: "lock";
     readonly operation: string;
-    /** When the other transaction began. */
+    /** Start timestamp of the lock holder. */
     readonly lockTs: bigint;
-    /** How many of its locks were met. */
+    /** Number of its locks encountered. */
     readonly locks: number;
-    /** How it is doing; `mismatch` when its primary is another key by now, `missing` when that has nothing of it. */
+    /**
+     * The holder's status; `mismatch` if its primary key changed, `missing` if the primary has no record of
+     * it.
+     */
     readonly state: "alive" | "committed" | "rolled-back" | "released" | "mismatch" | "missing";
     /** What is done about the locks. */
     readonly action: "wait" | "resolve" | "release";
-    /** How long the other transaction lives at most; 0 unless it is waited for. */
+    /** The holder's remaining TTL; 0 unless the client waits for it. */
     readonly waitMs: number;
   }
   | {
     /** A transaction with more than 10,000 keys or 4 MiB is about to be committed. */
     readonly type: "large-commit";
-    /** When it began. */
+    /** The transaction's start timestamp. */
     readonly startTs: bigint;
     readonly keys: number;
-    /** Of keys and values. */
+    /** Total size of keys and values. */
     readonly sizeBytes: number;
   }
   | {
-    /** Something was wrong that the client got over without an error; worth a log line. */
+    /** A problem that did not fail a call, but should be logged. */
     readonly type: "warning";
     readonly message: string;
     readonly cause?: unknown;
   };
 
 /**
- * Receives every event of a client, synchronously. What it throws fails no call: the logger of the client
- * is told, or the observer itself by a `warning`.
+ * Receives every client event synchronously. Exceptions do not fail calls: they are reported to the logger,
+ * or to the observer as a `warning`.
  */
 export type Observer = (event: ClientEvent) => void;
 

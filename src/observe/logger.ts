@@ -4,22 +4,21 @@ import { jsonFieldsOf } from "../bytes/json_form.ts";
 import type { ClientEvent, Observer } from "./events.ts";
 
 /**
- * The part of a logger that is used, by structure: `console`, and loggers of pino, bunyan, winston,
- * `@std/log`, LogTape and others fit as they are. The details of an event go where a logger shows them:
+ * A structural logger type that accepts `console`, pino, bunyan, winston, `@std/log`, LogTape and others.
+ * Event details are passed:
  *
- * - before the message, for one that has `child()` with `bindings()` (pino) or `fields` (bunyan);
- * - in the text of the message, for one whose usual format has nothing else: `handlers` or `setup()` (`@std/log`) or
- *   `getChild()` (LogTape);
- * - behind the message, for all others; as plain data for one that has `child()` (winston).
+ * - before the message, if it has `child()` with `bindings()` (pino) or `fields` (bunyan);
+ * - inside the message, if it has `handlers` or `setup()` (`@std/log`), or `getChild()` (LogTape);
+ * - after the message otherwise, as plain data if it has `child()` (winston).
  */
 export interface LoggerLike {
-  /** What helps to find out what happened. */
+  /** Logs diagnostic detail. */
   debug(message: string, ...details: unknown[]): unknown;
-  /** What is worth knowing in normal operation. */
+  /** Logs a notable event in normal operation. */
   info(message: string, ...details: unknown[]): unknown;
-  /** What went wrong and was got over. */
+  /** Logs a recoverable problem. */
   warn(message: string, ...details: unknown[]): unknown;
-  /** What went wrong. */
+  /** Logs an error. */
   error(message: string, ...details: unknown[]): unknown;
 }
 

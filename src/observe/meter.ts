@@ -7,27 +7,27 @@ import type { Instrument, InstrumentSpec } from "./measures/instrument.ts";
 import { measuringObserver } from "./measures/measure.ts";
 import type { SpanValue } from "./tracer.ts";
 
-/** What an instrument is made with. */
+/** Options of an OpenTelemetry instrument. */
 export interface InstrumentOptions {
   /** What it measures. */
   description?: string;
   /** Such as `s` for seconds. */
   unit?: string;
-  /** What whoever collects the numbers may want to know. */
+  /** Aggregation hints for the SDK. */
   advice?: { explicitBucketBoundaries?: number[] };
 }
 
 /** The subset of an OpenTelemetry `Meter` that is used. */
 export interface MeterLike {
-  /** Makes an instrument for numbers of which the distribution counts. */
+  /** Creates a histogram. */
   createHistogram(name: string, options?: InstrumentOptions): {
     record(value: number, attributes?: Record<string, SpanValue>): void;
   };
-  /** Makes an instrument that only grows. */
+  /** Creates a monotonic counter. */
   createCounter(name: string, options?: InstrumentOptions): {
     add(value: number, attributes?: Record<string, SpanValue>): void;
   };
-  /** Makes an instrument for what goes up and down; older versions of OpenTelemetry have none. */
+  /** Creates a gauge; absent in older OpenTelemetry versions. */
   createGauge?(name: string, options?: InstrumentOptions): {
     record(value: number, attributes?: Record<string, SpanValue>): void;
   };

@@ -13,14 +13,14 @@ export type RequestLog = "requests" | "reads" | "writes" | "immediately";
 /** Which trace a request belongs to, and what stores log about it. */
 export interface RequestTrace {
   /**
-   * The trace: bytes, or hexadecimal digits.
+   * The trace ID, as bytes or a hex string.
    *
    * @default that of the span that is active, with a `tracer` of the client
    */
   readonly id?: string | Uint8Array | undefined;
   /**
-   * What stores log: that there was the request, the steps of reads, the steps of writes; and `"immediately"`, where
-   * they otherwise log only what turns out to be of interest.
+   * The categories that stores log: the request, read details, write details. `"immediately"` logs
+   * unconditionally instead of selectively.
    *
    * @default {["requests"]}
    */

@@ -19,27 +19,27 @@ export type { SpanValue } from "../async/tracing.ts";
 
 /** The subset of an OpenTelemetry `Span` that is used. Times are milliseconds since 1970. */
 export interface SpanLike {
-  /** Adds a fact to the span. */
+  /** Sets an attribute. */
   setAttribute(name: string, value: SpanValue): unknown;
-  /** Notes something that happened at this moment. */
+  /** Adds an event. */
   addEvent?(name: string, attributes?: Record<string, SpanValue>, time?: number): unknown;
-  /** Notes an error. */
+  /** Records an exception. */
   recordException?(error: Error): unknown;
-  /** Says how the work ended; 2 is an error. */
+  /** Sets the status; 2 is an error. */
   setStatus?(status: { code: number; message?: string }): unknown;
   /** Ends the span. */
   end(time?: number): void;
-  /** Whether anybody gets to see it. */
+  /** Whether the span is being recorded. */
   isRecording?(): boolean;
-  /** Which trace it belongs to: requests tell it to the stores. */
+  /** The trace context, which is propagated to stores. */
   spanContext?(): { readonly traceId: string };
 }
 
-/** What a span begins with. */
+/** Options of a new span. */
 export interface SpanStart {
-  /** OpenTelemetry's number for what it is: 0 for a step, 2 for a call. */
+  /** The OpenTelemetry span kind: 0 (internal) for a step, 2 (client) for a call. */
   kind?: number;
-  /** Facts about it. */
+  /** Initial attributes. */
   attributes?: Record<string, SpanValue>;
   /** When it began, in milliseconds since 1970. */
   startTime?: number;
@@ -50,8 +50,8 @@ export interface TracerLike {
   /** Begins a span. */
   startSpan(name: string, options?: SpanStart): SpanLike;
   /**
-   * Begins a span that others join which begin before the work is over. A tracer without it gets spans of calls
-   * only: nothing could tell it to which one of them a part belongs.
+   * Starts a span that is the parent of spans started during the callback. Without this method, calls get no
+   * child spans.
    */
   startActiveSpan?<T>(name: string, options: SpanStart, work: (span: SpanLike) => T): T;
 }

@@ -31,7 +31,7 @@ export interface PdConfigItem {
 export interface PdConfigChange {
   /** Without the path. */
   readonly name: string;
-  /** What it becomes. */
+  /** The new value. */
   readonly value?: Uint8Array | undefined;
 }
 

@@ -11,7 +11,7 @@ import type { PdStorageRevision } from "./storage_calls.ts";
 
 /** Options of {@linkcode PdConfig.load}. */
 export interface PdConfigLoadOptions extends CallOptions {
-  /** The entries that are wanted; default: all under the path. */
+  /** The entries to load; default: all under the path. */
   readonly names?: readonly string[] | undefined;
 }
 
@@ -29,7 +29,7 @@ export interface PdConfigWatchOptions {
 
 /** One atomic change of the global configuration. */
 export interface PdConfigRevision {
-  /** Larger than all before. */
+  /** The revision, which increases monotonically. */
   readonly revision: bigint;
   /** Those under the path. */
   readonly changes: readonly PdConfigChange[];
@@ -59,7 +59,7 @@ export class PdConfig {
     return this.#run("pd.config.load", options, (call) => this.#state.loadConfig(options.names, path, call));
   }
 
-  /** Changes entries under a path, all of them or none. */
+  /** Atomically changes entries under a path. */
   store(path: string, changes: readonly PdConfigChange[], options: CallOptions = {}): Promise<void> {
     return this.#run("pd.config.store", options, (call) => {
       // A misspelled "value" would delete the entry.

@@ -17,7 +17,7 @@ export interface PdHotRegion {
   readonly regionId: bigint;
   /** The store that leads it. */
   readonly storeId: bigint;
-  /** Keys and values. */
+  /** Throughput of keys and values. */
   readonly bytesPerSecond: number;
   /** Keys that were read or written. */
   readonly keysPerSecond: number;
@@ -25,11 +25,11 @@ export interface PdHotRegion {
   readonly queriesPerSecond: number;
 }
 
-/** Which stores a rule means, by their labels. */
+/** Selects stores by label for a placement rule. */
 export interface PdLabelConstraint {
   /** Name of the label, such as `"zone"`. */
   readonly key: string;
-  /** How the label is held against `values`. */
+  /** How the label is compared with `values`. */
   readonly op: "in" | "notIn" | "exists" | "notExists";
   /** Values of the label; none for the last two. */
   readonly values?: readonly string[] | undefined;
@@ -47,17 +47,17 @@ export interface PdPlacementRule {
   readonly override?: boolean | undefined;
   /** The keys that it is for. */
   readonly range: KeyRange;
-  /** What the replicas are to be. */
+  /** The Raft role of the replicas. */
   readonly role: "voter" | "leader" | "follower" | "learner";
-  /** How many there are to be. */
+  /** Number of replicas. */
   readonly count: number;
-  /** Stores that may have them; all when absent. */
+  /** Constraints on eligible stores; all are eligible if absent. */
   readonly constraints?: readonly PdLabelConstraint[] | undefined;
-  /** Labels by which the replicas are kept apart, the widest first. */
+  /** Topology labels that replicas are spread across, broadest first. */
   readonly locationLabels?: readonly string[] | undefined;
 }
 
-/** Labels that regions get by their keys. */
+/** A rule that labels regions by key range. */
 export interface PdLabelRule {
   /** Unique within the cluster. */
   readonly id: string;

@@ -22,7 +22,7 @@ export interface PdKeyspace {
   readonly stateChangedAtSeconds: number;
   /** What it was created with. */
   readonly config: ReadonlyMap<string, string>;
-  /** It has a garbage collection of its own; else it shares the one of the cluster. */
+  /** Whether it uses keyspace-level GC instead of cluster-wide GC. */
   readonly hasOwnGc: boolean;
 }
 

@@ -21,9 +21,9 @@ export interface PdMember {
   readonly clientUrls: readonly string[];
   /** The URLs at which the other members reach it. */
   readonly peerUrls: readonly string[];
-  /** It leads PD. */
+  /** Whether this member is the PD leader. */
   readonly isLeader: boolean;
-  /** Version of its program, such as `"v8.5.0"`; empty when it does not say. */
+  /** The PD version, such as `"v8.5.0"`; empty if not reported. */
   readonly version: string;
 }
 

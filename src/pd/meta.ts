@@ -39,11 +39,11 @@ export interface PdBatchScan {
   readonly containAllKeyRange?: boolean | undefined;
 }
 
-/** What PD did about split keys. */
+/** The result of a split request. */
 export interface PdSplit {
   /** Share of the keys at which regions were split, in percent. */
   readonly finishedPercentage: number;
-  /** The regions that came of it. */
+  /** IDs of the new regions. */
   readonly regionIds: readonly bigint[];
 }
 
@@ -52,20 +52,20 @@ export interface PdScatterOptions extends CallOptions {
   /** Name under which the leaders of these regions are spread. */
   readonly group?: string | undefined;
   /**
-   * How often PD tries again to move what it could not; 30 times at most.
+   * Number of times PD retries failed moves, up to 30.
    *
    * @default {5} as for splits
    */
   readonly retryLimit?: number | undefined;
   /**
-   * Moves regions also when PD's limits on what a store takes at a time are reached.
+   * Ignores PD's store limits.
    *
    * @default {false}
    */
   readonly skipStoreLimit?: boolean | undefined;
 }
 
-/** What PD did about regions that are to be moved apart. */
+/** The result of a scatter request. */
 export interface PdScatter {
   /** Share of the regions for which moves were ordered, in percent. */
   readonly finishedPercentage: number;
@@ -73,15 +73,15 @@ export interface PdScatter {
   readonly failedRegionIds: readonly bigint[];
 }
 
-/** What PD does with a region at the moment, or did last. */
+/** The current or most recent PD scheduling operator of a region. */
 export interface PdOperator {
   /** The region. */
   readonly regionId: bigint;
-  /** PD's name of what it does, such as `"scatter-region"`. */
+  /** The operator's name, such as `"scatter-region"`. */
   readonly description: string;
-  /** What it touches, such as `"region,leader"`. */
+  /** The operator's kind, such as `"region,leader"`. */
   readonly kind: string;
-  /** How far it is, or how it ended. */
+  /** The operator's status. */
   readonly status: "success" | "timeout" | "cancel" | "replace" | "running";
 }
 

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * The client of the placement driver (PD) alone, for tools that look at a cluster or change how
- * its data is laid out.
+ * A standalone Placement Driver (PD) client, for tools that inspect a cluster or manage data placement.
  *
  * @example
  * ```ts

@@ -38,14 +38,13 @@ export interface PdOptions extends PdConnectionOptions {
   /** Ends connecting when aborted; it has no effect afterwards. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * How keys are stored: what goes in and comes out of region calls are the keys that the user of
-   * this API version and keyspace knows.
+   * The key codec of the API version and keyspace. Region calls accept and return user keys.
    *
    * @default {v1Codec("raw")} region borders as they are
    */
   readonly keys?: ApiKeyCodec | undefined;
   /**
-   * Lets members of PD that do not lead answer questions about regions. They may be a little behind.
+   * Lets PD followers serve region lookups. Their results may be slightly stale.
    *
    * @default {false}
    */
@@ -57,8 +56,7 @@ export interface PdOptions extends PdConnectionOptions {
    */
   readonly allowForwarding?: boolean | undefined;
   /**
-   * How long the first caller that wants a timestamp waits for others to share its request, up to
-   * 10 ms.
+   * How long a TSO request waits to batch more callers, up to 10 ms.
    *
    * @default {0} those of the same turn of the event loop share one, and those that come while a
    * request is under way share the next
@@ -67,8 +65,8 @@ export interface PdOptions extends PdConnectionOptions {
   /** Carries the calls to PD, for example gRPC-web through a proxy: one transport, or one for each address. */
   readonly controlTransport?: ControlTransport | undefined;
   /**
-   * How servers are reached: a function that makes it of the client's options, or a transport that is there
-   * already. Only what the function made is closed with the client.
+   * A transport, or a factory that creates one from the client's options. Only a factory's transport is
+   * closed with the client.
    *
    * @default HTTP/2 of the runtime
    */

@@ -325,7 +325,7 @@ export class Pd {
     return this.#run("pd.clusterInfo", options, (call) => askClusterInfo(this.#core.link, call));
   }
 
-  /** Looks up the region that has the key; undefined while PD knows none. */
+  /** Looks up the region that contains the key; undefined while PD knows none. */
   region(key: KeyInput, options: PdRegionOptions = {}): Promise<PdRegion | undefined> {
     return this.#run("pd.region", options, (call) => {
       const members = options.members === undefined ? undefined : this.#addressesOf(options.members);
@@ -420,7 +420,7 @@ export class Pd {
     });
   }
 
-  /** Tells PD to move regions apart, so that their leaders are spread over the stores. */
+  /** Scatters regions, so that their leaders are spread across stores. */
   scatter(ids: readonly RegionId[], options: PdScatterOptions = {}): Promise<PdScatter> {
     return this.#run("pd.scatter", options, (call) => {
       const { group, retryLimit, skipStoreLimit } = options;

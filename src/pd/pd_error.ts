@@ -45,7 +45,7 @@ export class PdError extends TikvError {
   }
 }
 
-/** PD answered a plain HTTP request with a status that says that it was refused. */
+/** PD rejected an HTTP request with an error status. */
 export class PdHttpError extends TikvError {
   /** Such as 404. */
   readonly status: number;
@@ -57,7 +57,7 @@ export class PdHttpError extends TikvError {
   }
 }
 
-/** PD keeps the changes of its storage for an hour, and what was asked for is older. */
+/** The requested revision was compacted. PD keeps its storage history for an hour. */
 export class PdCompactedError extends TikvError<"server"> {
   /** The earliest revision that can still be read; undefined when PD did not say. */
   readonly oldestRevision: bigint | undefined;

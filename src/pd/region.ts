@@ -12,7 +12,7 @@ export interface PdPeer {
   readonly id: bigint;
   /** The store that has it. */
   readonly storeId: bigint;
-  /** What it does in votes; the last two while the peers of the region change. */
+  /** The Raft role; the last two occur during membership changes. */
   readonly role: "voter" | "learner" | "incoming-voter" | "demoting-voter";
   /** It votes but holds no data. */
   readonly isWitness: boolean;
@@ -26,17 +26,17 @@ export interface PdRegion {
   readonly confVer: bigint;
   /** Counts splits and merges. */
   readonly version: bigint;
-  /** The first key, as the user of the client knows it. */
+  /** The start key, decoded as a user key. */
   readonly start: Uint8Array;
-  /** The first key after the region; empty when it is the last one of the keys that are seen. */
+  /** The exclusive end key; empty for the last region visible to this client. */
   readonly end: Uint8Array;
   /** All of its peers. */
   readonly peers: readonly PdPeer[];
-  /** The peer that led when PD heard of the region last; undefined when it does not know. */
+  /** The leader last reported to PD; undefined if unknown. */
   readonly leader?: PdPeer | undefined;
-  /** Ids of the peers that PD has not heard of for long. */
+  /** IDs of peers reported as down. */
   readonly downPeers: readonly bigint[];
-  /** Ids of the peers that are behind in the log. */
+  /** IDs of peers whose Raft log is lagging. */
   readonly pendingPeers: readonly bigint[];
   /** Keys that cut the region into pieces of about the same size. */
   readonly buckets?: { readonly version: bigint; readonly keys: readonly Uint8Array[] } | undefined;
@@ -52,25 +52,25 @@ export interface PdStore {
   readonly state: "up" | "offline" | "tombstone";
   /** Where it is, such as `zone` and `host`. */
   readonly labels: ReadonlyMap<string, string>;
-  /** Version of its program, such as `"8.5.0"`. */
+  /** The TiKV version, such as `"8.5.0"`. */
   readonly version: string;
-  /** Where it serves its status over HTTP; empty when it does not say. */
+  /** The HTTP status address; empty if not reported. */
   readonly statusAddress: string;
   /** Where the other stores reach it; empty when it is `address`. */
   readonly peerAddress: string;
-  /** What it has reported of itself; only `pd.store()` asks for it, and a new store has not said anything yet. */
+  /** The latest heartbeat statistics. Returned only by `pd.store()`, and absent for a new store. */
   readonly report?: PdStoreReport | undefined;
 }
 
-/** What a store tells PD every few seconds. The counts are those of `intervalMs`. */
+/** Statistics from a store's heartbeat to PD. Counts cover `intervalMs`. */
 export interface PdStoreReport {
-  /** When it has told. */
+  /** Time of the heartbeat. */
   readonly at: Date;
-  /** The time that the counts are of; 0 when there are none yet. */
+  /** The interval that the counts cover; 0 if there are none yet. */
   readonly intervalMs: number;
   /** Size of its disk. */
   readonly capacityBytes: number;
-  /** What is free of it. */
+  /** Free disk space. */
   readonly availableBytes: number;
   /** Regions that it has a peer of. */
   readonly regions: number;
@@ -80,7 +80,7 @@ export interface PdStoreReport {
   readonly writtenBytes: number;
   /** Requests for data. */
   readonly queries: number;
-  /** It takes no more work for now. */
+  /** Whether the store reports itself as busy. */
   readonly isBusy: boolean;
   /** 1 is healthy, 100 is as slow as it gets. */
   readonly slowScore: number;

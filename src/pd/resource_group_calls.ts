@@ -28,28 +28,28 @@ import type { ServiceNodes } from "./services/service_nodes.ts";
 import type { StorageCalls } from "./storage_calls.ts";
 
 /**
- * How many request units a group may save up while it uses less than it gets; `"moderated"`: it gets
- * 10 000 a second on top; `"unlimited"`: it takes what it needs.
+ * Burst capacity in request units. `"moderated"` allows an extra 10,000 per second; `"unlimited"` has no
+ * limit.
  */
 export type PdBurst = number | "moderated" | "unlimited";
 
-/** A resource group: what all requests that name it may use together. */
+/** A resource group: a quota shared by all requests that name it. */
 export interface PdResourceGroup {
   /** Unique in the keyspace. */
   readonly name: string;
-  /** Request units that it gets each second. */
+  /** Fill rate in request units per second. */
   readonly unitsPerSecond: number;
-  /** What it may use beyond that. */
+  /** Burst capacity. */
   readonly burst: PdBurst;
   /** From 0 to 16; when a store is busy, it serves the higher ones first. */
   readonly priority: number;
-  /** Kinds of requests that are background work: stores let them wait for others. */
+  /** Request types that stores treat as low-priority background work. */
   readonly backgroundJobs: readonly string[];
-  /** What it has used so far; only when that was asked for. */
+  /** Consumption so far, if requested. */
   readonly consumption?: PdConsumption | undefined;
 }
 
-/** What the clients of a resource group have told PD of their use. */
+/** The consumption that a resource group's clients have reported to PD. */
 export interface PdConsumption {
   /** Request units of reads. */
   readonly readUnits: number;
@@ -59,7 +59,7 @@ export interface PdConsumption {
   readonly readBytes: number;
   /** Bytes that were written. */
   readonly writeBytes: number;
-  /** Processor time of stores and of those who asked them. */
+  /** CPU time of stores and their clients. */
   readonly cpuMs: number;
   /** Requests that read. */
   readonly reads: number;
@@ -67,16 +67,16 @@ export interface PdConsumption {
   readonly writes: number;
   /** Bytes that went between zones; only clients with a `zone` count them. */
   readonly otherZoneBytes: number;
-  /** All of it in units of version 2, as far as stores count for them. */
+  /** Total in version 2 units, where stores report them. */
   readonly version2Units: number;
 }
 
-/** What can be set of a resource group. */
+/** The settings of a resource group. */
 export interface PdResourceGroupSettings {
-  /** Request units that it gets each second, at least 1. */
+  /** Fill rate in request units per second, at least 1. */
   readonly unitsPerSecond: number;
   /**
-   * What it may use beyond that.
+   * Burst capacity.
    *
    * @default {unitsPerSecond} what it gets in one second
    */
@@ -88,8 +88,7 @@ export interface PdResourceGroupSettings {
    */
   readonly priority?: number | undefined;
   /**
-   * Kinds of requests that are background work, by the last part of their `requestSource`: stores let them
-   * wait for others.
+   * Request types, by the last part of `requestSource`, that stores treat as low-priority background work.
    *
    * @default {[]}
    */

@@ -19,7 +19,7 @@ import type { StorageWatch } from "./storage_watch.ts";
 /** Options of {@linkcode PdStorage.get}. */
 export interface PdStorageGetOptions extends CallOptions {
   /**
-   * Reads what was there at an earlier revision. PD keeps them for an hour; one that is gone is a
+   * Reads at an earlier revision. PD keeps revisions for an hour; a compacted one is a
    * {@linkcode PdCompactedError}.
    *
    * @default the last one
@@ -50,7 +50,8 @@ export interface PdStorageWriteOptions extends CallOptions {
 /** Options of {@linkcode PdStorage.put}. */
 export interface PdStoragePutOptions extends PdStorageWriteOptions {
   /**
-   * Removes the key when this lease ends. It has to be one of the etcd in PD: this service grants none.
+   * Deletes the key when this lease expires. The lease must come from PD's embedded etcd; this service grants
+   * none.
    *
    * @default the key stays
    */

@@ -10,21 +10,21 @@ import type { Entry } from "../types.ts";
 import { isPdText, PdCompactedError } from "./pd_error.ts";
 import type { PdCall, PdLink, PdOperationCall } from "./pd_link.ts";
 
-/** Entries of the storage of PD, all of one moment. */
+/** Entries of PD's storage at one revision. */
 export interface PdStorageEntries {
   /** In order of their keys. */
   readonly entries: readonly Entry[];
   /** There are more in the range than `limit`. */
   readonly hasMore: boolean;
-  /** The last one of the storage. Watch from here on to miss nothing. */
+  /** The current revision. Watch from it to miss no changes. */
   readonly revision: bigint;
 }
 
-/** What became of a key. */
+/** The result of a write. */
 export interface PdStorageWrite {
-  /** The one that the write has made, or the last one if there was nothing to delete. */
+  /** The revision of the write, or the current one if there was nothing to delete. */
   readonly revision: bigint;
-  /** What the key had before; only with `withPrevious`, and undefined when it had nothing. */
+  /** The previous value, if there was one and `withPrevious` is set. */
   readonly previous?: Uint8Array | undefined;
 }
 
@@ -32,15 +32,15 @@ export interface PdStorageWrite {
 export interface PdStorageChange {
   /** The key. */
   readonly key: Uint8Array;
-  /** What it has; undefined when it was deleted. */
+  /** The new value; undefined for a delete. */
   readonly value: Uint8Array | undefined;
-  /** What it had before; only with `withPrevious`, and undefined when it had nothing. */
+  /** The previous value, if there was one and `withPrevious` is set. */
   readonly previous?: Uint8Array | undefined;
 }
 
-/** All that was changed at once. */
+/** The changes of one revision. */
 export interface PdStorageRevision {
-  /** Larger than all before. */
+  /** The revision, which increases monotonically. */
   readonly revision: bigint;
   /** Those in the range that is watched. */
   readonly changes: readonly PdStorageChange[];

@@ -2,7 +2,7 @@
 
 import { type CommandName, COMMANDS, type Commands } from "../rpc/commands/table.ts";
 
-/** How a request is called in {@linkcode Kv}: the RPC's name with a small first letter. */
+/** The name of a request in {@linkcode Kv}: the RPC name with a lowercase first letter. */
 export type KvName<C extends CommandName = CommandName> = C extends "KVPessimisticRollback"
   ? "kvPessimisticRollback"
   : Uncapitalize<C>;
@@ -11,11 +11,11 @@ export type KvName<C extends CommandName = CommandName> = C extends "KVPessimist
 export type KvCommands = { readonly [C in CommandName as KvName<C>]: Commands[C] };
 
 /**
- * The requests that stores take, for plans.
+ * The store RPCs available to plans.
  *
- * Some are there for stores of old only, and fail with `unsupported` on others: `kvGC`,
- * `registerLockObserver`, `checkLockObserver`, `removeLockObserver` and `physicalScanLock`. `compact` is one
- * of TiFlash, which plans for stores leave out.
+ * `kvGC`, `registerLockObserver`, `checkLockObserver`, `removeLockObserver` and `physicalScanLock` exist only
+ * in old TiKV versions, and otherwise fail with `unsupported`. `compact` is for TiFlash, which store plans
+ * skip.
  */
 export const Kv: KvCommands = Object.freeze(
   Object.fromEntries(Object.values(COMMANDS).map((command) => [kvNameOf(command.name), command])),

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * Plans: requests that the client has no method for, sent to the regions of a range, the regions of
- * keys, or all stores, with the routing and retries of the client. Keys are those of the caller: the
- * client adds and takes off what the API version needs.
+ * Plans send RPCs that have no client method to the regions of a range, the regions of given keys, or all
+ * stores, with the client's routing and retries. The client encodes and decodes keys for the API version.
  *
  * @example The digest of a range, region by region
  * ```ts

@@ -29,11 +29,10 @@ export interface PlanStart<I, O> {
   /** Sends the request to the region of each key, with the keys that are in it. */
   toKeys(keys: Iterable<KeyInput>, bodyOf: (keys: readonly Uint8Array[]) => Partial<I>): Plan<O, O[]>;
   /**
-   * Sends the request to every store of TiKV that has not been removed, those that are being removed
-   * included: they have data too. A store that cannot be asked ends the plan with an error. Stores of
-   * TiFlash are left out.
+   * Sends the request to every TiKV store, including those being decommissioned, but not removed stores or
+   * TiFlash. An unreachable store fails the plan.
    *
-   * Keys are those of the kind of data that the client uses: that of its `mode`, or what it used first.
+   * Keys are encoded for the client's data mode: its `mode` option, or the API it used first.
    */
   toStores(): Plan<O, O[]>;
 }
@@ -46,7 +45,7 @@ export interface Plan<O, A> {
    */
   retryRegionErrors(): Plan<O, A>;
   /**
-   * How many parts are under way at a time.
+   * Sets the maximum number of concurrent requests.
    *
    * @param parts the default is `maxConcurrentParts` of the client
    */
@@ -57,8 +56,8 @@ export interface Plan<O, A> {
    */
   merge<B>(initial: B, step: (result: B, reply: O) => B): Plan<O, B>;
   /**
-   * Sends everything and resolves with the result. The first failure ends the rest; a reply that says only
-   * by a text that it failed is one. Errors about keys, such as locks, are left to `merge`.
+   * Runs the plan and resolves with its result. The first failure, including an error string in a response,
+   * cancels the rest. Key errors such as locks are left to `merge`.
    */
   run(options?: CallOptions): Promise<A>;
 }

@@ -35,19 +35,19 @@ export interface RangeTally {
   readonly bytes?: number | undefined;
 }
 
-/** A part of a range that one call of the work is for. */
+/** The subrange handled by one invocation of the callback. */
 export interface RangeTask {
   /** Its keys; an empty `end` is unbounded. */
   readonly range: KeyRange;
-  /** Regions that it has; of the tasks of one region with `byBuckets`, the last one has it. */
+  /** Number of regions covered. With `byBuckets`, a region counts towards its last task. */
   readonly regions: number;
-  /** Aborted when the work has to end: another task has failed, the time is up, or the caller has had enough. */
+  /** Aborted when another task fails, the job times out or the caller cancels it. */
   readonly signal: AbortSignal;
   /** Adds to the statistics. */
   count(done: RangeTally): void;
 }
 
-/** How far the work over a range is. */
+/** The progress of a range job. */
 export interface RangeProgress {
   /** Regions that are done. */
   readonly regions: number;
@@ -60,52 +60,52 @@ export interface RangeProgress {
   /** Time since the call. */
   readonly elapsedMs: number;
   /**
-   * Where to go on if the work ends here; undefined when nothing is left. What was done behind the first gap
-   * is done again then.
+   * Cursor for resuming; undefined when the job is complete. Tasks after the first unfinished one are
+   * repeated on resume.
    */
   readonly cursor: string | undefined;
   /** All regions, if they were counted. */
   readonly totalRegions: number | undefined;
-  /** How long the rest takes if it goes on like this, if regions were counted. */
+  /** Estimated time remaining, if regions were counted. */
   readonly remainingMs: number | undefined;
 }
 
 /** Options of {@linkcode Ranges.run}. */
 export interface RangeRunOptions extends CallOptions {
   /**
-   * Time for everything.
+   * Timeout for the whole job.
    *
    * @default {Infinity} the calls within the work have their own
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * Tasks that are under way at a time.
+   * Maximum concurrent tasks.
    *
    * @default {maxConcurrentParts} of the client
    */
   readonly concurrency?: number | undefined;
   /**
-   * Regions of one task. More of them are worth it where a task costs something by itself.
+   * Regions per task. Increase it when tasks have a high fixed cost.
    *
    * @default {1}
    */
   readonly regionsPerTask?: number | undefined;
   /**
-   * Makes several tasks of a region that TiKV keeps buckets for, one for each: the regions of some clusters have
-   * gigabytes (`coprocessor.enable-region-bucket`), buckets have about 50 MiB. Only with one region for each task.
+   * Creates one task per bucket (about 50 MiB) for large regions that have buckets
+   * (`coprocessor.enable-region-bucket`). Requires one region per task.
    *
    * @default {false}
    */
   readonly byBuckets?: boolean | undefined;
-  /** Goes on where the work over the same range has ended: {@linkcode RangeProgress.cursor}. */
+  /** Resumes a job over the same range from {@linkcode RangeProgress.cursor}. */
   readonly cursor?: string | undefined;
   /**
-   * Counts the regions first, so that the progress can say how much is left. Costs PD a request for every 256.
+   * Counts regions first, so that progress includes an estimate. Costs one PD request per 256 regions.
    *
    * @default {false}
    */
   readonly countsRegions?: boolean | undefined;
-  /** Called after each task. What it throws ends the work. */
+  /** Called after each task. An exception aborts the job. */
   readonly onProgress?: ((progress: RangeProgress) => void) | undefined;
 }
 

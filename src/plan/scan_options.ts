@@ -3,7 +3,7 @@
 import { checkBoolean, checkCallEnd, checkNames, checkNumber, namesOf } from "../options.ts";
 import type { CallOptions } from "../types.ts";
 
-/** Options of a scan; `K` is the type of the keys as they go in. */
+/** Options of a scan; `K` is the input type of keys. */
 export interface ScanOptions<K = never> extends CallOptions {
   /**
    * Entries in all.
@@ -12,27 +12,26 @@ export interface ScanOptions<K = never> extends CallOptions {
    */
   readonly limit?: number | undefined;
   /**
-   * From the end of the range to its start. The range itself is written the same way.
+   * Scans in descending key order. The range's bounds are not swapped.
    *
    * @default {false}
    */
   readonly reverse?: boolean | undefined;
   /**
-   * Begins behind this key, which need not exist: the next one in the direction of the scan is the first.
+   * Starts after this key in the scan direction. The key need not exist.
    *
    * @default {undefined} the edge of the range
    */
   readonly after?: K | undefined;
   /**
-   * Begins where a page has ended: the `cursor` that {@linkcode ScanResult.toPage} gave for the same range and
-   * direction. It may come from outside, such as from a URL: one that does not fit is a `RangeError` at once,
-   * and none leads out of the range.
+   * A pagination cursor from {@linkcode ScanResult.toPage} for the same range and direction. It may be
+   * untrusted input: an invalid cursor throws a `RangeError`, and no cursor can escape the range.
    *
    * @default {undefined} the edge of the range, as with `null`
    */
   readonly cursor?: string | null | undefined;
   /**
-   * Entries of one request, and so of one page.
+   * Entries per request, and therefore per page.
    *
    * @default {undefined} found by itself: about `scanPageBytes` a page
    */

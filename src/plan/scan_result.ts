@@ -2,7 +2,7 @@
 
 import { withCallerFrames } from "../async/caller_frames.ts";
 
-/** Some of what a scan finds, and where the next part begins. */
+/** One page of scan results, with the cursor of the next. */
 export interface ScanPage<T> {
   /** In the order of the scan; fewer than its `limit` only at the end of the range. */
   readonly items: T[];
@@ -16,17 +16,14 @@ export interface ScanPage<T> {
  */
 export type PageTiming = "ahead" | "on-demand";
 
-/**
- * What a scan finds, read when it is asked for. Nothing is sent before the first entry is awaited,
- * and each iteration reads the range anew.
- */
+/** A lazy scan. Nothing is sent until the first entry is awaited, and each iteration rescans the range. */
 export class ScanResult<T> implements AsyncIterable<T> {
   readonly #start: (timing: PageTiming) => AsyncGenerator<readonly T[], void, undefined>;
   readonly #readPage: (() => Promise<ScanPage<T>>) | undefined;
   readonly #runWhole: (<R>(work: () => Promise<R>) => Promise<R>) | undefined;
 
   /**
-   * Made by the scans themselves.
+   * Created by the scan methods.
    *
    * @param start begins one pass over the range: a page ahead of the caller, or each when it is asked for
    * @param parts `readPage` reads as many as the limit allows; `run` does the work of a call that reads
@@ -44,15 +41,12 @@ export class ScanResult<T> implements AsyncIterable<T> {
     this.#runWhole = parts.run;
   }
 
-  /**
-   * Reads entry by entry. The next page is read while the entries of one are worked on; leaving
-   * the loop cancels that.
-   */
+  /** Iterates over entries, prefetching the next page. Leaving the loop cancels the prefetch. */
   [Symbol.asyncIterator](): AsyncIterableIterator<T> {
     return new EntryIterator(this.pages());
   }
 
-  /** Reads page by page: what one request brought, never empty, at most as many as `batchSize`. */
+  /** Iterates over non-empty pages of at most `batchSize` entries, one per request. */
   pages(): AsyncGenerator<readonly T[], void, undefined> {
     return new PageIterator(this.#start("ahead"));
   }
@@ -70,8 +64,8 @@ export class ScanResult<T> implements AsyncIterable<T> {
   }
 
   /**
-   * Reads as many entries as the `limit` of the scan, and tells where the next page begins. The cursor is a
-   * text for a link or a form. It has the last key in it, which whoever gets it can read.
+   * Returns up to `limit` entries and a cursor for the next page. The cursor is a URL-safe string; anyone who
+   * has it can decode the last key.
    *
    * @example Page by page
    * ```ts
@@ -98,8 +92,8 @@ export class ScanResult<T> implements AsyncIterable<T> {
   }
 
   /**
-   * The same scan with other entries: `change` gets them page by page, and may look something up for all of a
-   * page at once. What it leaves out does not count for the limit, so a page can come out shorter.
+   * Transforms the scan page by page, which allows batched lookups. Entries that `change` drops are not
+   * replaced, so a page can be shorter than the limit.
    */
   mapPages<U>(change: (page: readonly T[]) => readonly U[] | Promise<readonly U[]>): ScanResult<U> {
     const start = this.#start;

@@ -6,31 +6,31 @@ import type { FaultEffect, FaultTarget, RegionErrorInit } from "./faults.ts";
 const GRPC_NOT_FOUND = 5;
 const GRPC_UNAVAILABLE = 14;
 
-/** Whether the command takes effect although it is answered with an error. */
+/** Whether the command takes effect despite returning an error. */
 export interface FaultExecution {
   /**
-   * A store also gives `stale_command` and `region_not_found` to what was proposed before, and that may
-   * be committed all the same. So may what fails later, inside the store.
+   * Executes the command anyway. TiKV can return `stale_command`, `region_not_found` or an internal error for
+   * a Raft proposal that still commits.
    *
    * @default {false}
    */
   readonly isExecuted?: boolean | undefined;
 }
 
-/** What a call can meet. Each function makes an effect for `cluster.faults.add()`. */
+/** Injectable faults. Each function returns an effect for `cluster.faults.add()`. */
 export const fault = {
-  /** The call arrives later. */
+  /** Delays the request. */
   delay: (ms: number): FaultEffect => ({ type: "delay", ms }),
 
-  /** The request is lost: it is neither executed nor answered. */
+  /** Drops the request before it is executed. */
   dropRequest: (): FaultEffect => ({ type: "drop-request" }),
 
-  /** The request is executed, its answer is lost. */
+  /** Executes the request but drops the response. */
   dropReply: (): FaultEffect => ({ type: "drop-reply" }),
 
   /**
-   * The command fails inside the store, where nothing is made of it: in a batch it is never answered, and
-   * alone its call ends as cancelled, without a text.
+   * An unhandled error inside the store: a batched command gets no response, and a unary call is cancelled
+   * without a message.
    */
   failInside: (options: FaultExecution = {}): FaultEffect => ({
     type: "fail-inside",
@@ -53,13 +53,13 @@ export const fault = {
     options: { readonly isExecuted?: boolean } = {},
   ): FaultEffect => ({ type: "status", code, message, isExecuted: isExecuted(options) ?? false }),
 
-  /** The answer cannot be decoded. */
+  /** The response cannot be decoded. */
   corrupt: (): FaultEffect => ({ type: "corrupt" }),
 
-  /** The answer is at least this large: unknown fields are added to it. */
+  /** The response is at least this large: unknown fields are added to it. */
   pad: (bytes: number): FaultEffect => ({ type: "pad", bytes }),
 
-  /** The answer to a command of a batch carries an id that nobody asked for. */
+  /** The response to a batched command carries an unknown request ID. */
   unknownId: (): FaultEffect => ({ type: "unknown-id" }),
 
   /** The command fails with this text in `error`, as TiKV does for what has no code. */
@@ -69,7 +69,7 @@ export const fault = {
     isExecuted: isExecuted(options),
   }),
 
-  /** PD has a timestamp service of its own, and that has no primary: for `Tso` only. It says so after a while. */
+  /** The TSO microservice has no primary, which PD reports after a delay. For `Tso` only. */
   noTsoPrimary: (): FaultEffect => ({
     type: "status",
     code: GRPC_NOT_FOUND,
@@ -77,14 +77,14 @@ export const fault = {
     isExecuted: false,
   }),
 
-  /** PD answers with an error in the header; `code` is a `pdpb.ErrorType`. */
+  /** PD returns an error in the header; `code` is a `pdpb.ErrorType`. */
   pdError: (code: number, message: string = "injected fault"): FaultEffect => ({
     type: "pd-error",
     code,
     message,
   }),
 
-  /** The store answers with this region error, whatever it is. */
+  /** The store returns this region error, whatever it is. */
   regionError: (error: RegionErrorInit, options: FaultExecution = {}): FaultEffect => ({
     type: "region-error",
     error,

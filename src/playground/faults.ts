@@ -10,10 +10,10 @@ import type { KeyInput } from "../bytes/utf8.ts";
 import { toBytes } from "../bytes/utf8.ts";
 import { checkNames, namesOf } from "../options.ts";
 
-/** A region error as a store answers it. */
+/** A region error as a store returns it. */
 export type RegionErrorInit = MessageInitShape<typeof ErrorSchema>;
 
-/** A call, or one command of a batch, as rules look at it. */
+/** A call or batched command, as matched by fault rules. */
 export interface FaultTarget {
   /** Name of the RPC, such as `RawGet` or `GetRegion`; commands in a batch have that of their unary RPC. */
   readonly method: string;
@@ -27,7 +27,7 @@ export interface FaultTarget {
   readonly keys: readonly Uint8Array[];
 }
 
-/** Which calls a rule hits; what is absent does not matter. */
+/** Selects the calls that a rule applies to. Omitted fields match anything. */
 export interface FaultMatch {
   /** One RPC, or one of several, such as `RawGet`. */
   readonly method?: string | readonly string[] | undefined;
@@ -39,11 +39,11 @@ export interface FaultMatch {
   readonly regionId?: bigint | undefined;
   /** A key that the request names, without the prefix of a keyspace. */
   readonly key?: KeyInput | undefined;
-  /** How many matching calls pass before the first hit. */
+  /** Number of matching calls to skip first. */
   readonly skip?: number | undefined;
-  /** How often the rule hits before it is spent. */
+  /** Maximum number of times the rule fires. */
   readonly times?: number | undefined;
-  /** The share of matching calls that are hit, 1 by default. */
+  /** Probability that the rule fires for a matching call; 1 by default. */
   readonly probability?: number | undefined;
 }
 
@@ -53,7 +53,7 @@ export type FaultEffect =
   | {
     readonly type: "region-error";
     readonly error: RegionErrorInit | ((target: FaultTarget) => RegionErrorInit);
-    /** The command is carried out all the same. */
+    /** Whether the command is executed anyway. */
     readonly isExecuted?: boolean | undefined;
   }
   | { readonly type: "request-error"; readonly message: string; readonly isExecuted?: boolean | undefined }
@@ -68,17 +68,17 @@ export type FaultEffect =
   | { readonly type: "pad"; readonly bytes: number }
   | { readonly type: "unknown-id" };
 
-/** A rule in force. Disposing of it ends it. */
+/** An active fault rule. Disposing of it removes it. */
 export interface FaultRule extends Disposable {
-  /** How many calls it has hit. */
+  /** Number of times the rule has fired. */
   readonly hits: number;
-  /** Whether it can still hit. */
+  /** Whether the rule can still fire. */
   readonly isActive: boolean;
-  /** Ends the rule. */
+  /** Removes the rule. */
   remove(): void;
 }
 
-/** What the rules say about one call. */
+/** The faults to inject into one call. */
 export interface FaultPlan {
   /** How much later the call arrives. */
   readonly delayMs: number;
@@ -86,7 +86,7 @@ export interface FaultPlan {
   readonly effect: FaultEffect | undefined;
 }
 
-/** The rules of a cluster. They are asked in the order in which they were added. */
+/** A cluster's fault rules, evaluated in insertion order. */
 export class Faults {
   readonly #random: Random;
   readonly #rules: Rule[] = [];
@@ -100,7 +100,7 @@ export class Faults {
     this.#random = random;
   }
 
-  /** Puts a rule in force until it is spent, removed or disposed of. */
+  /** Adds a rule, which applies until it is exhausted, removed or disposed of. */
   add(match: FaultMatch, effect: FaultEffect): FaultRule {
     checkMatch(match);
     if (typeof effect !== "object" || effect === null || typeof effect.type !== "string") {
@@ -120,8 +120,8 @@ export class Faults {
   }
 
   /**
-   * Asks the rules about a call: all delays that hit add up, then the first other effect happens.
-   * Returns undefined when nothing hits.
+   * Evaluates the rules for a call: delays are summed, then the first other effect applies. Returns undefined
+   * if no rule fires.
    */
   plan(target: () => FaultTarget): FaultPlan | undefined {
     if (this.#rules.length === 0) return undefined;

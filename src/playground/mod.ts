@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * A TiKV cluster inside the process, for tests and for trying things out: PD, stores, regions and
- * faults, speaking the real protocol in memory and on ports. Data lives in memory only.
+ * An in-process TiKV emulator for tests and experiments: PD, stores, regions and fault injection, using the
+ * real protocol in memory and on TCP ports. Data is not persisted.
  *
  * @example Start a cluster of three stores and split it
  * ```ts

@@ -27,13 +27,13 @@ export interface PlaygroundTls {
 /** Where a playground listens, besides in memory. */
 export interface PlaygroundPorts {
   /**
-   * Port of the first member of PD; further members take the ports behind it.
+   * Port of the first member of PD; further members use the following ports.
    *
    * @default {0} free ports
    */
   readonly pdPort?: number | undefined;
   /**
-   * Port of the first store; further stores take the ports behind it.
+   * Port of the first store; further stores use the following ports.
    *
    * @default {0} free ports
    */
@@ -50,22 +50,22 @@ export interface PlaygroundPorts {
   readonly tls?: PlaygroundTls | undefined;
 }
 
-/** How many processes do a part of PD's work each, as in a cluster whose PD runs in microservice mode. */
+/** Number of servers for each PD microservice. */
 export interface PlaygroundServices {
   /**
-   * Servers of timestamps; 0 leaves those to PD.
+   * TSO servers; with 0, PD serves timestamps itself.
    *
    * @default {2}
    */
   readonly tso?: number | undefined;
   /**
-   * Servers that hand out request units.
+   * Resource manager servers, which grant request units.
    *
    * @default {1}
    */
   readonly resourceManagers?: number | undefined;
   /**
-   * Servers that answer questions about regions.
+   * Router servers, which serve region lookups.
    *
    * @default {1}
    */
@@ -93,7 +93,7 @@ export interface PlaygroundOptions {
    */
   readonly pdMembers?: 1 | 3 | undefined;
   /**
-   * Gives services of PD processes of their own, see `Playground.services`.
+   * Runs PD in microservice mode; see `Playground.services`.
    *
    * @default PD does everything itself
    */
@@ -105,8 +105,8 @@ export interface PlaygroundOptions {
    */
   readonly apiVersion?: ApiVersionInput | undefined;
   /**
-   * What the cluster is used for, which decides how `split()`, `splitKeys` and other actions read keys.
-   * In V1 raw data has regions that begin at just that key, and transactions cannot read those.
+   * The data mode, which determines how `split()`, `splitKeys` and other actions encode keys. In V1, raw
+   * region boundaries are unencoded keys, which transactions cannot read.
    *
    * @default what is used first; keys that come before are taken for those of transactions, whose
    * regions raw data can live with
@@ -114,46 +114,46 @@ export interface PlaygroundOptions {
   readonly mode?: ClusterMode | undefined;
   /** Keyspaces besides `DEFAULT`; API V2 only. */
   readonly keyspaces?: readonly string[] | undefined;
-  /** Keys at which regions begin from the start, a million of them if need be; in V2 in the default keyspace. */
+  /** Initial region boundaries (a million is feasible); in V2, in the default keyspace. */
   readonly splitKeys?: readonly KeyInput[] | undefined;
   /**
-   * Puts the regions that are there from the start on all stores in turn, as PD does in time.
+   * Distributes the initial regions across stores round-robin.
    *
    * @default {false} all of them are on the same stores, as many as there are `replicas`
    */
   readonly spreadsRegions?: boolean | undefined;
-  /** Time and chance. By default those of the system. */
+  /** Clock and RNG. Defaults to the system's. */
   readonly environment?: Environment | undefined;
   /** Another clock in an otherwise default environment. */
   readonly clock?: Clock | undefined;
-  /** Makes chance repeatable in an otherwise default environment. */
+  /** Seeds the RNG in an otherwise default environment. */
   readonly seed?: number | undefined;
-  /** The network in memory to listen on; a new one by default. */
+  /** The in-memory network to listen on; a new one by default. */
   readonly network?: MemoryNetwork | undefined;
   /** Listens on real ports as well, for other processes. */
   readonly ports?: PlaygroundPorts | undefined;
-  /** Sizes beyond which stores refuse; TiKV's defaults for what is absent. */
+  /** Store size limits. Omitted ones use TiKV's defaults. */
   readonly limits?: Partial<ClusterLimits> | undefined;
   /** The id of the cluster. */
   readonly clusterId?: bigint | undefined;
   /**
-   * What becomes of a store that a request ends, see `Playground.crashes`: it stops until `startStore()`, it
-   * comes back at once as under a supervisor, or it refuses the request and goes on, which no TiKV does.
+   * What a store does when a request crashes it (see `Playground.crashes`): stay down until `startStore()`,
+   * restart immediately, or, unlike TiKV, only reject the request.
    *
    * @default {"stop"}
    */
   readonly crashAction?: CrashAction | undefined;
-  /** Is told at once when a request has ended a store; `Playground.crashes` keeps them all. */
+  /** Called when a request crashes a store. `Playground.crashes` records every crash. */
   readonly onCrash?: ((crash: StoreCrash) => void) | undefined;
   /**
-   * What a store does with a timestamp of a request that PD has not reached yet: it ends, it refuses the
-   * request, or it takes the timestamp. `storage.max-ts.action-on-invalid-update` of TiKV.
+   * What a store does with a timestamp ahead of PD: crash, reject the request or accept it. Mirrors
+   * `storage.max-ts.action-on-invalid-update`.
    *
    * @default {"panic"}
    */
   readonly maxTsAction?: MaxTsAction | undefined;
   /**
-   * How often stores tell change feeds how far they are complete, in milliseconds: `cdc.min-ts-interval` of TiKV.
+   * Interval between resolved timestamps in milliseconds. Mirrors `cdc.min-ts-interval`.
    *
    * @default {1000}
    */
@@ -168,7 +168,7 @@ export interface PlaygroundOptions {
 
 /** How a key of an action is read. */
 export interface KeyOptions {
-  /** The key is a bound as PD knows it, and not a key of a user. */
+  /** The key is an encoded region boundary rather than a user key. */
   readonly isEncoded?: boolean | undefined;
   /** In V2, the keyspace of the key; `DEFAULT` unless given. */
   readonly keyspace?: string | undefined;
@@ -178,13 +178,13 @@ export interface KeyOptions {
 export interface PlaygroundConnectOptions {
   /** Addresses of the members of PD. */
   readonly pd: readonly string[];
-  /** The way into the network in memory. */
+  /** The transport for the in-memory network. */
   readonly transport: Transport;
-  /** Time and chance of the cluster, for the client to share. */
+  /** Clock and RNG of the cluster, for the client to share. */
   readonly environment: Environment;
   /** The API version of the stores. */
   readonly apiVersion: ApiVersion;
-  /** What it was said to be used for. */
+  /** The configured data mode. */
   readonly mode: ClusterMode | undefined;
 }
 

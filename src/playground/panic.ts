@@ -14,18 +14,18 @@ export class Panic extends Error {
 /** A command that waits for itself: nobody ever gets an answer, and one thread of TiKV is gone. */
 export class Hang extends Error {}
 
-/** A store that a request has ended. */
+/** A store crash caused by a request. */
 export interface StoreCrash {
   /** The store. */
   readonly storeId: bigint;
   /** Name of the RPC that did it, such as `UnsafeDestroyRange`; commands in a batch have that of their unary RPC. */
   readonly method: string;
-  /** What TiKV writes to its log as its last words. */
+  /** The panic message that TiKV would log. */
   readonly reason: string;
 }
 
 /**
- * What becomes of a store that a request ends: it stops, it comes back at once as under a supervisor, or
- * it only refuses the request, which no TiKV does.
+ * What a store does when a request crashes it: stay down, restart immediately, or, unlike TiKV, only reject
+ * the request.
  */
 export type CrashAction = "stop" | "restart" | "refuse";

@@ -23,15 +23,15 @@ import { isTiFlash } from "./service/tiflash.ts";
 import { noteSafeTs, setLag } from "./state/replicas.ts";
 
 /**
- * A whole cluster in this process: PD and stores that speak TiKV's protocol, in memory and on
- * ports. It keeps data in memory only. Tests steer it: regions, leaders, stores, faults.
+ * An in-process emulator of PD and TiKV stores, reachable in memory and on TCP ports. Data is not persisted.
+ * Tests can control regions, leaders, stores and faults.
  */
 export class Playground implements AsyncDisposable {
   readonly #plan: PlaygroundPlan;
   readonly #cluster: Cluster;
   readonly #network: MemoryNetwork;
   readonly #nodes: Nodes;
-  /** The processes that do a part of PD's work, where the option `services` asks for them. */
+  /** The PD microservices enabled by the `services` option. */
   readonly services: ServiceControl;
   #closing: Promise<void> | undefined;
 
@@ -56,7 +56,7 @@ export class Playground implements AsyncDisposable {
     return playground;
   }
 
-  /** The network in memory, with faults of its links. */
+  /** The in-memory network, with link faults. */
   get network(): MemoryNetwork {
     return this.#network;
   }
@@ -76,14 +76,14 @@ export class Playground implements AsyncDisposable {
     return this.#plan.apiVersion;
   }
 
-  /** The rules by which calls fail. */
+  /** The fault injection rules. */
   get faults(): Faults {
     return this.#cluster.faults;
   }
 
   /**
-   * The stores that requests have ended, in this order. TiKV ends its process on some requests, such as an
-   * `UnsafeDestroyRange` without an end or a timestamp that PD has not reached, and so does a store here.
+   * Store crashes, in order. Like TiKV, a store crashes on some requests, such as an `UnsafeDestroyRange`
+   * without an end key or a timestamp ahead of PD.
    */
   get crashes(): readonly StoreCrash[] {
     return this.#cluster.crashes;
@@ -94,7 +94,7 @@ export class Playground implements AsyncDisposable {
     return this.#cluster.counts;
   }
 
-  /** What a client in this process passes to connect: the network in memory, also when there are ports. */
+  /** What a client in this process passes to connect: the in-memory network, also when there are ports. */
   connectOptions(): PlaygroundConnectOptions {
     return {
       pd: this.pdAddresses,
@@ -110,7 +110,7 @@ export class Playground implements AsyncDisposable {
     return this.#cluster.regions.all();
   }
 
-  /** The region that has the key. */
+  /** The region that contains the key. */
   regionOf(key: KeyInput, options: KeyOptions = {}): Region {
     return this.#cluster.regions.byKey(this.#bound(key, options));
   }
@@ -130,7 +130,7 @@ export class Playground implements AsyncDisposable {
     return this.#cluster.leader?.name;
   }
 
-  /** A key of a user as region bounds have it. */
+  /** Encodes a user key as a region boundary. */
   encodeKey(key: KeyInput, options: KeyOptions = {}): Uint8Array {
     return this.#bound(key, options);
   }
@@ -145,7 +145,7 @@ export class Playground implements AsyncDisposable {
     return settled(() => this.#cluster.mergeAt(this.#bound(key, options)));
   }
 
-  /** Makes another peer lead the region of a key or id: that on the given store, or the next running one. */
+  /** Transfers leadership of a region, given by key or ID, to the given store or the next running one. */
   moveLeader(region: KeyInput | bigint, storeId?: bigint, options: KeyOptions = {}): Promise<void> {
     return settled(() => this.#cluster.moveLeader(this.#regionId(region, options), storeId));
   }
@@ -165,12 +165,12 @@ export class Playground implements AsyncDisposable {
     return settled(() => this.#cluster.regions.addPeer(this.#regionId(region, {}), storeId, role));
   }
 
-  /** Takes the peer of the region on a store away. */
+  /** Removes the region's peer from a store. */
   removePeer(region: KeyInput | bigint, storeId: bigint): Promise<void> {
     return settled(() => this.#cluster.removePeer(this.#regionId(region, {}), storeId));
   }
 
-  /** Cuts a region into buckets at keys inside of it, which PD then tells of. */
+  /** Divides a region into buckets at the given keys; PD then reports them. */
   cutBuckets(region: KeyInput | bigint, keys: readonly KeyInput[], options: KeyOptions = {}): Promise<void> {
     return settled(() => {
       const id = this.#regionId(region, options);
@@ -179,7 +179,7 @@ export class Playground implements AsyncDisposable {
     });
   }
 
-  /** While frozen, PD does not hear of changes to regions, as when heartbeats are late. */
+  /** While frozen, PD does not see changes to regions, as when heartbeats are late. */
   freezePdRegions(isFrozen: boolean): void {
     this.#cluster.freezeRegions(isFrozen);
   }
@@ -205,7 +205,7 @@ export class Playground implements AsyncDisposable {
     this.#cluster.electMissingLeaders();
   }
 
-  /** Moves a running store to another address; nobody answers at the old one. */
+  /** Moves a running store to another address; nothing listens on the old one. */
   async readdressStore(id: bigint): Promise<void> {
     const store = this.#cluster.storeOf(id);
     store.address = await this.#nodes.moveStore(id);
@@ -213,8 +213,8 @@ export class Playground implements AsyncDisposable {
   }
 
   /**
-   * Adds a store. Every region gets a voter on it unless `isEmpty`. With the label `engine: "tiflash"` it is
-   * one of TiFlash: it refuses what those refuse, which is nearly everything, and regions get learners on it.
+   * Adds a store, with a voter of every region unless `isEmpty`. With the label `engine: "tiflash"` it
+   * emulates TiFlash: it holds learners and rejects most requests.
    */
   async addStore(
     options: { readonly isEmpty?: boolean; readonly labels?: Readonly<Record<string, string>> } = {},
@@ -230,7 +230,7 @@ export class Playground implements AsyncDisposable {
     return id;
   }
 
-  /** Lets PD move a store's data away: it serves and leads on until `removeStore()`. */
+  /** Starts decommissioning a store. It keeps serving and leading until `removeStore()`. */
   retireStore(id: bigint): void {
     this.#cluster.storeOf(id).nodeState = "removing";
   }
@@ -244,7 +244,7 @@ export class Playground implements AsyncDisposable {
     await this.#nodes.dropStore(id);
   }
 
-  /** Loses every connection to a store, which goes on serving. */
+  /** Drops every connection to a store, which keeps running. */
   cutStore(id: bigint): void {
     this.#nodes.store(id).cut();
   }
@@ -264,7 +264,7 @@ export class Playground implements AsyncDisposable {
     this.#cluster.mvcc.losePessimisticLocks(found);
   }
 
-  /** Lets change feeds have this trouble from now on; `{}` ends it. */
+  /** Injects change feed faults; `{}` clears them. */
   troubleFeeds(trouble: FeedTrouble): void {
     this.#cluster.feedTrouble = checkTrouble(trouble);
   }
@@ -274,20 +274,20 @@ export class Playground implements AsyncDisposable {
     this.#cluster.storeOf(id).slowScore = score;
   }
 
-  /** Sets how long reads on a store have to wait; those that said that this is too long are refused. */
+  /** Sets a store's estimated read queue time. Reads with a lower busy threshold are rejected. */
   setBusy(id: bigint, estimatedWaitMs: number): void {
     this.#cluster.storeOf(id).estimatedWaitMs = estimatedWaitMs;
   }
 
   /**
-   * Puts the replicas on a store this far behind their leaders; `Infinity` makes them stand still, and 0
-   * lets them catch up. Stale reads of what they do not have are refused, and replica reads wait.
+   * Sets a store's replication lag; `Infinity` pauses replication and 0 catches up. Stale reads of missing
+   * data are rejected, and follower reads wait.
    */
   lagStore(id: bigint, ms: number): void {
     setLag(this.#cluster, id, ms);
   }
 
-  /** Gives a store other labels, such as `{ zone: "a" }`; that of the `engine` decides what it is. */
+  /** Sets a store's labels, such as `{ zone: "a" }`. The `engine` label determines the store type. */
   labelStore(id: bigint, labels: Readonly<Record<string, string>>): void {
     this.#cluster.storeOf(id).labels = new Map(Object.entries(labels));
   }
@@ -321,22 +321,22 @@ export class Playground implements AsyncDisposable {
     this.#cluster.startMember(index);
   }
 
-  /** Loses every connection to a member of PD, which goes on serving. */
+  /** Drops every connection to a PD member, which keeps running. */
   cutPd(name: string): void {
     this.#nodes.member(this.#memberIndex(name)).cut();
   }
 
-  /** Lets PD forget the earlier revisions of its own storage, as it does after an hour. */
+  /** Compacts old revisions of PD's storage, as PD does after an hour. */
   compactPdStorage(): void {
     this.#cluster.meta.compact();
   }
 
-  /** Holds back all timestamps for this long. */
+  /** Stalls TSO responses for this long. */
   stallTso(ms: number): void {
     this.#cluster.oracle.stall(ms);
   }
 
-  /** Moves timestamps by this much; back too, which no real PD does. */
+  /** Shifts the TSO by this much. Unlike in a real PD, it can move backwards. */
   jumpTso(ms: number): void {
     this.#cluster.oracle.jump(ms);
   }

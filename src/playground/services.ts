@@ -16,11 +16,11 @@ export interface ElectionOptions {
 }
 
 /**
- * The processes that do a part of PD's work: servers of timestamps (`tso-1` …), of request units
- * (`resource-manager-1` …) and of answers about regions (`router-1` …).
+ * Controls the PD microservices: TSO (`tso-1` …), resource manager (`resource-manager-1` …) and router
+ * (`router-1` …).
  *
- * PD hands out timestamps itself while no server for them runs, so stopping the last one and starting it again
- * switches from one to the other and back.
+ * PD serves timestamps itself while no TSO server runs, so stopping and restarting the last one switches
+ * modes.
  */
 export class ServiceControl {
   readonly #cluster: Cluster;
@@ -37,12 +37,12 @@ export class ServiceControl {
     return this.#cluster.services.servers;
   }
 
-  /** The groups of keyspaces whose timestamps come from one clock. */
+  /** The TSO keyspace groups. */
   groups(): readonly KeyspaceGroup[] {
     return this.#cluster.services.groups;
   }
 
-  /** Stops a server. Another one takes over what it was the primary of, when the election is over. */
+  /** Stops a server. Its primary roles fail over after the election. */
   async stop(name: string, options: ElectionOptions = {}): Promise<void> {
     const server = this.#find(name);
     const { electionMs = 0 } = checked(options);
@@ -58,12 +58,12 @@ export class ServiceControl {
     this.#cluster.services.join(server);
   }
 
-  /** Loses every connection to a server, which goes on serving. */
+  /** Drops every connection to a server, which keeps running. */
   cut(name: string): void {
     this.#nodes.service(name).cut();
   }
 
-  /** Lets another member of a group hand out its timestamps: the named one, or the next that runs. */
+  /** Transfers a group's TSO primary to the named member, or the next running one. */
   async movePrimary(groupId: number = 0, to?: string, options: ElectionOptions = {}): Promise<void> {
     const { services } = this.#cluster;
     const { electionMs = 0 } = checked(options);
@@ -73,7 +73,7 @@ export class ServiceControl {
     await this.#elect(electionMs, () => services.movePrimary(groupId, next));
   }
 
-  /** Gives keyspaces a clock of their own, and returns the id of their new group. */
+  /** Moves keyspaces to a new keyspace group and returns its ID. */
   splitGroup(keyspaces: readonly string[]): number {
     return this.#cluster.services.split(keyspaces.map((name) => {
       const keyspace = this.#cluster.keyspaces.byName(name);
@@ -82,7 +82,7 @@ export class ServiceControl {
     }));
   }
 
-  /** Takes a group back into the first one, which hands out no timestamps until that is done. */
+  /** Merges a group into the default group, which serves no timestamps until the merge completes. */
   async mergeGroup(groupId: number, options: { readonly mergeMs?: number } = {}): Promise<void> {
     checkNames("the options of the merge", options, MERGE_NAMES);
     const { services } = this.#cluster;

@@ -29,65 +29,63 @@ export type PutEntry<K, V> =
   | { readonly key: KeyIn<K>; readonly value: ValueIn<V>; readonly ttlSeconds?: number | undefined };
 
 /**
- * What every view of raw data can do. Keys and values are bytes (strings stand for their UTF-8), or
- * what the codecs of the view make of them.
+ * The operations of a raw view. Keys and values are bytes (strings are encoded as UTF-8), or the types of the
+ * view's codecs.
  *
- * Each call is a request of its own: there is no snapshot over several calls or several regions. A
- * read sees every write that was answered before it began. All calls take `signal` and `timeoutMs`,
- * are tried again while the cluster moves regions, and fail with `timeout`, `connection`,
- * `region-unavailable` or `server-busy` when it does not serve them in time. A write that fails
- * with `undetermined` may have happened; an abort while a write is in flight ends in it too, with the
- * signal's reason as its `cause`.
+ * There is no snapshot across calls or regions. A read sees every write acknowledged before it began. All
+ * calls accept `signal` and `timeoutMs`, retry region errors, and fail with `timeout`, `connection`,
+ * `region-unavailable` or `server-busy` if they are not served in time. A write that rejects with
+ * `undetermined` may have been applied. Aborting an in-flight write is also `undetermined`, with the signal's
+ * reason as `cause`.
  *
- * A call copies its `Uint8Array` keys and values before it returns. Large batches are encoded in time slices so
- * that they do not block the event loop: do not modify the entry objects, or objects that a codec encodes, until
- * the call settles. The list itself may be modified at once.
+ * A call copies its `Uint8Array` keys and values before it returns. Large batches are encoded in time slices
+ * so that they do not block the event loop: do not modify the entry objects, or objects that a codec encodes,
+ * until the call settles. The list itself may be modified at once.
  */
 export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues> {
   /** Reads the value of a key; `undefined` if there is none. An empty value is a value. */
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
 
-  /** Tells whether a key has a value. Costs as much as reading it. */
+  /** Returns whether a key has a value. Costs as much as reading it. */
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
 
   /**
-   * Writes a value, over any that is there, whose TTL ends with it.
+   * Writes a value, replacing any existing value and its TTL.
    *
-   * When the answer is lost the same value is sent again, so it can be written twice: a value that
-   * somebody else wrote in between is then overwritten. Use {@linkcode AtomicRaw.compareAndSwap}
-   * where that matters. An entry above the limits fails with `too-large` and is not sent.
+   * If the response is lost, the write is retried and may overwrite a concurrent write. Use
+   * {@linkcode AtomicRaw.compareAndSwap} where that matters. An oversized entry fails with `too-large` before
+   * it is sent.
    */
   put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void>;
 
-  /** Removes a key, whether it is there or not. */
+  /** Deletes a key. A missing key is not an error. */
   delete(key: KeyIn<K>, options?: CallOptions): Promise<void>;
 
   /**
-   * Reads many keys: one request for each region and 512 keys, several at a time. Values that are too
-   * many for one answer are asked for in halves.
+   * Reads many keys with concurrent requests, one per region and 512 keys. A batch whose response is too
+   * large is split in half.
    *
-   * The map finds keys by their content, has them in the order of the request, and lacks those
-   * that do not exist. Small values of one answer share memory, as the entries of a page do: see
-   * {@linkcode RawView.scan}.
+   * The map compares keys by content, preserves request order and omits missing keys. Small values from one
+   * response share memory; see {@linkcode RawView.scan}.
    */
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
 
   /**
-   * Writes many entries: one request for each region and 16 KiB, several at a time. Of several
-   * entries with the same key the last one counts. Nothing is sent when one of them is refused.
+   * Writes many entries with concurrent requests, one per region and 16 KiB. For duplicate keys the last
+   * entry wins. Nothing is sent if any entry is invalid.
    *
-   * Not atomic: when it fails, some may have been written. `ttlSeconds` of an entry wins over that
-   * of the options.
+   * Not atomic: after a failure, some entries may have been written. An entry's `ttlSeconds` overrides the
+   * option.
    */
   batchPut(entries: Iterable<PutEntry<K, V>>, options?: PutOptions): Promise<void>;
 
   /**
-   * Writes the entries of a source that may be larger than memory, such as a file that is read line by line:
-   * in batches, and only as much is read as can be written. Resolves with what was written.
+   * Bulk-loads a source that may be larger than memory, in batches and with backpressure. Resolves with the
+   * totals written.
    *
-   * The batches follow each other, so of equal keys the last one counts, and when it fails, everything up to
-   * the last `onProgress` is written and some of what follows may be. `timeoutMs` is for each batch, `signal`
-   * for all; the source is ended with it.
+   * Batches are sequential, so for duplicate keys the last entry wins. After a failure, everything up to the
+   * last `onProgress` is written, and some later entries may be. `timeoutMs` applies per batch; `signal`
+   * aborts the load and closes the source.
    *
    * @example Load lines
    * ```ts
@@ -111,15 +109,15 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
     options?: LoadOptions,
   ): Promise<LoadProgress>;
 
-  /** Removes many keys, as {@linkcode RawView.batchPut} writes them. */
+  /** Deletes many keys, batched like {@linkcode RawView.batchPut}. */
   batchDelete(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<void>;
 
   /**
-   * Removes all keys of a range, region by region. Not atomic: when it fails, parts of the range
-   * may be empty. `{}` empties the whole view.
+   * Removes all keys of a range, region by region. Not atomic: when it fails, parts of the range may be
+   * empty. `{}` empties the whole view.
    *
-   * The store does this below its latches and change feeds. Never mix it with compare-and-swap on
-   * the same keys, and do not expect it in a change feed.
+   * This bypasses the store's latches and CDC: never mix it with compare-and-swap on the same keys, and do
+   * not expect it in a change feed.
    */
   deleteRange(range: RawRange<K>, options?: CallOptions): Promise<void>;
 
@@ -127,13 +125,13 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
   deletePrefix(prefix: PrefixIn<K>, options?: CallOptions): Promise<void>;
 
   /**
-   * Reads the entries of a range in the order of their keys, page by page as they are asked for.
-   * There is no limit but the one that is given. Each page is read at its own time.
+   * Scans a range in key order, fetching pages lazily. There is no default limit, and no snapshot across
+   * pages.
    *
-   * `timeoutMs` is for each page, `signal` for all. Bad arguments throw at once.
+   * `timeoutMs` applies per page, `signal` to the whole scan. Invalid arguments throw synchronously.
    *
-   * Small keys and values of one page share blocks of 8 KiB, so `bytes.buffer` has more in it than
-   * `bytes`. Copy with `slice()` what is handed to another thread by transfer.
+   * Small keys and values of a page share 8 KiB buffers, so `bytes.buffer` may be larger than `bytes`. Copy
+   * with `slice()` before transferring to another thread.
    *
    * @example Read until something is found
    * ```ts
@@ -154,7 +152,7 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
    */
   scan(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
 
-  /** Reads the keys of a range only; values do not travel. */
+  /** Scans the keys of a range without transferring values. */
   scanKeys(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
 
   /** Reads the first entries of several ranges; one list for each range, in their order. */
@@ -167,38 +165,36 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
   batchScanKeys(ranges: Iterable<RawRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]>;
 
   /**
-   * Digests a range on the stores, to compare it with another copy. Of the default column family
-   * only. In API version 2 the prefix of the keyspace is part of it, so the digest differs from
-   * that of the same entries in version 1 or in another keyspace.
+   * Computes a server-side checksum of a range in the default column family. In API version 2 it includes the
+   * keyspace prefix, so the same entries have a different checksum in version 1 or in another keyspace.
    */
   checksum(range: RawRange<K>, options?: CallOptions): Promise<RawChecksum>;
 
   /**
-   * Tells how many seconds a key has left: `Infinity` if it never expires, `undefined` if there is
-   * no such key. Fails with `unsupported` in plain API version 1: its stores keep no TTL, and end their
-   * process when they are asked for one, so this client does not ask.
+   * Returns a key's remaining TTL in seconds: `Infinity` if it never expires, `undefined` if it does not
+   * exist. In plain API version 1 the request would crash TiKV, so the client fails with `unsupported`
+   * without sending it.
    */
   ttl(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined>;
 }
 
-/** The type of a view's prefixes as they go in. */
+/** The input type of a view's prefixes. */
 export type PrefixIn<K> = Extract<RawRange<K>, { readonly prefix: unknown }>["prefix"];
 
-/** Raw data: see {@linkcode RawView} for what it can do. */
+/** The raw key-value API; see {@linkcode RawView} for its operations. */
 export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends RawView<K, V> {
   /**
-   * The same view with compare-and-swap. Its writes wait for each other on the stores, which makes
-   * them slower: whoever writes the keys that are swapped has to write through such a view.
+   * This view in atomic mode, with compare-and-swap. Its writes are serialized on the stores, which makes
+   * them slower. Every writer of a swapped key must use an atomic view.
    *
-   * A write through it whose answer was lost is not sent again, because the value may have been
-   * swapped in between; it fails with `undetermined`.
+   * A write whose response is lost is not retried, because the value may have been swapped since; it rejects
+   * with `undetermined`.
    */
   atomic(): AtomicRaw<K, V>;
 
   /**
-   * A view of the keys that begin with `prefix`, with codecs of its own. Keys go in and come out
-   * without the prefix.
+   * Returns a view of the keys under `prefix`, with its own codecs. Its keys are relative to the prefix.
    *
    * @example Typed keys and values
    * ```ts
@@ -218,15 +214,14 @@ export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unk
     codecs?: ViewCodecs<K2, V2>,
   ): Raw<K2, V2>;
 
-  /** The same view with other defaults for its calls. */
+  /** Returns this view with different call defaults. */
   with(options: ViewOptions): Raw<K, V>;
 
   /** The same view of another column family: `"default"`, `"write"` or `"lock"`, not in version 2. */
   columnFamily(name: string): Raw<K, V>;
 
   /**
-   * Asks a coprocessor plugin of the stores, one request for each region with ranges. The answers
-   * come in the order of their ranges.
+   * Calls a coprocessor plugin once per region that overlaps the ranges. Responses are in range order.
    *
    * @param plugin name of the plugin
    * @param request what to ask; `version` is a SemVer range that the plugin has to meet
@@ -238,14 +233,13 @@ export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unk
   ): Promise<CoprocessorReply[]>;
 }
 
-/** Raw data with compare-and-swap; its writes take part in it. */
+/** A raw view whose writes are atomic with respect to compare-and-swap. */
 export interface AtomicRaw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends RawView<K, V> {
   /**
-   * Writes a value if the key has the one that is expected, in one step.
+   * Atomically writes a value if the key has the expected one.
    *
-   * Never sent again when its answer is lost: the second try could find its own first one. It then
-   * fails with `undetermined`.
+   * Rejects with `undetermined` if the response is lost: a retry could observe the first attempt's write.
    *
    * @example Count without losing a step
    * ```ts
@@ -267,12 +261,12 @@ export interface AtomicRaw<K extends KeyCodec<unknown> = ByteKeys, V extends Cod
   putIfAbsent(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<SwapResult<V>>;
 
   /**
-   * Writes what a function makes of the value, which is `undefined` where there is none. When somebody else
-   * was faster, the function is called again with the value that is there then: let it do nothing else. If it
-   * returns `undefined`, the key stays as it is. Resolves with the value that the key has afterwards.
+   * Atomic read-modify-write. The callback receives the current value (`undefined` if missing) and is rerun
+   * after a concurrent write, so it must have no side effects. Returning `undefined` leaves the key
+   * unchanged. Resolves with the resulting value.
    *
-   * A lost answer is `undetermined`, and not tried again: the change may have been made. A TTL that the entry
-   * had ends; give a new one, or use a view that has one.
+   * A lost response is `undetermined` and is not retried. The existing TTL is discarded: pass a new one, or
+   * use a view that has one.
    *
    * @example Add to a list
    * ```ts
@@ -293,11 +287,12 @@ export interface AtomicRaw<K extends KeyCodec<unknown> = ByteKeys, V extends Cod
   ): Promise<ValueOut<V> | undefined>;
 
   /**
-   * Adds to a number, which begins at 0, and resolves with the sum. `by` is 1 by default, and may be negative.
-   * For views whose values are numbers, such as those of `codec.uint64`; a sum that the codec does not keep is
-   * a `RangeError`, and nothing is written.
+   * Atomically adds `by` (default 1, may be negative) to a counter that starts at 0, and resolves with the
+   * sum. Requires a numeric codec such as `codec.uint64`; a sum outside its range is a `RangeError` and is
+   * not written.
    *
-   * As {@linkcode AtomicRaw.update}, it fails with `undetermined` when the answer was lost: it may have counted.
+   * Like {@linkcode AtomicRaw.update}, it rejects with `undetermined` if the response is lost: the increment
+   * may have been applied.
    *
    * @example Count visits
    * ```ts
@@ -314,8 +309,8 @@ export interface AtomicRaw<K extends KeyCodec<unknown> = ByteKeys, V extends Cod
   increment(key: KeyIn<K>, by?: CountOf<V>, options?: PutOptions): Promise<CountOf<V>>;
 
   /**
-   * Lets an entry live for `ttlSeconds` from now on, or for those of the view, and tells whether there is one.
-   * What somebody else writes or removes meanwhile stays as it is. Costs reading and writing the value.
+   * Resets a key's TTL to `ttlSeconds` or the view's default, and returns whether the key exists. Concurrent
+   * writes and deletes are preserved. Costs a read and a write of the value.
    */
   touch(key: KeyIn<K>, ttlSeconds?: number, options?: CallOptions): Promise<boolean>;
 
@@ -332,7 +327,7 @@ export interface AtomicRaw<K extends KeyCodec<unknown> = ByteKeys, V extends Cod
   columnFamily(name: string): AtomicRaw<K, V>;
 }
 
-/** What is compared with, and what is written. */
+/** The arguments of a compare-and-swap. */
 export interface Swap<V> {
   /** The value that the key must have; `null`: the key must not exist. */
   readonly expect: ValueIn<V> | null;
@@ -342,7 +337,7 @@ export interface Swap<V> {
   readonly ttlSeconds?: number | undefined;
 }
 
-/** Whether the value was written, and what was there before. */
+/** The result of a compare-and-swap. */
 export interface SwapResult<V> {
   /** Whether the value was written. */
   readonly swapped: boolean;
@@ -350,11 +345,11 @@ export interface SwapResult<V> {
   readonly previous: ValueOut<V> | undefined;
 }
 
-/** What is asked of a coprocessor plugin. */
+/** A request to a coprocessor plugin. */
 export interface CoprocessorRequest<K extends KeyCodec<unknown> = ByteKeys> {
   /** Such as `"^1.0"`. */
   readonly version: string;
-  /** What the plugin is to look at. */
+  /** The ranges to process. */
   readonly ranges: Iterable<RawRange<K>>;
   /** The plugin's own request, the same for all regions or made for the ranges of one. */
   readonly data: Uint8Array | ((ranges: readonly CoprocessorRange[]) => Uint8Array);
@@ -368,10 +363,10 @@ export interface CoprocessorRange {
   readonly end: Uint8Array;
 }
 
-/** What a plugin answered for one region. */
+/** A plugin's response for one region. */
 export interface CoprocessorReply {
   /** The ranges that the region has, in the order in which they were given. */
   readonly ranges: readonly CoprocessorRange[];
-  /** The plugin's own answer. */
+  /** The plugin's response payload. */
   readonly data: Uint8Array;
 }

@@ -6,7 +6,7 @@ import type { PutOptions } from "./options.ts";
 
 /** What {@linkcode RawView.load} has written so far. */
 export interface LoadProgress {
-  /** Entries of the source that are written: all of them up to this one. */
+  /** Number of source entries written, with no gaps. */
   readonly entries: number;
   /** Bytes of their keys and values. */
   readonly bytes: number;
@@ -14,7 +14,7 @@ export interface LoadProgress {
 
 /** Options of {@linkcode RawView.load}. */
 export interface LoadOptions extends PutOptions {
-  /** Is told after each batch what is written. What it throws ends the load. */
+  /** Called after each batch. An exception aborts the load. */
   readonly onProgress?: ((progress: LoadProgress) => void) | undefined;
 }
 

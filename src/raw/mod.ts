@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * Raw data alone: the types of `client.raw`, for programs that use nothing else. A client is made
- * with `connect` of the main entry.
+ * The types of `client.raw`. Create a client with `connect` from the main entry point.
  *
  * @example A function over raw data
  * ```ts

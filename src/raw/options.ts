@@ -7,8 +7,8 @@ import type { CallOptions } from "../types.ts";
 /** Options of a call that writes values. */
 export interface PutOptions extends CallOptions {
   /**
-   * After how many seconds the store drops the entry. 0 and `Infinity` mean never. The stores must
-   * keep a TTL: API version `"v1ttl"` or 2, otherwise the call fails with `unsupported`.
+   * TTL in seconds; 0 and `Infinity` mean no expiry. Requires API version `"v1ttl"` or 2; otherwise the call
+   * fails with `unsupported`.
    *
    * @default that of the view, and 0 where {@linkcode Raw.with} has set none
    */
@@ -17,7 +17,7 @@ export interface PutOptions extends CallOptions {
 
 /** Options of a scan of several ranges. */
 export interface BatchScanOptions extends CallOptions {
-  /** Entries of each range. */
+  /** Maximum entries per range. */
   readonly eachLimit: number;
   /**
    * From the end of each range to its start.

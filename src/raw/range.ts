@@ -31,12 +31,9 @@ export async function deleteRange(scope: RawScope, range: KeyRange, operation: O
   }, operation);
 }
 
-/** A digest of the entries of a range. */
+/** A checksum of the entries in a range. */
 export interface RawChecksum {
-  /**
-   * The CRC-64 of every key with its value, combined by exclusive or, so that it does not depend
-   * on how the range is cut into regions.
-   */
+  /** The XOR of the CRC-64 of every key-value pair; independent of region boundaries. */
   readonly checksum: bigint;
   /** How many keys the range has. */
   readonly totalKeys: bigint;

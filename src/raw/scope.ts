@@ -11,7 +11,7 @@ import { narrowDefaults, runOperation, type Session, sessionOfBegun } from "../p
 import type { CallOptions } from "../types.ts";
 import { checkTtl } from "./options.ts";
 
-/** Options that hold for every call of a view. */
+/** Defaults for every call of a view. */
 export interface ViewOptions extends CallOptions {
   /**
    * The column family: `"default"`, `"write"` or `"lock"`, in API version 1 only.
@@ -20,14 +20,13 @@ export interface ViewOptions extends CallOptions {
    */
   readonly columnFamily?: string | undefined;
   /**
-   * After how many seconds the store drops what is written, where a call says nothing else; see
-   * {@linkcode PutOptions.ttlSeconds}.
+   * Default TTL of writes in seconds; see {@linkcode PutOptions.ttlSeconds}.
    *
    * @default {0} never
    */
   readonly ttlSeconds?: number | undefined;
   /**
-   * The resource group that pays for the calls.
+   * The resource group that requests are charged to.
    *
    * @default that of the client
    */

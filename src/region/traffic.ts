@@ -3,8 +3,8 @@
 import type { Command } from "../rpc/commands/table.ts";
 
 /**
- * Bytes of requests to regions and of their answers, before what the connection adds to them. Whether a store is in
- * another zone is only known where it and the client have one.
+ * Request and response bytes, excluding framing. Cross-zone traffic is counted only if both the client and
+ * the store have a zone.
  */
 export interface TrafficTally {
   readonly sentBytes: number;

@@ -16,15 +16,15 @@ export interface ServerStatus {
 export interface ServerCall {
   /**
    * Such as `/tikvpb.Tikv/RawGet`. That of a plain HTTP request has the method in front, as in
-   * `GET /pd/api/v1/stores?state=0`; its answer is one message, with the trailer {@linkcode HTTP_STATUS}.
+   * `GET /pd/api/v1/stores?state=0`; its response is one message, with the trailer {@linkcode HTTP_STATUS}.
    */
   readonly path: string;
   readonly metadata: Metadata;
   /** The address that was called, as the listener knows it. */
   readonly localAddress: string;
-  /** Aborted when the caller cancelled, the connection was lost, or the caller's time is up. */
+  /** Aborted when the caller cancelled, the connection was lost, or the call timed out. */
   readonly signal: AbortSignal;
-  /** What was left of the caller's time when the call arrived. */
+  /** The caller's remaining timeout when the call arrived. */
   readonly timeoutMs?: number | undefined;
   /** Sends one message; false means that the caller does not keep up (see `onDrain`). */
   send(message: Uint8Array): boolean;
@@ -32,7 +32,7 @@ export interface ServerCall {
   end(status?: ServerStatus): void;
 }
 
-/** What the service is told about a call it accepted. */
+/** A service's callbacks for an accepted call. */
 export interface ServerHandlers {
   /** One whole message. It may be a view on a larger buffer: copy what is kept. */
   onMessage(message: Uint8Array): void;
@@ -50,7 +50,7 @@ export interface Listener {
   readonly address: string;
   /** Stops listening and cuts every connection. Idempotent. */
   close(): Promise<void>;
-  /** Cuts every connection but goes on listening. */
+  /** Drops every connection but keeps listening. */
   disconnectAll(): void;
 }
 

@@ -7,7 +7,7 @@ import type { Deadline } from "../async/deadline.ts";
 /** gRPC metadata with lower-case names; a value of a name that ends in `-bin` is base64 text. */
 export type Metadata = Readonly<Record<string, string>>;
 
-/** Who is called. The transport turns it into an address that can be dialled. */
+/** The target of a call, which the transport resolves to a network address. */
 export interface Endpoint {
   /** `host:port` as the cluster advertises it; also the key under which connections are kept. */
   readonly address: string;
@@ -34,29 +34,28 @@ export interface WireStatus {
   readonly isMaybeExecuted: boolean;
   /** The TLS handshake failed: trying the same endpoint again cannot help. */
   readonly isTlsFailure?: boolean | undefined;
-  /** Nobody is there: the address refused the connection, no host has that name, or it may not be called. */
+  /** The connection was refused, the host name does not resolve, or access is not permitted. */
   readonly isAbsent?: boolean | undefined;
   readonly cause?: unknown;
   /** The connection that carried the call, when there was one. */
   readonly connection?: ConnectionId | undefined;
 }
 
-/** What the opener of a stream gets to hear, always asynchronously, `onClose` exactly once and last. */
+/** Stream callbacks, always invoked asynchronously. `onClose` is called exactly once, last. */
 export interface StreamHandlers {
   onHeaders?(headers: Metadata): void;
   /** One whole message. It may be a view on a larger buffer: copy what is kept. */
   onMessage(message: Uint8Array): void;
   /**
-   * A message begins that is larger than the limit. What is returned takes its bytes as they come, until
-   * all `size` of them were there. Without this such a message ends the call.
+   * Called when a message exceeds the size limit. The returned sink receives all `size` bytes as they arrive.
+   * Without this handler, such a message ends the call.
    */
   onLargeMessage?(size: number): (chunk: Uint8Array) => void;
-  /** After `send` returned false: there is room again. */
+  /** Called when the send buffer has drained after `send` returned false. */
   onDrain?(): void;
   /**
-   * The peer lets streams send more before it answers than when this one was opened. Bun does not
-   * count that in for a stream that the peer gave room before, which can then wait for room that
-   * the peer believes it has: who keeps a stream for long should go on with a new one.
+   * The peer raised its initial flow-control window after this stream opened. Bun does not apply that to
+   * streams that already received a window update, which can stall them, so replace long-lived streams.
    */
   onOutdated?(): void;
   onClose(status: WireStatus): void;
@@ -78,14 +77,14 @@ export interface WireStream {
 
 /** Options of a call. */
 export interface WireOptions {
-  /** Time limit and abort of the call; the limit is also sent to the peer (`grpc-timeout`). */
+  /** Timeout and cancellation of the call. The timeout is sent to the peer as `grpc-timeout`. */
   readonly deadline: Deadline;
   readonly metadata?: Metadata | undefined;
   /** The largest message taken from the peer as a whole; see {@linkcode StreamHandlers.onLargeMessage}. */
   readonly maxMessageBytes?: number | undefined;
 }
 
-/** The answer to a unary call. */
+/** The response to a unary call. */
 export interface UnaryReply {
   readonly headers: Metadata;
   readonly trailers: Metadata;
@@ -103,7 +102,7 @@ export interface HttpRequest {
   readonly body?: Uint8Array | undefined;
 }
 
-/** The answer to a plain HTTP request, whatever its status. */
+/** The response to a plain HTTP request, whatever its status. */
 export interface HttpReply {
   /** Such as 200 or 404. */
   readonly status: number;
@@ -114,15 +113,15 @@ export interface HttpReply {
 /** A way to reach the servers of a cluster. */
 export interface Transport {
   /**
-   * One message there, one back. Rejects with an `RpcError` (see `grpc_status.ts`) unless the
-   * status is 0, and with the signal's own reason when the caller aborted.
+   * Makes a unary call. Rejects with an `RpcError` (see `grpc_status.ts`) unless the status is 0, and with
+   * the signal's own reason when the caller aborted.
    */
   unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryReply>;
   /** Opens a stream at once; connecting, and failing to, is reported through the handlers. */
   stream(endpoint: Endpoint, path: string, handlers: StreamHandlers, options: WireOptions): WireStream;
   /**
-   * Sends a plain HTTP request. Any answer resolves; it rejects as `unary` does when there is none. Over a
-   * transport without it, PD cannot be asked for what only its HTTP interface has.
+   * Sends a plain HTTP request. Resolves for any status, and rejects like `unary` if there is no response.
+   * Without this method, PD's HTTP API is unavailable.
    */
   http?(endpoint: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpReply>;
   /** Connects and resolves when the endpoint can serve calls. */
@@ -135,8 +134,8 @@ export interface Transport {
   /** Ends every call and connection; resolves when nothing is left. Idempotent. */
   close(): Promise<void>;
   /**
-   * Gives the peer some time to end streams that this side has ended, before `close()` cuts them off. Over others
-   * they are cancelled, so that nothing is left of them.
+   * Whether `close()` gives the peer a grace period to finish half-closed streams. Otherwise they are
+   * cancelled.
    */
   readonly waitsForEnds?: boolean | undefined;
 }

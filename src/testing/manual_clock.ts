@@ -8,10 +8,7 @@ interface Pending {
   readonly callback: () => void;
 }
 
-/**
- * A clock that stands still until it is moved. Timers fire in order of their time, those of the
- * same time in the order in which they were made.
- */
+/** A fake clock that advances only on request. Timers fire by due time, then in creation order. */
 export class ManualClock implements Clock {
   #now: number;
   #wallOffset: number;
@@ -20,7 +17,7 @@ export class ManualClock implements Clock {
   readonly #pauses = new Set<Promise<unknown>>();
 
   /**
-   * Makes a clock that stands still.
+   * Creates the clock.
    *
    * @param startMs where both the clock and the wall clock start
    */
@@ -59,7 +56,7 @@ export class ManualClock implements Clock {
     return work.finally(() => this.#pauses.delete(work));
   }
 
-  /** How many timers wait. */
+  /** Number of pending timers. */
   get pendingTimers(): number {
     return this.#pending.length;
   }
@@ -70,8 +67,8 @@ export class ManualClock implements Clock {
   }
 
   /**
-   * Moves the clock and fires what falls due, letting promises settle after every timer. A promise that
-   * may fail meanwhile needs its handler before, as everywhere.
+   * Advances the clock and fires due timers, letting promises settle after each. Attach rejection handlers
+   * before calling it.
    */
   async advance(ms: number): Promise<void> {
     const target = this.#now + ms;
@@ -88,8 +85,8 @@ export class ManualClock implements Clock {
   }
 
   /**
-   * Moves from timer to timer until the promise settles, and returns what it settles with. Rejects
-   * when `limitMs` of this clock pass first, or when nothing is left that could move it.
+   * Fires timers until the promise settles, and returns its result. Rejects if `limitMs` of virtual time
+   * passes first, or if nothing is left that could settle it.
    */
   async run<T>(promise: Promise<T>, limitMs: number = 600_000): Promise<T> {
     let settled = false;

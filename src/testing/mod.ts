@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * Time and chance that a test controls: a clock that moves when it is told to, and random numbers
- * that depend on a seed only. Pass them to the client or the playground as their environment.
+ * A fake clock and a seeded RNG for deterministic tests. Pass them to the client or the playground as
+ * `environment`.
  *
  * @example A timer fires when the clock is moved
  * ```ts

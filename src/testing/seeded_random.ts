@@ -2,12 +2,12 @@
 
 import type { Random } from "../async/clock.ts";
 
-/** Numbers that depend on the seed only, the same in every runtime. */
+/** A seeded RNG that produces the same sequence in every runtime. */
 export class SeededRandom implements Random {
   #state: number;
 
   /**
-   * Begins the sequence of a seed.
+   * Creates a generator from a seed.
    *
    * @param seed a whole number; only its lowest 32 bits count
    */

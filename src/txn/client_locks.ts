@@ -20,19 +20,18 @@ import type { SnapshotParts } from "./snapshot/snapshot_reads.ts";
 /** Options of {@linkcode Locks.resolve}. */
 export interface ResolveLocksOptions extends CallOptions {
   /**
-   * For a read at this timestamp, which may go on before the locks are gone.
+   * Resolves for a read at this timestamp, which may proceed before the locks are removed.
    *
    * @default {undefined} for a write, which may not
    */
   readonly readTs?: Timestamp | undefined;
   /**
-   * Takes only these locks away, however large their transactions are. Without it all locks that a
-   * large transaction has in the region go.
+   * Resolves only the given locks. Otherwise all locks of a large transaction in the region are resolved.
    *
    * @default {false}
    */
   readonly onlyThese?: boolean | undefined;
-  /** What it is for, in the statistics of stores. */
+  /** The request source reported in store statistics. */
   readonly requestSource?: string | undefined;
 }
 
@@ -46,32 +45,30 @@ export interface ScanLocksOptions extends CallOptions {
   readonly maxTs?: Timestamp | undefined;
 }
 
-/** What came of {@linkcode Locks.resolve}. */
+/** The result of {@linkcode Locks.resolve}. */
 export interface ResolvedLocks {
   /**
-   * Time in milliseconds until the first of the transactions that live can be over, or is looked at
-   * again; 0 when what is left can be tried again at once.
+   * Milliseconds until the first live transaction may expire or should be rechecked; 0 to retry immediately.
    */
   readonly waitMs: number;
-  /** When the transactions began whose locks a read may look past: `resolved_locks` of its requests. */
+  /** Start timestamps of transactions whose locks a read may ignore (`resolved_locks`). */
   readonly ignored: readonly Timestamp[];
-  /** Those that it may look through, at what they wrote: `committed_locks` of its requests. */
+  /** Start timestamps of transactions whose locked values a read may see (`committed_locks`). */
   readonly readThrough: readonly Timestamp[];
 }
 
 /**
- * Locks of transactions, for tools and for libraries that read by requests of their own. The reads and
- * writes of the client do all of this by themselves.
+ * Lock inspection and resolution, for tools and libraries that send their own requests. The client's reads
+ * and writes resolve locks automatically.
  */
 export interface Locks {
-  /** Who waits for which lock at this moment, among the transactions and snapshots of this client. */
+  /** The current lock waits of this client's transactions and snapshots. */
   waiting(): readonly ResolvingLock[];
 
   /**
-   * Tells how a transaction ended. One that lives is waited for, within the time of the call. One that
-   * its primary key has nothing of is rolled back by the question, so that the answer stays true: ask
-   * about transactions that were seen, not about those that are about to write. Of one that garbage
-   * collection has passed the end is `unknown`, unless there is still a trace of its commit.
+   * Returns a transaction's outcome, waiting for a live one within the call's timeout. A transaction with no
+   * record on its primary key is rolled back to make the result final, so do not query one that has yet to
+   * write. Once GC has passed a transaction, the outcome is `unknown` unless its commit record remains.
    *
    * @example What became of a transaction
    * ```ts
@@ -93,18 +90,16 @@ export interface Locks {
   ): Promise<WriteFate>;
 
   /**
-   * Finds out what became of the transactions of locks, which stores tell of in the errors of keys, and
-   * takes the locks of those that are over away. Transactions that live are left alone: for them the
-   * result has a time to wait.
+   * Checks the transactions that own the given locks (from key errors), and resolves the locks of finished
+   * ones. For live transactions the result has a wait time.
    *
-   * Costs a round trip for each transaction, more for async commits whose owner is gone, and for
-   * writes one for each region besides.
+   * Costs one round trip per transaction, more for abandoned async commits, plus one per region for writes.
    */
   resolve(locks: Iterable<LockInfo>, options?: ResolveLocksOptions): Promise<ResolvedLocks>;
 
   /**
-   * Lists the locks in a range in the order of their keys, as stores tell of them: a key that is locked in share
-   * mode comes once, with all its locks in `sharedLockInfos`. `timeoutMs` is the time for a page of up to 1024.
+   * Lists the locks in a range in key order. A key locked in share mode appears once, with its locks in
+   * `sharedLockInfos`. `timeoutMs` applies per page of up to 1024 locks.
    *
    * @example Who holds locks here
    * ```ts

@@ -6,20 +6,19 @@ import { asBytes, nameOf } from "../bytes/utf8.ts";
 import { checkOneOf, checkText } from "../options.ts";
 import { type ContextFields, HIGH_PRIORITY, type ResourceTagger } from "../rpc/commands/context.ts";
 
-/** What requests say of themselves, of transactions and of snapshots. */
+/** Request context options of transactions and snapshots. */
 export interface ContextOptions {
   /**
-   * Which requests of a busy store come first. Those of `"high"` also leave the client before others, and
-   * though a store has as many as it may have (`maxInFlightRequests`).
+   * Scheduling priority on the store. `"high"` requests are also sent first and bypass `maxInFlightRequests`.
    *
    * @default {"normal"}
    */
   readonly priority?: "low" | "normal" | "high" | undefined;
-  /** The resource group that pays for it. */
+  /** The resource group that requests are charged to. */
   readonly resourceGroup?: string | undefined;
-  /** A tag that stores count its load under, or a function that makes one for each request. */
+  /** A tag for load accounting on stores, or a function that returns one per request. */
   readonly resourceGroupTag?: Uint8Array | ResourceTagger | undefined;
-  /** What it is for, in the statistics of stores. */
+  /** The request source reported in store statistics. */
   readonly requestSource?: string | undefined;
 }
 

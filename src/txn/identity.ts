@@ -54,10 +54,10 @@ export function elapsedMsOf({ session, beganAt }: Pick<TxnIdentity, "session" | 
   return Math.max(0, Math.ceil(session.settings.environment.clock.now() - beganAt));
 }
 
-/** Work of a transaction that goes on after the call that started it. */
+/** Work of a transaction that continues after the call that started it. */
 export interface BackgroundTask {
-  /** `commit`: of keys that others must not wait for; `clean-up`, `release`: locks are taken away. */
+  /** `commit` commits the remaining keys; `clean-up` and `release` remove locks. */
   readonly kind: "commit" | "clean-up" | "release";
-  /** Resolves when it is over, however it ended: what is left is resolved by whoever meets it. */
+  /** Resolves when the task ends, even on failure. Other transactions resolve any remaining locks. */
   readonly done: Promise<void>;
 }

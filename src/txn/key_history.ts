@@ -15,7 +15,7 @@ import { COMMANDS } from "../rpc/commands/table.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { TxnSession } from "./session.ts";
 
-/** What a transaction has done to a key. */
+/** An MVCC version of a key. */
 export interface KeyVersion {
   /**
    * - `put`: it has written `value`.
@@ -24,15 +24,15 @@ export interface KeyVersion {
    * - `rollback`: it was rolled back. Stores keep that for some transactions only.
    */
   readonly kind: "put" | "delete" | "lock" | "rollback";
-  /** When the transaction began, by which stores know it. */
+  /** The transaction's start timestamp. */
   readonly startTs: Timestamp;
-  /** From when on it shows; undefined for a `rollback`. */
+  /** The commit timestamp; undefined for a `rollback`. */
   readonly commitTs: Timestamp | undefined;
   /** What was written by a `put`. */
   readonly value: Uint8Array | undefined;
 }
 
-/** The lock of a transaction that goes on, or has left it behind. */
+/** A lock of a running or abandoned transaction. */
 export interface KeyLock {
   /**
    * - `put`, `delete`: it is about to write `value`, or to remove the key.
@@ -41,19 +41,19 @@ export interface KeyLock {
    * - `shared`: several may have locked the key to read it; this is one of them.
    */
   readonly kind: "put" | "delete" | "lock" | "pessimistic" | "shared";
-  /** When the transaction began. */
+  /** The transaction's start timestamp. */
   readonly startTs: Timestamp;
-  /** The key that decides over the transaction: see {@linkcode Locks.endOf}. */
+  /** The transaction's primary key; see {@linkcode Locks.endOf}. */
   readonly primary: Uint8Array;
   /** What a `put` is about to write. */
   readonly value: Uint8Array | undefined;
 }
 
-/** All that a store has of one key; see {@linkcode Client.keyHistory}. */
+/** The MVCC history of a key; see {@linkcode Client.keyHistory}. */
 export interface KeyHistory {
-  /** The newest first. What garbage collection has removed is not among them. */
+  /** Versions not yet removed by GC, newest first. */
   readonly versions: readonly KeyVersion[];
-  /** Who has locked the key. */
+  /** The current lock on the key. */
   readonly lock: KeyLock | undefined;
 }
 

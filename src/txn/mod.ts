@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * Transactions alone: the types of `client.transaction()`, `client.begin()` and `client.snapshot()`,
- * for programs that use nothing else. A client is made with `connect` of the main entry.
+ * The types of `client.transaction()`, `client.begin()` and `client.snapshot()`. Create a client with
+ * `connect` from the main entry point.
  *
  * @example A function over whatever reads, and one that also writes
  * ```ts

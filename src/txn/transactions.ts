@@ -25,18 +25,18 @@ import { TransactionCore } from "./transaction/core.ts";
 import { whyUnfinished } from "./transaction/unfinished.ts";
 import type { TxnSession } from "./session.ts";
 
-/** Options of a transaction that is run until it is committed. */
+/** Options of an automatically retried transaction. */
 export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
   /**
-   * How often the body is run at most.
+   * Maximum number of times the callback runs.
    *
    * @default {10} of transactions that meet all the time, this many come through one after the other
    */
   readonly maxAttempts?: number | undefined;
   /**
-   * Conflicts after which it goes on as a pessimistic transaction, which waits instead of failing: it
-   * locks the keys that others were faster with before the body runs, and reads at that moment. Until then the
-   * lock of another one is such a conflict, too, where it would be waited for with keys locked.
+   * Number of conflicts after which the transaction retries pessimistically: it locks the conflicting keys
+   * before running the callback, and reads at that timestamp. Until then, another transaction's lock also
+   * counts as a conflict if waiting for it would mean holding other locks.
    *
    * @default {3} a key that many change at once would use up the attempts; never with `mode: "optimistic"`,
    * or with the client's `localLatches`, where commits queue up as they are

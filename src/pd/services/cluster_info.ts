@@ -6,9 +6,9 @@ import type { PdCall, PdLink } from "../pd_link.ts";
 
 /** How PD's services are deployed. */
 export interface PdClusterInfo {
-  /** `"pd"`: PD does everything. `"api"`: timestamps and more come from services of their own. */
+  /** `"pd"`: PD provides all services. `"api"`: the TSO and others run as microservices. */
   readonly serviceModes: readonly ("pd" | "api" | "unknown")[];
-  /** Where the timestamp service listens, if it is one of its own. */
+  /** URLs of the TSO microservice, if any. */
   readonly tsoUrls: readonly string[];
 }
 

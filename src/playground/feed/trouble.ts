@@ -2,19 +2,19 @@
 
 import { checkNames, namesOf } from "../../options.ts";
 
-/** What goes wrong in the change feeds of stores, as it does in those of TiKV. A share is from 0 to 1. */
+/** Change feed (CDC) faults that mimic TiKV's. Fractions range from 0 to 1. */
 export interface FeedTrouble {
-  /** Initial scans take this long, and what is written meanwhile comes in between. */
+  /** Duration of initial scans; concurrent writes are interleaved. */
   readonly scanMs?: number | undefined;
-  /** The share of prewrites that are told twice, the second time without their value. */
+  /** Fraction of prewrites that are sent twice, the second time without a value. */
   readonly repeats?: number | undefined;
-  /** The share of resolved timestamps that fall back behind earlier ones. */
+  /** Fraction of resolved timestamps that regress. */
   readonly fallbacks?: number | undefined;
-  /** The share of regions that say nothing any more, without an error, at each interval. */
+  /** Fraction of regions that stall silently, per interval. */
   readonly freezes?: number | undefined;
-  /** The share of regions that fail because the store's memory for feeds is full, at each interval. */
+  /** Fraction of regions that fail because the CDC memory quota is exceeded, per interval. */
   readonly congestions?: number | undefined;
-  /** The share of registrations that are refused because too many scans wait. */
+  /** Fraction of subscriptions rejected because too many scans are queued. */
   readonly busy?: number | undefined;
 }
 

@@ -35,7 +35,7 @@ import { StoreReports } from "./store_reports.ts";
 /** How region bounds are encoded in V1: plain for raw data, memcomparable for transactions. */
 export type ClusterMode = "raw" | "txn";
 
-/** Sizes beyond which TiKV refuses. */
+/** TiKV's size limits. */
 export interface ClusterLimits {
   /** `storage.max-key-size`; the prefix of a keyspace counts. */
   readonly maxKeyBytes: number;
@@ -45,7 +45,7 @@ export interface ClusterLimits {
 
 /** How far the replicas of a store are behind their leaders. */
 export interface Lag {
-  /** Infinity: they stand still. */
+  /** Replication lag; `Infinity` means paused. */
   readonly ms: number;
   /** When it began, and what they had by then. */
   readonly sinceMs: number;
@@ -64,7 +64,7 @@ export interface StoreState {
   readonly id: bigint;
   /** `host:port` as PD advertises it. */
   address: string;
-  /** The same of what it tells over HTTP; empty where it does not. */
+  /** `host:port` of the HTTP status server; empty if there is none. */
   readonly statusAddress: string;
   /** Whether it takes connections. */
   isRunning: boolean;
@@ -78,7 +78,7 @@ export interface StoreState {
   slowScore: number;
   /** How many health feedbacks it has sent; each carries its number. */
   feedbackCount: bigint;
-  /** How long reads have to wait for their turn; those that said that this is too long are refused. */
+  /** Estimated read queue time. Reads with a lower busy threshold are rejected. */
   estimatedWaitMs: number;
   /** How far its replicas are behind their leaders; undefined: not at all. */
   lag: Lag | undefined;
@@ -136,7 +136,7 @@ export class CallCounts {
     return [...places?.values() ?? []].reduce((sum, count) => sum + count, 0);
   }
 
-  /** Begins again at 0. */
+  /** Resets the counts. */
   clear(): void {
     this.#counts.clear();
   }

@@ -11,9 +11,9 @@ export interface Keyspace {
   readonly name: string;
   /** Whether it may be used. */
   readonly state: KeyspaceState;
-  /** Second since 1970 in which it was made. */
+  /** Creation time in Unix seconds. */
   readonly createdAt: bigint;
-  /** Second since 1970 of the last change of state. */
+  /** Time of the last state change in Unix seconds. */
   readonly stateChangedAt: bigint;
   /** Settings by name. */
   readonly config: Readonly<Record<string, string>>;

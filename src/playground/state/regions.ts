@@ -8,7 +8,7 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { compareEnds, contains } from "../../bytes/key_range.ts";
 import { SortedMap, type SortedRange } from "../sorted_map.ts";
 
-/** What a replica may do. */
+/** The Raft role of a replica. */
 export type PeerRole = "voter" | "learner";
 
 /** One replica of a region. */
@@ -27,7 +27,7 @@ export interface Region {
   readonly id: bigint;
   /** The first key, encoded as PD has it. */
   readonly start: Uint8Array;
-  /** The key behind the last, encoded as PD has it; empty for none. */
+  /** The exclusive end key, encoded as in PD; empty if unbounded. */
   readonly end: Uint8Array;
   /** Changes with the set of peers. */
   readonly confVer: bigint;

@@ -8,10 +8,10 @@ import { Writer } from "../../bytes/writer.ts";
 import type { MetaStorage } from "./meta_storage.ts";
 import { Oracle } from "./oracle.ts";
 
-/** What a process does for PD: timestamps, request units, or answers about regions. */
+/** A PD microservice: TSO, resource manager or router. */
 export type ServiceKind = "tso" | "resource_manager" | "router";
 
-/** A process that does a part of PD's work. */
+/** A PD microservice server. */
 export interface ServiceServer {
   /** Which part. */
   readonly kind: ServiceKind;
@@ -27,17 +27,17 @@ export interface ServiceServer {
   isRunning: boolean;
 }
 
-/** Keyspaces whose timestamps come from one clock. */
+/** Keyspaces that share a TSO. */
 export interface KeyspaceGroup {
-  /** 0 is the one of all keyspaces that are in no other. */
+  /** Group 0 is the default for unassigned keyspaces. */
   readonly id: number;
   /** Ids of the keyspaces that were given to it. */
   readonly keyspaces: ReadonlySet<number>;
-  /** Names of the servers that can hand its timestamps out. */
+  /** Names of the group's TSO servers. */
   readonly members: readonly string[];
-  /** The one that does; undefined during an election. */
+  /** The TSO primary; undefined during an election. */
   readonly primary: string | undefined;
-  /** It takes others in, and hands nothing out until that is done. */
+  /** Whether a merge is in progress, during which no timestamps are served. */
   readonly isMerging: boolean;
 }
 

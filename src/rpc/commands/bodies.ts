@@ -28,7 +28,7 @@ export interface KvPairReply {
   commitTs: bigint;
 }
 
-/** What every reply of a region can carry instead of its answer. */
+/** What every reply of a region can carry instead of its response. */
 export interface RegionReply {
   regionError: RegionError | undefined;
 }

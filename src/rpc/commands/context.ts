@@ -40,7 +40,7 @@ export interface RegionContext {
   readonly clusterId?: bigint | undefined;
 }
 
-/** A request that is about to be sent, as whoever tags it sees it. */
+/** An outgoing request, as passed to a tagger. */
 export interface TaggedRequest {
   /** Name of the RPC, such as `"KvGet"`. */
   readonly method: string;
@@ -48,7 +48,7 @@ export interface TaggedRequest {
   readonly request: unknown;
 }
 
-/** Makes the tag that a store counts a request under. */
+/** Returns the resource group tag of a request. */
 export type ResourceTagger = (request: TaggedRequest) => Uint8Array | undefined;
 
 /** The number of `kvrpcpb.CommandPri.High`. */

@@ -20,17 +20,17 @@ export interface Command<I, O> {
   readonly hasContext: boolean;
   /** Whose keys it carries: raw data and transactions have regions of their own. */
   readonly keys?: "raw" | "txn" | "any" | undefined;
-  /** It changes something, so a lost answer leaves open whether it did. */
+  /** Whether it modifies data, so that a lost response leaves the outcome undetermined. */
   readonly isWrite: boolean;
-  /** After a lost answer, sending it again ends in the same state with the same answer. */
+  /** Whether a retry yields the same state and response. */
   readonly isIdempotent: boolean;
-  /** It walks a whole region, so that it has more time. */
+  /** Whether it processes a whole region and therefore has a longer timeout. */
   readonly isLong?: boolean | undefined;
   /** A read that any replica may answer from its own data. */
   readonly mayReadReplica?: boolean | undefined;
   /** Why stores of TiKV refuse it, where all of them do. */
   readonly gone?: string | undefined;
-  /** The first TiKV that knows it; absent where all of them do that this client is for. */
+  /** The minimum TiKV version; absent if all supported versions have it. */
   readonly since?: string | undefined;
   /** The message without its context (field 1), which is put in front when it is sent. */
   encode(body: I): Uint8Array;
@@ -165,7 +165,7 @@ export type CommandName = keyof CommandTypes;
 /** Body of a request, without its context. */
 export type BodyOf<C extends CommandName> = CommandTypes[C]["body"];
 
-/** The answer to a request. */
+/** The response to a request. */
 export type ReplyOf<C extends CommandName> = CommandTypes[C]["reply"];
 
 /** All requests by name. */

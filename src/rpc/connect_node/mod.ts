@@ -31,17 +31,16 @@ export type { Http2TransportOptions } from "../http2/transport.ts";
 export type { Transport } from "../transport.ts";
 
 /**
- * Makes a transport over the sessions of `@connectrpc/connect-node`.
+ * Creates a transport that uses the sessions of `@connectrpc/connect-node`.
  *
- * Certificates, addresses, time limits, errors and what is known of a write whose answer was lost are the same
- * as without it. What is different:
+ * TLS, addresses, timeouts, errors and undetermined writes behave as with the default transport, except:
  *
- * - **Runtimes**: Node and Bun. In Deno, where a connection that breaks while it is made could end the program,
- *   it rejects with `unsupported`.
- * - **On the wire**: each connection begins with a health check that is given up at once, because the session
- *   manager shows its session by a stream only.
- * - **Time**: pings follow the clock of the system, also where `environment` has another one.
- * - **End of the program**: in Bun, a client without calls does not keep the process alive.
+ * - **Runtimes**: Node and Bun only. In Deno a failure while connecting could crash the process, so it
+ *   rejects with `unsupported`.
+ * - **On the wire**: each connection starts with a health check that is cancelled immediately, because the
+ *   session manager exposes its session only through a stream.
+ * - **Time**: pings use the system clock, regardless of `environment`.
+ * - **Process exit**: in Bun, an idle client does not keep the process alive.
  *
  * It rejects with `unsupported` as well when `@connectrpc/connect-node` is not installed.
  *

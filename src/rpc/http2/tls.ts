@@ -18,7 +18,7 @@ export interface TlsMaterial {
   readonly key?: string | Uint8Array | undefined;
   /** Name that every server's certificate must carry, instead of the host that is dialled. */
   readonly serverName?: string | undefined;
-  /** Takes any certificate. Only for a look at a broken set-up. */
+  /** Disables certificate verification. For debugging only. */
   readonly dangerouslyDisableVerification?: boolean | undefined;
 }
 

@@ -40,7 +40,7 @@ export type ResolveEndpoint = (
   about: { readonly kind: Endpoint["kind"] },
 ) => DialTarget | Promise<DialTarget>;
 
-/** Hears that an address is dialled; what it returns hears when the connection can be used, or why there is none. */
+/** Called when a connection attempt starts. The returned callback receives its outcome. */
 export type DialWatcher = (address: string) => (failure: Error | undefined) => void;
 
 /** Options of {@linkcode createHttp2Transport}. */
@@ -54,8 +54,9 @@ export interface Http2TransportOptions {
   /** From the start of a dial to the peer's SETTINGS. As the dial timeout of client-go.
    * @default {5000} */
   readonly connectTimeoutMs?: number | undefined;
-  /** Silence, while calls are open or before a call on an idle connection, after which the peer is
-   * asked for a sign of life. TiKV and PD allow pings this often.
+  /**
+   * Silence, while calls are open or before a call on an idle connection, after which the peer is pinged.
+   * TiKV and PD allow pings this often.
    * @default {10000} */
   readonly pingIntervalMs?: number | undefined;
   /** @default {3000} */
@@ -79,7 +80,7 @@ export interface Http2TransportOptions {
   readonly watchDial?: DialWatcher | undefined;
 }
 
-/** Makes the transport of a client, which says with these options what it was told. */
+/** A factory that creates a client's transport from its options. */
 export type TransportMaker = (options: Http2TransportOptions) => Transport | Promise<Transport>;
 
 /** What is open at the moment. */

@@ -32,15 +32,15 @@ export interface MemoryLink {
 
 /** Options of a {@linkcode MemoryNetwork}. */
 export interface MemoryNetworkOptions {
-  /** How long the next message on a link travels; asked for each message. 0 is a microtask. */
+  /** Returns the latency of each message on a link. 0 delivers it in a microtask. */
   readonly latencyMs?: ((link: MemoryLink) => number) | undefined;
-  /** Hands on copies, so that writing to a message after it was sent shows. Costs time. */
+  /** Copies messages on delivery, to expose mutation after sending. Slower. */
   readonly copiesMessages?: boolean | undefined;
   /** Undelivered messages of a stream at which `send` returns false; unlimited by default. */
   readonly windowMessages?: number | undefined;
 }
 
-/** What an address does with calls: serve them, refuse them, or take them and say nothing. */
+/** Whether an address serves calls, refuses them, or accepts them without responding. */
 export type LinkState = "up" | "refusing" | "silent";
 
 interface Site {
@@ -87,12 +87,12 @@ export class MemoryNetwork {
     };
   }
 
-  /** A client's way into this network. */
+  /** Creates a client transport for this network. */
   transport(): Transport {
     return new MemoryTransport(this.#environment, (address) => this.#site(address), this.#options);
   }
 
-  /** Loses every connection to an address, as a crash or a pulled cable does. New ones work. */
+  /** Drops every connection to an address, as a crash or a pulled cable does. New ones work. */
   cut(address: string): void {
     for (const call of [...this.#site(address).calls]) call.cut("the connection was lost");
   }

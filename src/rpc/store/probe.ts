@@ -10,7 +10,7 @@ import { Deadline } from "../../async/deadline.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Transport } from "../transport.ts";
 
-/** Whether a server answers; `unknown` when it does, but not to the question. */
+/** The result of a health check; `unknown` if the server responds but does not report its health. */
 export type Liveness = "reachable" | "unreachable" | "unknown";
 
 /** What is probed. */

@@ -3,9 +3,9 @@
 import { TikvError } from "../../errors.ts";
 import { EntryStates } from "./entry_states.ts";
 
-/** A place to which a buffer can go back. Good for the buffer that made it, until that is past it. */
+/** A position that a write buffer can roll back to. Valid for that buffer until it rolls back past it. */
 export interface BufferCheckpoint {
-  /** Where in the log it is. */
+  /** Position in the undo log. */
   readonly position: number;
 }
 

@@ -19,13 +19,13 @@ export interface CommitWait {
   readonly timeoutMs: number;
 }
 
-/** How long a commit waited until the cluster was far enough. */
+/** How long a commit waited for the TSO to pass its commit-wait timestamp. */
 export interface CommitLag {
   /** The first timestamp that was too early. */
   readonly firstTs: Timestamp;
-  /** Timestamps that were asked for after that one. */
+  /** Number of further timestamps requested. */
   readonly retries: number;
-  /** Time that was waited, in milliseconds. */
+  /** Wait time in milliseconds. */
   readonly waitedMs: number;
 }
 

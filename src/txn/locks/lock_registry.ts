@@ -5,13 +5,13 @@ import type { Timestamp } from "../../types.ts";
 
 /** A transaction that waits for another one's lock. */
 export interface ResolvingLock {
-  /** When the caller reads, or began. */
+  /** The waiter's read or start timestamp. */
   readonly callerTs: Timestamp;
-  /** When the transaction began that has the lock. */
+  /** Start timestamp of the lock holder. */
   readonly lockTs: Timestamp;
   /** The locked key. */
   readonly key: Uint8Array;
-  /** The key that decides over the transaction. */
+  /** The transaction's primary key. */
   readonly primary: Uint8Array;
 }
 

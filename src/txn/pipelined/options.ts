@@ -6,26 +6,26 @@ import { nameOf } from "../../bytes/utf8.ts";
 /** How a pipelined transaction writes. */
 export interface PipelinedOptions {
   /**
-   * Bytes of memory that writes take before they are sent. There may be twice as many: those that are on
-   * their way, and those that come after them.
+   * Buffer size in bytes that triggers a flush. Memory use can be twice this: one buffer in flight, one
+   * filling.
    *
    * @default {8388608} 8 MiB; client-go has 16, and a runtime that takes less beside them
    */
   readonly flushBytes?: number | undefined;
   /**
-   * Requests that are on their way at a time.
+   * Maximum concurrent flush requests.
    *
    * @default `maxConcurrentParts` of the client
    */
   readonly flushConcurrency?: number | undefined;
   /**
-   * Regions whose locks are turned into writes at a time, once it is committed, or taken away.
+   * Maximum regions whose locks are resolved concurrently after commit or rollback.
    *
    * @default {8} as in client-go
    */
   readonly resolveConcurrency?: number | undefined;
   /**
-   * The part of the time in which it writes nothing, to leave room for others: from 0 to less than 1.
+   * Fraction of time spent paused to throttle writes, from 0 to less than 1.
    *
    * @default {0}
    */

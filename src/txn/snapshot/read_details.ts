@@ -9,93 +9,92 @@ import { noTraffic, type TrafficTally } from "../../region/traffic.ts";
 import type { DetailedReply } from "../../rpc/commands/bodies.ts";
 import { execDetailsOf } from "../../rpc/commands/exec_details.ts";
 
-/** How often one kind of request was sent, and how long that took in all. */
+/** Count and total latency of one request type. */
 export interface RequestTally {
-  /** Attempts, those included that had to be made again, elsewhere or later. */
+  /** Attempts, including retries. */
   readonly count: number;
-  /** Time from sending to the answer, with the waits in between. */
+  /** Total latency, including waits between attempts. */
   readonly totalMs: number;
 }
 
-/** What stores looked at. */
+/** Server-side scan statistics. */
 export interface ScanTally {
   /** Versions that were found and returned. */
   readonly processedVersions: bigint;
-  /** Bytes of these. */
+  /** Bytes of the returned versions. */
   readonly processedBytes: bigint;
-  /** Versions that were looked at. */
+  /** MVCC versions examined. */
   readonly totalVersions: bigint;
   /** Blocks that were read from disk. */
   readonly blockReads: bigint;
-  /** Bytes of these. */
+  /** Bytes of the returned versions. */
   readonly blockReadBytes: bigint;
-  /** Blocks that were in the cache of the store. */
+  /** Block cache hits. */
   readonly blockCacheHits: bigint;
-  /** Keys of the storage engine that were passed over. */
+  /** Storage engine keys skipped. */
   readonly skippedKeys: bigint;
-  /** Those of them that had been deleted, and are not collected yet. */
+  /** Tombstones skipped. */
   readonly skippedDeletes: bigint;
 }
 
-/** What stores spent. */
+/** Server-side timings. */
 export interface TimeTally {
   /** Waiting for a thread. */
   readonly waitMs: number;
   /** Working. */
   readonly processMs: number;
-  /** Of that, reading. */
+  /** Processing time spent reading. */
   readonly kvReadMs: number;
-  /** Having given its thread to others in between. */
+  /** Time suspended after yielding the thread. */
   readonly suspendMs: number;
-  /** Getting a view of the data; until then a replica may have to ask its leader. */
+  /** Time to acquire an engine snapshot, including any ReadIndex request. */
   readonly snapshotMs: number;
   /** Reading blocks from disk. */
   readonly blockReadMs: number;
-  /** From the arrival of a request to its answer. */
+  /** From the arrival of a request to its response. */
   readonly rpcMs: number;
 }
 
-/** What the thread pools of stores did with the reads; not all stores tell. */
+/** Read pool statistics; not all stores report them. */
 export interface PoolTally {
-  /** How often a read was worked on; more than once when it gave its thread up in between. */
+  /** Number of times read tasks were polled; a task that yields is polled again. */
   readonly polls: number;
-  /** From the arrival in a pool to the end. */
+  /** Time from entering the pool to completion. */
   readonly wallMs: number;
-  /** Of that, in the queue. */
+  /** The part of `wallMs` spent queued. */
   readonly queueMs: number;
-  /** The longest that one of them was in the queue. */
+  /** The longest queue time. */
   readonly maxQueueMs: number;
   /** Computing. */
   readonly cpuMs: number;
 }
 
-/** Who answered the reads that other replicas than the leader may answer. */
+/** Which replicas served follower and stale reads. */
 export interface ReplicaTally {
-  /** Requests that leaders answered. */
+  /** Requests that leaders served. */
   readonly leaders: number;
-  /** Requests that other replicas answered. */
+  /** Requests that other replicas served. */
   readonly followers: number;
-  /** Stale reads that the first replica answered. */
+  /** Stale reads that the first replica served. */
   readonly staleHits: number;
-  /** Stale reads for which others had to be asked, mostly because the first one was behind. */
+  /** Stale reads retried elsewhere, usually because the first replica lagged. */
   readonly staleMisses: number;
 }
 
-/** What requests cost their resource group; only clients with `resourceControl` keep account of it. */
+/** Request units (RU) consumed; tracked only with `resourceControl`. */
 export interface UnitTally {
   /** Request units of reading. */
   readonly read: number;
   /** Request units of writing. */
   readonly write: number;
-  /** All of it in units of version 2, by which nobody is held back; 0 where stores do not count for them. */
+  /** Total in version 2 units, which do not throttle; 0 if stores do not report them. */
   readonly version2: number;
-  /** Time that requests waited because the group had none left. */
+  /** Time spent throttled. */
   readonly waitMs: number;
 }
 
 /**
- * Collects what reads cost. Given to a snapshot it counts all of that snapshot's reads; it may be
- * given to several.
+ * Collects execution statistics of reads. One instance may be shared by several snapshots.
  *
  * @example
  * ```ts
@@ -132,57 +131,57 @@ export class ReadDetails {
     return this.#requests;
   }
 
-  /** Waits between attempts by their reason. */
+  /** Backoffs by reason. */
   get waits(): ReadonlyMap<string, RetryCause> {
     return this.#waits;
   }
 
-  /** Keys that were read before, at the same timestamp. */
+  /** Keys served from the snapshot cache. */
   get cacheHits(): number {
     return this.#cacheHits;
   }
 
-  /** Locks that were met. */
+  /** Locks encountered. */
   get locks(): number {
     return this.#locks;
   }
 
-  /** Time that it took to find out what became of their transactions. */
+  /** Time spent resolving locks. */
   get lockMs(): number {
     return this.#lockMs;
   }
 
-  /** What stores looked at; scans do not tell. */
+  /** Server-side scan statistics; not reported for range scans. */
   get scan(): ScanTally {
     return this.#scan;
   }
 
-  /** What stores spent; scans do not tell. */
+  /** Server-side timings; not reported for range scans. */
   get time(): TimeTally {
     return this.#time;
   }
 
-  /** What the thread pools of stores did; scans do not tell. */
+  /** Read pool statistics; not reported for range scans. */
   get pool(): PoolTally {
     return this.#pool;
   }
 
-  /** Who answered reads with `replicaRead`, `busyThresholdMs` or a time of the past. */
+  /** Which replicas served stale reads and reads with `replicaRead` or `busyThresholdMs`. */
   get replicas(): ReplicaTally {
     return this.#replicas;
   }
 
-  /** What they cost their resource group. */
+  /** Request units consumed. */
   get units(): UnitTally {
     return this.#units;
   }
 
-  /** Bytes that went to stores and came back. */
+  /** Bytes sent to and received from stores. */
   get traffic(): TrafficTally {
     return this.#traffic;
   }
 
-  /** Adds what another one has collected. */
+  /** Adds the statistics of another instance. */
   merge(other: ReadDetails): void {
     for (const [name, { count, totalMs }] of other.#requests) this.#addRequest(name, count, totalMs);
     for (const wait of other.#waits.values()) this.#addWait(wait);
@@ -197,7 +196,7 @@ export class ReadDetails {
     this.#traffic = sumOf(this.#traffic, other.#traffic);
   }
 
-  /** What `JSON.stringify()` shows: all of it, with 64-bit numbers as text. */
+  /** Serializes all statistics, with 64-bit integers as strings. */
   toJSON(): Record<string, unknown> {
     const { requests, waits, cacheHits, locks, lockMs, scan, time, pool, replicas, units, traffic } = this;
     return jsonFieldsOf({

@@ -5,39 +5,38 @@ import { checkLabels, checkNumber } from "../../options.ts";
 import type { ReadRoute } from "../../region/replica/selector.ts";
 
 /**
- * Which replicas of a region answer reads. All show the same data.
+ * Which replicas serve reads. All return the same data.
  *
  * - `"leader"`: the leader.
- * - `"follower"`: any but the leader, which answers in need.
- * - `"mixed"`: all alike.
+ * - `"follower"`: any other replica, falling back to the leader.
+ * - `"mixed"`: any replica.
  * - `"prefer-leader"`: the leader, unless its store is slow.
- * - `"learner"`: replicas that do not vote, if there are any.
- * - `"closest"`: those whose stores have all the `labels` of the client, the leader first if it is
- *   among them.
+ * - `"learner"`: non-voting replicas, if any.
+ * - `"closest"`: replicas whose stores match all the client's `labels`, the leader first.
  */
 export type ReplicaRead = "leader" | "follower" | "mixed" | "prefer-leader" | "learner" | "closest";
 
-/** Options of reads that other replicas than the leader may answer. */
+/** Follower read options. */
 export interface ReplicaReadOptions {
   /**
-   * Which replicas are asked first; the others are asked when those cannot answer. One that is not the
-   * leader first asks the leader how far it has to be, which takes them a round trip. A function picks
-   * for each request by how many keys it has, those of a scan at most.
+   * The preferred replicas; the others are fallbacks. A follower first sends a ReadIndex request to the
+   * leader, which costs a round trip. A function chooses per request from its key count (for a scan, the
+   * maximum).
    *
    * @default {"leader"} with a timestamp of the past `"closest"` or, without labels, `"mixed"`
    */
   readonly replicaRead?: ReplicaRead | ((keys: number) => ReplicaRead) | undefined;
   /**
-   * Labels of the stores that are asked first, of those that suit `replicaRead`; all have to match.
+   * Among the replicas allowed by `replicaRead`, prefers stores that have all these labels.
    *
    * @default with `"closest"` the `labels` of the client
    */
   readonly matchLabels?: Readonly<Record<string, string>> | undefined;
-  /** Ids of the stores that are asked first, of those that suit `replicaRead`. */
+  /** Among the replicas allowed by `replicaRead`, prefers these store IDs. */
   readonly matchStores?: readonly bigint[] | undefined;
   /**
-   * The longest that a read should have to wait for its turn in a store. One that is busier refuses,
-   * and a replica that is not is asked; when all are, the read waits.
+   * Maximum queue time on a store. A busier store rejects the read and another replica is tried; if all are
+   * busy, the read waits.
    *
    * @default {0} however long it takes
    */

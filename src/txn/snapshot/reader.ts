@@ -21,35 +21,34 @@ import type { CallOptions, Entry } from "../../types.ts";
 export type ReadScanOptions<K = never> = ScanOptions<K>;
 
 /**
- * Reads of one moment: every call sees what was committed at the same timestamp, and nothing else.
- * Snapshots are readers, and so are transactions, which see their own writes as well.
+ * Reads at one timestamp. Implemented by snapshots and by transactions, which also see their own writes.
  *
- * All calls take `signal` and `timeoutMs`. Locks of transactions that are being committed are waited
- * for, or got out of the way when their time is up.
+ * All calls accept `signal` and `timeoutMs`. Reads wait for the locks of committing transactions, and resolve
+ * locks whose TTL has expired.
  */
 export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues> {
   /** Reads the value of a key; `undefined` if there is none. */
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
 
-  /** Tells whether a key has a value. Costs as much as reading it. */
+  /** Returns whether a key has a value. Costs as much as reading it. */
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
 
   /**
-   * Reads many keys: one request for each region, several at a time. The map finds keys by their
-   * content, has them in the order of the request, and lacks those that do not exist.
+   * Reads many keys with concurrent requests, one per region. The map compares keys by content, preserves
+   * request order and omits missing keys.
    */
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
 
   /**
-   * Reads the entries of a range in the order of their keys, page by page as they are asked for.
-   * `timeoutMs` is for each page, `signal` for all.
+   * Scans a range in key order, fetching pages lazily. `timeoutMs` applies per page, `signal` to the whole
+   * scan.
    */
   scan(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
 
-  /** Reads the keys of a range only; values do not travel. */
+  /** Scans the keys of a range without transferring values. */
   scanKeys(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
 
-  /** A view of the keys that begin with `prefix`, with codecs of its own, of the same moment. */
+  /** Returns a view of the keys under `prefix`, with its own codecs and the same read timestamp. */
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,

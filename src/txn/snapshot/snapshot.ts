@@ -40,31 +40,30 @@ import {
 } from "./snapshot_options.ts";
 import { type SnapshotParts, SnapshotReads } from "./snapshot_reads.ts";
 
-/** A value and since when it is there. */
+/** A value with its commit timestamp. */
 export interface VersionedValue<V = Uint8Array> {
   /** The value. */
   readonly value: V;
-  /** When the transaction was committed that wrote it. */
+  /** The commit timestamp of this version. */
   readonly commitTs: Timestamp;
 }
 
 /**
- * The data at one moment. It does not change while it is read, costs nothing to keep, and needs no
- * end; reads of a moment that garbage collection has passed fail with `snapshot-too-old`.
+ * A consistent, read-only MVCC snapshot. It holds no server resources and need not be closed. Reads fail with
+ * `snapshot-too-old` once the GC safe point passes its timestamp.
  *
- * It remembers what `get` and `batchGet` have read, and what it has found out about transactions
- * whose locks were in its way.
+ * It caches the results of `get` and `batchGet`, and the status of transactions whose locks it encountered.
  */
 export interface Snapshot<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends Reader<K, V> {
-  /** The moment; all bits are set for `"latest"`. */
+  /** The read timestamp; all bits are set for `"latest"`. */
   readonly ts: Timestamp;
 
   /**
-   * Reads a value with the timestamp of its commit; `undefined` if there is none. A lock of a
-   * transaction that is committed is waited for: the timestamp is not in it.
+   * Reads a value with its commit timestamp; `undefined` if the key is missing. Waits for the lock of a
+   * committed transaction to be resolved, because locks do not carry the commit timestamp.
    *
-   * Fails with `unsupported` where stores do not tell it.
+   * Fails with `unsupported` if the store does not return commit timestamps.
    *
    * @example Which of two values is newer
    * ```ts
@@ -89,32 +88,32 @@ export interface Snapshot<K extends KeyCodec<unknown> = ByteKeys, V extends Code
   ): Promise<ReadonlyKeyMap<VersionedValue<ValueOut<V>>, KeyOut<K>>>;
 
   /**
-   * Reads the entries of a range in the order of their keys, page by page as they are asked for.
-   * `timeoutMs` is for each page, `signal` for all. Bad arguments throw at once.
+   * Scans a range in key order, fetching pages lazily. `timeoutMs` applies per page, `signal` to the whole
+   * scan. Invalid arguments throw synchronously.
    */
   scan(
     range: RawRange<K>,
     options?: SnapshotScanOptions<KeyIn<K>>,
   ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
 
-  /** Reads the keys of a range only; values do not travel. */
+  /** Scans the keys of a range without transferring values. */
   scanKeys(range: RawRange<K>, options?: SnapshotScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
 
   /**
-   * A view of the keys that begin with `prefix`, with codecs of its own. Keys go in and come out
-   * without the prefix. It shares what this one remembers.
+   * Returns a view of the keys under `prefix`, with its own codecs. Its keys are relative to the prefix, and
+   * it shares this snapshot's cache.
    */
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
   ): Snapshot<K2, V2>;
 
-  /** The same snapshot with other defaults for its calls. */
+  /** Returns this snapshot with different call defaults. */
   with(options: CallOptions): Snapshot<K, V>;
 
   /**
-   * The same keys at another moment. Nothing that this one remembers goes along. The first read fails
-   * with a `RangeError` where the cluster has not reached it.
+   * Returns the same view at another timestamp, with an empty cache. The first read fails with a `RangeError`
+   * if the timestamp is in the future.
    */
   at(ts: Timestamp): Snapshot<K, V>;
 }

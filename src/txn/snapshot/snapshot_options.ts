@@ -20,80 +20,78 @@ import type { ReadDetails } from "./read_details.ts";
 import type { ReadScanOptions } from "./reader.ts";
 import { checkRoutes, type ReplicaReadOptions, ROUTE_NAMES, type Routes } from "./read_route.ts";
 
-/** What keeps a read apart from transactions that are not over. */
+/** The isolation level of a read. */
 export type IsolationLevel = "snapshot" | "read-committed" | "read-committed-check-ts";
 
 /** Options of a snapshot. */
 export interface SnapshotOptions extends CallOptions, ReplicaReadOptions, ContextOptions {
   /**
-   * The moment that it shows. `"latest"` saves a timestamp where one key is read: the newest that is
-   * committed when it gets there. It has `get`, `has` and what tells of one key only, because several
-   * keys read like that need not be of the same moment, and keeps nothing. One that the cluster has
-   * not reached is a `RangeError`; finding out costs a timestamp if this client has seen no later one.
+   * The read timestamp. `"latest"` skips the TSO request and reads the newest committed version; it caches
+   * nothing and allows only single-key reads such as `get` and `has`, because several keys could be
+   * inconsistent. A future timestamp is a `RangeError`; the check costs a TSO request unless the client has
+   * seen a later timestamp.
    *
    * @default a new timestamp
    */
   readonly ts?: Timestamp | "latest" | undefined;
   /**
-   * Shows what was there this long ago, instead of `ts`. Costs no timestamp most of the time, and its
-   * reads are {@linkcode SnapshotOptions.staleRead}.
+   * Reads this many milliseconds in the past, instead of at `ts`. Usually needs no TSO request, and implies
+   * {@linkcode SnapshotOptions.staleRead}.
    *
    * @default {undefined}
    */
   readonly staleMs?: number | undefined;
   /**
-   * Shows the newest moment up to which the stores, or those that match the labels of `replicaRead`,
-   * have everything, but none longer ago than this; instead of `ts`. Stores are asked for theirs while
-   * this is in use, every two seconds.
+   * Bounded staleness, instead of `ts`: reads at the safe timestamp of the stores (or those matching the
+   * labels of `replicaRead`), but no further back than this. While in use, safe timestamps are polled every
+   * two seconds.
    *
    * @default {undefined}
    */
   readonly maxStaleMs?: number | undefined;
   /**
-   * Lets a replica that has everything up to the timestamp answer by itself. One that does not have it
-   * all says so, and the leader answers. For a `ts` of some seconds ago or more: what it shows is the
-   * same with and without.
+   * Lets any replica that has caught up to the timestamp serve the read locally; otherwise the leader serves
+   * it. Intended for a `ts` at least a few seconds old. It does not change the result.
    *
    * @default {false} true with `staleMs` and `maxStaleMs`
    */
   readonly staleRead?: boolean | undefined;
   /**
-   * - `"snapshot"`: all of a transaction or nothing. Locks are waited for or resolved.
-   * - `"read-committed"`: what is committed, past all locks, so perhaps a part of a transaction.
-   * - `"read-committed-check-ts"`: the same, and a `write-conflict` when there is something newer.
+   * - `"snapshot"`: snapshot isolation. Waits for or resolves locks.
+   * - `"read-committed"`: ignores locks, so it may see part of a transaction.
+   * - `"read-committed-check-ts"`: the same, but fails with `write-conflict` on newer data.
    *
    * @default {"snapshot"}
    */
   readonly isolation?: IsolationLevel | undefined;
   /**
-   * Lets stores keep what is read in their block cache; `false` for what is read once, as a backup.
+   * Whether reads fill the stores' block cache. Use `false` for one-off reads such as backups.
    *
    * @default {true}
    */
   readonly fillCache?: boolean | undefined;
-  /** Reads with the same number share their turn in the queue of a store. */
+  /** Reads with the same ID are scheduled as one task on a store. */
   readonly taskId?: bigint | undefined;
   /**
-   * Time for the first attempt of each read, after which another replica is asked, without the limit.
+   * Timeout for the first attempt of each read, after which another replica is tried without this limit.
    *
    * @default {undefined} `attemptTimeoutMs` of the client, as for all attempts
    */
   readonly firstAttemptTimeoutMs?: number | undefined;
   /**
-   * Memory for what `get` and `batchGet` have read, which is then not read again; 0 for none.
+   * Size of the cache for `get` and `batchGet` results; 0 disables it.
    *
    * @default {16777216} 16 MiB; client-go keeps up to 10 GiB
    */
   readonly cacheBytes?: number | undefined;
-  /** Collects what the reads cost. */
+  /** Collects execution statistics of the reads. */
   readonly details?: ReadDetails | undefined;
 }
 
 /** Options of a scan of a snapshot. */
 export interface SnapshotScanOptions<K = never> extends ReadScanOptions<K> {
   /**
-   * Takes about every n-th key only, for an idea of how keys are spread; each page begins to count
-   * anew.
+   * Samples about every n-th key, to estimate the key distribution. The count restarts on each page.
    *
    * @default {0} all of them
    */

@@ -24,15 +24,16 @@ import type { CommitResult } from "./data.ts";
 /** Options of a call that locks keys. */
 export interface LockOptions extends CallOptions {
   /**
-   * How long locks of others are waited for, in milliseconds; 0: not at all, `Infinity`: as long as
-   * the call may take. Beyond it the call fails with `lock-wait-timeout`.
+   * Lock wait timeout in milliseconds, after which the call fails with `lock-wait-timeout`. 0 does not wait;
+   * `Infinity` waits until the call times out.
    *
    * @default {Infinity}
    */
   readonly waitMs?: number | undefined;
   /**
-   * Lets others lock the key in the same way, but not write it. Needs an exclusive lock before, and the
-   * key cannot be written any more in this transaction. In an optimistic one it is as any other lock.
+   * Takes a shared lock: others may also share-lock the key, but not write it. The transaction must already
+   * hold an exclusive lock, and can no longer write this key. An optimistic transaction takes an ordinary
+   * lock.
    *
    * @default {false}
    */
@@ -50,21 +51,21 @@ export interface ReadLockOptions extends CallOptions {
    */
   readonly onlyIfExists?: boolean | undefined;
   /**
-   * Passes over keys that another transaction has locked, instead of waiting: they read as if they had no
-   * value. For workers that share a queue. Pessimistic transactions only.
+   * Skips keys locked by other transactions and reports them as missing, like SQL's `SKIP LOCKED`. Useful for
+   * work queues. Pessimistic transactions only.
    *
    * @default {false}
    */
   readonly skipLocked?: boolean | undefined;
 }
 
-/** Options of {@linkcode Transaction.scanForUpdate}; `K` is the type of the keys as they go in. */
+/** Options of {@linkcode Transaction.scanForUpdate}; `K` is the input type of keys. */
 export interface LockScanOptions<K = never> extends CallOptions {
-  /** Entries that are locked at most. */
+  /** Maximum number of entries to lock. */
   readonly limit: number;
   /** From the end of the range to its start. @default {false} */
   readonly reverse?: boolean | undefined;
-  /** Begins behind this key. @default {undefined} the edge of the range */
+  /** Starts after this key. @default {undefined} the edge of the range */
   readonly after?: K | undefined;
   /** As in {@linkcode LockOptions}. @default {Infinity} */
   readonly waitMs?: number | undefined;
@@ -81,10 +82,9 @@ export interface UpdateOptions extends CallOptions {
 /** Options of {@linkcode Transaction.insert}. */
 export interface InsertOptions {
   /**
-   * Leaves it to the commit to find out whether the key exists, also in a pessimistic transaction, which
-   * then does not lock it: that saves a request, but a key that was written since the transaction began
-   * is a `write-conflict`. Only a key that another transaction has locked is waited for, and locked then.
-   * In an optimistic transaction it makes no difference.
+   * Defers the existence check to commit in a pessimistic transaction. This saves a lock request, but a key
+   * written since the transaction began is a `write-conflict`. The key is locked only if another transaction
+   * holds it, after waiting. No effect in optimistic transactions.
    *
    * @default {false}
    */
@@ -94,95 +94,98 @@ export interface InsertOptions {
 /** Options of {@linkcode Transaction.statement}. */
 export interface StatementOptions {
   /**
-   * Works on current data instead of that of the start of the transaction: reads see everything that
-   * was committed before the first of them, and keys that are written without a lock are locked at the
-   * end. When a key that is locked was written after those reads, the body is run again, within the
-   * transaction: its writes are undone, its locks stay. Locks that the last run did not ask for are
-   * given back, and all of them when the statement fails. Pessimistic transactions only.
+   * Uses current reads instead of the transaction's snapshot: reads see everything committed before the first
+   * of them, and unlocked written keys are locked at the end. If a locked key changed after those reads, the
+   * callback is retried with its writes undone and its locks kept. Locks that the last run did not request
+   * are released, as are all the statement's locks if it fails. Pessimistic transactions only.
    *
    * @default {false}
    */
   readonly current?: boolean | undefined;
   /**
-   * How often the body is run at most; then it fails with the last `write-conflict`.
+   * Maximum runs of the callback before failing with the last `write-conflict`.
    *
    * @default {256} as in TiDB
    */
   readonly maxRuns?: number | undefined;
-  /** How long the locks at the end are waited for; see {@linkcode LockOptions}. @default {Infinity} */
+  /** Lock wait timeout for the locks taken at the end; see {@linkcode LockOptions}. @default {Infinity} */
   readonly waitMs?: number | undefined;
 }
 
-/** A place in the writes of a transaction that they can go back to. */
+/** A point that a transaction's writes can be rolled back to. */
 export type Savepoint = BufferCheckpoint;
 
 /**
- * A transaction: reads of one moment, and writes that all become visible at once, or never.
+ * A transaction with snapshot isolation and atomic commit.
  *
- * Writes are synchronous: they are kept in memory until the commit. Reads and locks are awaited;
- * the commit refuses to go on while one of them runs. A read sees the transaction's own writes, and
- * the newest value of a key that a pessimistic transaction has locked.
+ * Writes are synchronous and buffered until commit. Reads and locks must be awaited; commit fails while one
+ * is pending. Reads see the transaction's own writes, and the latest value of pessimistically locked keys.
  *
- * Two transactions that write the same key do not both commit: the later one fails with
- * `write-conflict`. What was only read may change meanwhile; lock it where that matters. When a
- * transaction is over, every further call fails with `misuse`, and says how it ended.
+ * If two concurrent transactions write the same key, the later one fails with `write-conflict`. Keys that are
+ * only read may change (write skew); lock them where that matters. After the transaction ends, further calls
+ * fail with `misuse` and report how it ended.
  */
 export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends Reader<K, V>, AsyncDisposable {
   /**
-   * When it began, by which stores and errors know it; no other transaction has the same. With the option
-   * `startTs` it reads an older moment than this: see {@linkcode Transaction.readTs}.
+   * The unique start timestamp, which identifies the transaction in stores and errors. With the `startTs`
+   * option, reads use an older timestamp; see {@linkcode Transaction.readTs}.
    */
   readonly startTs: Timestamp;
   /**
-   * The moment that it reads: its start, or the one that it was begun for. An attempt that
-   * `pessimisticAfter` made lock ahead reads a later one.
+   * The read timestamp: the start timestamp, or the `startTs` option. An attempt that pre-locks keys because
+   * of `pessimisticAfter` reads at a later one.
    */
   readonly readTs: Timestamp;
-  /** From when on its writes are visible; undefined until it is committed, and if there were none. */
+  /** The commit timestamp; undefined before commit, or if there were no writes. */
   readonly commitTs: Timestamp | undefined;
-  /** Whether it locks keys before it is committed. */
+  /** Whether the transaction is optimistic or pessimistic. */
   readonly mode: "optimistic" | "pessimistic";
-  /** Where it is in its life. */
+  /** The lifecycle state. */
   readonly state: TransactionStateName;
   /** Whether it has written and locked nothing so far: there would be nothing to commit. */
   readonly isReadOnly: boolean;
-  /** Bytes of memory that its writes take, fewer once it is over; see `onMemoryChange`. */
+  /**
+   * Memory used by the write buffer in bytes, which drops when the transaction ends; see `onMemoryChange`.
+   */
   readonly memoryBytes: number;
-  /** Bytes of all keys and values that it has written; of those that were flushed, each time. */
+  /** Total bytes of keys and values written. A key counts again in each flush. */
   readonly sizeBytes: number;
-  /** Keys that it has written or locked; of those that were flushed, each time. */
+  /** Number of keys written or locked. A key counts again in each flush. */
   readonly keyCount: number;
 
   /**
-   * Writes a value, over any that is there. An empty value is a `RangeError`, also one that a codec
-   * has made: other clients take it for a missing key. One that somebody else has written is read as
-   * what it is. A key that was inserted here before stays an insert, with the new value.
+   * Writes a value, replacing any existing one. An empty value, even from a codec, is a `RangeError`, because
+   * other clients treat it as a missing key; empty values written by others are read normally. A key inserted
+   * earlier in this transaction remains an insert.
    */
   put(key: KeyIn<K>, value: ValueIn<V>): void;
   /**
-   * Writes a value for a key that must not exist. If it does, the commit, or a lock of the key, fails
-   * with `key-exists`; a key that this transaction has written fails at once. Over a delete of its own
-   * it is a put.
+   * Writes a value for a key that must not exist. If it does, the commit, or a lock of the key, fails with
+   * `key-exists`; a key that this transaction has written fails immediately. After a delete in this
+   * transaction, it acts as a put.
    */
   insert(key: KeyIn<K>, value: ValueIn<V>, options?: InsertOptions): void;
   /**
-   * Removes a key, whether it is there or not. Of a key that was inserted here only the check stays
-   * that it did not exist.
+   * Deletes a key; a missing key is not an error. For a key inserted in this transaction, only the check that
+   * it did not exist remains.
    */
   delete(key: KeyIn<K>): void;
   /**
-   * Makes the commit fail with `assertion-failed` if a key that is written here does not exist before.
-   * What contradicts it is a `misuse` at once: the other assertion, or an insert.
+   * Makes the commit fail with `assertion-failed` unless this written key already existed. Combining it with
+   * the opposite assertion or an insert throws `misuse`.
    */
   assertExists(key: KeyIn<K>): void;
-  /** Makes the commit fail with `assertion-failed` if a key that is written here exists before; see there. */
+  /**
+   * Makes the commit fail with `assertion-failed` if this written key already existed; see
+   * {@linkcode Transaction.assertExists}.
+   */
   assertNotExists(key: KeyIn<K>): void;
 
   /**
-   * Locks keys: nobody else commits a write of them before this transaction is over. Costs one request
-   * for each region in a pessimistic transaction, where reads of the keys show what is there from then on;
-   * and nothing in an optimistic one, where a conflict shows at the commit.
+   * Locks keys against concurrent writes until the transaction ends. A pessimistic transaction sends one
+   * request per region, and later reads of the keys return their latest values. An optimistic one sends
+   * nothing and detects conflicts at commit.
    */
   lock(keys: Iterable<KeyIn<K>>, options?: LockOptions): Promise<void>;
   /**
@@ -190,7 +193,7 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    * be newer than what {@linkcode Reader.get} has shown before.
    */
   getForUpdate(key: KeyIn<K>, options?: ReadLockOptions): Promise<ValueOut<V> | undefined>;
-  /** Locks a key and tells whether it has a value, which does not travel. */
+  /** Locks a key and returns whether it exists, without transferring the value. */
   hasForUpdate(key: KeyIn<K>, options?: ReadLockOptions): Promise<boolean>;
   /** As {@linkcode Transaction.getForUpdate}, for many keys: all of them are locked, or none. */
   batchGetForUpdate(
@@ -199,11 +202,11 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   ): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
 
   /**
-   * Finds the first entries of a range, locks them, and reads their newest values. Those that are gone by then
-   * are neither in the result nor locked. It finds what was there when the transaction began.
+   * Locks the first entries of a range and reads their latest values. Keys come from the transaction's
+   * snapshot; those deleted since are neither returned nor locked.
    *
-   * With `skipLocked` it takes what nobody else has: each of many workers gets a job of its own, without
-   * waiting. Costs one request for each page of keys, and one for the locks and each key that is passed over.
+   * With `skipLocked`, concurrent workers claim different entries without waiting. Costs one request per page
+   * of keys, one for the locks, and one per skipped key.
    *
    * @example Two workers, two jobs
    * ```ts
@@ -237,12 +240,12 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]>;
 
   /**
-   * Writes what a function makes of the value, which is `undefined` where there is none; if it returns
-   * `undefined`, the key stays as it is. Resolves with the value that the key has then.
+   * Read-modify-write. The callback receives the current value (`undefined` if missing); returning
+   * `undefined` leaves the key unchanged. Resolves with the resulting value.
    *
-   * A pessimistic transaction locks the key first. In an optimistic one, a change by somebody else is a conflict
-   * at the commit, after which `client.transaction()` runs everything again. When calls of the same transaction
-   * change one key at the same time, the function is called again for those that come late.
+   * A pessimistic transaction locks the key first. In an optimistic one, a concurrent write conflicts at
+   * commit and `client.transaction()` retries. If another call in the same transaction changes the key
+   * meanwhile, the callback is rerun.
    */
   update(
     key: KeyIn<K>,
@@ -251,9 +254,9 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   ): Promise<ValueOut<V> | undefined>;
 
   /**
-   * Adds to a number, which begins at 0, and resolves with the sum. `by` is 1 by default, and may be negative.
-   * For views whose values are numbers, such as those of `codec.uint64`; a sum that the codec does not keep is a
-   * `RangeError`. Transactions that count on the same key wait for each other, or are run again.
+   * Adds `by` (default 1, may be negative) to a counter that starts at 0, and resolves with the sum. Requires
+   * a numeric codec such as `codec.uint64`; a sum outside its range is a `RangeError`. Transactions that
+   * increment the same key wait for each other or are retried.
    *
    * @example Count in the same transaction
    * ```ts
@@ -273,19 +276,18 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    */
   increment(key: KeyIn<K>, by?: CountOf<V>, options?: UpdateOptions): Promise<CountOf<V>>;
 
-  /** Marks a place in the writes. */
+  /** Creates a savepoint. */
   savepoint(): Savepoint;
-  /** Undoes every write after the place; locks stay. */
+  /** Rolls back all writes made after the savepoint. Locks are kept. */
   rollbackTo(savepoint: Savepoint): void;
   /**
-   * Runs a part of the transaction whose writes are undone if it fails. Locks stay, and are released
-   * with the transaction. Statements may begin in another one, but have to be awaited one by one.
+   * Runs a callback whose writes are rolled back if it fails. Its locks are held until the transaction ends.
+   * Statements can be nested, but must be awaited one at a time.
    *
-   * The body gets a reader that sees the transaction as the statement has found it, without the writes of
-   * the statement itself; it ends with the statement.
+   * The callback receives a reader of the transaction as it was before the statement, valid until the
+   * statement ends.
    *
-   * With `current`, a pessimistic transaction goes on where it would fail with a conflict otherwise: just
-   * the statement is run again.
+   * With `current`, a conflict in a pessimistic transaction retries only the statement.
    *
    * @example Copies that are not copied again
    * ```ts
@@ -349,12 +351,11 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   ): Transaction<K2, V2>;
 
   /**
-   * Waits until there is room for more writes, in a transaction that was begun with `pipelined`; as long as there
-   * is, and in others, it resolves at once. To be awaited between the writes of a long loop, as `ready` of a
-   * stream: otherwise they may come faster than stores take them, until `maxTotalBytes` refuses one.
+   * Backpressure for `pipelined` transactions: resolves when the write buffer has space, and immediately in
+   * other transactions. Await it between writes in a long loop; otherwise writes can outpace flushes and
+   * exceed `maxTotalBytes`.
    *
-   * It rejects with what was wrong with earlier writes, such as a `write-conflict`. What it has waited for is
-   * not committed yet.
+   * Rejects with errors from earlier flushes, such as `write-conflict`. Flushed writes are not yet committed.
    *
    * @example More than fits into memory
    * ```ts
@@ -375,19 +376,17 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    */
   ready(options?: CallOptions): Promise<void>;
   /**
-   * Makes the commit wait until its timestamp is above one that came from elsewhere, as the option
-   * `commitWait` does. Of several timestamps the largest counts, and of several limits the last.
+   * Makes the commit wait until its timestamp exceeds the given one, like the `commitWait` option. If called
+   * repeatedly, the largest timestamp and the last timeout apply.
    */
   commitAfter(ts: Timestamp, options?: { readonly timeoutMs?: number | undefined }): void;
   /**
-   * Commits. It resolves when the writes are visible to everybody who begins afterwards. Called again
-   * it is the same commit.
+   * Commits, and resolves once the writes are visible to transactions that begin afterwards. Idempotent.
    *
-   * It fails with `undetermined` when the answer that decides was lost, also by an abort; with any
-   * other error the transaction is rolled back. In `client.transaction()` it is called when the body
-   * is done.
+   * Rejects with `undetermined` if the deciding response is lost, including by an abort; any other error
+   * means the transaction is rolled back. `client.transaction()` commits when its callback finishes.
    */
   commit(options?: CallOptions): Promise<CommitResult>;
-  /** Forgets the writes and releases the locks. Called again it is the same rollback. */
+  /** Discards the writes and releases the locks. Idempotent. */
   rollback(options?: CallOptions): Promise<void>;
 }

@@ -24,10 +24,10 @@ export interface TransactionData {
   assertActive(what: string): void;
 }
 
-/** What a commit came to. */
+/** The result of a commit. */
 export interface CommitResult {
-  /** From when on the writes are visible; undefined when there were none. */
+  /** The commit timestamp; undefined if there were no writes. */
   readonly commitTs: Timestamp | undefined;
-  /** How it was committed. */
+  /** The commit protocol used. */
   readonly path: CommitPath;
 }

@@ -9,21 +9,21 @@ import type { DetailedReply } from "../../rpc/commands/bodies.ts";
 import { execDetailsOf } from "../../rpc/commands/exec_details.ts";
 import { ReadDetails, type TimeTally, type UnitTally } from "../snapshot/read_details.ts";
 
-/** One kind of request of transactions. */
+/** Statistics of one type of transactional request. */
 export interface WriteTally {
-  /** Answers, those that ended in another try included. */
+  /** Responses, including those that led to a retry. */
   readonly count: number;
-  /** From sending to the answer, of all of them together. */
+  /** Sum of request latencies. */
   readonly totalMs: number;
-  /** The time in which at least one of them was on its way. */
+  /** Time with at least one request in flight. */
   readonly busyMs: number;
   /** How many regions they went to. */
   readonly regions: number;
-  /** The one that took the longest. */
+  /** The slowest request. */
   readonly slowest: SlowestRequest;
 }
 
-/** A request that took long. */
+/** The slowest request. */
 export interface SlowestRequest {
   readonly ms: number;
   readonly regionId: bigint;
@@ -31,42 +31,42 @@ export interface SlowestRequest {
   readonly storeId: bigint;
 }
 
-/** How often something was done, and how long that took in all. */
+/** Count and total duration of a step. */
 export interface StepTally {
   readonly count: number;
   readonly totalMs: number;
 }
 
-/** What stores spent on writes; not all of them tell. */
+/** Server-side write timings; not all stores report them. */
 export interface WriteTime {
-  /** Waiting for a latch of the store: others wrote the same keys. */
+  /** Time waiting for latches held by other writes to the same keys. */
   readonly latchMs: number;
   /** Waiting for pessimistic locks of others. */
   readonly lockWaitMs: number;
-  /** Working before the log. */
+  /** Processing time before the Raft proposal. */
   readonly processMs: number;
-  /** Held back because the store could not follow. */
+  /** Time throttled by flow control. */
   readonly throttleMs: number;
-  /** From the proposal until the log was on disk of enough replicas. */
+  /** Time from the Raft proposal until a quorum persisted it. */
   readonly logMs: number;
-  /** From then until it was applied. */
+  /** Time from Raft commit to apply. */
   readonly applyMs: number;
-  /** Of `logMs`, waiting for others who write to the log as well. */
+  /** The part of `logMs` spent waiting for other log writers. */
   readonly logWaitMs: number;
-  /** Of `logMs`, until it was on the disk of the leader. */
+  /** The part of `logMs` spent syncing the leader's log. */
   readonly logSyncMs: number;
-  /** Of `applyMs`, waiting for others who write to the storage engine as well. */
+  /** The part of `applyMs` spent waiting for other engine writers. */
   readonly applyWaitMs: number;
-  /** Of `applyMs`, writing it there. */
+  /** The part of `applyMs` spent writing to the engine. */
   readonly applyWriteMs: number;
 }
 
-/** What a transaction does while its caller waits. */
+/** A foreground step of a transaction. */
 export type TransactionStep = "begin" | "lock" | "latch" | "commit" | "timestamp";
 
 /**
- * Collects what transactions cost, their reads included. It may be given to several of them, one after
- * the other or at once; what they do in the background counts as well, when it is done.
+ * Collects execution statistics of transactions, including reads and completed background work. One instance
+ * may be shared by sequential or concurrent transactions.
  *
  * @example
  * ```ts
@@ -88,7 +88,7 @@ export type TransactionStep = "begin" | "lock" | "latch" | "commit" | "timestamp
  * ```
  */
 export class TransactionDetails {
-  /** What their reads cost. */
+  /** Read statistics. */
   readonly reads: ReadDetails = new ReadDetails();
   readonly #requests = new Map<string, Tally>();
   readonly #steps = new Map<TransactionStep, StepTally>();
@@ -110,54 +110,54 @@ export class TransactionDetails {
   }
 
   /**
-   * What callers waited for: the beginning, calls that lock, turns at a local latch, and commits as a
-   * whole. `timestamp` is in the others: all that were asked for.
+   * Foreground time by step: begin, lock calls, local latch waits and commits. `timestamp` covers all TSO
+   * requests and overlaps the others.
    */
   get steps(): ReadonlyMap<TransactionStep, StepTally> {
     return this.#steps;
   }
 
-  /** Waits between attempts of locks and commits, by their reason. */
+  /** Backoffs of locks and commits, by reason. */
   get waits(): ReadonlyMap<string, RetryCause> {
     return this.#writes.waits;
   }
 
-  /** Locks of others that commits and locks met. */
+  /** Other transactions' locks encountered while locking or committing. */
   get locks(): number {
     return this.#writes.locks;
   }
 
-  /** Time that it took to get these out of the way, without the waits. */
+  /** Time spent resolving those locks, excluding waits. */
   get resolveMs(): number {
     return this.#writes.lockMs;
   }
 
-  /** What stores spent on the requests that lock and write. */
+  /** Server-side timings of lock and write requests. */
   get time(): TimeTally {
     return this.#writes.time;
   }
 
-  /** What the requests that lock and write cost their resource group; `reads` has that of the others. */
+  /** Request units of lock and write requests; see `reads` for the rest. */
   get units(): UnitTally {
     return this.#writes.units;
   }
 
-  /** The bytes of the requests that lock and write, and of their answers; `reads` has those of the others. */
+  /** Traffic of lock and write requests; see `reads` for the rest. */
   get traffic(): TrafficTally {
     return this.#writes.traffic;
   }
 
-  /** Where the time of writes went in the stores. */
+  /** Server-side latency breakdown of writes. */
   get writeTime(): WriteTime {
     return this.#writeTime;
   }
 
-  /** Transactions that were begun: runs of bodies. */
+  /** Transactions started, including retries. */
   get attempts(): number {
     return this.#attempts;
   }
 
-  /** Keys of all commits, what is only locked or checked included. */
+  /** Keys in all commits, including those only locked or checked. */
   get writtenKeys(): number {
     return this.#writtenKeys;
   }
@@ -167,7 +167,7 @@ export class TransactionDetails {
     return this.#writtenBytes;
   }
 
-  /** Adds what another one has collected. */
+  /** Adds the statistics of another instance. */
   merge(other: TransactionDetails): void {
     this.reads.merge(other.reads);
     this.#writes.merge(other.#writes);
@@ -186,7 +186,7 @@ export class TransactionDetails {
     this.#writtenBytes += other.#writtenBytes;
   }
 
-  /** What `JSON.stringify()` shows: all of it, with 64-bit numbers as text. */
+  /** Serializes all statistics, with 64-bit integers as strings. */
   toJSON(): Record<string, unknown> {
     const { attempts, writtenKeys, writtenBytes, steps, requests, waits, locks, resolveMs } = this;
     const { time, writeTime, units, traffic, reads } = this;

@@ -21,19 +21,19 @@ import { checkPipelined, type PipelinedOptions, type PipelinedSettings } from ".
 import type { CommitLag, CommitPath, CommitWait } from "../commit/run.ts";
 import { checkRoutes, type ReplicaReadOptions, ROUTE_NAMES, type Routes } from "../snapshot/read_route.ts";
 
-/** What is told about a commit. */
+/** The information passed to `onCommit`. */
 export interface CommitInfo {
-  /** When the transaction began. */
+  /** The transaction's start timestamp. */
   readonly startTs: Timestamp;
-  /** From when on its writes are visible; undefined when it failed. */
+  /** The commit timestamp; undefined on failure. */
   readonly commitTs: Timestamp | undefined;
-  /** How it was committed; when it failed, how far that had been decided. */
+  /** The commit protocol used or, on failure, selected so far. */
   readonly path: CommitPath;
-  /** It was begun as an async commit, and could not be ended as one. */
+  /** Whether async commit fell back to two-phase commit. */
   readonly hasAsyncFallback: boolean;
-  /** It was begun as a commit in one phase, and could not be ended as one. */
+  /** Whether one-phase commit (1PC) fell back to another protocol. */
   readonly hasOnePcFallback: boolean;
-  /** How the cluster's time was waited for, if it had to be; see `commitWait`. */
+  /** Commit-wait statistics, if the commit had to wait; see `commitWait`. */
   readonly lag: CommitLag | undefined;
   /** Why it failed; undefined when it did not. */
   readonly error: unknown;
@@ -41,7 +41,7 @@ export interface CommitInfo {
 
 /** A write that is about to be committed. */
 export interface PlannedWrite {
-  /** The whole key, also in views. */
+  /** The full key, including any view prefix. */
   readonly key: Uint8Array;
   /** Undefined for a delete. */
   readonly value: Uint8Array | undefined;
@@ -51,12 +51,12 @@ export interface PlannedWrite {
   readonly isLocked: boolean;
 }
 
-/** Waits until the timestamp of the commit is above one that came from elsewhere. */
+/** Delays the commit until its timestamp exceeds a given one. */
 export interface CommitWaitOptions {
-  /** The timestamp of the commit has to be larger. */
+  /** The timestamp that the commit timestamp must exceed. */
   readonly untilTs: Timestamp;
   /**
-   * How long it is waited for; a gap that is larger fails at once.
+   * Maximum wait; a larger gap fails immediately.
    *
    * @default {1000} as in client-go
    */
@@ -66,134 +66,132 @@ export interface CommitWaitOptions {
 /** Options of a transaction. */
 export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOptions {
   /**
-   * `optimistic`: conflicts are found at the commit. `pessimistic`: keys are locked before, and who
-   * comes second waits.
+   * `optimistic` detects conflicts at commit. `pessimistic` locks keys beforehand, and contenders wait.
    *
    * @default {"optimistic"}
    */
   readonly mode?: "optimistic" | "pessimistic" | undefined;
   /**
-   * Writes to stores while the transaction still runs, so that it may be larger than the memory. Keys and
-   * values leave it from 8 MiB on, as locks that only itself looks through, and are committed all at once.
-   * `await txn.ready()` in the loop that writes keeps the memory flat. A small one is like any other.
+   * Flushes writes while the transaction runs, so that it can be larger than memory. From 8 MiB on, writes
+   * are flushed as locks whose values only this transaction sees; they still commit atomically. Use
+   * `await txn.ready()` in the write loop to bound memory. A small transaction behaves as usual.
    *
-   * It is always optimistic. Conflicts are found when something is sent, and end it. It cannot lock keys or
-   * run a `statement()`, nor scan in reverse once it has written, and goes back to a savepoint only as long as
-   * nothing was sent since. `maxTotalBytes` and `maxKeys` bind what has not been sent. Needs TiKV 8.1.
+   * Always optimistic: a conflict during a flush aborts the transaction. It cannot lock keys, run a
+   * `statement()`, scan in reverse after writing, or roll back to a savepoint across a flush. `maxTotalBytes`
+   * and `maxKeys` limit unflushed writes. Requires TiKV 8.1.
    *
    * @default {false}
    */
   readonly pipelined?: boolean | PipelinedOptions | undefined;
   /**
-   * In a pessimistic transaction, a store hands a key that is waited for over to the next in line, with
-   * its newest value, and that one has it: nobody who came later is faster. Otherwise all of them try
-   * again.
+   * In a pessimistic transaction, the store grants a released lock to the next waiter with the latest value,
+   * so later arrivals cannot overtake it. Otherwise all waiters retry.
    *
    * @default {true} stores that do not know of it go on without
    */
   readonly fairLocking?: boolean | undefined;
   /**
-   * Reads an older moment than its start, such as that of a snapshot. What others have written since is a
-   * `write-conflict` for keys that it writes, or locks in an optimistic transaction. They are locked for
-   * that at the commit, which costs a round trip more. A moment that the cluster has not reached is a
-   * `RangeError`, and one that garbage collection has passed is `snapshot-too-old`.
+   * Reads at an earlier timestamp, such as a snapshot's. Later writes by others cause a `write-conflict` on
+   * keys that this transaction writes, or locks optimistically. Those keys are locked at commit, which costs
+   * an extra round trip. A future timestamp is a `RangeError`; one below the GC safe point is
+   * `snapshot-too-old`.
    *
    * @default its start
    */
   readonly startTs?: Timestamp | undefined;
   /**
-   * How it is committed: `auto` in one phase if one region has all keys, as an async commit if it
-   * is small, in two phases otherwise. The others leave ways out of that out.
+   * The commit protocol. `auto` uses one-phase commit (1PC) if all keys are in one region, async commit for
+   * small transactions, and two-phase commit (2PC) otherwise. The other values restrict this choice.
    *
    * @default {"auto"}
    */
   readonly commit?: "auto" | "1pc" | "async" | "2pc" | undefined;
   /**
-   * Saves a timestamp at the commit. Transactions that depend on each other still see each other in
-   * order; for those that only happen one after the other it is not promised any more.
+   * Skips one TSO request at commit. Dependent transactions remain ordered, but independent ones are no
+   * longer guaranteed to be ordered in real time.
    *
    * @default {false}
    */
   readonly causalConsistency?: boolean | undefined;
-  /** Waits until the commit has a timestamp above another one. */
+  /** Delays the commit until its timestamp exceeds a given one. */
   readonly commitWait?: CommitWaitOptions | undefined;
   /**
-   * Refuses the timestamp of the commit by returning false; the commit then fails with `txn-aborted`.
-   * With it every commit takes two phases, because only then the timestamp is known before.
+   * Return false to reject the commit timestamp and fail with `txn-aborted`. Forces two-phase commit, the
+   * only protocol in which the timestamp is known in advance.
    */
   readonly acceptsCommitTs?: ((commitTs: Timestamp) => boolean) | undefined;
   /**
-   * Throws when something that the transaction relies on, such as a schema, does not hold at a moment.
-   * The commit then fails with what was thrown, and nothing is written.
+   * Validates a precondition, such as a schema version, at a timestamp. If it throws, the commit fails with
+   * that error and writes nothing.
    *
-   * It is called with the timestamp of the commit in two phases; before an async commit or one in one
-   * phase with an estimate, which the commit is at most two seconds after; and again, with the present
-   * time, when an assertion has failed, for which it may know the reason.
+   * Two-phase commit passes the commit timestamp. Async commit and 1PC pass an estimate, which the commit
+   * timestamp exceeds by at most two seconds. After a failed assertion it is called again with the current
+   * time, since it may explain the failure.
    */
   readonly checkSchema?: ((ts: Timestamp) => void | PromiseLike<void>) | undefined;
   /**
-   * Leaves a write out of the commit by returning false. A key that is locked is then released without
-   * having been written. What it throws fails the commit.
+   * Return false to exclude a write from the commit; any lock on its key is released. An exception fails the
+   * commit.
    */
   readonly filter?: ((write: PlannedWrite) => boolean) | undefined;
   /**
-   * What the commit does about a lock in its way: wait until it is gone, or fail with a conflict.
+   * Whether a commit that encounters a lock waits or fails with a conflict.
    *
    * @default {"resolve"}
    */
   readonly onLock?: "resolve" | "conflict" | undefined;
   /**
-   * How thoroughly stores check what was said of keys with `assertExists()` and `assertNotExists()`.
+   * How strictly stores check `assertExists()` and `assertNotExists()`.
    *
    * @default {"fast"} what costs no further read
    */
   readonly assertions?: "off" | "fast" | "strict" | undefined;
   /**
-   * Whether it is written to disks that are almost, or already, full.
+   * Whether writes are allowed on almost full or full disks.
    *
    * @default {"refuse"}
    */
   readonly onFullDisk?: "refuse" | "write-almost-full" | "write-full" | undefined;
   /**
-   * Asks stores to put writes on the disk at once; those since 5.0 do that anyway.
+   * Asks stores to sync writes to disk. TiKV 5.0 and later always do.
    *
    * @default {false}
    */
   readonly syncLog?: boolean | undefined;
   /**
-   * A mark that change feeds show; see `exceptSource` of `client.changes()`. Numbers from 16 to 255 are free for
-   * you: TiCDC has those below, and feeds leave out what has a larger one.
+   * A source tag visible in change feeds; see `exceptSource` of `client.changes()`. Use 16 to 255: TiCDC
+   * reserves lower values, and feeds omit writes with higher ones.
    */
   readonly txnSource?: bigint | undefined;
   /**
-   * Bytes of one key with its value; a write over it is refused with `too-large`, and not made.
+   * Maximum size of a key plus its value. A larger write is rejected with `too-large`.
    *
    * @default `maxEntryBytes` of the client
    */
   readonly maxEntryBytes?: number | undefined;
   /**
-   * Bytes of the keys and values of all writes; a write over it is refused with `too-large`, and not
-   * made. All of them are in memory twice while they are committed, and stores hold every lock of them.
+   * Maximum total size of written keys and values. A write that exceeds it is rejected with `too-large`.
+   * During commit the data is in memory twice, and stores hold a lock for every key.
    *
    * @default {104857600} 100 MiB, `txn-total-size-limit` of TiDB; client-go has no limit of its own
    */
   readonly maxTotalBytes?: number | undefined;
   /**
-   * Keys of all writes and locks; one more is refused with `too-large`.
+   * Maximum number of keys written or locked. Further keys are rejected with `too-large`.
    *
    * @default {1000000} each costs about 50 bytes besides its own, and a request for every 16 KiB of
    * them; client-go has no limit
    */
   readonly maxKeys?: number | undefined;
-  /** Collects what it costs, its reads included. */
+  /** Collects execution statistics, including reads. */
   readonly details?: TransactionDetails | undefined;
-  /** Is told how much memory the writes take, in bytes, whenever that changes. What it throws is ignored. */
+  /** Called with the write buffer's memory use in bytes whenever it changes. Exceptions are ignored. */
   readonly onMemoryChange?: ((memoryBytes: number) => void) | undefined;
-  /** Is told how the commit went, when there was something to commit. What it throws is ignored. */
+  /** Called with the outcome of a non-empty commit. Exceptions are ignored. */
   readonly onCommit?: ((info: CommitInfo) => void) | undefined;
   /**
-   * Is told of each piece of work that the transaction leaves to the background: right before it begins,
-   * with a promise for its end. `close()` of the client waits for all of it, for some seconds.
+   * Called just before each background task starts, with a promise for its completion. The client's `close()`
+   * waits a few seconds for these tasks.
    */
   readonly onBackground?: ((task: BackgroundTask) => void) | undefined;
 }

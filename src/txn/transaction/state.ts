@@ -3,60 +3,60 @@
 import { TikvError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 
-/** Reads, writes and locks are taken. Ended by `commit()`, or by a rollback of any reason. */
+/** Accepts reads, writes and locks, until commit or rollback. */
 export interface ActiveState {
   /** Tag of the state. */
   readonly name: "active";
 }
 
 /**
- * The commit runs; only `commit()` may be called again, and it waits for the same end. Ended by
- * the answer for the primary, by the loss of that answer, or by a failure before it was sent.
+ * The commit is in progress; only `commit()` may be called again. Ends when the primary's response arrives or
+ * is lost, or on an earlier failure.
  */
 export interface CommittingState {
   /** Tag of the state. */
   readonly name: "committing";
 }
 
-/** The writes are visible to everybody. Nothing ends it. */
+/** Final state: the writes are visible. */
 export interface CommittedState {
   /** Tag of the state. */
   readonly name: "committed";
-  /** From when on the writes are visible; absent if there was nothing to commit. */
+  /** The commit timestamp; undefined if there were no writes. */
   readonly commitTs: Timestamp | undefined;
 }
 
 /**
- * The commit of the primary was sent and its answer was lost. Nothing ends it: the fate can be
- * asked, but this transaction must not roll back what may be committed.
+ * Final state: the response to the primary's commit was lost. The outcome can be queried, but the transaction
+ * must not roll back, since it may have committed.
  */
 export interface UndeterminedState {
   /** Tag of the state. */
   readonly name: "undetermined";
-  /** How the answer was lost. */
+  /** The error that made the outcome undetermined. */
   readonly cause: unknown;
 }
 
 /**
- * Locks are being taken away; only `rollback()` may be called again, and it waits for the same
- * end. Ended when every lock was released or left to its time to live.
+ * Locks are being released; only `rollback()` may be called again. Ends when every lock is released or left
+ * to expire by its TTL.
  */
 export interface RollingBackState {
   /** Tag of the state. */
   readonly name: "rolling-back";
-  /** Why it does not commit; absent if the caller just wanted it so. */
+  /** The reason for the rollback; absent if the caller requested it. */
   readonly cause: unknown;
 }
 
-/** None of the writes will ever be visible. Nothing ends it. */
+/** Final state: none of the writes will become visible. */
 export interface RolledBackState {
   /** Tag of the state. */
   readonly name: "rolled-back";
-  /** Why it was not committed; absent if the caller just wanted it so. */
+  /** The reason for the rollback; absent if the caller requested it. */
   readonly cause: unknown;
 }
 
-/** Where a transaction is in its life, with what is known there. */
+/** The lifecycle state of a transaction. */
 export type TransactionState =
   | ActiveState
   | CommittingState
