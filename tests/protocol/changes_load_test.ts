@@ -102,6 +102,21 @@ test("watchers share one barrier, one subscription per region, and their PD requ
   assert.ok(many.pd <= few.pd * 1.2 && many.requests <= few.requests * 1.2, JSON.stringify({ few, many }));
 });
 
+test("watchers that start together read 128 at a time", async () => {
+  await withScene({}, async ({ cluster, client, pass }) => {
+    cluster.faults.add({ method: "KvBatchGet" }, fault.delay(1_000));
+    let count = 0;
+    const all = Array.from(
+      { length: 150 },
+      (_, i) => started(client.watch([`a${i}`, "b"])).then(() => count++),
+    );
+    await pass(1_500);
+    const first = count;
+    await Promise.all(all);
+    assert.equal(first, 128);
+  });
+});
+
 test("readers of one key do not share its bytes", async () => {
   await withScene({}, async ({ client, put }) => {
     const watches = [await started(client.watch(["a"])), await started(client.watch({ prefix: "a" }))];

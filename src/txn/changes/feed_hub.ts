@@ -13,6 +13,11 @@ import { RegionFeed, type Subscriber, type Subscription } from "./region_feed.ts
 /** What all feeds of one client and data mode share, so that the cluster's load does not grow with their number. */
 export class FeedHub {
   readonly timers: AlignedTimers;
+  /** Bounds the snapshot reads of watches. Polls of a stalled region must not delay the start of other watches. */
+  readonly reads: Readonly<Record<"first" | "poll", Semaphore>> = {
+    first: new Semaphore(MAX_READS),
+    poll: new Semaphore(MAX_READS),
+  };
   readonly #parts: FeedParts;
   readonly #regions = new Map<string, RegionFeed>();
   readonly #lockScans = new Semaphore(MAX_LOCK_SCANS);
@@ -92,5 +97,6 @@ export function hubOf(parts: FeedParts): FeedHub {
 /** There is one region cache per client and data mode. */
 const HUBS = new WeakMap<FeedParts["regions"], FeedHub>();
 const FIRST_KEY = new Uint8Array(1);
+const MAX_READS = 128;
 const MAX_LOCK_SCANS = 8;
 const WARN_AGAIN_MS = 60_000;

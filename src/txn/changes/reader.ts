@@ -2,6 +2,7 @@
 
 import { onAborted } from "../../async/abort_listeners.ts";
 import { Deadline } from "../../async/deadline.ts";
+import type { Permit } from "../../async/semaphore.ts";
 import { intersect, type KeyRange } from "../../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import { eitherOf } from "../../plan/session.ts";
@@ -202,6 +203,17 @@ export class ChangeReader implements Source<ReaderEvent> {
         cursor: this.#format.write(this.#given),
       };
     }
+  }
+
+  /** Waits for a turn to read a snapshot. */
+  admitRead(kind: "first" | "poll", signal: AbortSignal | undefined): Promise<Permit> {
+    const { feed } = this.#context;
+    const deadline = new Deadline(
+      feed.session.settings.environment.clock,
+      Infinity,
+      eitherOf(this.#signal, signal),
+    );
+    return hubOf(feed).reads[kind].acquire(deadline, "read the watched keys");
   }
 
   /** Emits a rate-limited warning. */

@@ -147,15 +147,20 @@ class Watch<V> implements Source<WatchedState<V>> {
 
   /** Replaces the state by a snapshot, or leaves it alone if reading fails. */
   async #read(ts: Timestamp | undefined): Promise<Timestamp> {
-    const { watched: { keys, ranges }, context, signal } = this.#options;
+    const { reader, watched: { keys, ranges }, context, signal } = this.#options;
     const snapshot = await context.snapshot({ ts, signal: eitherOf(signal, this.#leaving.signal) });
     const found = new KeyMap<Uint8Array>();
-    if (keys !== undefined) {
-      for (const [key, value] of await snapshot.batchGet(keys)) found.set(key, value);
-    } else {
-      for (const range of ranges) {
-        for await (const { key, value } of snapshot.scan(range)) found.set(key, value);
+    const permit = await reader.admitRead(ts === undefined ? "poll" : "first", this.#leaving.signal);
+    try {
+      if (keys !== undefined) {
+        for (const [key, value] of await snapshot.batchGet(keys)) found.set(key, value);
+      } else {
+        for (const range of ranges) {
+          for await (const { key, value } of snapshot.scan(range)) found.set(key, value);
+        }
       }
+    } finally {
+      permit.release();
     }
     for (const key of [...this.#stored.keys()]) if (!found.has(key)) this.#apply(key, undefined);
     for (const [key, value] of found) {
