@@ -77,6 +77,10 @@ test(
         timeoutMs: 60_000,
         logger: undefined,
       });
+      if (binaries.engine === "tikv") {
+        // A store that shuts down gracefully waits for PD to move its leaders away.
+        await client.pd.http("POST", "/pd/api/v1/config", { body: { "leader-schedule-limit": 4 } });
+      }
       await openAccounts(client);
       await client.pd.split([`${ACCOUNTS_PREFIX}m`]);
       const start = (seed: number) =>

@@ -41,9 +41,14 @@ enable-telemetry = false
 ${security(spec, "cacert-path")}`;
 }
 
-/** Returns `tikv.toml`. The election timeout is 3 s instead of 10 s. */
+/**
+ * Returns `tikv.toml`. The election timeout is 3 s instead of 10 s. Health inspection is relaxed: on a busy
+ * machine the stores would report themselves as slow, and clients would avoid them.
+ */
 export function tikvConfig(spec: ClusterSpec): string {
-  return `[storage]
+  return `[server]
+inspect-network-interval = "0s"
+[storage]
 api-version = ${spec.apiVersion === "v2" ? 2 : 1}
 enable-ttl = ${spec.apiVersion !== "v1"}
 reserve-space = "0MB"
@@ -51,6 +56,7 @@ reserve-raft-space = "0MB"
 [storage.block-cache]
 capacity = "256MB"
 [raftstore]
+inspect-interval = "10s"
 raft-base-tick-interval = "500ms"
 raft-election-timeout-ticks = 6
 raft-store-max-leader-lease = "2400ms"

@@ -130,6 +130,8 @@ function except(files: readonly string[], others: readonly string[]): string[] {
 }
 
 const SWEEPS = testFiles("protocol/txn_commit_faults_test.ts", "protocol/txn_resolver_faults_test.ts");
+const OWNERSHIP = testFiles("protocol/buffer_ownership_test.ts");
+const MEMORY = testFiles("protocol/memory_cost_test.ts");
 const SIMULATOR = testFiles("model/simulator_test.ts");
 const CLUSTER_TOOL = testFiles("tools/cluster_test.ts");
 const CHECKERS = testFiles("tools/gate_test.ts", "tools/known_bugs_test.ts");
@@ -147,7 +149,9 @@ function layers(runtime: RuntimeName): Step[] {
       })
     ),
     suite("runtime", runtime, { files: testFiles("runtime"), load: 2 * WAITING }),
-    suite("protocol", runtime, { files: except(testFiles("protocol"), SWEEPS) }),
+    suite("protocol", runtime, {
+      files: except(testFiles("protocol"), [...SWEEPS, ...OWNERSHIP, ...MEMORY]),
+    }),
     suite("unit", runtime, { files: testFiles("unit", "types") }),
     suite("model", runtime, { files: except(testFiles("model"), SIMULATOR) }),
   ];
@@ -201,6 +205,9 @@ export const ALL_STEPS: readonly Step[] = [
   ...RUNTIMES.map((runtime, index) =>
     suite("fault points", runtime, { files: SWEEPS, env: { TIKV_SHARD: `${index + 1}/${RUNTIMES.length}` } })
   ),
+  ...everywhere("buffer ownership", { files: OWNERSHIP }),
+  // In a process of its own: garbage of other tests would distort the heap sizes.
+  ...everywhere("memory", { files: MEMORY }),
   ...everywhere("simulator", { files: SIMULATOR }),
   command("publish dry run", ["publish", "--dry-run", "--allow-dirty", "--quiet"]),
   command("generated code", ["task", "gen", "--check"], { prerequisites: [GO] }),
