@@ -34,17 +34,25 @@ export function isEncodedBoundary(key: Uint8Array): boolean {
   }
 }
 
+/** The first boundary that data has caused decides. Until then, each region's leader is asked for one key. */
 async function isTransactional(link: PdLink, meta: PdMeta, call: PdOperationCall): Promise<boolean> {
-  for (;;) {
-    const region = await meta.regionByKey(EMPTY, call);
+  for (let key: Uint8Array = EMPTY;;) {
+    const region = await meta.regionByKey(key, call);
     if (region === undefined) return false;
-    if (region.end.length > 0) return isEncodedBoundary(region.end);
-    // The only region has no boundary to go by, so its leader is asked for one key.
+    const { id, end } = region;
+    if (end.length > 0 && !isKeyspaceBoundary(end)) return isEncodedBoundary(end);
     const found = await hasTransactionalKeys({ link, meta }, region, call);
-    if (found !== undefined) return found;
-    const cause = new TikvError("region-unavailable", `Region ${region.id} has no available leader`);
-    await call.operation.backoffs.wait("regionMiss", cause);
+    if (found === undefined) {
+      const cause = new TikvError("region-unavailable", `Region ${id} has no available leader`);
+      await call.operation.backoffs.wait("regionMiss", cause);
+    } else if (found || end.length === 0) return found;
+    else key = end;
   }
+}
+
+/** PD splits at the default keyspace's prefix, "r" or "x" and a 3-byte id, even in API V1. */
+function isKeyspaceBoundary(key: Uint8Array): boolean {
+  return (key[0] === 0x72 || key[0] === 0x78) && isEncodedBoundary(key) && decodeBytes(key).length === 4;
 }
 
 /** Asks the leader of a region, given with undecoded boundaries, once; undefined if it cannot serve the read. */
@@ -64,7 +72,11 @@ export async function hasTransactionalKeys(
     request,
     call,
   );
-  return regionError === undefined ? pairs.length > 0 || error?.locked !== undefined : undefined;
+  if (regionError !== undefined) return undefined;
+  if (error === undefined) return pairs.length > 0;
+  // A store of API V2, where all boundaries are encoded, identifies itself only by this text.
+  return error.locked !== undefined ||
+    /storage(_api_version)?: V2/.test(error.abort);
 }
 
 const LATEST = 0xffff_ffff_ffff_ffffn;

@@ -209,6 +209,8 @@ export function errorOfConnect(error: unknown, method: { readonly name: string }
 
 /** Most answers carry the refusal in a header; those about the configuration in a field of their own. */
 function refusalOf(message: object): PdRefusal | undefined {
+  // The data mode probe goes to a store, whose `error` is a key error for the caller to read.
+  if ("$typeName" in message && message.$typeName === "kvrpcpb.ScanResponse") return undefined;
   const refusal = headerErrorOf(message);
   // The timestamp service numbers its errors in another way. Their texts say more than the numbers.
   const isOfService = "$typeName" in message && String(message.$typeName).startsWith("tsopb.");

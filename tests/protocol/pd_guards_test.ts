@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, Kv } from "../../mod.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
+import { Pd, v1Codec } from "../../src/pd/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 
@@ -21,6 +22,20 @@ for (const apiVersion of [1, 2] as const) {
     }
   });
 }
+
+test("a standalone Pd does not take PD's own keyspace boundaries for transactional data", async () => {
+  for (const [apiVersion, txnKey] of [[1], ["v1ttl"], [1, "z"], [2]] as const) {
+    await using cluster = await Playground.start({ stores: 1, apiVersion });
+    const { pd: addresses, transport } = cluster.connectOptions();
+    await using pd = await Pd.connect(addresses, { transport });
+    // A real PD creates these for the default keyspace in every API version.
+    await pd.with({ keys: v1Codec("txn") }).split(["x\0\0\0", "x\0\0\x01"]);
+    await using client = await connect(cluster);
+    if (txnKey !== undefined) await client.transaction((txn) => txn.put(txnKey, "1"));
+    if (txnKey !== undefined || apiVersion === 2) await rejectsKind(pd.split(["m"]), "misuse");
+    else assert.equal((await pd.split(["m"])).finishedPercentage, 100);
+  }
+});
 
 test("UnsafeDestroyRange in a keyspace is refused while the data mode is unknown", async () => {
   await using cluster = await Playground.start({ stores: 1, apiVersion: 2 });

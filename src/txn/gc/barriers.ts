@@ -106,6 +106,11 @@ export class GcBarriers {
     return barrier.holds.size > 0;
   }
 
+  /** Whether a barrier has holds. */
+  isHeld(name: string): boolean {
+    return (this.#barriers.get(name)?.holds.size ?? 0) > 0;
+  }
+
   /** Moves a barrier up to its remaining holds, or deletes it if there are none. */
   async sync(name: string, operation: Operation): Promise<void> {
     const barrier = this.#named(name);

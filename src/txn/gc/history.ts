@@ -170,7 +170,10 @@ class Held implements HeldHistory {
     this.#hold.ended.abort(new TikvError("closed", `The hold on GC barrier "${this.name}" was released`));
     if (hasOthers && releasesLazily) return;
     const start = { name: "history.release", options, defaults };
-    await runOperation(sessionOfBegun(session), start, (operation) => barriers.sync(this.name, operation));
+    await runOperation(sessionOfBegun(session), start, async (operation) => {
+      // If the others have left meanwhile, the last of them deletes the barrier.
+      if (!hasOthers || barriers.isHeld(this.name)) await barriers.sync(this.name, operation);
+    });
   }
 }
 
