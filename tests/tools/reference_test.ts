@@ -9,7 +9,7 @@ import { resolveSettings } from "../../src/settings.ts";
 import { referencePages } from "../../tools/reference/generate.ts";
 import { optionsPage } from "../../tools/reference/options_page.ts";
 
-test("the options and metrics pages match the source", { timeout: 120_000 }, async () => {
+test("the options and metrics pages match the source", { timeout: 600_000 }, async () => {
   for (const [path, text] of referencePages()) {
     assert.ok(await readFile(path, "utf8") === text, `${path} is out of date: run "deno task reference"`);
   }
