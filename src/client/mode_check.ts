@@ -38,6 +38,7 @@ async function hasOnlyRawData({ raw, txn }: ModeSources, { deadline }: Operation
   // These reads must not count as the client's first use.
   const probing = <S extends Session>(session: S): S => ({ ...sessionOfBegun(session), onUse: undefined });
   const parts = txn();
+  let isTxnRejected = false;
   try {
     const snapshot = await openSnapshot({ ...parts, session: probing(parts.session) }, {}, {
       defaults: options(),
@@ -47,7 +48,10 @@ async function hasOnlyRawData({ raw, txn }: ModeSources, { deadline }: Operation
   } catch (error) {
     // The cluster already has raw region boundaries.
     if (TikvError.is(error) && (error.kind === "mixed-mode" || error.kind === "codec")) return true;
-    throw error;
+    if (!TikvError.is(error) || error.kind !== "unsupported") throw error;
+    // Stores with `storage.enable-ttl` serve raw data only. With a wrong API version the raw scan fails too.
+    isTxnRejected = true;
   }
-  return (await createRaw(probing(raw), options()).scanKeys({}, { limit: 1 }).toArray()).length > 0;
+  const rawKeys = await createRaw(probing(raw), options()).scanKeys({}, { limit: 1 }).toArray();
+  return isTxnRejected || rawKeys.length > 0;
 }

@@ -37,6 +37,17 @@ test("a standalone Pd does not take PD's own keyspace boundaries for transaction
   }
 });
 
+test("pd.split() of an API V1 client needs no mode on stores with TTL, which have no transactions", async () => {
+  await using cluster = await Playground.start({ stores: 1, apiVersion: "v1ttl" });
+  await using client = await connect(cluster, { apiVersion: 1 });
+  await client.pd.split(["m"]);
+  assert.deepEqual((await client.pd.region("m"))?.start, utf8Encode("m"));
+
+  await using keyspaces = await Playground.start({ stores: 1, apiVersion: 2 });
+  await using mismatched = await connect(keyspaces, { apiVersion: 1 });
+  await rejectsKind(mismatched.pd.split(["m"]), "unsupported");
+});
+
 test("UnsafeDestroyRange in a keyspace is refused while the data mode is unknown", async () => {
   await using cluster = await Playground.start({ stores: 1, apiVersion: 2 });
   await using client = await connect(cluster);
