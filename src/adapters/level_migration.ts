@@ -19,9 +19,10 @@ interface Progress {
 /** Copies the entries of earlier releases to `prefix`, once. */
 export async function migrateIgnoredPrefix(client: Client, prefix: string): Promise<void> {
   let progress: Progress;
-  do progress = await client.transaction((txn) => copyPage(txn, prefix), { maxAttempts: Infinity }); while (
-    !progress.isDone
-  );
+  const options = { mode: "pessimistic", maxAttempts: Infinity } as const;
+  do {
+    progress = await client.transaction((txn) => copyPage(txn, prefix), options);
+  } while (!progress.isDone);
   if (progress.copied === 0) return;
   internalsOf(client).warn(
     `Copied ${progress.copied} Level entries from "${DEFAULT_PREFIX}" to "${prefix}": an earlier release ignored "prefix"`,
@@ -30,21 +31,24 @@ export async function migrateIgnoredPrefix(client: Client, prefix: string): Prom
 
 async function copyPage(txn: Transaction, prefix: string): Promise<Progress> {
   const migrations = txn.sub("migrated/level/", { value: structured<Progress>() });
-  let { after, copied, isDone }: Progress = await migrations.get(prefix) ?? { copied: 0, isDone: false };
+  const source = txn.sub(DEFAULT_PREFIX);
+  if ((await migrations.get(prefix))?.isDone === true || await isEmpty(source)) return NOTHING_TO_DO;
+  // Processes that start together take turns, instead of each prewriting the same page and conflicting.
+  let { after, copied, isDone }: Progress = await migrations.getForUpdate(prefix) ??
+    { copied: 0, isDone: false };
   if (isDone) return NOTHING_TO_DO;
   const target = txn.sub(prefix);
   let [keys, sizeBytes] = [0, 0];
   const page = [];
   isDone = true;
-  for await (const entry of txn.sub(DEFAULT_PREFIX).scan({}, { after })) {
+  for await (const entry of source.scan({}, { after })) {
     if (entry.value[0] === LEGACY_MARK) page.push(entry);
     after = entry.key;
     sizeBytes += entry.value.length;
     isDone = ++keys < PAGE_KEYS && sizeBytes < PAGE_BYTES;
     if (!isDone) break;
   }
-  if (after === undefined) return NOTHING_TO_DO;
-  if (copied === 0 && page.length > 0 && (await target.scanKeys({}, { limit: 1 }).toArray()).length > 0) {
+  if (copied === 0 && page.length > 0 && !await isEmpty(target)) {
     throw new TikvError(
       "misuse",
       `Both "${prefix}" and "${DEFAULT_PREFIX}" contain data, and an earlier release ignored "prefix". ` +
@@ -57,11 +61,15 @@ async function copyPage(txn: Transaction, prefix: string): Promise<Progress> {
   return progress;
 }
 
+async function isEmpty(view: Transaction): Promise<boolean> {
+  return (await view.scanKeys({}, { limit: 1 }).toArray()).length === 0;
+}
+
 export const DEFAULT_PREFIX = "level/";
 /** The first byte of every value, because transactions reject empty values. Readers of all releases skip it. */
 export const MARK: Uint8Array = Uint8Array.of(2);
 /** The first byte in releases that ignored `prefix`. */
 const LEGACY_MARK = 1;
 const NOTHING_TO_DO: Progress = { copied: 0, isDone: true };
-const PAGE_KEYS = 1_000;
+const PAGE_KEYS = 256;
 const PAGE_BYTES = 4 * 1024 * 1024;

@@ -268,6 +268,26 @@ test("a Level database with a prefix gets the entries stored while that option w
     );
   }));
 
+test("Level databases that open concurrently send each migrated entry once", () => {
+  let mutations = 0;
+  return inWorld(async ({ client }) => {
+    const Level: Untyped = defineLevel(require("abstract-level"));
+    await client.transaction((txn) => txn.put("level/key", "\x01old"));
+    mutations = 0;
+    const values = await Promise.all([1, 2, 3].map(() => new Level(client, { prefix: "a/" }).get("key")));
+    assert.deepEqual(values, ["old", "old", "old"]);
+    assert.equal(mutations, 1);
+  }, {
+    interceptors: [(call: Untyped, next) => {
+      if (call.method !== "KvPrewrite") return next(call);
+      for (const { key } of call.request.mutations) {
+        if (new TextDecoder().decode(key) === "a/key") mutations++;
+      }
+      return next(call);
+    }],
+  });
+});
+
 test("Level's keys() requests no values and no more keys than its limit", () => {
   const scans: unknown[] = [];
   return inWorld(async ({ client }) => {
