@@ -13,6 +13,7 @@ import type {
   HttpReply,
   HttpRequest,
   Operation,
+  PdHooks,
   PdMeta,
   Ranges,
   ReadAnswer,
@@ -169,6 +170,7 @@ export interface ChangesOptions {
   readonly exceptSource?: bigint | undefined;
   readonly historyTtlMs?: number | undefined;
   readonly maxBufferedBytes?: number | undefined;
+  readonly spillDirectory?: string | undefined;
 }
 export interface Client extends AsyncDisposable {
   readonly raw: Raw;
@@ -466,6 +468,7 @@ export interface Clock {
   }): Timer;
   turn?(callback: () => void): void;
   afterLife?(object: object, callback: () => void): Timer;
+  pauseFor?<T>(work: Promise<T>): Promise<T>;
 }
 export interface CloseOptions {
   readonly timeoutMs?: number | undefined;
@@ -683,6 +686,8 @@ export interface HeldHistory extends AsyncDisposable {
   readonly ts: Timestamp;
   readonly name: string;
   readonly signal: AbortSignal;
+  advance(ts: Timestamp): void;
+  detach(options?: CallOptions): Promise<void>;
   release(options?: CallOptions): Promise<void>;
 }
 export interface HoldHistoryOptions extends CallOptions {
@@ -850,6 +855,8 @@ export declare class Pd {
   with(view: {
     readonly keys: ApiKeyCodec;
   }): Pd;
+  ofClient(keys: ApiKeyCodec, hooks: PdHooks): Pd;
+  hasTransactionalKeys(region: PdRegion): Promise<boolean | undefined>;
   meta(keys?: ApiKeyCodec): PdMeta;
   timestamp(options?: CallOptions): Promise<Timestamp>;
   timestampWithin(operation: Operation): Promise<Timestamp>;

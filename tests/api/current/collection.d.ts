@@ -33,7 +33,7 @@ export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown
   in(raw: WithoutIndexes<I, U, ViewsOf<AtomicRaw>>): AtomicRaw<K, V>;
   in(raw: WithoutIndexes<I, U, ViewsOf<Raw>>): Raw<K, V>;
   in(reader: ReaderViews): CollectionReader<K, V, I, U>;
-  reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexProgress>;
+  reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexResult<KeyOut<K>>>;
 }
 export interface CollectionOptions<K, V, I, U> {
   readonly prefix: KeyInput;
@@ -98,16 +98,31 @@ export interface ReindexProgress {
   readonly added: number;
   readonly removed: number;
 }
+export interface ReindexResult<K = unknown> extends ReindexProgress {
+  readonly skipped?: readonly SkippedRecord<K>[];
+}
+export interface SkippedRecord<K = unknown> {
+  readonly key: K;
+  readonly index: string | undefined;
+  readonly reason: string;
+}
 export interface TransactionRunner {
-  transaction<T>(body: (txn: Transaction) => Promise<T> | T, options?: CallOptions): Promise<T>;
+  transaction<T>(
+    body: (txn: Transaction) => Promise<T> | T,
+    options?: CallOptions & {
+      readonly maxAttempts?: number;
+    },
+  ): Promise<T>;
   snapshot(options?: CallOptions): Promise<Reader>;
 }
 export declare class UniqueIndexError extends KeyExistsError {
   readonly index: string;
+  readonly skipped?: readonly SkippedRecord[] | undefined;
   constructor(message: string, options: UniqueIndexErrorOptions);
 }
 export interface UniqueIndexErrorOptions extends KeyExistsErrorOptions {
   readonly index: string;
+  readonly skipped?: readonly SkippedRecord[] | undefined;
 }
 export interface UniqueIndexReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, F>
   extends IndexReader<K, V, F> {

@@ -59,15 +59,18 @@ export interface ExpiryOptions {
   readonly expiresAtMs?: number | undefined;
 }
 export interface NewestClient {
-  snapshot(options?: {
-    readonly ts?: "latest" | undefined;
-  }): Promise<ExpiringViews>;
+  snapshot(
+    options?: CallOptions & {
+      readonly ts?: "latest" | undefined;
+    },
+  ): Promise<ExpiringViews>;
 }
 export interface SweepClient {
   transaction<T>(
     body: (txn: Transaction) => Promise<T> | T,
     options?: CallOptions & {
       readonly maxAttempts?: number;
+      readonly onLock?: "conflict";
     },
   ): Promise<T>;
 }

@@ -221,6 +221,10 @@ export interface CommandTypes {
   Empty: Generated<typeof BatchCommandsEmptyRequestSchema, typeof BatchCommandsEmptyResponseSchema>;
 }
 export type TransportMaker = (options: Http2TransportOptions) => Transport | Promise<Transport>;
+export interface PdHooks {
+  readonly checkMode?: KeyModeCheck | undefined;
+  readonly splitOnStores?: StoreSplit | undefined;
+}
 export declare class PdMeta {}
 export declare class Operation {}
 export interface ClusterTime {
@@ -477,6 +481,8 @@ export interface RawScanBody {
 export interface RawScanReply extends RegionReply {
   kvs: KvPairReply[];
 }
+export type KeyModeCheck = (call: PdOperationCall) => Promise<void>;
+export type StoreSplit = (keys: readonly Uint8Array[], operation: Operation) => Promise<readonly bigint[]>;
 export declare class GcCalls {}
 export interface GcScope {
   readonly keyspaceId: number;
@@ -568,6 +574,9 @@ export interface KvPairBody {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
+export interface PdOperationCall extends PdCall {
+  readonly operation: Operation;
+}
 export interface ConnectionId {
   readonly address: string;
   readonly version: number;
@@ -577,3 +586,13 @@ export interface ServerStatus {
   readonly message: string;
   readonly trailers?: Metadata | undefined;
 }
+export interface PdCall {
+  readonly deadline: Deadline;
+  readonly operation?: Operation | undefined;
+  readonly isWrite?: boolean | undefined;
+  readonly leaderOnly?: boolean | undefined;
+  readonly attemptTimeoutMs?: number | undefined;
+  readonly breaker?: CircuitBreaker | undefined;
+  readonly isOnce?: boolean | undefined;
+}
+export declare class CircuitBreaker {}

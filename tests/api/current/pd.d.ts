@@ -138,10 +138,12 @@ export interface PdGcState {
   readonly txnSafePoint: Timestamp;
   readonly gcSafePoint: Timestamp;
   readonly barriers: readonly PdGcBarrier[];
+  readonly expiredBarriers?: readonly PdGcBarrier[];
 }
 export interface PdGcStates {
   readonly states: readonly PdGcState[];
   readonly barriers: readonly PdGcBarrier[];
+  readonly expiredBarriers?: readonly PdGcBarrier[];
 }
 export interface PdHotRegion {
   readonly regionId: bigint;

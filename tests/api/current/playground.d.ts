@@ -249,6 +249,7 @@ export interface PlaygroundOptions {
   readonly onCrash?: ((crash: StoreCrash) => void) | undefined;
   readonly maxTsAction?: MaxTsAction | undefined;
   readonly feedIntervalMs?: number | undefined;
+  readonly storeVersion?: string | undefined;
 }
 export interface PlaygroundPorts {
   readonly pdPort?: number | undefined;
