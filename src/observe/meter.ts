@@ -43,14 +43,14 @@ export function meteringObserver(meter: MeterLike, namespace: string | undefined
     });
   const calls = seconds("db.client.operation.duration", "Duration of database client operations.");
   const requests = seconds("tikv.client.request.duration", "Duration of requests to stores and PD.");
-  const waits = seconds("tikv.client.backoff.duration", "Waits before something is tried again.");
-  const loads = seconds("tikv.client.region.load.duration", "Duration of questions to PD for regions.");
+  const waits = seconds("tikv.client.backoff.duration", "Backoff time before retries.");
+  const loads = seconds("tikv.client.region.load.duration", "Duration of region lookups.");
   const errors = meter.createCounter("tikv.client.region.errors", {
-    description: "Regions that a store could not serve.",
+    description: "Region errors returned by stores.",
     unit: "{error}",
   });
   const locks = meter.createCounter("tikv.client.locks", {
-    description: "Locks of others that were met.",
+    description: "Locks of other transactions encountered.",
     unit: "{lock}",
   });
   const common: Record<string, SpanValue> = { "db.system.name": "tikv" };

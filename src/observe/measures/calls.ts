@@ -13,28 +13,28 @@ export function callMeasures(make: InstrumentMaker): (event: ClientEvent) => voi
     kind: "histogram",
     prefix: "",
     name: "db_client_operation_duration_seconds",
-    help: "Duration of calls of the program.",
+    help: "Duration of API calls.",
     labels: ["db_system_name", "db_operation_name", "error_type"],
     bounds: CALL_SECONDS,
   });
   const txnCalls = make({
     kind: "histogram",
     name: "txn_cmd_duration_seconds",
-    help: "Duration of calls of transactions and snapshots.",
+    help: "Duration of transaction and snapshot calls.",
     labels: ["type", "scope"],
     bounds: doubling(0.0005, 29),
   });
   const rawCalls = make({
     kind: "histogram",
     name: "rawkv_cmd_seconds",
-    help: "Duration of calls for raw data.",
+    help: "Duration of raw calls.",
     labels: ["type"],
     bounds: doubling(0.0005, 29),
   });
   const waits = make({
     kind: "histogram",
     name: "backoff_seconds",
-    help: "Waits before something is tried again.",
+    help: "Backoff time before retries.",
     labels: ["type"],
     bounds: doubling(0.0005, 29),
   });
@@ -68,13 +68,13 @@ export function transactionMeasures(make: InstrumentMaker): (event: ClientEvent)
   const locks = make({
     kind: "counter",
     name: "lock_resolver_actions_total",
-    help: "What was done about locks of others.",
+    help: "Lock resolver actions.",
     labels: ["type"],
   });
   const latches = make({
     kind: "histogram",
     name: "local_latch_wait_seconds",
-    help: "Waits of commits for others of this process.",
+    help: "Time that commits wait for local latches.",
     labels: [],
     bounds: doubling(0.0005, 20),
     otel: "tikv.client.txn.latch.duration",
@@ -83,7 +83,7 @@ export function transactionMeasures(make: InstrumentMaker): (event: ClientEvent)
   const fairLocks = make({
     kind: "counter",
     name: "aggressive_locking_count",
-    help: "Keys that were locked fairly.",
+    help: "Keys locked with fair locking.",
     labels: ["type"],
     otel: "tikv.client.txn.fair_locks",
     unit: "{key}",
@@ -91,7 +91,7 @@ export function transactionMeasures(make: InstrumentMaker): (event: ClientEvent)
   const lifetimes = make({
     kind: "histogram",
     name: "txn_ttl_manager",
-    help: "Seconds that transactions were kept alive.",
+    help: "Time that transactions were kept alive by heartbeats.",
     labels: [],
     bounds: doubling(1, 20),
     otel: "tikv.client.txn.alive.duration",
@@ -100,13 +100,13 @@ export function transactionMeasures(make: InstrumentMaker): (event: ClientEvent)
   const tooOld = make({
     kind: "counter",
     name: "ttl_lifetime_reach_total",
-    help: "Transactions that were given up because they had become too old.",
+    help: "Transactions that exceeded their maximum age.",
     labels: [],
   });
   const cleanups = make({
     kind: "counter",
     name: "lock_cleanup_task_total",
-    help: "Locks of commits and rollbacks that were left to others.",
+    help: "Failed lock cleanups after commit or rollback.",
     labels: ["type"],
     otel: "tikv.client.txn.unfinished",
     unit: "{transaction}",
@@ -166,27 +166,27 @@ function commitMeasures(make: InstrumentMaker): (event: EventOf<"commit">) => vo
   });
   const commits = make({
     kind: "counter",
-    help: "Commits by the way that they took.",
+    help: "Commits by protocol.",
     labels: ["path", "result"],
     otel: "tikv.client.txn.commits",
     unit: "{commit}",
   });
   const byPath = (name: string, help: string) => make({ kind: "counter", name, help, labels: ["type"] });
   const counters = {
-    "1pc": byPath("one_pc_txn_counter", "Commits in one phase."),
+    "1pc": byPath("one_pc_txn_counter", "One-phase commits."),
     "async": byPath("async_commit_txn_counter", "Async commits."),
-    "2pc": byPath("commit_txn_counter", "Commits in two phases."),
+    "2pc": byPath("commit_txn_counter", "Two-phase commits."),
   };
   const assertions = make({
     kind: "counter",
     name: "prewrite_assertion_count",
-    help: "Keys by what a transaction asserts of them.",
+    help: "Keys by assertion type.",
     labels: ["type"],
   });
   const waitTimes = make({
     kind: "histogram",
     name: "txn_commit_backoff_seconds",
-    help: "Waits of a commit between attempts, in all.",
+    help: "Total backoff time per commit.",
     labels: [],
     bounds: doubling(0.001, 22),
     otel: "tikv.client.txn.commit.backoff.duration",
@@ -195,14 +195,14 @@ function commitMeasures(make: InstrumentMaker): (event: EventOf<"commit">) => vo
   const waitCounts = make({
     kind: "histogram",
     name: "txn_commit_backoff_count",
-    help: "How often a commit has waited between attempts.",
+    help: "Backoffs per commit.",
     labels: [],
     bounds: doubling(1, 12),
   });
   const lagTimes = make({
     kind: "histogram",
     name: "txn_lag_commit_ts_wait_seconds",
-    help: "How long commits have waited for the time of the cluster.",
+    help: "Time spent in commit wait.",
     labels: ["result"],
     bounds: doubling(0.0005, 16),
     otel: "tikv.client.txn.commit.lag.duration",
@@ -211,7 +211,7 @@ function commitMeasures(make: InstrumentMaker): (event: EventOf<"commit">) => vo
   const lagCounts = make({
     kind: "histogram",
     name: "txn_lag_commit_ts_attempt_count",
-    help: "How often commits have asked again for a later timestamp.",
+    help: "TSO retries during commit wait.",
     labels: ["result"],
     bounds: doubling(1, 6),
   });
@@ -242,7 +242,7 @@ function flushMeasures(make: InstrumentMaker): (event: EventOf<"flush">) => void
   const keys = make({
     kind: "histogram",
     name: "pipelined_flush_len",
-    help: "Keys that a pipelined transaction writes at once.",
+    help: "Keys per pipelined flush.",
     labels: [],
     bounds: doubling(1_000, 16),
     otel: "tikv.client.txn.flush.keys",
@@ -251,7 +251,7 @@ function flushMeasures(make: InstrumentMaker): (event: EventOf<"flush">) => void
   const sizes = make({
     kind: "histogram",
     name: "pipelined_flush_size",
-    help: "Bytes that a pipelined transaction writes at once.",
+    help: "Bytes per pipelined flush.",
     labels: [],
     bounds: growing(16 * 1024 * 1024, 1.2, 13),
     otel: "tikv.client.txn.flush.size",
@@ -260,7 +260,7 @@ function flushMeasures(make: InstrumentMaker): (event: EventOf<"flush">) => void
   const times = make({
     kind: "histogram",
     name: "pipelined_flush_duration",
-    help: "Seconds that such a write takes.",
+    help: "Duration of pipelined flushes.",
     labels: [],
     bounds: doubling(0.0005, 28),
     otel: "tikv.client.txn.flush.duration",
@@ -269,7 +269,7 @@ function flushMeasures(make: InstrumentMaker): (event: EventOf<"flush">) => void
   const pauses = make({
     kind: "histogram",
     name: "pipelined_flush_throttle_seconds",
-    help: "How long such a write was held back.",
+    help: "Time that pipelined flushes were throttled.",
     labels: [],
     bounds: doubling(0.0005, 28),
   });

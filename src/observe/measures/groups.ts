@@ -38,7 +38,7 @@ export function groupMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
     kind: "histogram",
     prefix,
     name: "token_request_duration",
-    help: "Seconds that PD takes to hand out units.",
+    help: "Duration of token requests to PD.",
     labels: ["type"],
     bounds: doubling(0.001, 13),
   });

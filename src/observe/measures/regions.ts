@@ -10,13 +10,13 @@ export function regionMeasures(make: InstrumentMaker): (event: ClientEvent) => v
   const errors = make({
     kind: "counter",
     name: "region_err_total",
-    help: "Regions that a store could not serve.",
+    help: "Region errors returned by stores.",
     labels: ["type", "store"],
   });
   const cache = make({
     kind: "counter",
     name: "region_cache_operations_total",
-    help: "Changes of the region cache, and questions to PD for it.",
+    help: "Region cache operations and PD lookups.",
     labels: ["type", "result"],
     otel: "tikv.client.region.cache.operations",
     unit: "{operation}",
@@ -24,20 +24,20 @@ export function regionMeasures(make: InstrumentMaker): (event: ClientEvent) => v
   const loads = make({
     kind: "counter",
     name: "load_region_total",
-    help: "Regions that PD was asked for.",
+    help: "Region lookups sent to PD.",
     labels: ["type", "reason"],
   });
   const loadTimes = make({
     kind: "histogram",
     name: "load_region_cache_seconds",
-    help: "Duration of questions to PD for regions.",
+    help: "Duration of region lookups.",
     labels: ["type"],
     bounds: doubling(0.0001, 20),
   });
   const outdated = make({
     kind: "counter",
     name: "stale_region_from_pd",
-    help: "Regions of PD that were older than what was known.",
+    help: "Stale regions returned by PD.",
     labels: [],
     otel: "tikv.client.region.outdated",
     unit: "{region}",
@@ -45,7 +45,7 @@ export function regionMeasures(make: InstrumentMaker): (event: ClientEvent) => v
   const noReplica = make({
     kind: "counter",
     name: "replica_selector_failure_counter",
-    help: "Regions without a replica that could be asked.",
+    help: "Regions with no available replica.",
     labels: ["type"],
     otel: "tikv.client.region.without_replica",
     unit: "{region}",
@@ -53,7 +53,7 @@ export function regionMeasures(make: InstrumentMaker): (event: ClientEvent) => v
   const retries = make({
     kind: "histogram",
     name: "request_retry_times",
-    help: "How often a request was sent again until its region answered.",
+    help: "Retries per region request.",
     labels: [],
     bounds: [1, 2, 3, 4, 8, 16, 32, 64, 128, 256],
     otel: "tikv.client.request.retries",
@@ -62,20 +62,20 @@ export function regionMeasures(make: InstrumentMaker): (event: ClientEvent) => v
   const outdatedBuckets = make({
     kind: "counter",
     name: "stale_bucket_from_pd",
-    help: "Borders of buckets of PD that were older than what was known.",
+    help: "Stale bucket boundaries returned by PD.",
     labels: [],
   });
   const leaderFlows = make({
     kind: "gauge",
     name: "prefer_leader_flows_gauge",
-    help: "Where reads went that prefer the leader.",
+    help: "Prefer-leader reads by destination.",
     labels: ["type", "store"],
   });
   const flows = new Map<string, number>();
   const staleReads = make({
     kind: "counter",
     name: "stale_read_counter",
-    help: "Reads of the past that the first replica has answered, or not.",
+    help: "Stale read hits and misses.",
     labels: ["result"],
     otel: "tikv.client.stale_read.results",
     unit: "{read}",

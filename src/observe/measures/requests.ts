@@ -31,7 +31,7 @@ function storeRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void 
   const network = make({
     kind: "histogram",
     name: "rpc_net_latency_seconds",
-    help: "What requests take beside the time in their store.",
+    help: "Request latency excluding server time.",
     labels: ["store", "scope"],
     bounds: doubling(0.0001, 20),
     otel: "tikv.client.network.duration",
@@ -40,13 +40,13 @@ function storeRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void 
   const errors = make({
     kind: "counter",
     name: "rpc_err_total",
-    help: "Requests to stores without an answer.",
+    help: "Store requests without a response.",
     labels: ["type", "store"],
   });
   const stages = make({
     kind: "summary",
     name: "batch_request_stage_duration_seconds",
-    help: "Where the time of requests goes: waiting to be sent, waiting for the answer, all.",
+    help: "Request latency by stage: queue, response and total.",
     labels: ["store", "stage", "result"],
     otel: "tikv.client.request.stage.duration",
     unit: "s",
@@ -54,7 +54,7 @@ function storeRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void 
   const forwards = make({
     kind: "counter",
     name: "forward_request_counter",
-    help: "Requests that one store has passed on to another.",
+    help: "Requests forwarded through another store.",
     labels: ["from_store", "to_store", "type", "result"],
     otel: "tikv.client.request.forwards",
     unit: "{request}",
@@ -62,14 +62,14 @@ function storeRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void 
   const heartbeats = make({
     kind: "histogram",
     name: "txn_heart_beat",
-    help: "Duration of signs of life of transactions.",
+    help: "Duration of transaction heartbeats.",
     labels: ["type"],
     bounds: doubling(0.001, 20),
   });
   const feedback = make({
     kind: "counter",
     name: "health_feedback_ops_counter",
-    help: "How often stores were asked how slow they are.",
+    help: "Health feedback requests.",
     labels: ["scope", "type"],
   });
   const putSizes = make({
@@ -113,7 +113,7 @@ function trafficMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
   const reads = make({
     kind: "summary",
     name: "read_request_bytes",
-    help: "Bytes of reads, with their answers.",
+    help: "Request and response bytes of reads.",
     labels: ["type", "result"],
     otel: "tikv.client.read.size",
     unit: "By",
@@ -121,7 +121,7 @@ function trafficMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
   const staleReads = make({
     kind: "counter",
     name: "stale_read_req_counter",
-    help: "Requests that read the past.",
+    help: "Stale read requests.",
     labels: ["type"],
     otel: "tikv.client.stale_read.requests",
     unit: "{request}",
@@ -129,7 +129,7 @@ function trafficMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
   const staleBytes = make({
     kind: "counter",
     name: "stale_read_bytes",
-    help: "Bytes of requests that read the past.",
+    help: "Bytes of stale reads.",
     labels: ["result", "direction"],
     otel: "tikv.client.stale_read.size",
     unit: "By",
@@ -158,14 +158,14 @@ function pdRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
     kind: "histogram",
     prefix: "pd_client_cmd_",
     name: "handle_failed_cmds_duration_seconds",
-    help: "Duration of requests to PD without a use.",
+    help: "Duration of failed PD requests.",
     labels: ["type"],
     bounds: doubling(0.0005, 13),
   });
   const safePoints = make({
     kind: "counter",
     name: "load_safepoint_total",
-    help: "How often PD was asked for the safe point.",
+    help: "GC safe point queries.",
     labels: ["type"],
   });
   return ({ method, durationMs, isError }) => {

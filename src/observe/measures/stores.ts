@@ -11,28 +11,28 @@ export function storeMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
   const liveness = make({
     kind: "gauge",
     name: "store_liveness_state",
-    help: "Whether a store answers: 0 if it does, 1 if not.",
+    help: "Store liveness: 0 if reachable, 1 if not.",
     labels: ["store"],
     otel: "tikv.client.store.state",
   });
   const seenSlowness = make({
     kind: "gauge",
     name: "store_slow_score",
-    help: "How slow reads find a store, from 1 to 100.",
+    help: "Slow score measured by the client, from 1 to 100.",
     labels: ["store"],
     otel: "tikv.client.store.slowness",
   });
   const ownSlowness = make({
     kind: "gauge",
     name: "feedback_slow_score",
-    help: "How slow a store says it is, from 1 to 100.",
+    help: "Slow score reported by the store, from 1 to 100.",
     labels: ["store"],
     otel: "tikv.client.store.reported_slowness",
   });
   const probeTimes = make({
     kind: "histogram",
     name: "kv_status_api_duration",
-    help: "How long stores take to say that they are alive.",
+    help: "Duration of store health checks.",
     labels: ["store"],
     bounds: doubling(0.0005, 20),
     otel: "tikv.client.store.probe.duration",
@@ -41,19 +41,19 @@ export function storeMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
   const probes = make({
     kind: "counter",
     name: "kv_status_api_count",
-    help: "Questions to stores whether they are alive.",
+    help: "Store health checks.",
     labels: ["result"],
   });
   const safeTs = make({
     kind: "counter",
     name: "safets_update_counter",
-    help: "Questions to stores up to when their replicas have everything.",
+    help: "Safe timestamp queries.",
     labels: ["result", "store"],
   });
   const safeTsLag = make({
     kind: "gauge",
     name: "min_safets_gap_seconds",
-    help: "How far the replicas of a store are behind.",
+    help: "Safe timestamp lag of a store.",
     labels: ["store"],
     otel: "tikv.client.store.lag",
     unit: "s",
@@ -91,7 +91,7 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
   const batchSizes = make({
     kind: "histogram",
     name: "batch_requests",
-    help: "Commands that were sent together.",
+    help: "Commands per batch.",
     labels: ["target"],
     bounds: doubling(1, 11),
     otel: "tikv.client.batch.size",
@@ -100,7 +100,7 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
   const pending = make({
     kind: "histogram",
     name: "batch_pending_requests",
-    help: "Commands that wait because a store has as many as it may have.",
+    help: "Commands queued because of the in-flight limit.",
     labels: ["target"],
     bounds: doubling(1, 11),
     otel: "tikv.client.batch.pending",
@@ -121,19 +121,19 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
   const retired = make({
     kind: "counter",
     name: "batch_stream_retired_request_count",
-    help: "Commands of batches that are not waited for any more.",
+    help: "Batched commands that are no longer pending.",
     labels: ["target"],
   });
   const completed = make({
     kind: "counter",
     name: "batch_stream_completed_response_count",
-    help: "Answers to commands of batches.",
+    help: "Responses to batched commands.",
     labels: ["target"],
   });
   const late = make({
     kind: "counter",
     name: "batch_stream_outdated_response_count",
-    help: "Answers whose callers had left.",
+    help: "Responses to abandoned commands.",
     labels: ["target"],
     otel: "tikv.client.batch.late_answers",
     unit: "{answer}",
@@ -149,7 +149,7 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
   const dials = make({
     kind: "histogram",
     name: "batch_client_wait_connection_establish",
-    help: "Seconds that it took to make a connection.",
+    help: "Time to establish a connection.",
     labels: [],
     bounds: doubling(0.001, 28),
     otel: "db.client.connection.create_time",
@@ -158,7 +158,7 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
   const outages = make({
     kind: "histogram",
     name: "batch_client_unavailable_seconds",
-    help: "From the loss of a connection to the next one.",
+    help: "Time from connection loss to reconnection.",
     labels: [],
     bounds: doubling(0.001, 28),
     otel: "tikv.client.connection.outage.duration",

@@ -28,7 +28,7 @@ export function timestampMeasures(make: InstrumentMaker): (event: ClientEvent) =
     kind: "histogram",
     prefix: "pd_client_request_",
     name: "handle_tso_batch_size",
-    help: "Timestamps that were asked for together.",
+    help: "TSO batch size.",
     labels: [],
     bounds: TSO_SIZES,
     otel: "tikv.client.tso.batch.size",
@@ -37,7 +37,7 @@ export function timestampMeasures(make: InstrumentMaker): (event: ClientEvent) =
   const checks = make({
     kind: "counter",
     name: "validate_read_ts_from_pd_count",
-    help: "Timestamps of callers that PD was asked about before they went to a store.",
+    help: "Caller-supplied timestamps validated with PD.",
     labels: [],
     otel: "tikv.client.tso.checks",
     unit: "{timestamp}",
