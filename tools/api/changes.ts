@@ -225,6 +225,8 @@ class Comparison {
   #fitsOne(given: ts.Type, known: ts.Type, way: Way, path: string): boolean {
     if (this.#checker.isTypeAssignableTo(given, known)) return true;
     if (!isObject(given) || !isObject(known)) return this.#textOf(given) === this.#textOf(known);
+    // Compared method by method, an array and a typed array would recurse without end.
+    if (this.#isList(given) !== this.#isList(known)) return false;
     // Two objects without a name: the same when nothing is wrong between them.
     const own = this.#problems;
     this.#problems = new Set();
