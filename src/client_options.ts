@@ -139,7 +139,7 @@ export interface ClientOptions {
    * apart. The mode also determines how `client.pd` encodes keys: as raw keys under `"mixed"` and, for
    * lookups, while the mode is still unknown.
    *
-   * @default what is used first; in API version 2, where keys do not meet, both
+   * @default the first one used; both in API version 2
    */
   readonly mode?: "raw" | "txn" | "mixed" | undefined;
   /**
@@ -177,14 +177,14 @@ export interface ClientOptions {
    * Retries until `connectTimeoutMs` while no PD address accepts connections, for programs that may start
    * before the cluster. Otherwise {@linkcode connect} fails immediately.
    *
-   * @default {false} mostly the address is wrong, or the cluster is not meant to run
+   * @default {false}
    */
   readonly waitForPd?: boolean | undefined;
   /**
    * Forwards requests for an unreachable store or PD member through another one, to survive a partial network
    * partition. The proxy carries the extra traffic.
    *
-   * @default {false} a region whose leader cannot be reached is waited for until it has another one
+   * @default {false} calls wait for a reachable leader
    */
   readonly allowForwarding?: boolean | undefined;
   /**
@@ -211,7 +211,7 @@ export interface ClientOptions {
    * Suspends region lookups when too many time out or are rejected, so that an overloaded PD can recover.
    * Calls that need a lookup wait within their timeout; calls to cached regions are unaffected.
    *
-   * @default none: each call asks, and asks again after a wait
+   * @default disabled
    */
   readonly pdCircuitBreaker?: PdCircuitBreakerOptions | undefined;
   /** Enables TLS on all connections. `https://` addresses enable it with the runtime's CAs. */
@@ -236,19 +236,19 @@ export interface ClientOptions {
    * Maximum in-flight requests per store; further requests are queued. An abandoned request counts until its
    * server-side timeout expires.
    *
-   * @default {16384} bounds the memory of a store that stalls; far above what saturates one
+   * @default {16384} bounds memory use when a store stalls
    */
   readonly maxInFlightRequests?: number | undefined;
   /**
    * Maximum concurrent requests of one call that spans several regions or batches.
    *
-   * @default {32} keeps a large batch from pushing all other calls aside; client-go has no limit
+   * @default {32} keeps a large batch from starving other calls; client-go has no limit
    */
   readonly maxConcurrentParts?: number | undefined;
   /**
    * Memory limit of the region cache (LRU).
    *
-   * @default {67108864} 64 MiB, some hundred thousand regions
+   * @default {67108864} 64 MiB
    */
   readonly regionCacheBytes?: number | undefined;
   /**
@@ -317,7 +317,7 @@ export interface ClientOptions {
   /**
    * Target size of a scan page in bytes; the number of keys per request adapts to it.
    *
-   * @default {1048576} 1 MiB: large enough to hide the round trip, small enough to wait for
+   * @default {1048576} 1 MiB
    */
   readonly scanPageBytes?: number | undefined;
   /**
@@ -346,7 +346,7 @@ export interface ClientOptions {
   /**
    * The default resource group; see {@linkcode Pd.resourceGroups}.
    *
-   * @default none, which stores take for `"default"`
+   * @default none, which stores treat as `"default"`
    */
   readonly resourceGroup?: string | undefined;
   /**
@@ -354,7 +354,7 @@ export interface ClientOptions {
    * on the client, a view, a snapshot or a transaction. An unknown group fails with `misuse`; a call that
    * cannot get units before its timeout fails with `overloaded`.
    *
-   * @default {false} stores alone see to it, when they are busy
+   * @default {false} only busy stores enforce the group's share
    */
   readonly resourceControl?: boolean | ResourceControlOptions | undefined;
   /** Wrap each attempt of each request to a store. */
@@ -368,7 +368,7 @@ export interface ClientOptions {
   /**
    * Trace context for the stores' logs; a function is called for each request.
    *
-   * @default the trace of the span that is active, with a `tracer`
+   * @default the trace of the active span, with a `tracer`
    */
   readonly requestTrace?: RequestTrace | (() => RequestTrace | undefined) | undefined;
   /**
@@ -380,14 +380,14 @@ export interface ClientOptions {
    * Calls slower than this, successful or not, emit a `slow-call` event with a latency breakdown, which
    * `logger` receives as a warning. Also adds the breakdown to the `context` of errors.
    *
-   * @default none: an account of each call has a small price
+   * @default disabled, because timing each call adds overhead
    */
   readonly slowCallMs?: number | undefined;
   /**
    * Store requests still pending after this time emit a `hung-request` event, which `logger` receives as a
    * warning. The threshold is ten times higher for whole-region requests.
    *
-   * @default {3000} client-go says so after 30 s; here a request is given up after 5 (`attemptTimeoutMs`)
+   * @default {3000} below the default `attemptTimeoutMs`
    */
   readonly hungRequestMs?: number | undefined;
   /** Receives client events. */

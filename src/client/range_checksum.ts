@@ -25,7 +25,7 @@ export interface RangeChecksumOptions extends CallOptions {
   /**
    * Overall timeout.
    *
-   * @default {Infinity} a range may be large; each request has its own
+   * @default {Infinity} each request has its own timeout
    */
   readonly timeoutMs?: number | undefined;
   /**

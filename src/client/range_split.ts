@@ -27,7 +27,7 @@ export interface ScatterRangeOptions extends CallOptions {
   /**
    * Overall timeout.
    *
-   * @default {Infinity} regions may have much data to move
+   * @default {Infinity}
    */
   readonly timeoutMs?: number | undefined;
 }

@@ -44,7 +44,7 @@ export interface KvListOptions {
   limit?: number | undefined;
   /** The `cursor` of an earlier list with the same selector. `""` starts at the beginning. */
   cursor?: string | undefined;
-  /** Whether to begin at the end. */
+  /** Lists in descending key order. */
   reverse?: boolean | undefined;
   /** Lists are strongly consistent at either level. */
   consistency?: KvConsistencyLevel | undefined;
@@ -83,7 +83,7 @@ export type KvMutation =
 export interface KvEnqueueOptions {
   /** Milliseconds until it is delivered, up to 30 days. @default {0} */
   delay?: number | undefined;
-  /** Entries that get the message when it could not be delivered. */
+  /** Keys that the message is written to if delivery fails. */
   keysIfUndelivered?: KvKey[] | undefined;
   /** Up to five retry delays in milliseconds. @default {[100, 1000, 5000, 30000, 60000]} */
   backoffSchedule?: number[] | undefined;

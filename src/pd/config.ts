@@ -22,7 +22,7 @@ export interface PdConfigWatchOptions {
   /**
    * Begins with the first change after this revision, such as that of {@linkcode PdConfig.load}.
    *
-   * @default the last one when the first change is asked for
+   * @default the latest revision when iteration starts
    */
   readonly afterRevision?: bigint | undefined;
 }

@@ -40,7 +40,7 @@ export interface PdOptions extends PdConnectionOptions {
   /**
    * The key codec of the API version and keyspace. Region calls accept and return user keys.
    *
-   * @default {v1Codec("raw")} region borders as they are
+   * @default {v1Codec("raw")} unencoded region boundaries
    */
   readonly keys?: ApiKeyCodec | undefined;
   /**
@@ -58,8 +58,7 @@ export interface PdOptions extends PdConnectionOptions {
   /**
    * How long a TSO request waits to batch more callers, up to 10 ms.
    *
-   * @default {0} those of the same turn of the event loop share one, and those that come while a
-   * request is under way share the next
+   * @default {0} callers are still batched per event loop turn and while a request is in flight
    */
   readonly tsoBatchWaitMs?: number | undefined;
   /** Carries the calls to PD, for example gRPC-web through a proxy: one transport, or one for each address. */

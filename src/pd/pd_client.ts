@@ -53,7 +53,7 @@ export interface PdRegionOptions extends CallOptions {
    * Queries only these PD members, in order, until one responds. A follower may be stale. Addresses are as
    * for {@linkcode Pd.connect}.
    *
-   * @default the one that leads
+   * @default the leader
    */
   readonly members?: string | readonly string[] | undefined;
 }
@@ -71,7 +71,7 @@ export interface PdRegionsOptions extends CallOptions {
 /** Options of {@linkcode Pd.split}. */
 export interface PdSplitOptions extends CallOptions {
   /**
-   * Tells PD to move the new regions to different stores.
+   * Scatters the new regions across stores.
    *
    * @default {false}
    */

@@ -22,7 +22,7 @@ export interface PdStorageGetOptions extends CallOptions {
    * Reads at an earlier revision. PD keeps revisions for an hour; a compacted one is a
    * {@linkcode PdCompactedError}.
    *
-   * @default the last one
+   * @default the latest revision
    */
   readonly revision?: bigint | undefined;
 }
@@ -53,7 +53,7 @@ export interface PdStoragePutOptions extends PdStorageWriteOptions {
    * Deletes the key when this lease expires. The lease must come from PD's embedded etcd; this service grants
    * none.
    *
-   * @default the key stays
+   * @default no lease
    */
   readonly leaseId?: bigint | undefined;
 }
@@ -63,9 +63,9 @@ export interface PdStorageWatchOptions {
   /** Ends the watch when aborted: it then throws the signal's own reason. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Begins with the first change after this revision, also when that was some time ago.
+   * Starts with the first change after this revision.
    *
-   * @default the last one when the first change is asked for
+   * @default the latest revision when iteration starts
    */
   readonly afterRevision?: bigint | undefined;
   /**

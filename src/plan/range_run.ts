@@ -75,7 +75,7 @@ export interface RangeRunOptions extends CallOptions {
   /**
    * Timeout for the whole job.
    *
-   * @default {Infinity} the calls within the work have their own
+   * @default {Infinity} calls in the callback have their own timeouts
    */
   readonly timeoutMs?: number | undefined;
   /**

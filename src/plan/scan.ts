@@ -55,7 +55,7 @@ export interface PageCalls {
 /** What is read, and how. */
 export interface PagedScan<E> extends PageCalls {
   readonly range: KeyRange;
-  /** From the end of the range to its start. */
+  /** Scans in descending key order. */
   readonly isReverse: boolean;
   /** Entries in all; `Infinity` for no limit. */
   readonly limit: number;

@@ -6,9 +6,9 @@ import type { CallOptions } from "../types.ts";
 /** Options of a scan; `K` is the input type of keys. */
 export interface ScanOptions<K = never> extends CallOptions {
   /**
-   * Entries in all.
+   * Maximum number of entries.
    *
-   * @default {Infinity} the loop that reads them ends the scan
+   * @default {Infinity}
    */
   readonly limit?: number | undefined;
   /**
@@ -33,7 +33,7 @@ export interface ScanOptions<K = never> extends CallOptions {
   /**
    * Entries per request, and therefore per page.
    *
-   * @default {undefined} found by itself: about `scanPageBytes` a page
+   * @default {undefined} adaptive: about `scanPageBytes` per page
    */
   readonly batchSize?: number | undefined;
 }

@@ -95,7 +95,7 @@ export interface PlaygroundOptions {
   /**
    * Runs PD in microservice mode; see `Playground.services`.
    *
-   * @default PD does everything itself
+   * @default no microservices
    */
   readonly services?: PlaygroundServices | undefined;
   /**
@@ -108,8 +108,7 @@ export interface PlaygroundOptions {
    * The data mode, which determines how `split()`, `splitKeys` and other actions encode keys. In V1, raw
    * region boundaries are unencoded keys, which transactions cannot read.
    *
-   * @default what is used first; keys that come before are taken for those of transactions, whose
-   * regions raw data can live with
+   * @default the first one used; until then transactional encoding, which both modes can read
    */
   readonly mode?: ClusterMode | undefined;
   /** Keyspaces besides `DEFAULT`; API V2 only. */
@@ -166,7 +165,7 @@ export interface PlaygroundOptions {
   readonly storeVersion?: string | undefined;
 }
 
-/** How a key of an action is read. */
+/** How a playground action interprets its key. */
 export interface KeyOptions {
   /** The key is an encoded region boundary rather than a user key. */
   readonly isEncoded?: boolean | undefined;

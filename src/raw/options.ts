@@ -20,7 +20,7 @@ export interface BatchScanOptions extends CallOptions {
   /** Maximum entries per range. */
   readonly eachLimit: number;
   /**
-   * From the end of each range to its start.
+   * Scans each range in descending key order.
    *
    * @default {false}
    */

@@ -22,7 +22,7 @@ export interface ResolveLocksOptions extends CallOptions {
   /**
    * Resolves for a read at this timestamp, which may proceed before the locks are removed.
    *
-   * @default {undefined} for a write, which may not
+   * @default {undefined} resolves for a write
    */
   readonly readTs?: Timestamp | undefined;
   /**
@@ -40,7 +40,7 @@ export interface ScanLocksOptions extends CallOptions {
   /**
    * Leaves out the locks of transactions that began later.
    *
-   * @default {undefined} those of all that have begun by now
+   * @default {undefined} a new timestamp
    */
   readonly maxTs?: Timestamp | undefined;
 }

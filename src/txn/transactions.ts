@@ -30,7 +30,7 @@ export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
   /**
    * Maximum number of times the callback runs.
    *
-   * @default {10} of transactions that meet all the time, this many come through one after the other
+   * @default {10}
    */
   readonly maxAttempts?: number | undefined;
   /**
@@ -38,8 +38,7 @@ export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
    * before running the callback, and reads at that timestamp. Until then, another transaction's lock also
    * counts as a conflict if waiting for it would mean holding other locks.
    *
-   * @default {3} a key that many change at once would use up the attempts; never with `mode: "optimistic"`,
-   * or with the client's `localLatches`, where commits queue up as they are
+   * @default {3} never with `mode: "optimistic"` or the client's `localLatches`
    */
   readonly pessimisticAfter?: number | undefined;
 }

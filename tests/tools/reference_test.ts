@@ -52,6 +52,7 @@ interface RunOptions extends Base {
   limit?: number | undefined;
   /** @internal */
   hidden?: HiddenOptions;
+  [other: string]: unknown;
 }
 export class Job {
   #options?: HiddenOptions;

@@ -32,7 +32,8 @@ function sectionOf(type: OptionType, types: readonly OptionType[]): string[] {
   const head = [`## ${titleOf(type, types)}`, descriptionOf(type)];
   if (ts.isTypeAliasDeclaration(type)) return [...head, `Same as ${code(type.type)}.`];
   const bases = basesOf(type).map(code).join(", ");
-  const members = type.members.filter((member) => !isHidden(member)).map((member) => {
+  const shown = type.members.filter((member) => member.name !== undefined && !isHidden(member));
+  const members = shown.map((member) => {
     const signature = code(ts.isPropertySignature(member) ? member.type ?? member : member);
     const required = member.questionToken === undefined ? " (required)" : "";
     const item = [

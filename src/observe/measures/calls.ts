@@ -41,7 +41,7 @@ export function callMeasures(make: InstrumentMaker): (event: ClientEvent) => voi
   const conflicts = make({
     kind: "counter",
     name: "txn_write_conflict_counter",
-    help: "Commits that came too late.",
+    help: "Write conflicts.",
     labels: [],
   });
   return (event) => {

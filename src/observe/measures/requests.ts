@@ -25,7 +25,7 @@ function storeRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void 
   const bySource = make({
     kind: "summary",
     name: "source_request_seconds",
-    help: "Duration of requests to stores that name a source.",
+    help: "Duration of store requests by request source.",
     labels: ["type", "store", "stale_read", "scope", "source"],
   });
   const network = make({
@@ -75,7 +75,7 @@ function storeRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void 
   const putSizes = make({
     kind: "histogram",
     name: "rawkv_kv_size_bytes",
-    help: "Bytes of keys and values that are put.",
+    help: "Key and value sizes of raw puts.",
     labels: ["type"],
     bounds: doubling(1, 30),
     otel: "tikv.client.raw.size",

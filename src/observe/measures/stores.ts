@@ -109,7 +109,7 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
   const overloads = make({
     kind: "counter",
     name: "batch_wait_overload",
-    help: "Batches after which commands had to wait.",
+    help: "Batches that left commands queued.",
     labels: [],
   });
   const sent = make({
@@ -141,7 +141,7 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
   const failures = make({
     kind: "counter",
     name: "connection_transient_failure_count",
-    help: "Connections that were lost or could not be made.",
+    help: "Lost connections and failed connection attempts.",
     labels: ["address", "store"],
     otel: "tikv.client.connection.failures",
     unit: "{connection}",
@@ -167,7 +167,7 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
   const states = make({
     kind: "gauge",
     name: "grpc_connection_state",
-    help: "1 for the state that a connection is in.",
+    help: "1 for a connection's current state.",
     labels: ["connection_id", "store_ip", "grpc_state"],
   });
   const onConnection = (event: EventOf<"connection">): void => {

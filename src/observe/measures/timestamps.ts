@@ -8,7 +8,7 @@ export function timestampMeasures(make: InstrumentMaker): (event: ClientEvent) =
   const waits = make({
     kind: "histogram",
     name: "ts_future_wait_seconds",
-    help: "How long callers wait for a timestamp.",
+    help: "TSO wait time of callers.",
     labels: [],
     bounds: doubling(0.000005, 30),
     otel: "tikv.client.tso.duration",

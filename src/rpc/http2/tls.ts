@@ -36,7 +36,7 @@ export type TlsSource = () => PemMaterial | Promise<PemMaterial>;
 export interface TlsOptions extends TlsMaterial {
   /**
    * Called for each new connection; what it returns replaces the material above, field by field.
-   * Certificates that are renewed on disk, CA included, are so picked up without a restart.
+   * Certificates that are renewed on disk, CA included, are picked up without a restart.
    */
   readonly reload?: (() => TlsMaterial | Promise<TlsMaterial>) | undefined;
 }

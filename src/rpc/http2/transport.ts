@@ -43,7 +43,7 @@ export type ResolveEndpoint = (
 /** Called when a connection attempt starts. The returned callback receives its outcome. */
 export type DialWatcher = (address: string) => (failure: Error | undefined) => void;
 
-/** Options of {@linkcode createHttp2Transport}. */
+/** Options of the HTTP/2 transport. */
 export interface Http2TransportOptions {
   readonly environment?: Environment | undefined;
   readonly observer?: Observer | undefined;
@@ -68,15 +68,14 @@ export interface Http2TransportOptions {
   /** Calls that may wait for one connection before more are refused with `overloaded`.
    * @default {65536} */
   readonly maxWaitingCalls?: number | undefined;
-  /** The largest message taken, unless the call says otherwise. A page of a scan is the largest
-   * that TiKV sends; it is far below.
+  /** Maximum size of a received message, unless the call overrides it.
    * @default {268435456} */
   readonly maxMessageBytes?: number | undefined;
   /** Unsent bytes of one stream above which `send` returns false.
    * @default {1048576} */
   readonly sendBufferBytes?: number | undefined;
   readonly userAgent?: string | undefined;
-  /** Is called for each dial, in the call that it is for. */
+  /** Called for each dial, in the context of the call that caused it. */
   readonly watchDial?: DialWatcher | undefined;
 }
 

@@ -36,14 +36,14 @@ export interface GcOptions extends CallOptions {
   /**
    * Overall timeout.
    *
-   * @default {Infinity} a large cluster has many regions
+   * @default {Infinity}
    */
   readonly timeoutMs?: number | undefined;
   /**
    * Delay between announcing the safe point and removing data. Clients cache the safe point, so with a
    * shorter delay a running read can silently miss data.
    *
-   * @default {100_000} as long as clients rely on what PD has said
+   * @default {100_000} longer than clients cache the safe point
    */
   readonly waitMs?: number | undefined;
   /**

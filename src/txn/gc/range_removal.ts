@@ -22,7 +22,7 @@ export interface DestroyRangeOptions extends CallOptions {
   /**
    * Overall timeout.
    *
-   * @default {Infinity} stores may have much to remove
+   * @default {Infinity}
    */
   readonly timeoutMs?: number | undefined;
   /**

@@ -9,7 +9,7 @@ export interface PipelinedOptions {
    * Buffer size in bytes that triggers a flush. Memory use can be twice this: one buffer in flight, one
    * filling.
    *
-   * @default {8388608} 8 MiB; client-go has 16, and a runtime that takes less beside them
+   * @default {8388608} 8 MiB; client-go uses 16 MiB
    */
   readonly flushBytes?: number | undefined;
   /**

@@ -23,7 +23,7 @@ export interface ReplicaReadOptions {
    * leader, which costs a round trip. A function chooses per request from its key count (for a scan, the
    * maximum).
    *
-   * @default {"leader"} with a timestamp of the past `"closest"` or, without labels, `"mixed"`
+   * @default {"leader"} for stale reads, `"closest"` or, without labels, `"mixed"`
    */
   readonly replicaRead?: ReplicaRead | ((keys: number) => ReplicaRead) | undefined;
   /**
@@ -38,7 +38,7 @@ export interface ReplicaReadOptions {
    * Maximum queue time on a store. A busier store rejects the read and another replica is tried; if all are
    * busy, the read waits.
    *
-   * @default {0} however long it takes
+   * @default {0} no limit
    */
   readonly busyThresholdMs?: number | undefined;
 }

@@ -63,7 +63,7 @@ export interface ReadLockOptions extends CallOptions {
 export interface LockScanOptions<K = never> extends CallOptions {
   /** Maximum number of entries to lock. */
   readonly limit: number;
-  /** From the end of the range to its start. @default {false} */
+  /** Scans in descending key order. @default {false} */
   readonly reverse?: boolean | undefined;
   /** Starts after this key. @default {undefined} the edge of the range */
   readonly after?: K | undefined;

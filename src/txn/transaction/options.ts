@@ -87,7 +87,7 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
    * In a pessimistic transaction, the store grants a released lock to the next waiter with the latest value,
    * so later arrivals cannot overtake it. Otherwise all waiters retry.
    *
-   * @default {true} stores that do not know of it go on without
+   * @default {true} ignored by stores without support
    */
   readonly fairLocking?: boolean | undefined;
   /**
@@ -96,7 +96,7 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
    * an extra round trip. A future timestamp is a `RangeError`; one below the GC safe point is
    * `snapshot-too-old`.
    *
-   * @default its start
+   * @default the transaction's own start timestamp
    */
   readonly startTs?: Timestamp | undefined;
   /**
@@ -143,7 +143,7 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
   /**
    * How strictly stores check `assertExists()` and `assertNotExists()`.
    *
-   * @default {"fast"} what costs no further read
+   * @default {"fast"} only checks that need no extra read
    */
   readonly assertions?: "off" | "fast" | "strict" | undefined;
   /**
@@ -179,8 +179,7 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
   /**
    * Maximum number of keys written or locked. Further keys are rejected with `too-large`.
    *
-   * @default {1000000} each costs about 50 bytes besides its own, and a request for every 16 KiB of
-   * them; client-go has no limit
+   * @default {1000000} each has about 50 bytes of overhead; client-go has no limit
    */
   readonly maxKeys?: number | undefined;
   /** Collects execution statistics, including reads. */
