@@ -171,7 +171,7 @@ function jsonOf(error: TikvError, depth: number): Record<string, unknown> {
 // Of a chain of causes; a circle, which only a caller can make, ends there.
 const MAX_CAUSES = 8;
 
-/** An operation timed out. It wrote nothing. */
+/** An operation timed out. An atomic write was not applied; a multi-key raw write may be partly applied. */
 export class TimeoutError extends TikvError<"timeout"> {
   /** Creates the error. */
   constructor(message: string, options: TikvErrorOptions = {}) {

@@ -47,24 +47,23 @@ const GO = "tikv_client_go_";
 
 const ROWS: readonly Row[] = [
   {
-    title: "What your program sees",
+    title: "Client calls",
     panels: [
       {
         title: "Calls",
-        description: "Calls that ended, by name. A transaction is one, and so is each call in it.",
+        description: "Completed calls by name. A transaction and each call in it are counted separately.",
         unit: "ops",
         queries: { "{{db_operation_name}}": `sum by (db_operation_name) (${rate(`${CALLS}_count`)})` },
       },
       {
-        title: "Duration of calls, 99 of 100",
-        description: "99 of 100 calls took no longer. Retries and waits for locks are in it.",
+        title: "Call latency, p99",
+        description: "Includes retries and lock waits.",
         unit: "s",
         queries: { "{{db_operation_name}}": quantile(0.99, CALLS, "db_operation_name") },
       },
       {
         title: "Failed calls",
-        description:
-          "By the kind of the error. A conflict that client.transaction() tried again is one, too.",
+        description: "By error kind, including conflicts that client.transaction() retried.",
         unit: "ops",
         isTrouble: true,
         queries: {
@@ -73,8 +72,8 @@ const ROWS: readonly Row[] = [
         isStacked: true,
       },
       {
-        title: "Waits between attempts",
-        description: "Seconds that all calls together wait in each second, by reason.",
+        title: "Backoff",
+        description: "Total seconds of backoff per second, by reason.",
         unit: "short",
         isTrouble: true,
         queries: { "{{type}}": `sum by (type) (${rate(`${GO}backoff_seconds_sum`)})` },
@@ -87,19 +86,19 @@ const ROWS: readonly Row[] = [
     panels: [
       {
         title: "Requests",
-        description: "Requests that ended, by store.",
+        description: "Completed requests by store.",
         unit: "ops",
         queries: { "{{store}}": `sum by (store) (${rate(`${GO}request_seconds_count`)})` },
       },
       {
-        title: "Duration of requests, 99 of 100",
-        description: "One store above the others is slow, or far away.",
+        title: "Request latency, p99",
+        description: "An outlier indicates a slow store or network path.",
         unit: "s",
         queries: { "{{store}}": quantile(0.99, `${GO}request_seconds`, "store") },
       },
       {
-        title: "Where the time of requests goes",
-        description: "The mean: in the queue of this process, and from there until the answer is back.",
+        title: "Request latency by stage",
+        description: "Mean time in the client's queue, and from sending to the response.",
         unit: "s",
         queries: {
           "queue": mean(`${GO}batch_request_stage_duration_seconds`, "", ',stage="batch_wait"'),
@@ -108,13 +107,13 @@ const ROWS: readonly Row[] = [
         isStacked: true,
       },
       {
-        title: "Time outside of the stores, 99 of 100",
-        description: "Duration less what the store says that it took: the network, and queues of both sides.",
+        title: "Network latency, p99",
+        description: "Request latency minus the time reported by the store, including queues.",
         unit: "s",
         queries: { "{{store}}": quantile(0.99, `${GO}rpc_net_latency_seconds`, "store") },
       },
       {
-        title: "Regions that stores could not serve",
+        title: "Region errors",
         description: "Some are normal when data moves. Many of server_is_busy are not.",
         unit: "ops",
         isTrouble: true,
@@ -122,23 +121,23 @@ const ROWS: readonly Row[] = [
         isStacked: true,
       },
       {
-        title: "Requests without an answer",
-        description: "By store and the kind of the error.",
+        title: "RPC failures",
+        description: "By store and error kind.",
         unit: "ops",
         isTrouble: true,
         queries: { "{{store}} {{type}}": `sum by (store, type) (${rate(`${GO}rpc_err_total`)})` },
         isStacked: true,
       },
       {
-        title: "Stores out of reach",
-        description: "1 as long as a store does not answer this process.",
+        title: "Unreachable stores",
+        description: "1 while a store is unreachable from this process.",
         unit: "short",
         queries: { "{{store}}": `max by (store) (${GO}store_liveness_state{${CHOSEN}})` },
         alarm: 1,
       },
       {
-        title: "Slowness of stores",
-        description: "From 1 to 100, as each says of itself. From 80 on, reads that can go elsewhere do.",
+        title: "Store slow score",
+        description: "Reported by each store, from 1 to 100. Replica reads avoid stores at 80 or above.",
         unit: "short",
         isTrouble: true,
         queries: { "{{store}}": `max by (store) (${GO}feedback_slow_score{${CHOSEN}})` },
@@ -150,23 +149,23 @@ const ROWS: readonly Row[] = [
     title: "PD",
     panels: [
       {
-        title: "Waits for a timestamp",
-        description: "Every transaction begins with one.",
+        title: "TSO wait",
+        description: "Time spent waiting for a timestamp.",
         unit: "s",
         queries: {
-          "half": quantile(0.5, `${GO}ts_future_wait_seconds`),
-          "99 of 100": quantile(0.99, `${GO}ts_future_wait_seconds`),
+          "p50": quantile(0.5, `${GO}ts_future_wait_seconds`),
+          "p99": quantile(0.99, `${GO}ts_future_wait_seconds`),
         },
       },
       {
-        title: "Duration of requests to PD, 99 of 100",
-        description: "By the name of the request; tso are timestamps.",
+        title: "PD request latency, p99",
+        description: "By request type.",
         unit: "s",
         queries: { "{{type}}": quantile(0.99, "pd_client_request_handle_requests_duration_seconds", "type") },
       },
       {
-        title: "Regions that were looked up",
-        description: "Why PD was asked where data is. Many all the time: the region cache is too small.",
+        title: "Region lookups",
+        description: "By reason. A sustained high rate suggests that the region cache is too small.",
         unit: "ops",
         queries: { "{{reason}}": `sum by (reason) (${rate(`${GO}load_region_total`)})` },
         isStacked: true,
@@ -178,18 +177,18 @@ const ROWS: readonly Row[] = [
     panels: [
       {
         title: "Commits",
-        description: "By the way that they took: one phase, async, or two phases.",
+        description: "By commit protocol.",
         unit: "ops",
         queries: {
-          "one phase": `sum(${rate(`${GO}one_pc_txn_counter`, ',type="ok"')})`,
+          "1PC": `sum(${rate(`${GO}one_pc_txn_counter`, ',type="ok"')})`,
           "async": `sum(${rate(`${GO}async_commit_txn_counter`, ',type="ok"')})`,
-          "two phases": `sum(${rate(`${GO}commit_txn_counter`, ',type="ok"')})`,
+          "2PC": `sum(${rate(`${GO}commit_txn_counter`, ',type="ok"')})`,
         },
         isStacked: true,
       },
       {
         title: "Conflicts and locks",
-        description: "Transactions that stand in each other's way.",
+        description: "Write conflicts and lock contention.",
         unit: "ops",
         isTrouble: true,
         queries: {
@@ -198,12 +197,12 @@ const ROWS: readonly Row[] = [
         },
       },
       {
-        title: "Keys of a transaction",
-        description: "How many it writes.",
+        title: "Keys per transaction",
+        description: "Keys written per transaction.",
         unit: "short",
         queries: {
-          "half": quantile(0.5, `${GO}txn_write_kv_num`),
-          "99 of 100": quantile(0.99, `${GO}txn_write_kv_num`),
+          "p50": quantile(0.5, `${GO}txn_write_kv_num`),
+          "p99": quantile(0.99, `${GO}txn_write_kv_num`),
         },
       },
     ],
@@ -212,21 +211,21 @@ const ROWS: readonly Row[] = [
     title: "Connections",
     panels: [
       {
-        title: "Commands in a batch",
-        description: "The mean by store. More is cheaper; it grows with the load by itself.",
+        title: "Batch size",
+        description: "Mean commands per batch, by store. Batches grow with load.",
         unit: "short",
         queries: { "{{target}}": mean(`${GO}batch_requests`, "target") },
       },
       {
         title: "Lost connections",
-        description: "Connections that broke, or could not be made.",
+        description: "Lost connections and failed connection attempts.",
         unit: "ops",
         isTrouble: true,
         queries: { "{{address}}": `sum by (address) (${rate(`${GO}connection_transient_failure_count`)})` },
       },
       {
-        title: "Answers that came too late",
-        description: "Their callers had left: a time limit is too short, or a store too slow.",
+        title: "Late responses",
+        description: "Responses to canceled or timed-out requests.",
         unit: "ops",
         isTrouble: true,
         queries: {
