@@ -9,6 +9,9 @@ import { runSuites } from "./suites.ts";
 for (const apiVersion of [1, "v1ttl", 2] as const) runSuites(playgroundBackend({ apiVersion }));
 for (const apiVersion of [1, 2] as const) runSuites(playgroundBackend({ apiVersion, mode: "txn" }));
 
-test("every contract test applies to a playground, except those for stores without commit timestamps", () => {
-  assert.deepEqual(omittedEverywhere().filter(([reason]) => !reason.includes('"no-commit-ts"')), []);
+test("every contract test runs in memory, unless it needs ports or a store without commit timestamps", () => {
+  assert.deepEqual(
+    omittedEverywhere().filter(([reason]) => !/"(no-commit-ts|command-line)"/.test(reason)),
+    [],
+  );
 });

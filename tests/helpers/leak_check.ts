@@ -7,11 +7,13 @@ import process from "node:process";
 import { afterEach, beforeEach } from "node:test";
 
 const { setTimeout } = globalThis;
+/** Deno also lists unreferenced servers, such as those that reserve ports, so only Node checks servers. */
+const CHECKED = "Deno" in globalThis ? /^(Timeout|TCPSocket|TLS|Process)/ : /^(Timeout|TCP|TLS|Process)/;
 const leaks: string[] = [];
 let before: readonly string[] = [];
 
 function active(): string[] {
-  return process.getActiveResourcesInfo().filter((kind) => /^(Timeout|TCP|TLS|Process)/.test(kind));
+  return process.getActiveResourcesInfo().filter((kind) => CHECKED.test(kind));
 }
 
 function leaked(): string[] {

@@ -190,8 +190,8 @@ test("the command refuses a port in use with exit code 1, and mistakes with exit
   );
   const rows: readonly (readonly [string[], RegExp])[] = [
     [["--stroes", "3"], /unknown option "--stroes", did you mean "--stores"/],
-    [["--stores", "many"], /--stores is "many", wanted a whole number/],
-    [["--api-version", "v3"], /--api-version is "v3", wanted v1, v1ttl, v2/],
+    [["--stores", "many"], /--stores is "many", expected a whole number/],
+    [["--api-version", "v3"], /--api-version is "v3", expected v1, v1ttl, v2/],
     [["--tls-cert", "missing.pem"], /TLS needs --tls-cert and --tls-key/],
     [["--keyspace", "a"], /keyspaces need API version "v2"/],
     [["--pd-port", "99999"], /wanted 0 to 65535/],

@@ -103,6 +103,7 @@ for (const runtime of ["deno", "node"] as const) {
       test("cleanup", () => { clearInterval(timer); server.close(); });`,
     );
     assert.deepEqual({ passed, failed }, { passed: 3, failed: 1 }, output);
-    assert.match(output, /"timer" leaked: Timeout\n"server" leaked: TCPServerWrap/);
+    assert.match(output, /"timer" leaked: Timeout/);
+    if (runtime === "node") assert.match(output, /"server" leaked: TCPServerWrap/);
   });
 }
