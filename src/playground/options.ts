@@ -230,7 +230,7 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
   const stores = whole("stores", options.stores ?? 1, { min: 1, max: MAX_STORES });
   const replicas = whole("replicas", options.replicas ?? Math.min(3, stores), { min: 1, max: stores });
   if (pdMembers !== 1 && pdMembers !== 3) {
-    throw new RangeError(`Cannot start a playground: pdMembers is ${String(pdMembers)}, wanted 1 or 3`);
+    throw new RangeError(`Cannot start a playground: pdMembers is ${String(pdMembers)}, expected 1 or 3`);
   }
   if (mode === "txn" && apiVersion === "v1ttl") {
     throw new RangeError(`Cannot start a playground: API version "v1ttl" has no transactions`);
@@ -278,14 +278,14 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
 function whole(name: string, value: number, bounds: { readonly min: number; readonly max: number }): number {
   if (Number.isInteger(value) && value >= bounds.min && value <= bounds.max) return value;
   throw new RangeError(
-    `Cannot start a playground: ${name} is ${value}, wanted ${bounds.min} to ${bounds.max}`,
+    `Cannot start a playground: ${name} is ${value}, expected ${bounds.min} to ${bounds.max}`,
   );
 }
 
 function oneOf<T extends string>(name: string, value: T, known: readonly T[]): T {
   if (known.includes(value)) return value;
   throw new RangeError(
-    `Cannot start a playground: ${name} is "${String(value)}", wanted one of ${known.join(", ")}`,
+    `Cannot start a playground: ${name} is "${String(value)}", expected one of ${known.join(", ")}`,
   );
 }
 

@@ -106,7 +106,7 @@ test("tikv serve-kv says what it needs, by the names under which it is set", asy
   };
   const pd = "--pd=127.0.0.1:1";
   assert.match(await run(undefined, pd), /needs DENO_KV_ACCESS_TOKEN in its environment/);
-  assert.match(await run("short", pd), /DENO_KV_ACCESS_TOKEN is no token: expected at least 12 characters/);
+  assert.match(await run("short", pd), /DENO_KV_ACCESS_TOKEN is invalid: expected at least 12 characters/);
   assert.match(await run("a-long-secret"), /no PD address: give --pd HOST:PORT, or set TIKV_PD_ADDRS/);
 });
 

@@ -194,7 +194,7 @@ test("the command refuses a port in use with exit code 1, and mistakes with exit
     [["--api-version", "v3"], /--api-version is "v3", expected v1, v1ttl, v2/],
     [["--tls-cert", "missing.pem"], /TLS needs --tls-cert and --tls-key/],
     [["--keyspace", "a"], /keyspaces need API version "v2"/],
-    [["--pd-port", "99999"], /wanted 0 to 65535/],
+    [["--pd-port", "99999"], /expected 0 to 65535/],
     [["extra"], /extra/],
   ];
   for (const [args, message] of rows) {

@@ -22,7 +22,7 @@ const BUILT = "build Go programs";
 const WITH_GO: Traits = { prerequisites: [GO], needs: [INSTALLED, BUILT] };
 
 /** The CPU load of a step that mostly waits for servers or timers. */
-const WAITING = 0.33;
+const WAITING = 0.25;
 
 /** A step that is one command. Its output is printed if it fails. */
 function command(
@@ -80,7 +80,7 @@ function buildGo(): Step {
     name: BUILT,
     prerequisites: [GO],
     // Without a build cache it takes every core for minutes.
-    load: Infinity,
+    isAlone: true,
     run: async () => {
       await goBinaries();
       await goProgram("tests/interop/go");
@@ -180,8 +180,8 @@ export const ALL_STEPS: readonly Step[] = [
   install(INSTALLED_OLD, ["node22", "oldestNode"]),
   buildGo(),
   ...goServerSteps(),
-  suite("chaos", "deno", { files: testFiles("chaos"), ...WITH_GO }),
-  ...everywhere("contract on ports", { files: testFiles("contract/ports_test.ts"), load: 2 * WAITING }),
+  suite("chaos", "deno", { files: testFiles("chaos"), ...WITH_GO, load: 2 * WAITING }),
+  ...everywhere("contract on ports", { files: testFiles("contract/ports_test.ts"), load: WAITING }),
   suite("connect-node", "node", {
     files: testFiles(...HTTP2, "contract/connect_node_test.ts"),
     env: { TIKV_TRANSPORT: "connect-node" },
