@@ -75,7 +75,13 @@ test(
       await using client = await connect(launch.address, { apiVersion: 2, mode: "txn", observe });
       const { pd } = client;
       assert.deepEqual((await pd.clusterInfo()).serviceModes, ["api"]);
-      const shop = await pd.http("POST", "/pd/api/v2/keyspaces", { body: { name: "shop" } }) as {
+      // PD responds only when it has split the keyspace's regions.
+      await using admin = await connect(launch.address, {
+        apiVersion: 2,
+        pdTimeoutMs: 60_000,
+        timeoutMs: 60_000,
+      });
+      const shop = await admin.pd.http("POST", "/pd/api/v2/keyspaces", { body: { name: "shop" } }) as {
         readonly id: number;
       };
       const takers = [new Taker(pd), new Taker(pd.with({ keys: v2Codec("txn", shop.id) }))];

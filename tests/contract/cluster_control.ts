@@ -70,7 +70,7 @@ export function clusterControl(target: readonly string[], options: ConnectOption
       );
     },
     async createKeyspace(name, config): Promise<void> {
-      await using client = await connect([...target], options);
+      await using client = await connect([...target], { ...options, pdTimeoutMs: MOVE_LIMIT_MS });
       try {
         await client.pd.http("POST", "/pd/api/v2/keyspaces", { body: { name, config } });
       } catch (cause) {

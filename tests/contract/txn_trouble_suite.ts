@@ -412,7 +412,7 @@ async function transferMoney(scene: Scene, commit: "2pc" | "auto"): Promise<void
         : (await snapshot.scan({}).toArray()).map(({ value }) => value);
       assert.equal(found.reduce((sum, value) => sum + Number(text(value)), 0), total);
       // In memory nothing else would get a turn.
-      await new Promise((resolve) => setImmediate(resolve));
+      await new Promise((resolve) => setTimeout(resolve, 1));
     }
   };
   const all = Promise.all([0, 1, 2, 3].map(transfer)).finally(() => isOver = true);

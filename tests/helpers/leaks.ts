@@ -12,7 +12,7 @@ export interface CountingEnvironment extends Environment {
 
 /** The system's clock and chance, with every timer counted until it fires or is cancelled. */
 export function countingEnvironment(base: Environment = systemEnvironment): CountingEnvironment {
-  const pending = new Map<number, string>();
+  const pending = new Map<number, Error>();
   let next = 0;
   return {
     random: base.random,
@@ -21,7 +21,7 @@ export function countingEnvironment(base: Environment = systemEnvironment): Coun
       wallNow: () => base.clock.wallNow(),
       timer(ms, callback, options): Timer {
         const id = next++;
-        pending.set(id, new Error(`timer of ${ms} ms`).stack ?? "");
+        pending.set(id, new Error(`timer of ${ms} ms`));
         const timer = base.clock.timer(ms, () => {
           pending.delete(id);
           callback();
@@ -34,7 +34,7 @@ export function countingEnvironment(base: Environment = systemEnvironment): Coun
         };
       },
     },
-    pendingTimers: () => [...pending.values()],
+    pendingTimers: () => [...pending.values()].map(({ stack }) => stack ?? ""),
   };
 }
 

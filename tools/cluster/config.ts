@@ -29,7 +29,7 @@ election-interval = "500ms"
 [replication]
 max-replicas = ${replicasOf(spec)}
 [schedule]
-patrol-region-interval = "200ms"
+patrol-region-interval = "50ms"
 leader-schedule-limit = 0
 region-schedule-limit = 0
 hot-region-schedule-limit = 0
