@@ -35,6 +35,24 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/setup-tiup
       - run: npx --yes deno@2.9.6 task cluster test
+  gate:
+    # The gate without sharding between the runtimes.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
+        with:
+          node-version: 22
+      - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
+        with:
+          go-version: "1.26"
+          cache-dependency-path: "**/go.sum"
+      - run: bash .ci/run
+        env:
+          TIKV_MATRIX: full
   simulate:
     # Seeds 301 to 2001, then new ones each night. The first one that fails becomes an issue, with the command that plays it again.
     runs-on: ubuntu-24.04

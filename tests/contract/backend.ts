@@ -21,6 +21,7 @@ export const CAPABILITIES = {
   "peer-checks": "a store asks which of its peers is meant, of which term, and not for changes of peers",
   "followers": "regions have more replicas than one",
   "stored-keys": "errors tell of keys in the form in which the store keeps them",
+  "conflict-keys": "a read's conflict with a newer version names the key",
   "split-checks": "a split at a key outside the region is refused with the region",
   "range-checks": "a range that is deleted must be in the region",
   "pair-errors": "a batch of reads tells of each key that is not in the region by itself",

@@ -13,6 +13,7 @@ export const SERVER_PROFILES: Readonly<Record<string, Readonly<Partial<Record<Ca
     "size-limits": "it takes keys and values of any size",
     "cluster-checks": "its stores do not ask which cluster is meant; its PD does",
     "stored-keys": "it tells of keys as they were sent",
+    "conflict-keys": "it leaves the key of such a conflict empty",
     "split-checks": "it drops split keys that are outside the region, and says so in a text only",
     "range-checks": "it does not ask whether a range that is deleted is in the region",
     "pair-errors": "it refuses a whole batch for one key that is not in the region",

@@ -92,7 +92,7 @@ export function txnReadsSuite(backend: Backend): void {
       assert.ok(error instanceof WriteConflictError);
       assert.equal(error.reason, "read-committed-check-ts");
       assert.equal(error.conflictCommitTs, commitTs);
-      assert.equal(text(error.key), `${scene.prefix}b`);
+      assert.equal(text(error.key), backend.lacks["conflict-keys"] ? "" : `${scene.prefix}b`);
       const view = before.sub(scene.prefix);
       for (
         const read of [

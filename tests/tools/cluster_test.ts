@@ -41,6 +41,8 @@ async function standIns(env = (folder: string): object => ({ TIKV_BIN: folder })
         TIKV_STATE_DIR: folder,
         // The stand-in stores serve nothing, and the playground's HTTP API has no operators.
         TIKV_LACKS: "stores,merge,leaders",
+        // The whole suite runs on a playground in ports_test.ts.
+        TIKV_SHARD: "1/8",
         ...env(folder),
       },
     });

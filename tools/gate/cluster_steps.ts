@@ -19,9 +19,14 @@ export const CONFIGURATIONS: readonly (readonly [ClusterSpec["apiVersion"], Mode
 ];
 
 /** The contract suite of a mode in one runtime. */
-export function contractSuite(mode: Mode, runtime: RuntimeName): Suite {
+export function contractSuite(mode: Mode, runtime: RuntimeName, shard?: string): Suite {
   const files = testFiles("contract/cluster_test.ts", ...mode === "txn" ? ["model/cluster_test.ts"] : []);
-  return { name: `contract (${runtime})`, runtime, files, env: { TIKV_MODE: mode } };
+  return {
+    name: `contract (${runtime})`,
+    runtime,
+    files,
+    env: { TIKV_MODE: mode, ...shard && { TIKV_SHARD: shard } },
+  };
 }
 
 /** The KV Connect clients, and the test suites of the packages that have an adapter. */

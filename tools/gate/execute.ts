@@ -9,6 +9,13 @@ export const ROOT: string = join(import.meta.dirname ?? ".", "..", "..");
 
 const TIMEOUT_MINUTES = 30;
 
+const DEFAULT_ENV = {
+  NO_COLOR: "1",
+  DENO_NO_UPDATE_CHECK: "1",
+  // Every Node process would otherwise strip the types of all sources again.
+  NODE_COMPILE_CACHE: join(ROOT, ".cache", "node"),
+};
+
 /** Options of {@linkcode execute}. */
 export interface ExecuteOptions {
   readonly env?: Readonly<Record<string, string>> | undefined;
@@ -30,7 +37,7 @@ export async function execute(
     args: [...args],
     cwd: ROOT,
     clearEnv: true,
-    env: { ...inherited, NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1", ...env },
+    env: { ...inherited, ...DEFAULT_ENV, ...env },
     stdin: "null",
     stdout: "piped",
     stderr: "piped",

@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { sharding } from "../../tests/helpers/shard.ts";
 import { goBinaries } from "../cluster/binaries.ts";
 import { goProgram } from "../go_program.ts";
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../runtimes.ts";
@@ -23,6 +24,13 @@ const WITH_GO: Traits = { prerequisites: [GO], needs: [INSTALLED, BUILT] };
 
 /** The CPU load of a step that mostly waits for servers or timers. */
 const WAITING = 0.25;
+
+/** The slowest suites are split between the runtimes, unless `TIKV_MATRIX=full` runs them whole in each. */
+const SHARDS = Deno.env.get("TIKV_MATRIX") === "full" ? 1 : RUNTIMES.length;
+
+function shardOf(index: number): string {
+  return `${index % SHARDS + 1}/${SHARDS}`;
+}
 
 /** A step that is one command. Its output is printed if it fails. */
 function command(
@@ -92,9 +100,9 @@ function buildGo(): Step {
 }
 
 function goServerSteps(): Step[] {
-  return CONFIGURATIONS.map(([apiVersion, mode]) => {
+  return CONFIGURATIONS.map(([apiVersion, mode], turn) => {
     const name = `Go servers, ${apiVersion} ${mode}`;
-    const suites = RUNTIMES.map((runtime) => contractSuite(mode, runtime));
+    const suites = RUNTIMES.map((runtime, index) => contractSuite(mode, runtime, shardOf(turn + index)));
     if (apiVersion === "v2" && mode === "txn") suites.push(adapterSuite());
     if (apiVersion === "v1ttl") {
       suites.push({ name: "client-go", runtime: "deno", files: testFiles("interop/differential_test.ts") });
@@ -196,14 +204,20 @@ export const ALL_STEPS: readonly Step[] = [
   suite("cluster tool", "deno", { files: CLUSTER_TOOL, load: 2 * WAITING }),
   suite("tools", "deno", { files: except(testFiles("tools"), [...CHECKERS, ...CLUSTER_TOOL]) }),
   suite("interfaces", "deno", { files: testFiles("interfaces"), load: 2 * WAITING }),
-  ...everywhere("interop with client-go", { files: testFiles("interop"), ...WITH_GO, load: WAITING }),
+  ...RUNTIMES.map((runtime, index) =>
+    suite("interop with client-go", runtime, {
+      files: testFiles("interop").filter(sharding(shardOf(index))),
+      ...WITH_GO,
+      load: 2 * WAITING,
+    })
+  ),
   ...everywhere("recipes", { files: testFiles("recipes"), load: WAITING }),
   ...layers("node"),
   ...layers("bun"),
   command("documentation", ["task", "docs"]),
   command("site", ["task", "site"], { needs: [INSTALLED] }),
   ...RUNTIMES.map((runtime, index) =>
-    suite("fault points", runtime, { files: SWEEPS, env: { TIKV_SHARD: `${index + 1}/${RUNTIMES.length}` } })
+    suite("fault points", runtime, { files: SWEEPS, env: { TIKV_SHARD: shardOf(index) } })
   ),
   ...everywhere("buffer ownership", { files: OWNERSHIP }),
   // In a process of its own: garbage of other tests would distort the heap sizes.
