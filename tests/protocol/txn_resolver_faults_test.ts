@@ -19,11 +19,13 @@ const KINDS: readonly HelperKind[] = ["reads", "writes", "locks"];
 const EDGE = 10;
 
 const isInShard = sharding();
+let sweeps = 0;
 let played = 0;
 
 for (const path of LEAVE_LOCKS) {
   for (const kind of KINDS) {
     if (!isInShard()) continue;
+    sweeps++;
     test(`[T-21] [T-28] [T-29] ${path} is all or nothing though who ${kind} next vanishes as well`, async () => {
       const whole = { path, event: "nothing", eventAt: 0 } as const;
       const { requests } = await play({ ...whole, diesAfter: Infinity });
@@ -47,5 +49,6 @@ for (const path of LEAVE_LOCKS) {
 
 test("the points that were played with two clients are many", () => {
   console.log(`${played} points were played`);
-  assert.ok(played > 300);
+  // More than 300 in all, of which each shard plays its share.
+  assert.ok(played > 300 * sweeps / (LEAVE_LOCKS.length * KINDS.length));
 });
