@@ -36,21 +36,21 @@ export { codec };
 export { connect } from "./src/client/client.ts";
 export type { Client, CloseOptions, ConnectOptions, EmbeddedCluster } from "./src/client/client.ts";
 export type { Health, StoreHealth, WarmUp, WarmUpOptions } from "./src/client/health.ts";
-export type { RangeChecksum, RangeChecksumOptions } from "./src/client/range_checksum.ts";
+export type { RangeChecksum, RangeChecksumOptions } from "./src/admin/range_checksum.ts";
 export type {
   FlashbackOptions,
   FlashbackProgress,
   FlashbackResult,
   ReopenedRange,
   ReopenRangeOptions,
-} from "./src/client/range_flashback.ts";
+} from "./src/admin/range_flashback.ts";
 export type {
   ScatteredRange,
   ScatterRangeOptions,
   SplitRange,
   SplitRangeOptions,
   SplitTarget,
-} from "./src/client/range_split.ts";
+} from "./src/admin/range_split.ts";
 export type {
   ApiVersion,
   ClientOptions,
@@ -60,7 +60,7 @@ export type {
   ResourceControlOptions,
   TlsMaterial,
   TlsOptions,
-} from "./src/client_options.ts";
+} from "./src/config/client_options.ts";
 export {
   AssertionFailedError,
   DeadlockError,

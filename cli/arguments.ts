@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Takes a command line apart: which words are options, which are values. What is a value is kept as typed.
 
-import { nearestName } from "../src/options.ts";
+import { nearestName } from "../src/config/checks.ts";
 
 /** A mistake on the command line; the program ends with code 2. */
 export class UsageError extends Error {}

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { mostKeyBytes } from "../src/plan/key_size.ts";
-import { resolveSettings } from "../src/settings.ts";
+import { resolveSettings } from "../src/config/settings.ts";
 import { showInLine } from "./encoding.ts";
 import type { EntryMaker } from "./entries.ts";
 import type { EscapeClues } from "./escape_clues.ts";

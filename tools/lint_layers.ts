@@ -10,32 +10,33 @@ const LAYER_OF: Readonly<Record<string, number>> = {
   "async": 0,
   "errors.ts": 0,
   "types.ts": 0,
-  "options.ts": 0,
   "version.ts": 0,
   "codec": 1,
   "observe": 1,
-  "settings.ts": 1,
-  "client_options.ts": 1,
+  "config": 1,
   "rpc": 2,
   "pd": 3,
+  "server": 3,
   "region": 4,
   "plan": 5,
   "raw": 6,
   "txn": 6,
-  "client": 7,
-  "collection": 8,
-  "expiry": 8,
-  "kv": 9,
-  "adapters": 9,
-  "kv_connect": 10,
-  "metrics": 7,
+  "admin": 7,
+  "changes": 8,
+  "client": 9,
+  "metrics": 9,
+  "collection": 10,
+  "expiry": 10,
+  "kv": 11,
+  "adapters": 11,
+  "kv_connect": 12,
 };
 
 /** Folders of one layer that must not know each other. */
 const STRANGERS: ReadonlySet<string> = new Set(["raw>txn", "txn>raw"]);
 
 /** Layers that may import the generated protobuf code. */
-const GEN_LAYERS = { lowest: 2, highest: 6 } as const;
+const GEN_LAYERS = { lowest: 2, highest: 8 } as const;
 
 /** What stands beside the layers, with what it may import below `src/`. */
 const BESIDE: Readonly<Record<string, readonly RegExp[]>> = {
@@ -50,17 +51,19 @@ const BESIDE: Readonly<Record<string, readonly RegExp[]>> = {
     /^async\//,
     /^bytes\//,
     /^errors\.ts$/,
-    /^options\.ts$/,
+    /^config\/(checks|schema)\.ts$/,
     /^types\.ts$/,
     /^rpc\/(server|memory\/transport|transport|grpc_\w+)\.ts$/,
-    /^rpc\/http2\/(held_ports|server|status_server|tls)\.ts$/,
+    /^rpc\/http2\/tls\.ts$/,
+    /^server\//,
     /^testing\//,
   ],
 };
 
 /** Returns why an import breaks the layer rule, or undefined when it may stand. Paths are relative to the root. */
 export function layerViolation(file: string, imported: string): string | undefined {
-  if (!file.startsWith("src/")) return undefined;
+  // The `./txn` entry point also exports the types of GC and the change feed.
+  if (!file.startsWith("src/") || file === "src/txn/mod.ts") return undefined;
   const from = file.slice("src/".length);
   const fromFolder = from.split("/")[0] ?? "";
   const beside = BESIDE[fromFolder];

@@ -114,10 +114,10 @@ const plugin: Deno.lint.Plugin = {
       const checkSource = (node: { source: Deno.lint.Node | null }): void => {
         const source = node.source as { type: string; value?: unknown } | null;
         if (source?.type !== "Literal" || typeof source.value !== "string") return;
-        if (/^(node|bun|deno):/.test(source.value) && !file.startsWith("src/rpc/http2/")) {
+        if (/^(node|bun|deno):/.test(source.value) && !/^src\/(rpc\/http2|server)\//.test(file)) {
           context.report({
             node: node.source as Deno.lint.Node,
-            message: `"${source.value}" may be imported in src/rpc/http2/ only`,
+            message: `"${source.value}" may be imported in src/rpc/http2/ and src/server/ only`,
           });
         }
       };

@@ -12,7 +12,7 @@ import type { ExpiringLayout, LastingValue } from "../expiry/layout.ts";
 import { liveKeys } from "../expiry/live_keys.ts";
 import { startSweeper } from "../expiry/sweeper.ts";
 import type { ExpiryOptions, Sweeper } from "../expiry/types.ts";
-import { checkMethods, checkNames, checkNumber, namesOf } from "../options.ts";
+import { checkMethods, checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import type { Entry, Timestamp } from "../types.ts";
 import { writesOf, writesSettled } from "./writes.ts";

@@ -23,7 +23,7 @@
 import { microtask } from "../async/clock.ts";
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
-import { checkNames, checkNumber } from "../options.ts";
+import { checkNames, checkNumber } from "../config/checks.ts";
 import { EntryStore, STORE_NAMES, type StoreOptions } from "./entry_store.ts";
 
 export type { StoreOptions } from "./entry_store.ts";

@@ -4,7 +4,7 @@ import { Deadline } from "../async/deadline.ts";
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import { kindOf } from "../errors.ts";
-import type { ChangeEvent } from "../txn/changes/changes.ts";
+import type { ChangeEvent } from "../changes/changes.ts";
 import type { Timestamp } from "../types.ts";
 
 export type KeyEvent = "update" | "remove";

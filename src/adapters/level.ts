@@ -26,7 +26,7 @@ import { hex } from "../bytes/hex.ts";
 import { keyAfter } from "../bytes/key_range.ts";
 import type { Client } from "../client/client.ts";
 import { bytes } from "../codec/scalars.ts";
-import { checkMethods } from "../options.ts";
+import { checkMethods } from "../config/checks.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { Entry } from "../types.ts";
 import { DEFAULT_PREFIX, MARK, migrateIgnoredPrefix } from "./level_migration.ts";

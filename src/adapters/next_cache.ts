@@ -22,7 +22,7 @@ import { utf8Encode } from "../bytes/utf8.ts";
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import { TikvError } from "../errors.ts";
-import { checkNames, checkNumber } from "../options.ts";
+import { checkNames, checkNumber } from "../config/checks.ts";
 import { EntryStore, STORE_NAMES, type StoreOptions } from "./entry_store.ts";
 
 export type { StoreOptions } from "./entry_store.ts";

@@ -21,7 +21,7 @@
 
 import type { Client } from "../client/client.ts";
 import type { LastingValue } from "../expiry/layout.ts";
-import { checkNumber } from "../options.ts";
+import { checkNumber } from "../config/checks.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { EntryStore } from "./entry_store.ts";
 import { type MarkedValue, markedValues } from "./marked_value.ts";

@@ -33,7 +33,7 @@
  */
 
 import type { Client } from "../client/client.ts";
-import { checkNumber } from "../options.ts";
+import { checkNumber } from "../config/checks.ts";
 import type { Timestamp } from "../types.ts";
 import { EntryStore, type StoreOptions, storeOptions } from "./entry_store.ts";
 import { type KeyEvent, KeyWatch } from "./key_watch.ts";

@@ -7,7 +7,7 @@ import type { PrefixInput, RangeInput } from "../bytes/key_range.ts";
 import { type KeyInput, nameOf } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { ByteValues, ValueOut } from "../codec/coding.ts";
-import type { ClientOptions } from "../client_options.ts";
+import type { ClientOptions } from "../config/client_options.ts";
 import { assemble, type ClientParts } from "./layers.ts";
 import {
   checkHealth,
@@ -18,7 +18,7 @@ import {
   type WarmUpOptions,
 } from "./health.ts";
 import { createInternals, INTERNALS } from "./internals.ts";
-import { CALL_NAMES, checkNames, checkNumber, checkSignal, namesOf } from "../options.ts";
+import { CALL_NAMES, checkNames, checkNumber, checkSignal, namesOf } from "../config/checks.ts";
 import type { Pd } from "../pd/pd_client.ts";
 import { createPlan, type PlanStart } from "../plan/plan.ts";
 import { narrowDefaults, type Session, spanFor } from "../plan/session.ts";
@@ -28,17 +28,17 @@ import type { Command } from "../rpc/commands/table.ts";
 import { checkTransport } from "../rpc/http2/settings_transport.ts";
 import type { TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
-import { resolveSettings } from "../settings.ts";
-import { createRanges, type Ranges } from "./ranges.ts";
+import { resolveSettings } from "../config/settings.ts";
+import { createRanges, type Ranges } from "../admin/ranges.ts";
 import { oneKeyspace, splitTikvUrl } from "./url.ts";
-import { type Changes, createChanges } from "../txn/changes/changes.ts";
-import type { ChangesOptions } from "../txn/changes/changes_options.ts";
-import type { FeedStart } from "../txn/changes/reader.ts";
-import { createWatch, type WatchedState, type WatchOptions } from "../txn/changes/watch.ts";
+import { type Changes, createChanges } from "../changes/changes.ts";
+import type { ChangesOptions } from "../changes/changes_options.ts";
+import type { FeedStart } from "../changes/reader.ts";
+import { createWatch, type WatchedState, type WatchOptions } from "../changes/watch.ts";
 import { type TransactionOptions, Transactions } from "../txn/transactions.ts";
 import type { BeginOptions } from "../txn/transaction/options.ts";
-import { collectGarbage, type GcKeep, type GcOptions, type GcResult } from "../txn/gc/collect.ts";
-import { type HeldHistory, holdHistory, type HoldHistoryOptions } from "../txn/gc/history.ts";
+import { collectGarbage, type GcKeep, type GcOptions, type GcResult } from "../admin/gc/collect.ts";
+import { type HeldHistory, holdHistory, type HoldHistoryOptions } from "../admin/gc/history.ts";
 import { createLocks, type Locks } from "../txn/client_locks.ts";
 import { type KeyHistory, readKeyHistory } from "../txn/key_history.ts";
 import { openSnapshot, type Snapshot } from "../txn/snapshot/snapshot.ts";
@@ -561,7 +561,7 @@ class ConnectedClient implements Client {
   async #startFeeds(mode: ChangesOptions["mode"]): Promise<FeedStart> {
     const { feedStartOf } = await loadModule(
       this.#parts.session.settings.environment.clock,
-      import("../txn/changes/reader.ts"),
+      import("../changes/reader.ts"),
     );
     const { clusterId, session: { settings }, txn } = this.#parts;
     const feed = await this.#parts.feeds(mode ?? (settings.mode === "raw" ? "raw" : "txn"));

@@ -4,7 +4,7 @@ import { withJsonWithin } from "../bytes/json_form.ts";
 import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import type { ClientParts } from "./layers.ts";
 import { TikvError } from "../errors.ts";
-import { CALL_NAMES, checkCallOptions } from "../options.ts";
+import { CALL_NAMES, checkCallOptions } from "../config/checks.ts";
 import { runOperation } from "../plan/session.ts";
 import { shardRange } from "../plan/shard.ts";
 import type { Liveness } from "../rpc/store/probe.ts";

@@ -3,7 +3,7 @@
 
 import { type Environment, systemEnvironment } from "../async/clock.ts";
 import { sessionOfBegun } from "../plan/session.ts";
-import type { FeedStart } from "../txn/changes/reader.ts";
+import type { FeedStart } from "../changes/reader.ts";
 import { Transactions } from "../txn/transactions.ts";
 import type { WriteQueueClient } from "../txn/write_queue.ts";
 import { physicalMsOf } from "../types.ts";

@@ -6,7 +6,7 @@ import { type ApiKeyCodec, type KeyMode, v1Codec, v1TtlCodec, v2Codec } from "..
 import { TikvError } from "../errors.ts";
 import { type ApiCodec, createApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import type { BodyOf, CommandName } from "../rpc/commands/table.ts";
-import type { Settings } from "../settings.ts";
+import type { Settings } from "../config/settings.ts";
 import type { ModeGuard } from "./mode_guard.ts";
 
 /** The keyspace of a client. */

@@ -31,16 +31,16 @@ import { StoreClient } from "../rpc/store/client.ts";
 import type { Liveness } from "../rpc/store/probe.ts";
 import type { TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
-import type { Settings } from "../settings.ts";
-import type { FeedParts } from "../txn/changes/feed_parts.ts";
-import type { GcSpace } from "../txn/gc/collect.ts";
-import { gcSpaceOf } from "./gc_spaces.ts";
+import type { Settings } from "../config/settings.ts";
+import type { FeedParts } from "../changes/feed_parts.ts";
+import type { GcSpace } from "../admin/gc/collect.ts";
+import { gcSpaceOf } from "../admin/gc/spaces.ts";
 import { keysOf, type Keyspace, storeApis } from "./keys.ts";
 import { assertMode, type ModeSources } from "./mode_check.ts";
 import { type DataMode, ModeGuard } from "./mode_guard.ts";
 import { Shutdown } from "./shutdown.ts";
-import { splitOnStores } from "./store_split.ts";
-import { createTxnLayers, type SafeTsStores, type TxnLayers } from "./txn_layers.ts";
+import { splitOnStores } from "../admin/store_split.ts";
+import { createTxnLayers, type SafeTsStores, type TxnLayers } from "../admin/txn_layers.ts";
 
 /** What a client is made of. */
 export interface ClientParts {
@@ -271,7 +271,7 @@ function layersOf(
   const openStreams = async (): Promise<FeedParts["streams"]> => {
     const { FeedStreams } = await loadModule(
       settings.environment.clock,
-      import("../txn/changes/feed_streams.ts"),
+      import("../changes/feed_streams.ts"),
     );
     const { environment: { clock }, connectionsPerStore: lane } = settings;
     const { clusterId } = pd;

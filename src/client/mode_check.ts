@@ -7,7 +7,7 @@ import { type Session, sessionOfBegun } from "../plan/session.ts";
 import { createRaw } from "../raw/raw.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 import type { DataMode, ModeGuard } from "./mode_guard.ts";
-import type { TxnLayers } from "./txn_layers.ts";
+import type { TxnLayers } from "../admin/txn_layers.ts";
 
 /** What the data mode is determined with. */
 export interface ModeSources {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkNames } from "../options.ts";
+import { checkNames } from "../config/checks.ts";
 
 /** A `tikv://` URL in its two parts. */
 export interface TikvUrl {

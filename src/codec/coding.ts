@@ -16,7 +16,7 @@ import {
 } from "../bytes/key_range.ts";
 import { unshareEmpty } from "../bytes/ownership.ts";
 import { asBytes, assertWellFormed, type KeyInput, nameOf, toBytes, toBytesOr } from "../bytes/utf8.ts";
-import { checkMethods, checkNames } from "../options.ts";
+import { checkMethods, checkNames } from "../config/checks.ts";
 import {
   type BoundOf,
   type Codec,

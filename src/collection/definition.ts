@@ -7,7 +7,7 @@ import { nameOf, toBytes } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec, ValueOf } from "../codec/codec.ts";
 import { ROOT_CODING, subCoding } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
-import { checkMethods, checkNames, namesOf } from "../options.ts";
+import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
 import type { Raw } from "../raw/api.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";

@@ -11,7 +11,7 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { TikvError } from "../errors.ts";
-import { checkCallEnd, checkFunction, checkNames, namesOf } from "../options.ts";
+import { checkCallEnd, checkFunction, checkNames, namesOf } from "../config/checks.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { maxKeyBytesOf } from "../txn/transaction/composed_call.ts";
 import type { CallOptions } from "../types.ts";

@@ -7,7 +7,7 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import type { Changed } from "../codec/counter.ts";
 import { KeyExistsError, kindOf, TikvError } from "../errors.ts";
-import { checkCallOptions, namesOf } from "../options.ts";
+import { checkCallOptions, namesOf } from "../config/checks.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
 import { maxKeyBytesOf, runComposed } from "../txn/transaction/composed_call.ts";
 import { hasEntry, type IndexEntry, type Layout } from "./layout.ts";

@@ -5,7 +5,7 @@ import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import { nameOf, toBytes } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { ROOT_CODING, subCoding } from "../codec/coding.ts";
-import { checkMethods, checkNames, namesOf } from "../options.ts";
+import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { ExpiringEntries, ExpiringWrites, readNewest } from "./entries.ts";
 import type { ExpiringLayout } from "./layout.ts";

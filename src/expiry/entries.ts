@@ -14,7 +14,7 @@ import {
   type ValueOut,
 } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
-import { checkNames, checkNumber, namesOf } from "../options.ts";
+import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import { ScanResult } from "../plan/scan_result.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";

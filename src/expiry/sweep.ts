@@ -8,7 +8,7 @@ import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { bytes } from "../codec/scalars.ts";
 import { TikvError } from "../errors.ts";
-import { checkCallEnd, checkNames, namesOf } from "../options.ts";
+import { checkCallEnd, checkNames, namesOf } from "../config/checks.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
 import { decodeLasting, endOfDue, type ExpiringLayout, ownKeyOf, SHARDS } from "./layout.ts";

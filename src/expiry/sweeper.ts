@@ -3,7 +3,7 @@
 import type { Timer } from "../async/clock.ts";
 import { internalsOf } from "../client/internals.ts";
 import { kindOf } from "../errors.ts";
-import { checkFunction, checkMethods, checkNames, checkNumber } from "../options.ts";
+import { checkFunction, checkMethods, checkNames, checkNumber } from "../config/checks.ts";
 import { type AnyLayout, IndexSweep, SWEEP_NAMES } from "./sweep.ts";
 import type { SweepClient, Sweeper, SweeperOptions } from "./types.ts";
 

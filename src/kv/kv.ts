@@ -4,7 +4,7 @@ import { keyAfter } from "../bytes/key_range.ts";
 import { nameOf } from "../bytes/utf8.ts";
 import type { Client } from "../client/client.ts";
 import type { Sweeper } from "../expiry/types.ts";
-import { checkMethods, checkNames, checkNumber, namesOf } from "../options.ts";
+import { checkMethods, checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import { AtomicBatch, COMMIT_VERSIONSTAMP } from "./atomic.ts";
 import { type KvState, statesOf } from "./changes.ts";
 import { packKey, unpackKey } from "./key.ts";

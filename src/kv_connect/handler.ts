@@ -13,7 +13,7 @@ import { statesOf } from "../kv/changes.ts";
 import { DEFAULT_PREFIX } from "../kv/kv.ts";
 import { checkWatch } from "../kv/limits.ts";
 import { KvStore } from "../kv/store.ts";
-import { checkMethods, checkNames, namesOf } from "../options.ts";
+import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
 import { isAccessToken, TOKEN_FORM } from "./access_token.ts";
 import {
   readAtomicWrite,

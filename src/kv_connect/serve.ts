@@ -3,9 +3,9 @@
 import type { Client } from "../client/client.ts";
 import { DEFAULT_PREFIX } from "../kv/kv.ts";
 import { KvStore } from "../kv/store.ts";
-import { checkNames, checkNumber, namesOf } from "../options.ts";
-import type { ListenTlsOptions } from "../rpc/http2/server.ts";
-import { listenWeb } from "../rpc/http2/web_server.ts";
+import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
+import type { ListenTlsOptions } from "../server/server.ts";
+import { listenWeb } from "../server/web_server.ts";
 import { createKvGuard, createKvHandler, type KvHandlerOptions, MOST_BODY_BYTES } from "./handler.ts";
 
 /** Options of {@linkcode serveKv}. */

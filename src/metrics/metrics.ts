@@ -3,7 +3,7 @@
 import { type ClientEvent, type Observer, ONLY_COUNTS } from "../observe/events.ts";
 import type { Instrument, InstrumentSpec } from "../observe/measures/instrument.ts";
 import { measuringObserver } from "../observe/measures/measure.ts";
-import { checkNames, entriesOf, namesOf } from "../options.ts";
+import { checkNames, entriesOf, namesOf } from "../config/checks.ts";
 import { type FamilyOptions, HistogramFamily, labelText, NumberFamily, SummaryFamily } from "./families.ts";
 
 /** Options of {@linkcode createMetrics}. */

@@ -4,7 +4,7 @@
 import { copyBytes } from "../bytes/concat.ts";
 import { parseHex } from "../bytes/hex.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
-import { checkNames, checkOneOf, namesOf } from "../options.ts";
+import { checkNames, checkOneOf, namesOf } from "../config/checks.ts";
 import type { Observer } from "./events.ts";
 
 /** What a store may log about a request. */

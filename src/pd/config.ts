@@ -2,7 +2,7 @@
 
 import { prefixEnd } from "../bytes/key_range.ts";
 import { nameOf, utf8Encode } from "../bytes/utf8.ts";
-import { checkCallOptions, checkNames, namesOf } from "../options.ts";
+import { checkCallOptions, checkNames, namesOf } from "../config/checks.ts";
 import type { CallOptions } from "../types.ts";
 import type { ClusterState, PdConfigChange, PdConfigItem } from "./cluster_state.ts";
 import type { PdRun } from "./pd_link.ts";

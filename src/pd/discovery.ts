@@ -5,7 +5,7 @@ import type { ErrorKind } from "../errors.ts";
 import { TikvError, TimeoutError } from "../errors.ts";
 import type { Members, Membership, SeedResult } from "./members.ts";
 import { RpcError } from "../rpc/grpc_status.ts";
-import type { Settings } from "../settings.ts";
+import type { Settings } from "../config/settings.ts";
 import { isUnimplemented } from "./pd_error.ts";
 import { waitBeforeRetry } from "./pd_wait.ts";
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../bytes/utf8.ts";
-import { checkBoolean, checkNames, namesOf } from "../options.ts";
+import { checkBoolean, checkNames, namesOf } from "../config/checks.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import {
   checkBarrierName,

@@ -4,7 +4,7 @@
 import { type GCBarrierInfo, type GCState, type GlobalGCBarrierInfo, PD } from "../../gen/pdpb_pb.ts";
 import { nameOf, utf8Encode } from "../bytes/utf8.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
-import { assertOfCluster } from "../options.ts";
+import { assertOfCluster } from "../config/checks.ts";
 import type { Timestamp } from "../types.ts";
 import { isUnimplemented, PdError } from "./pd_error.ts";
 import type { PdCall, PdLink } from "./pd_link.ts";

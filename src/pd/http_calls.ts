@@ -6,7 +6,7 @@ import { hex, parseHex } from "../bytes/hex.ts";
 import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
-import { checkNames, namesOf } from "../options.ts";
+import { checkNames, namesOf } from "../config/checks.ts";
 import type { KeyModeCheck } from "./key_mode.ts";
 import { PdHttpError } from "./pd_error.ts";
 import type { PdLink, PdOperationCall } from "./pd_link.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkNumber } from "../options.ts";
+import { checkNumber } from "../config/checks.ts";
 import type { CallOptions } from "../types.ts";
 import type { KeyspaceCalls, PdKeyspace, PdKeyspaceState } from "./keyspace_calls.ts";
 import type { PdRun } from "./pd_link.ts";

@@ -7,7 +7,7 @@ import { Router } from "../../gen/routerpb_pb.ts";
 import { isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { isPdText, isUnimplemented, PdError } from "./pd_error.ts";
-import { checkBoolean, checkNumber } from "../options.ts";
+import { checkBoolean, checkNumber } from "../config/checks.ts";
 import type { CallOptions } from "../types.ts";
 import type { PdCall, PdLink } from "./pd_link.ts";
 import type { ServiceNodes } from "./services/service_nodes.ts";

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { ClientOptions } from "../client_options.ts";
+import type { ClientOptions } from "../config/client_options.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
-import { checkBoolean, checkMethods, checkNames, checkNumber, checkSignal } from "../options.ts";
+import { checkBoolean, checkMethods, checkNames, checkNumber, checkSignal } from "../config/checks.ts";
 import { checkTransport } from "../rpc/http2/settings_transport.ts";
 import type { TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
-import { resolveSettings, type Settings } from "../settings.ts";
+import { resolveSettings, type Settings } from "../config/settings.ts";
 import type { ControlTransport } from "./pd_channel.ts";
 
 /** How the connections of a PD client are made; the same names as for a whole client. */

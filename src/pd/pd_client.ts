@@ -18,7 +18,7 @@ import {
   checkNumber,
   checkOneOf,
   namesOf,
-} from "../options.ts";
+} from "../config/checks.ts";
 import { openTransport } from "../rpc/http2/settings_transport.ts";
 import type { ClusterTime } from "../rpc/store/timestamps.ts";
 import type { CallOptions, RegionId, StoreId, Timestamp } from "../types.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf, utf8Encode } from "../bytes/utf8.ts";
-import { checkBoolean, checkNames, checkNumber, checkOneOf, namesOf } from "../options.ts";
+import { checkBoolean, checkNames, checkNumber, checkOneOf, namesOf } from "../config/checks.ts";
 import type { CallOptions } from "../types.ts";
 import type { PdRun } from "./pd_link.ts";
 import type {

@@ -3,7 +3,7 @@
 import { isEmptyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { toOwnBytes } from "../bytes/ownership.ts";
 import { type KeyInput, nameOf } from "../bytes/utf8.ts";
-import { checkBoolean, checkCallOptions, checkNumber, checkSignal, namesOf } from "../options.ts";
+import { checkBoolean, checkCallOptions, checkNumber, checkSignal, namesOf } from "../config/checks.ts";
 import type { CallOptions } from "../types.ts";
 import type { PdRun } from "./pd_link.ts";
 import {

@@ -2,7 +2,7 @@
 
 import { shortKey } from "../bytes/hex.ts";
 import { TikvError } from "../errors.ts";
-import type { Settings } from "../settings.ts";
+import type { Settings } from "../config/settings.ts";
 
 /** Refuses a key that no store takes. */
 export function assertKeySize(settings: Settings, key: Uint8Array): void {

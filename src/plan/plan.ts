@@ -5,7 +5,7 @@ import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
 import { type KeyInput, nameOf } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
-import { checkCallOptions, checkNumber } from "../options.ts";
+import { checkCallOptions, checkNumber } from "../config/checks.ts";
 import type { Operation } from "../async/operation.ts";
 import { withJson } from "../bytes/json_form.ts";
 import { STALE } from "../region/send.ts";

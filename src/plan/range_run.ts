@@ -21,7 +21,7 @@ import {
   checkNames,
   checkNumber,
   namesOf,
-} from "../options.ts";
+} from "../config/checks.ts";
 import type { CallOptions } from "../types.ts";
 import { decodeCursor, encodeCursor } from "./cursor.ts";
 import { runShares } from "./range_task.ts";

@@ -13,7 +13,7 @@ import {
   wireConsumption,
 } from "../pd/resource_control/request_units.ts";
 import type { ResourceBudgets } from "../pd/resource_control/resource_budgets.ts";
-import type { Version2Weights } from "../client_options.ts";
+import type { Version2Weights } from "../config/client_options.ts";
 import { version2Of } from "../pd/resource_control/version_2.ts";
 import { noObserver, type Observer } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";

@@ -10,7 +10,7 @@ import { TikvError } from "../errors.ts";
 import { noObserver } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";
 import { STALE } from "../region/send.ts";
-import type { Settings } from "../settings.ts";
+import type { Settings } from "../config/settings.ts";
 import type { Entry } from "../types.ts";
 import {
   eitherOf,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkBoolean, checkCallEnd, checkNames, checkNumber, namesOf } from "../options.ts";
+import { checkBoolean, checkCallEnd, checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import type { CallOptions } from "../types.ts";
 
 /** Options of a scan; `K` is the input type of keys. */

@@ -11,8 +11,8 @@ import type { Turnstile } from "../async/turnstile.ts";
 import { type ErrorKind, kindOf, TikvError } from "../errors.ts";
 import { TRACING_CHANNELS } from "../observe/channels.ts";
 import { noObserver } from "../observe/events.ts";
-import { checkSignal, checkTimeout } from "../options.ts";
-import type { Settings } from "../settings.ts";
+import { checkSignal, checkTimeout } from "../config/checks.ts";
+import type { Settings } from "../config/settings.ts";
 import type { CallOptions } from "../types.ts";
 import type { Routing } from "./dispatch.ts";
 

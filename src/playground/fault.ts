@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkNames, namesOf } from "../options.ts";
+import { checkNames, namesOf } from "../config/checks.ts";
 import type { FaultEffect, FaultTarget, RegionErrorInit } from "./faults.ts";
 
 const GRPC_NOT_FOUND = 5;

@@ -8,7 +8,7 @@ import type { Random } from "../async/clock.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import { toBytes } from "../bytes/utf8.ts";
-import { checkNames, namesOf } from "../options.ts";
+import { checkNames, namesOf } from "../config/checks.ts";
 
 /** A region error as a store returns it. */
 export type RegionErrorInit = MessageInitShape<typeof ErrorSchema>;

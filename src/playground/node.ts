@@ -2,7 +2,7 @@
 
 import type { Clock } from "../async/clock.ts";
 import type { MemoryNetwork } from "../rpc/memory/transport.ts";
-import type { ListenOptions } from "../rpc/http2/server.ts";
+import type { ListenOptions } from "../server/server.ts";
 import type { Listener, Service } from "../rpc/server.ts";
 import type { PlaygroundPorts } from "./options.ts";
 
@@ -64,7 +64,7 @@ export class Node {
       this.#address = memoryName;
     } else {
       // Loaded only here, so that a playground in memory needs no sockets of the runtime.
-      const { listenHttp2 } = await import("../rpc/http2/server.ts");
+      const { listenHttp2 } = await import("../server/server.ts");
       const options: ListenOptions = {
         host: ports.host ?? "127.0.0.1",
         clock,
@@ -88,7 +88,7 @@ export class Node {
   async #startStatus(ports: PlaygroundPorts): Promise<void> {
     const { pages } = this.#options;
     if (pages === undefined || ports.tls !== undefined) return;
-    const { listenStatus } = await import("../rpc/http2/status_server.ts");
+    const { listenStatus } = await import("../server/status_server.ts");
     const port = this.#statusAddress === "" ? 0 : portOf(this.#statusAddress);
     const host = ports.host ?? "127.0.0.1";
     const listener = await this.#listen(port, (at) => listenStatus(pages, { host, port: at }));
@@ -99,7 +99,7 @@ export class Node {
   async #listen(port: number, listen: (port: number) => Promise<Listener>): Promise<Listener> {
     let listener: Listener;
     if (port === 0) {
-      const { listenAndHold } = await import("../rpc/http2/held_ports.ts");
+      const { listenAndHold } = await import("../server/held_ports.ts");
       const held = await listenAndHold(listen);
       listener = held.listener;
       this.#sites.givesBack.push(held.giveBack);

@@ -3,7 +3,7 @@
 import type { Clock, Environment } from "../async/clock.ts";
 import { systemEnvironment } from "../async/clock.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
-import { checkApiVersion, checkBoolean, checkNames, checkText, namesOf } from "../options.ts";
+import { checkApiVersion, checkBoolean, checkNames, checkText, namesOf } from "../config/checks.ts";
 import type { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { SeededRandom } from "../testing/seeded_random.ts";

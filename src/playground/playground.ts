@@ -3,7 +3,7 @@
 import { concatBytes } from "../bytes/concat.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import { toBytes } from "../bytes/utf8.ts";
-import { checkNames, namesOf } from "../options.ts";
+import { checkNames, namesOf } from "../config/checks.ts";
 import { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { ApiVersion } from "./state/api_version.ts";
 import type { CallCounts, MemberState, StoreState } from "./state/cluster.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkNames, namesOf } from "../options.ts";
+import { checkNames, namesOf } from "../config/checks.ts";
 import type { Nodes } from "./nodes.ts";
 import type { Cluster } from "./state/cluster.ts";
 import type { KeyspaceGroup, ServiceServer } from "./state/services.ts";

@@ -5,7 +5,7 @@ import type { Clock } from "../async/clock.ts";
 import { encodeAll, type Encoded } from "../async/pace.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { type Coding, iterable, type KeyIn, type ValueIn } from "../codec/coding.ts";
-import { checkNames } from "../options.ts";
+import { checkNames } from "../config/checks.ts";
 import type { PutEntry } from "./api.ts";
 import type { BatchEntry } from "./batch.ts";
 import type { PointEntry } from "./point.ts";

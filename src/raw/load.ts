@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Entries of a source that may be endless: read as fast as the stores take them.
 
-import { checkCallEnd, checkCallOptions, checkFunction, namesOf } from "../options.ts";
+import { checkCallEnd, checkCallOptions, checkFunction, namesOf } from "../config/checks.ts";
 import type { PutOptions } from "./options.ts";
 
 /** What {@linkcode RawView.load} has written so far. */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { CALL_NAMES, checkBoolean, checkCallOptions, checkNames, checkNumber } from "../options.ts";
+import { CALL_NAMES, checkBoolean, checkCallOptions, checkNames, checkNumber } from "../config/checks.ts";
 import { PAGE_RULE } from "../plan/scan_options.ts";
 import type { CallOptions } from "../types.ts";
 

@@ -17,7 +17,7 @@ import {
   type ViewCodecs,
 } from "../codec/coding.ts";
 import { type Changed, type CountOf, countUp, stepOf } from "../codec/counter.ts";
-import { checkCallOptions, checkNames } from "../options.ts";
+import { checkCallOptions, checkNames } from "../config/checks.ts";
 import type { Session } from "../plan/session.ts";
 import type { CallOptions } from "../types.ts";
 import type { AtomicRaw, CoprocessorReply, CoprocessorRequest, Raw, Swap, SwapResult } from "./api.ts";

@@ -4,7 +4,7 @@ import type { Operation } from "../async/operation.ts";
 import { shortKey } from "../bytes/hex.ts";
 import { nameOf } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
-import { checkNames, checkText, namesOf } from "../options.ts";
+import { checkNames, checkText, namesOf } from "../config/checks.ts";
 import { assertKeySize } from "../plan/key_size.ts";
 import { namedSender } from "../plan/resource_group.ts";
 import { narrowDefaults, runOperation, type Session, sessionOfBegun } from "../plan/session.ts";

@@ -12,7 +12,7 @@ import {
   type ValueOut,
 } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
-import { checkCallOptions } from "../options.ts";
+import { checkCallOptions } from "../config/checks.ts";
 import { checkScanOptions, type ScanOptions } from "../plan/scan_options.ts";
 import { entryScan, placeOf } from "../plan/entry_scan.ts";
 import type { PageTiming, ScanResult } from "../plan/scan_result.ts";

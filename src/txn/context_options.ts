@@ -3,7 +3,7 @@
 
 import { copyBytes } from "../bytes/concat.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
-import { checkOneOf, checkText } from "../options.ts";
+import { checkOneOf, checkText } from "../config/checks.ts";
 import { type ContextFields, HIGH_PRIORITY, type ResourceTagger } from "../rpc/commands/context.ts";
 
 /** Request context options of transactions and snapshots. */

@@ -6,7 +6,7 @@ import { withJsonWithin } from "../bytes/json_form.ts";
 import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
 import { type KeyInput } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
-import { checkCallOptions } from "../options.ts";
+import { checkCallOptions } from "../config/checks.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import { assertKeySize } from "../plan/key_size.ts";
 import { serverError } from "../plan/server_error.ts";

@@ -35,18 +35,18 @@ export type { BackgroundTask } from "./identity.ts";
 export type { ContextOptions } from "./context_options.ts";
 export type { CommitLag, CommitPath } from "./commit/run.ts";
 export type { Locks, ResolvedLocks, ResolveLocksOptions, ScanLocksOptions } from "./client_locks.ts";
-export type { Change, ChangeEvent, Changes } from "./changes/changes.ts";
-export type { ChangesOptions } from "./changes/changes_options.ts";
-export type { WatchedState, WatchOptions } from "./changes/watch.ts";
-export type { GcKeep, GcOptions, GcProgress, GcResult } from "./gc/collect.ts";
+export type { Change, ChangeEvent, Changes } from "../changes/changes.ts";
+export type { ChangesOptions } from "../changes/changes_options.ts";
+export type { WatchedState, WatchOptions } from "../changes/watch.ts";
+export type { GcKeep, GcOptions, GcProgress, GcResult } from "../admin/gc/collect.ts";
 export type { KeyHistory, KeyLock, KeyVersion } from "./key_history.ts";
-export type { HeldHistory, HoldHistoryOptions } from "./gc/history.ts";
+export type { HeldHistory, HoldHistoryOptions } from "../admin/gc/history.ts";
 export type {
   DeletedRange,
   DeleteRangeOptions,
   DestroyedRange,
   DestroyRangeOptions,
-} from "./gc/range_removal.ts";
+} from "../admin/range_removal.ts";
 export type { ResolvingLock } from "./locks/lock_registry.ts";
 export { ReadDetails } from "./snapshot/read_details.ts";
 export type {

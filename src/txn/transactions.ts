@@ -2,7 +2,7 @@
 
 import type { Operation } from "../async/operation.ts";
 import { runOperation, sessionOfBegun } from "../plan/session.ts";
-import { checkNumber } from "../options.ts";
+import { checkNumber } from "../config/checks.ts";
 import { Instant } from "../async/instant.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
 import type { WriteFate } from "../errors.ts";

@@ -21,7 +21,7 @@ import type {
 import { BatchCommandsRequestSchema, Tikv } from "../../gen/tikvpb_pb.ts";
 import { decodeBytes } from "../../src/bytes/memcomparable.ts";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
-import type { ClientOptions } from "../../src/client_options.ts";
+import type { ClientOptions } from "../../src/config/client_options.ts";
 import type { FaultEffect, FaultMatch, FaultRule, PlaygroundOptions } from "../../src/playground/mod.ts";
 import type { Transport } from "../../src/rpc/transport.ts";
 import { Transactions } from "../../src/txn/transactions.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { listenAndHold } from "../../src/rpc/http2/held_ports.ts";
+import { listenAndHold } from "../../src/server/held_ports.ts";
 
 /** A port where nobody listens, nor will while this process runs, unless a test does it. */
 export async function deadPort(): Promise<number> {

@@ -9,7 +9,7 @@ import type { Session } from "../../src/plan/session.ts";
 import type { Raw } from "../../src/raw/api.ts";
 import { createRaw } from "../../src/raw/raw.ts";
 import type { BodyOf } from "../../src/rpc/commands/table.ts";
-import { type ClientOptions, resolveSettings } from "../../src/settings.ts";
+import { type ClientOptions, resolveSettings } from "../../src/config/settings.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 import { FakeRegions, type SentRequest } from "./fake_regions.ts";

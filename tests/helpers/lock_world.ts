@@ -5,7 +5,7 @@ import { Deadline } from "../../src/async/deadline.ts";
 import { Operation } from "../../src/async/operation.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
 import type { ClientParts } from "../../src/client/layers.ts";
-import type { ClientOptions } from "../../src/client_options.ts";
+import type { ClientOptions } from "../../src/config/client_options.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import { sendToKey } from "../../src/plan/dispatch.ts";
 import type { PessimisticLockBody, PrewriteBody } from "../../src/rpc/commands/bodies.ts";

@@ -7,9 +7,9 @@ import { Operation } from "../../src/async/operation.ts";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { sendToKey } from "../../src/plan/dispatch.ts";
 import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
-import type { ClientOptions } from "../../src/client_options.ts";
+import type { ClientOptions } from "../../src/config/client_options.ts";
 import { COMMANDS } from "../../src/rpc/commands/table.ts";
-import { resolveSettings } from "../../src/settings.ts";
+import { resolveSettings } from "../../src/config/settings.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 import { Transactions } from "../../src/txn/transactions.ts";
 

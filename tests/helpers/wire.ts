@@ -9,8 +9,8 @@ import { loadSessionKeeper } from "../../src/rpc/connect_node/session_keeper.ts"
 import { GRPC, RpcError } from "../../src/rpc/grpc_status.ts";
 import type { Http2Transport, Http2TransportOptions } from "../../src/rpc/http2/transport.ts";
 import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
-import type { ListenOptions } from "../../src/rpc/http2/server.ts";
-import { listenHttp2 } from "../../src/rpc/http2/server.ts";
+import type { ListenOptions } from "../../src/server/server.ts";
+import { listenHttp2 } from "../../src/server/server.ts";
 import type { Listener, ServerCall, Service } from "../../src/rpc/server.ts";
 import type { Endpoint, WireOptions, WireStatus, WireStream } from "../../src/rpc/transport.ts";
 import { isOverConnectNode } from "./connect_node.ts";

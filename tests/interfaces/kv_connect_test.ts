@@ -168,7 +168,7 @@ test("a server in Deno outlives clients that leave in the middle", async () => {
 });
 
 test("servers of Node that end send what they have begun to answer, to the last byte", async () => {
-  const module = new URL("../../src/rpc/http2/web_server.ts", import.meta.url).href;
+  const module = new URL("../../src/server/web_server.ts", import.meta.url).href;
   const servers = start(await runtimeBinary("node"), [
     "--no-warnings",
     "--input-type=module",

@@ -315,7 +315,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "After a time without PD, a reader of changes gets what garbage collection has left of them",
     from: "16f5349",
     changes: [{
-      file: "src/txn/changes/feed.ts",
+      file: "src/changes/feed.ts",
       text: "this.#isUnsure = true;\n        this.#subscribeAll();",
       by: "this.#subscribeAll();",
     }],
@@ -330,7 +330,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "A reader of changes waits for ever for a region that nobody asks for",
     from: "78135fc",
     changes: [{
-      file: "src/txn/changes/feed.ts",
+      file: "src/changes/feed.ts",
       text: "this.#subscribeAll();\n    this.#tellLater();",
       by: "this.#tellLater();",
     }],
@@ -360,7 +360,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "Of a KV write whose connection breaks in the middle, the part that has arrived happens",
     from: "9317774",
     changes: [{
-      file: "src/rpc/http2/web_server.ts",
+      file: "src/server/web_server.ts",
       text: 'request.on("close", () => resolve("cut"));',
       by: 'request.on("close", () => resolve(joinBytes(chunks)));',
     }],
@@ -375,7 +375,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "A reader of changes gets a value that a pipelined transaction has replaced before its commit",
     from: "e06135a",
     changes: [{
-      file: "src/txn/changes/row_matcher.ts",
+      file: "src/changes/row_matcher.ts",
       text: "isDoubtful ? DOUBTFUL : ownRow(row, true)",
       by: "ownRow(row, true)",
     }],
@@ -391,7 +391,7 @@ export const OWN: readonly KnownBug[] = [
       "A change feed that a busy store has refused some times hears nothing of a region for up to an hour",
     from: "f43adaa",
     changes: [{
-      file: "src/txn/changes/feed.ts",
+      file: "src/changes/feed.ts",
       text: "2 ** Math.min(piece.silences, MAX_PATIENCE)",
       by: "2 ** Math.min(piece.failures, MAX_PATIENCE)",
     }],
@@ -406,7 +406,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "A reader of raw changes never hears of what is written in the first seconds",
     from: "01f75ec",
     changes: [{
-      file: "src/txn/changes/reader.ts",
+      file: "src/changes/reader.ts",
       text: 'return keys.mode === "raw" ? ts - RAW_AGE : ts;',
       by: "return keys === undefined ? ts - RAW_AGE : ts;",
     }],

@@ -9,8 +9,8 @@ import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts"
 import { type Clock, ManualClock, SeededRandom } from "../../src/testing/mod.ts";
 import type { Interceptor } from "../../src/observe/interceptor.ts";
 // The client loads these when a feed is asked for. That takes real time, in which no virtual time may pass.
-import "../../src/txn/changes/feed_streams.ts";
-import "../../src/txn/changes/reader.ts";
+import "../../src/changes/feed_streams.ts";
+import "../../src/changes/reader.ts";
 import { Nemesis } from "./nemesis.ts";
 
 /** What a simulation is made of. */

@@ -12,8 +12,8 @@ import { GRPC } from "../../src/rpc/grpc_status.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 // Preloaded, because a dynamic import takes real time, during which virtual time must not pass.
-import "../../src/txn/changes/feed_streams.ts";
-import "../../src/txn/changes/reader.ts";
+import "../../src/changes/feed_streams.ts";
+import "../../src/changes/reader.ts";
 import { changesUpTo, leaveStaleLock, started } from "../helpers/feed_events.ts";
 import { openFeed } from "../helpers/feed_stream.ts";
 

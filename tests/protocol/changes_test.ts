@@ -16,8 +16,8 @@ import { fault, Playground, type PlaygroundOptions } from "../../src/playground/
 import { GRPC } from "../../src/rpc/grpc_status.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
 // The client loads these when a feed is asked for. That takes real time, in which no virtual time may pass.
-import "../../src/txn/changes/feed_streams.ts";
-import "../../src/txn/changes/reader.ts";
+import "../../src/changes/feed_streams.ts";
+import "../../src/changes/reader.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 import { hasKind } from "../helpers/error_kind.ts";
 import { leaveLock } from "../helpers/left_locks.ts";

@@ -7,8 +7,8 @@ import { type Client, connect, type ConnectOptions } from "../../mod.ts";
 import { fault, ManualClock, Playground } from "../../src/playground/mod.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 // Loading these lazily takes real time, during which virtual time must not pass.
-import "../../src/txn/changes/feed_streams.ts";
-import "../../src/txn/changes/reader.ts";
+import "../../src/changes/feed_streams.ts";
+import "../../src/changes/reader.ts";
 
 async function withClock(
   work: (client: Client, cluster: Playground, sleep: (ms: number) => Promise<void>) => Promise<void>,

@@ -9,7 +9,7 @@ import { type ClientEvent, codec, connect } from "../../mod.ts";
 import { defineCollection, UniqueIndexError } from "../../src/collection/mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import type { ClientParts } from "../../src/client/layers.ts";
-import type { ClientOptions } from "../../src/client_options.ts";
+import type { ClientOptions } from "../../src/config/client_options.ts";
 import { type ErrorKind, KeyExistsError, UndeterminedError } from "../../src/errors.ts";
 import type { BeginOptions, CommitInfo } from "../../src/txn/transaction/options.ts";
 import type { Transaction } from "../../src/txn/transaction/api.ts";

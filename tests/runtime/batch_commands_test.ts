@@ -8,7 +8,7 @@ import { BatchCommandsRequestSchema, BatchCommandsResponseSchema } from "../../g
 import { Deadline } from "../../src/async/deadline.ts";
 import { COMMANDS } from "../../src/rpc/commands/table.ts";
 import { RpcError } from "../../src/rpc/grpc_status.ts";
-import { listenHttp2 } from "../../src/rpc/http2/server.ts";
+import { listenHttp2 } from "../../src/server/server.ts";
 import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
 import type { Listener, Service } from "../../src/rpc/server.ts";
 import { StoreClient, type StoreClientSettings } from "../../src/rpc/store/client.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { type Clock, systemClock, systemEnvironment } from "../../src/async/clock.ts";
 import { Deadline } from "../../src/async/deadline.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
-import { listenHttp2 } from "../../src/rpc/http2/server.ts";
+import { listenHttp2 } from "../../src/server/server.ts";
 import type { ServerCall } from "../../src/rpc/server.ts";
 import { isOverConnectNode } from "../helpers/connect_node.ts";
 import { FRAME, startPeer } from "../helpers/h2_peer.ts";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import http2 from "node:http2";
 import { GRPC } from "../../src/rpc/grpc_status.ts";
-import { listenHttp2 } from "../../src/rpc/http2/server.ts";
+import { listenHttp2 } from "../../src/server/server.ts";
 import type { ServerCall } from "../../src/rpc/server.ts";
 import { until } from "../helpers/until.ts";
 import {

@@ -5,8 +5,8 @@ import assert from "node:assert/strict";
 import { createServer } from "node:net";
 import { test } from "node:test";
 import { Playground } from "../../src/playground/mod.ts";
-import { type HeldPort, listenAndHold } from "../../src/rpc/http2/held_ports.ts";
-import { bind } from "../../src/rpc/http2/server.ts";
+import { type HeldPort, listenAndHold } from "../../src/server/held_ports.ts";
+import { bind } from "../../src/server/server.ts";
 
 const hold = (): Promise<HeldPort<number>> => listenAndHold((port) => Promise.resolve(port));
 const portOf = (address: string | undefined): number => Number(address?.split(":")[1]);

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import http2 from "node:http2";
 import net from "node:net";
 import { test } from "node:test";
-import { listenWeb } from "../../src/rpc/http2/web_server.ts";
+import { listenWeb } from "../../src/server/web_server.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
 import { until } from "../helpers/until.ts";
 

@@ -5,7 +5,7 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { resolveSettings } from "../../src/settings.ts";
+import { resolveSettings } from "../../src/config/settings.ts";
 import { referencePages } from "../../tools/reference/generate.ts";
 import { optionsPage } from "../../tools/reference/options_page.ts";
 

@@ -7,7 +7,7 @@ import { systemEnvironment } from "../../src/async/clock.ts";
 import { connect } from "../../src/client/client.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import { type ClientOptions, resolveSettings } from "../../src/settings.ts";
+import { type ClientOptions, resolveSettings } from "../../src/config/settings.ts";
 
 test("[CFG-001] [CFG-002] [CFG-009] [CFG-012] [CFG-014] [CFG-017] [CFG-022] [CFG-026] resolveSettings() fills in the defaults of TiKV and client-go", () => {
   const { observe, environment, addressMap, ...rest } = resolveSettings();

@@ -38,7 +38,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "an estimate of memory, by one byte",
-    file: "src/txn/changes/held_changes.ts",
+    file: "src/changes/held_changes.ts",
     code: "txn = { startTs, commitTs, source, rows: [], bytes: 0 };",
     change: "0 → 1",
   },
@@ -105,7 +105,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "no transaction began before either of them",
-    file: "src/txn/changes/stuck_locks.ts",
+    file: "src/changes/stuck_locks.ts",
     code: "if (found.locks.length > 0) await locks.breakLocks(found.locks, { startTs: 0n }, operation);",
     change: "0n → 1n",
   },
@@ -201,7 +201,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "an empty map stays",
-    file: "src/txn/changes/row_matcher.ts",
+    file: "src/changes/row_matcher.ts",
     code: "if (ofTxn.size === 0) this.#prewrites.delete(startTs);",
     change: "ofTxn.size === 0 → ofTxn.size !== 0",
   },

@@ -3,7 +3,7 @@
 // PD keeps them beside those of version 1, by which requests are held back.
 
 import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
-import type { Version2Weights } from "../../client_options.ts";
+import type { Version2Weights } from "../../config/client_options.ts";
 
 /** What a request cost, by what its store counted; 0 when that tells nothing. */
 export function version2Of(

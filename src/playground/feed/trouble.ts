@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkNames, namesOf } from "../../options.ts";
+import { checkNames, namesOf } from "../../config/checks.ts";
 
 /** Change feed (CDC) faults that mimic TiKV's. Fractions range from 0 to 1. */
 export interface FeedTrouble {

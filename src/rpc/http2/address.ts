@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { DialTarget } from "../../client_options.ts";
+import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 
 /** Splits `host:port`; an IPv6 address stands in brackets. */

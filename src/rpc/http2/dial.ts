@@ -11,7 +11,7 @@ import net from "node:net";
 import type { Socket } from "node:net";
 import tls from "node:tls";
 import type { Clock } from "../../async/clock.ts";
-import type { DialTarget } from "../../client_options.ts";
+import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 import { codeOf, ConnectionLost, isNetworkCode, lossOfError } from "./connection_lost.ts";
 import type { Http2Link, LinkMaker } from "./link.ts";

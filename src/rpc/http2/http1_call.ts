@@ -8,7 +8,7 @@ import https from "node:https";
 import type { Clock } from "../../async/clock.ts";
 import type { Deadline } from "../../async/deadline.ts";
 import { joinBytes } from "../../bytes/concat.ts";
-import type { DialTarget } from "../../client_options.ts";
+import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC } from "../grpc_status.ts";
 import type { HttpReply, HttpRequest, Metadata } from "../transport.ts";

@@ -3,8 +3,8 @@
 import { TikvError } from "../../errors.ts";
 import { TRACING_CHANNELS } from "../../observe/channels.ts";
 import { attributesOfServer } from "../../observe/tracer.ts";
-import { checkMethods } from "../../options.ts";
-import type { DialTarget, Settings } from "../../settings.ts";
+import { checkMethods } from "../../config/checks.ts";
+import type { DialTarget, Settings } from "../../config/settings.ts";
 import type { Endpoint, Transport } from "../transport.ts";
 import { parseAddress } from "./address.ts";
 import { createHttp2Transport, type Http2TransportOptions, type TransportMaker } from "./transport.ts";

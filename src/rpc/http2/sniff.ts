@@ -5,7 +5,7 @@
 import net from "node:net";
 import tls from "node:tls";
 import type { Clock } from "../../async/clock.ts";
-import type { DialTarget } from "../../client_options.ts";
+import type { DialTarget } from "../../config/client_options.ts";
 import type { SocketCount } from "./socket_count.ts";
 import type { PemMaterial } from "./tls.ts";
 import { tlsConnectOptions } from "./tls.ts";

@@ -3,8 +3,8 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import net from "node:net";
 import type { ConnectionOptions } from "node:tls";
-import type { DialTarget } from "../../client_options.ts";
-import { checkNames } from "../../options.ts";
+import type { DialTarget } from "../../config/client_options.ts";
+import { checkNames } from "../../config/checks.ts";
 import { codeOf, ConnectionLost } from "./connection_lost.ts";
 import { readPem } from "./pem.ts";
 

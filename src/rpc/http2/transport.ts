@@ -3,7 +3,7 @@
 import type { Environment } from "../../async/clock.ts";
 import { systemEnvironment } from "../../async/clock.ts";
 import type { Deadline } from "../../async/deadline.ts";
-import type { DialTarget } from "../../client_options.ts";
+import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import { noObserver } from "../../observe/events.ts";

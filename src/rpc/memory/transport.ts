@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkNames, namesOf } from "../../options.ts";
+import { checkNames, namesOf } from "../../config/checks.ts";
 import type { Environment } from "../../async/clock.ts";
 import type { Deadline } from "../../async/deadline.ts";
 import { EMPTY } from "../../bytes/concat.ts";

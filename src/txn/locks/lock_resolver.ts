@@ -7,7 +7,7 @@ import { TikvError } from "../../errors.ts";
 import type { Routing } from "../../plan/dispatch.ts";
 import type { Region } from "../../region/cache/region.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
-import type { Settings } from "../../settings.ts";
+import type { Settings } from "../../config/settings.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import { endAll } from "./lock_batch.ts";
 import { LockCalls } from "./lock_calls.ts";

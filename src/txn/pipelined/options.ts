@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkNames, checkNumber, namesOf } from "../../options.ts";
+import { checkNames, checkNumber, namesOf } from "../../config/checks.ts";
 import { nameOf } from "../../bytes/utf8.ts";
 
 /** How a pipelined transaction writes. */

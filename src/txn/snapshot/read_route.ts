@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../../bytes/utf8.ts";
-import { checkLabels, checkNumber } from "../../options.ts";
+import { checkLabels, checkNumber } from "../../config/checks.ts";
 import type { ReadRoute } from "../../region/replica/selector.ts";
 
 /**

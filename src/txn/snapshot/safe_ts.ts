@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { FIRST_RESERVED_TS } from "../../options.ts";
+import { FIRST_RESERVED_TS } from "../../config/checks.ts";
 import type { Background } from "../../async/background.ts";
 import type { Environment } from "../../async/clock.ts";
 import { Deadline } from "../../async/deadline.ts";

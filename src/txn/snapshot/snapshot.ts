@@ -20,7 +20,7 @@ import {
 import type { Clock } from "../../async/clock.ts";
 import type { Operation } from "../../async/operation.ts";
 import { encodeAll } from "../../async/pace.ts";
-import { CALL_NAMES, checkCallOptions, checkNames } from "../../options.ts";
+import { CALL_NAMES, checkCallOptions, checkNames } from "../../config/checks.ts";
 import { entryScan, placeOf } from "../../plan/entry_scan.ts";
 import type { PageTiming, ScanResult } from "../../plan/scan_result.ts";
 import { pageCallsOf } from "../../plan/scan.ts";

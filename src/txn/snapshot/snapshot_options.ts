@@ -10,7 +10,7 @@ import {
   checkNumber,
   checkOneOf,
   checkTimeout,
-} from "../../options.ts";
+} from "../../config/checks.ts";
 import { type CheckedScan, checkScanOptions, PAGE_RULE, SCAN_NAMES } from "../../plan/scan_options.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";

@@ -10,7 +10,7 @@ import {
   checkNames,
   checkNumber,
   checkOneOf,
-} from "../../options.ts";
+} from "../../config/checks.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import type { BufferLimits } from "../buffer/buffer_limits.ts";

@@ -20,7 +20,7 @@ import type { ScanResult } from "../../plan/scan_result.ts";
 import type { CallOptions, Entry } from "../../types.ts";
 import type { BufferView } from "../buffer/pending_write.ts";
 import type { Reader, ReadScanOptions } from "../snapshot/reader.ts";
-import { checkCallOptions } from "../../options.ts";
+import { checkCallOptions } from "../../config/checks.ts";
 import { assertKeySize } from "../../plan/key_size.ts";
 import type { TransactionCore } from "./core.ts";
 import { scanPagesOf } from "./scan.ts";

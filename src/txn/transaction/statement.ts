@@ -2,7 +2,7 @@
 // A part of a transaction that takes effect as a whole, or not at all.
 
 import { TikvError } from "../../errors.ts";
-import { checkBoolean, checkNames, checkNumber } from "../../options.ts";
+import { checkBoolean, checkNames, checkNumber } from "../../config/checks.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { BufferView } from "../buffer/pending_write.ts";
 import { StatementRun } from "./statement_run.ts";

@@ -24,7 +24,7 @@ import {
   checkNames,
   checkNumber,
   namesOf,
-} from "../../options.ts";
+} from "../../config/checks.ts";
 import { type Changed, type CountOf, countUp, stepOf } from "../../codec/counter.ts";
 import { placeOf } from "../../plan/entry_scan.ts";
 import { checkScanOptions } from "../../plan/scan_options.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { Deadline } from "../../../src/async/deadline.ts";
 import { systemEnvironment } from "../../../src/async/clock.ts";
 import { openTransport } from "../../../src/rpc/http2/settings_transport.ts";
-import { type ResolveAddress, resolveSettings } from "../../../src/settings.ts";
+import { type ResolveAddress, resolveSettings } from "../../../src/config/settings.ts";
 
 test("what resolveAddress gives is named when nothing can be dialled by it", async () => {
   for (const given of [5, {}, { host: "127.0.0.1" }, { host: "", port: 1 }, { host: "127.0.0.1", port: 0 }]) {

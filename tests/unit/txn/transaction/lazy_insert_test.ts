@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Op, PrewriteRequest_PessimisticAction } from "../../../../gen/kvrpcpb_pb.ts";
-import type { ClientOptions } from "../../../../src/client_options.ts";
+import type { ClientOptions } from "../../../../src/config/client_options.ts";
 import { KeyExistsError, WriteConflictError } from "../../../../src/errors.ts";
 import { begin, keysOf, locksIn, openWatched, seed, text, valueOf } from "../../../helpers/lock_world.ts";
 import { startWorld } from "../../../helpers/txn_world.ts";

@@ -1,0 +1,266 @@
+// SPDX-License-Identifier: Apache-2.0
+// What a flashback asks of each region: to close, to restore its data, or to open as it is.
+
+import { Deadline } from "../async/deadline.ts";
+import type { Operation } from "../async/operation.ts";
+import { equalBytes } from "../bytes/compare.ts";
+import { keyAfter, type KeyRange } from "../bytes/key_range.ts";
+import { encodeBytes } from "../bytes/memcomparable.ts";
+import { TikvError } from "../errors.ts";
+import { runByRegion, runShares } from "../plan/range_task.ts";
+import { serverError } from "../plan/server_error.ts";
+import type { Region } from "../region/cache/region.ts";
+import { flashbackStartOf, isRegionError } from "../region/failure/region_error.ts";
+import { STALE, type Stale } from "../region/stale.ts";
+import { type Command, COMMANDS } from "../rpc/commands/table.ts";
+import { scanLocks } from "../txn/locks/lock_scan.ts";
+import { sendToKey } from "../plan/dispatch.ts";
+import type { Timestamp } from "../types.ts";
+import { hasLock } from "./range_checksum.ts";
+import { hasSameEntries } from "./range_compare.ts";
+import type { TxnLayers } from "./txn_layers.ts";
+
+/** The regions that are asked. */
+export interface FlashbackRegions {
+  readonly parts: TxnLayers;
+  /** What stands in front of every key where it is stored. */
+  readonly keyPrefix: Uint8Array;
+  readonly range: KeyRange;
+  /** Regions that are asked at a time. */
+  readonly concurrency: number;
+  /** Hears of regions that are done. */
+  readonly onDone?: ((regions: number) => void) | undefined;
+}
+
+/** From when the data is, and the two timestamps of the transaction that writes it again. */
+export interface FlashbackTimes {
+  readonly to: Timestamp;
+  readonly startTs: Timestamp;
+  readonly commitTs: Timestamp;
+}
+
+/** Closes the regions with all that they have: they take no write, and no read but of before the timestamp. */
+export async function closeRegions(
+  regions: FlashbackRegions,
+  startTs: Timestamp,
+  operation: Operation,
+): Promise<void> {
+  await eachRegion(regions, async (region, { start }, ofRegion) => {
+    // It is the whole region that closes, whatever the range. The locks of this one, which is empty, are rolled back.
+    const body = { startKey: start, endKey: start, version: startTs, startTs };
+    return await ask(regions, { region, command: COMMANDS.KvPrepareFlashbackToVersion, body }, ofRegion);
+  }, operation);
+}
+
+/** Whether closed regions have locks of transactions that write and have begun by then. */
+export async function haveLocks(
+  regions: FlashbackRegions,
+  ts: Timestamp,
+  operation: Operation,
+): Promise<boolean> {
+  let isLocked = false;
+  await eachRegion(regions, async (region, range, ofRegion) => {
+    const found = isLocked || await hasLock(regions, { region, range, ts }, ofRegion);
+    if (found === STALE) return STALE;
+    isLocked ||= found;
+    return undefined;
+  }, operation);
+  return isLocked;
+}
+
+/**
+ * Prepares closed regions for the commit: each locks its first key that has changed. Returns whether all requests were
+ * answered. One that was not may still be on its way, and locks a key whenever it arrives. If a commit has used its
+ * timestamp by then, no store survives to resolve the lock (`rollback_lock` in `check_txn_status.rs` of TiKV).
+ */
+export async function prepareRegions(
+  regions: FlashbackRegions,
+  { to, startTs }: Omit<FlashbackTimes, "commitTs">,
+  operation: Operation,
+): Promise<boolean> {
+  let isCertain = true;
+  await eachRegion(regions, async (region, { start, end }, ofRegion) => {
+    const body = { startKey: start, endKey: end, version: to, startTs };
+    try {
+      return await ask(regions, { region, command: COMMANDS.KvPrepareFlashbackToVersion, body }, ofRegion);
+    } finally {
+      if (ofRegion.pastDoubt === "open") isCertain = false;
+    }
+  }, operation);
+  return isCertain;
+}
+
+/** A region was reopened before it was restored, so the flashback can never finish. */
+export class AbandonedFlashback extends TikvError {}
+
+/** Writes the old data again, and opens the regions. All of them have to be closed before the commit timestamp. */
+export async function restoreRegions(
+  regions: FlashbackRegions,
+  { to, startTs, commitTs }: FlashbackTimes,
+  operation: Operation,
+): Promise<void> {
+  await eachRegion(regions, async (region, range, ofRegion) => {
+    // TiKV panics if it finds the flashback's lock next to a newer write (`flashback_to_version_read_write`), so
+    // a region that has been open gets no request. An older timestamp is that of a close request that came late.
+    const closedTs = await closedAt(regions, { region, range }, ofRegion);
+    if (closedTs === STALE) return STALE;
+    if (closedTs === undefined) await rollBackFlashbackLocks(regions, range, ofRegion);
+    else if (closedTs <= startTs) {
+      const body = { startKey: range.start, endKey: range.end, version: to, startTs, commitTs };
+      try {
+        return await ask(regions, { region, command: COMMANDS.KvFlashbackToVersion, body }, ofRegion);
+      } catch (error) {
+        if (!isRegionError(error, "FlashbackNotPrepared")) throw error;
+      }
+    }
+    // It was either restored earlier or reopened. Only its data shows which.
+    const reads = { signal: operation.deadline.signal, timeoutMs: REGION_MS };
+    const isRestored = await hasSameEntries(regions.parts, { range, at: [to, commitTs] }, reads).catch(
+      (error) => {
+        if (isRegionError(error, "FlashbackInProgress")) return false;
+        throw error;
+      },
+    );
+    if (isRestored) return undefined;
+    throw new AbandonedFlashback(
+      "server",
+      `Region ${region.id} is not closed by this flashback any more; call ranges.reopen() and start a new flashback`,
+      { context: { regionId: region.id } },
+    );
+  }, operation);
+}
+
+/** Opens closed regions without changing data. Returns how many there were. */
+export async function openRegions(
+  regions: FlashbackRegions & { readonly onClosedBy?: ((startTs: bigint) => void) | undefined },
+  operation: Operation,
+): Promise<number> {
+  const { oracle } = regions.parts.session;
+  const opened = new Set<bigint>();
+  await eachRegion(regions, async (region, range, ofRegion) => {
+    for (let round = 0;; round++) {
+      const closedTs = await closedAt(regions, { region, range }, ofRegion);
+      if (closedTs === STALE) return STALE;
+      if (closedTs === undefined) break;
+      if (round > 0) {
+        const cause = new TikvError(
+          "region-unavailable",
+          `Region ${region.id} was closed again by a flashback`,
+        );
+        operation.deadline.throwIfOver("reopen a range");
+        await ofRegion.backoffs.wait("regionMiss", cause);
+      }
+      regions.onClosedBy?.(closedTs);
+      opened.add(region.id);
+      // The region opens when its part of the range is done. This one is empty, so no data changes; without
+      // a key it would be all of the region.
+      const start = range.start.length > 0 ? range.start : Uint8Array.of(0);
+      const startTs = await oracle.timestamp(ofRegion);
+      const commitTs = await oracle.timestamp(ofRegion);
+      const body = { startKey: start, endKey: start, version: startTs, startTs, commitTs };
+      const done = await ask(regions, { region, command: COMMANDS.KvFlashbackToVersion, body }, ofRegion);
+      if (done === STALE) return STALE;
+    }
+    await rollBackFlashbackLocks(regions, range, ofRegion);
+    return undefined;
+  }, operation);
+  return opened.size;
+}
+
+/** The start timestamp of the flashback that has closed a region; undefined if it is open. */
+async function closedAt(
+  { parts: { session: { oracle, routing: { sender } } } }: FlashbackRegions,
+  { region, range: { start } }: { readonly region: Region; readonly range: KeyRange },
+  operation: Operation,
+): Promise<bigint | Stale | undefined> {
+  const maxVersion = await oracle.timestamp(operation);
+  const body = { maxVersion, startKey: start, endKey: keyAfter(start), limit: 1 };
+  try {
+    for (;;) {
+      const reply = await sender.send(region, sender.request(COMMANDS.KvScanLock, body), operation);
+      if (reply === STALE) return STALE;
+      if (reply.error === undefined) return undefined;
+      // An in-memory lock is reported before the region's state is checked.
+      await operation.backoffs.wait(
+        "txnLock",
+        serverError("KvScanLock", reply.error.abort || "key is locked"),
+      );
+    }
+  } catch (error) {
+    const startTs = flashbackStartOf(error);
+    if (startTs === undefined) throw error;
+    return startTs;
+  }
+}
+
+/**
+ * Rolls back the locks that a flashback left in an open range, each by its own key. Such a lock names its
+ * *encoded* key as the primary (`prewrite_flashback_key` in TiKV), which may lie in a region that is still closed.
+ */
+async function rollBackFlashbackLocks(
+  { parts: { session: { oracle, routing }, locks }, keyPrefix }: FlashbackRegions,
+  range: KeyRange,
+  operation: Operation,
+): Promise<void> {
+  const stored = (key: Uint8Array): Uint8Array => Uint8Array.from([...keyPrefix, ...key]);
+  const maxTs = await oracle.timestamp(operation);
+  for (let rest: KeyRange | undefined = range; rest !== undefined;) {
+    const found = await scanLocks({ routing, locks }, { range: rest, maxTs }, operation);
+    for (const { key, primaryLock, lockTtl, lockVersion } of found.locks) {
+      if (lockTtl !== 0n || !equalBytes(stored(primaryLock), encodeBytes(stored(key)))) continue;
+      const request = routing.sender.request(COMMANDS.KvBatchRollback, {
+        startVersion: lockVersion,
+        keys: [key],
+      });
+      const { error } = await sendToKey(routing, key, { request, operation });
+      if (error !== undefined) throw serverError("KvBatchRollback", error.abort || error.retryable);
+    }
+    rest = found.rest;
+  }
+}
+
+/**
+ * Does something with each region, for its part of the range. What has begun is heard out, also when the caller
+ * leaves: a request that nobody waits for could close a region after all others were opened.
+ */
+async function eachRegion(
+  { parts: { session }, range, concurrency, onDone }: FlashbackRegions,
+  work: (region: Region, range: KeyRange, operation: Operation) => Promise<Stale | undefined>,
+  operation: Operation,
+): Promise<void> {
+  const { routing: { regions }, settings } = session;
+  await runShares(regions, {
+    range,
+    regionsPerTask: 1,
+    concurrency,
+    lookUpMs: settings.timeoutMs,
+    work: async (share, ofShare) => {
+      ofShare.deadline.throwIfOver("flash a region back");
+      const deadline = Deadline.after(settings.environment.clock, REGION_MS);
+      const ofRegion = ofShare.fork({ deadline, keepsDoubt: true });
+      try {
+        await runByRegion(regions, { range: share.range, work }, ofRegion);
+      } finally {
+        ofShare.join(ofRegion);
+      }
+    },
+    onDone: (share) => onDone?.(share.regions),
+  }, operation);
+}
+
+/** Asks until there is no error in the answer: what a store has begun goes on where it was. */
+async function ask<I, O extends { readonly error: string }>(
+  { parts: { session: { routing: { sender } } } }: FlashbackRegions,
+  { region, command, body }: { readonly region: Region; readonly command: Command<I, O>; readonly body: I },
+  operation: Operation,
+): Promise<Stale | undefined> {
+  for (;;) {
+    const reply = await sender.send(region, sender.request(command, body), operation);
+    if (reply === STALE) return STALE;
+    if (reply.error === "") return undefined;
+    await operation.backoffs.wait("tikvRPC", serverError(command.name, reply.error));
+  }
+}
+
+/** As TiDB for a request (`flashbackTimeout`). */
+const REGION_MS = 180_000;

@@ -1,0 +1,240 @@
+// SPDX-License-Identifier: Apache-2.0
+// Garbage collection: PD grants a safe point, all transactions from before it are ended, then stores may remove
+// what only snapshots from before it see.
+
+import type { Operation } from "../../async/operation.ts";
+import { withJsonWithin } from "../../bytes/json_form.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
+import { nameOf } from "../../bytes/utf8.ts";
+import {
+  assertOfCluster,
+  checkCallOptions,
+  checkFunction,
+  checkNames,
+  checkNumber,
+  namesOf,
+} from "../../config/checks.ts";
+import { assertNotBehind, type GcSteps, type PdGcState } from "../../pd/gc_calls.ts";
+import type { PdOperationCall } from "../../pd/pd_link.ts";
+import { runShares } from "../../plan/range_task.ts";
+import { runOperation, startOfLongCall } from "../../plan/session.ts";
+import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
+import type { LockClock } from "../../txn/locks/lock_clock.ts";
+import type { TxnSession } from "../../txn/session.ts";
+import type { GcBarriers } from "./barriers.ts";
+import { clearExpiredBarriers } from "./expired_barriers.ts";
+import { endLocks, type LockSpace } from "../../txn/locks/lock_scan.ts";
+
+/** A GC target given as a retention period. */
+export interface GcKeep {
+  /** Milliseconds of history to keep, by the cluster's clock. */
+  readonly keepMs: number;
+}
+
+/** Options of `client.gc()`. */
+export interface GcOptions extends CallOptions {
+  /**
+   * Overall timeout.
+   *
+   * @default {Infinity}
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * Delay between announcing the safe point and removing data. Clients cache the safe point, so with a
+   * shorter delay a running read can silently miss data.
+   *
+   * @default {100_000} longer than clients cache the safe point
+   */
+  readonly waitMs?: number | undefined;
+  /**
+   * Regions scanned for locks in parallel.
+   *
+   * @default {maxConcurrentParts} of the client
+   */
+  readonly concurrency?: number | undefined;
+  /** Called at each step and after each region. Throwing stops the call. */
+  readonly onProgress?: ((progress: GcProgress) => void) | undefined;
+}
+
+/** Progress of `client.gc()`. */
+export interface GcProgress {
+  /** Waiting for readers to learn the safe point, resolving locks, or finished. */
+  readonly step: "wait" | "locks" | "done";
+  /** The safe point that was granted. */
+  readonly safePoint: Timestamp;
+  /** As {@linkcode GcResult.locks}, so far. */
+  readonly locks: number;
+  /** As {@linkcode GcResult.regions}, so far. */
+  readonly regions: number;
+}
+
+/** Result of `client.gc()`. */
+export interface GcResult {
+  /** The granted safe point: the requested one, or earlier if blocked. */
+  readonly safePoint: Timestamp;
+  /** Describes what held the safe point back, such as a backup's barrier. */
+  readonly blocker: string | undefined;
+  /** Locks of older transactions that were resolved. */
+  readonly locks: number;
+  /** Regions scanned; 0 if the safe point did not advance. */
+  readonly regions: number;
+}
+
+/** The part of the cluster that a safe point holds for. */
+export interface GcSpace extends LockSpace {
+  /** Where transactions can be. */
+  readonly ranges: readonly KeyRange[];
+  close(): void;
+}
+
+/** What garbage is collected with. */
+export interface GcContext {
+  readonly session: TxnSession;
+  readonly clock: Pick<LockClock, "assertPast">;
+  readonly defaults: CallOptions;
+  readonly gc: GcSteps;
+  readonly barriers: GcBarriers;
+  /** Everything that the state holds for. */
+  readonly spaceOf: (state: PdGcState) => GcSpace;
+}
+
+/** Collects garbage up to a safe point; see `client.gc()`. */
+export async function collectGarbage(
+  { session, clock, defaults, gc, barriers, spaceOf }: GcContext,
+  upTo: Timestamp | GcKeep,
+  options: GcOptions = {},
+): Promise<GcResult> {
+  checkCallOptions(options, GC_NAMES);
+  const { waitMs = WAIT_MS, concurrency = session.routing.concurrency, onProgress } = options;
+  const { calls, scope } = gc;
+  checkUpTo(upTo);
+  checkNumber("waitMs", waitMs, { min: 0, max: 2 ** 31 - 1 });
+  checkNumber("concurrency", concurrency, { min: 1, max: 2 ** 16, isWhole: true });
+  checkFunction("onProgress", onProgress);
+  const start = startOfLongCall(session, { name: "gc", options, defaults });
+  return await runOperation(session, start, async (operation) => {
+    const { deadline } = operation;
+    const ask = <T>(work: (call: PdOperationCall) => Promise<T>): Promise<T> =>
+      callPd(operation, session.settings.timeoutMs, work);
+    // PD takes what it is told: one of the future would end all transactions to come.
+    if (typeof upTo === "bigint") await clock.assertPast(upTo, operation, WHAT);
+    const state = await ask((call) => calls.state(scope, call));
+    const target = typeof upTo === "bigint"
+      ? upTo
+      : laterOf(before(await session.oracle.timestamp(operation), upTo.keepMs), state.txnSafePoint);
+    assertNotBehind(target, state.txnSafePoint);
+    await ask((call) => barriers.flush(call.operation));
+    const all = await ask((call) => calls.statesIfAny(call));
+    await clearExpiredBarriers(
+      gc,
+      { own: state.expiredBarriers ?? [], global: all.expiredBarriers ?? [] },
+      ask,
+    );
+    const limit = limitByKeyspaces(target, state.keyspaceId === undefined ? all.states : []);
+    // Others may collect at the same time: whoever keeps history of a length goes on with theirs.
+    const toAdvance = { ...scope, staysIfLater: typeof upTo !== "bigint" || limit.ts < target };
+    const { now: safePoint, blocker = limit.blocker } = await ask((call) =>
+      calls.advanceTxnSafePoint(limit.ts, toAdvance, call)
+    );
+    let locks = 0, regions = 0;
+    const tell = (step: GcProgress["step"]): void =>
+      onProgress?.(withJsonWithin({ step, safePoint, locks, regions }));
+    if (safePoint > state.gcSafePoint) {
+      tell("wait");
+      await deadline.sleep(waitMs, WHAT);
+      tell("locks");
+      // A transaction that started exactly at the safe point is valid, and is often the one that holds it.
+      const maxTs = safePoint - 1n;
+      const space = spaceOf(state);
+      try {
+        for (const range of space.ranges) {
+          await runShares(space.routing.regions, {
+            range,
+            regionsPerTask: 1,
+            concurrency,
+            lookUpMs: session.settings.timeoutMs,
+            work: async (share, ofPart) => {
+              const ended = await endLocks(space, { range: share.range, maxTs }, ofPart);
+              // Behind the wait: others count meanwhile.
+              locks += ended;
+            },
+            onDone: (share) => {
+              regions += share.regions;
+              tell("locks");
+            },
+          }, operation);
+        }
+      } finally {
+        space.close();
+      }
+      await ask((call) => calls.advanceGcSafePoint(safePoint, scope, call));
+    }
+    tell("done");
+    return withJsonWithin({ safePoint, blocker, locks, regions });
+  });
+}
+
+/**
+ * Lowers a target of the shared safe point to the barriers of keyspaces with their own GC. PD ignores those, but
+ * TiKV collects these keyspaces by the shared safe point too.
+ */
+function limitByKeyspaces(
+  target: Timestamp,
+  states: readonly PdGcState[],
+): { readonly ts: Timestamp; readonly blocker: string | undefined } {
+  let limit: ReturnType<typeof limitByKeyspaces> = { ts: target, blocker: undefined };
+  for (const { keyspaceId, barriers } of states) {
+    if (keyspaceId === undefined) continue;
+    for (const { name, ts } of barriers) {
+      if (ts < limit.ts) limit = { ts, blocker: `GC barrier "${name}" of keyspace ${keyspaceId} at ${ts}` };
+    }
+  }
+  return limit;
+}
+
+function checkUpTo(upTo: Timestamp | GcKeep): void {
+  if (typeof upTo === "bigint") return assertOfCluster("safePoint", upTo);
+  if (typeof upTo !== "object" || upTo === null) {
+    throw new TypeError(`Cannot use ${nameOf(upTo)} as the safe point: expected a timestamp or { keepMs }`);
+  }
+  checkNames("the safe point", upTo, KEEP_NAMES);
+  checkNumber("keepMs", upTo.keepMs, { min: 0, max: Number.MAX_SAFE_INTEGER });
+}
+
+function before(now: Timestamp, ms: number): Timestamp {
+  return timestampOf(BigInt(Math.max(1, Math.floor(physicalMsOf(now) - ms))), 0n);
+}
+
+/** History that is shorter already cannot grow again by being collected. */
+function laterOf(a: Timestamp, b: Timestamp): Timestamp {
+  return a > b ? a : b;
+}
+
+/** One step at PD. A doubt about it ends with its answer: PD's safe points only move on. */
+async function callPd<T>(
+  operation: Operation,
+  timeoutMs: number,
+  work: (call: PdOperationCall) => Promise<T>,
+): Promise<T> {
+  const step = operation.fork({ deadline: operation.deadline.within(timeoutMs), keepsDoubt: true });
+  try {
+    return await work({ operation: step, deadline: step.deadline });
+  } catch (error) {
+    if (step.doubt !== undefined) operation.noteDoubt(step.doubt);
+    throw error;
+  } finally {
+    operation.join(step);
+  }
+}
+
+const WHAT = "collect garbage up to";
+/** TiDB waits as long (`gcSafePointCacheInterval` of client-go). */
+const WAIT_MS = 100_000;
+const KEEP_NAMES = namesOf<GcKeep>({ keepMs: true });
+const GC_NAMES = namesOf<GcOptions>({
+  signal: true,
+  timeoutMs: true,
+  waitMs: true,
+  concurrency: true,
+  onProgress: true,
+});

@@ -1,0 +1,189 @@
+// SPDX-License-Identifier: Apache-2.0
+// `client.holdHistory()`: the public handle of a hold on a GC barrier.
+
+import { SnapshotTooOldError, TikvError } from "../../errors.ts";
+import { checkCallOptions, checkNumber, checkText, namesOf } from "../../config/checks.ts";
+import { checkBarrierName, checkGcTs } from "../../pd/gc_calls.ts";
+import { runOperation, sessionOfBegun } from "../../plan/session.ts";
+import type { CallOptions, Timestamp } from "../../types.ts";
+import type { LockClock } from "../../txn/locks/lock_clock.ts";
+import type { TxnSession } from "../../txn/session.ts";
+import { checkReadTs } from "../../txn/snapshot/snapshot_options.ts";
+import { MAX_TS } from "../../txn/timestamps.ts";
+import { type GcBarriers, type Hold, warnOfLeftBarrier } from "./barriers.ts";
+
+/** Options of `client.holdHistory()`. */
+export interface HoldHistoryOptions extends CallOptions {
+  /**
+   * The oldest timestamp that must stay readable.
+   *
+   * @default {undefined} now
+   */
+  readonly ts?: Timestamp | undefined;
+  /**
+   * The name of the GC barrier in PD. Another client that uses the same name takes the barrier over, so give
+   * each job its own name and reuse it when the job restarts.
+   *
+   * @default {undefined} one barrier shared by all unnamed holds, feeds and watches of this client
+   */
+  readonly name?: string | undefined;
+  /**
+   * The barrier's TTL: how long it survives a crash of this process or an outage of PD. It is renewed after a
+   * third of the TTL, and at least once a minute.
+   *
+   * @default {300_000} 5 minutes
+   */
+  readonly ttlMs?: number | undefined;
+}
+
+/** MVCC history that is protected from garbage collection; see `client.holdHistory()`. */
+export interface HeldHistory extends AsyncDisposable {
+  /** Snapshots at this timestamp or later stay readable. */
+  readonly ts: Timestamp;
+  /** The name of the GC barrier in PD. */
+  readonly name: string;
+  /**
+   * Aborted when the hold ends, with a `snapshot-too-old` error if GC has passed it. Pass it to the calls that
+   * depend on the history.
+   */
+  readonly signal: AbortSignal;
+  /** Moves the hold forward; an older timestamp is ignored. PD is updated at the next renewal. */
+  advance(ts: Timestamp): void;
+  /**
+   * Renews a named barrier one last time and leaves it in PD for the job's next run, until its TTL expires.
+   * Afterwards neither `release()` nor closing the client deletes it, even if this call failed.
+   */
+  detach(options?: CallOptions): Promise<void>;
+  /**
+   * Releases the hold. Idempotent. If PD cannot be reached, it rejects and can be called again; otherwise the
+   * barrier expires after its TTL.
+   */
+  release(options?: CallOptions): Promise<void>;
+}
+
+/** What history is held with. */
+export interface HistoryContext {
+  readonly session: TxnSession;
+  readonly clock: Pick<LockClock, "assertPast">;
+  readonly defaults: CallOptions;
+  readonly barriers: GcBarriers;
+  /** For holders that come in thousands: while others remain, a release reaches PD at the next renewal. */
+  readonly releasesLazily?: boolean | undefined;
+}
+
+/** Takes a hold; see `client.holdHistory()`. */
+export async function holdHistory(
+  context: HistoryContext,
+  options: HoldHistoryOptions = {},
+): Promise<HeldHistory> {
+  checkCallOptions(options, HOLD_NAMES);
+  const { session, clock, defaults, barriers } = context;
+  const { ts: wanted, ttlMs = TTL_MS, timeoutMs, signal } = options;
+  const given = checkReadTs(wanted);
+  if (given === MAX_TS) throw new RangeError('holdHistory() needs a fixed timestamp, not "latest"');
+  checkNumber("ttlMs", ttlMs, { min: 1_000, max: MAX_TTL_MS });
+  const name = checkText("name", options.name);
+  if (name !== undefined) checkBarrierName(name);
+  const start = { name: "holdHistory", options: { timeoutMs, signal }, defaults };
+  return await runOperation(session, start, async (operation) => {
+    const ts = given ?? await session.oracle.timestamp(operation);
+    if (given !== undefined) await clock.assertPast(given, operation, "hold history at");
+    const hold = await barriers.acquire({ name, ts, ttlMs }, operation);
+    return new Held(context, hold, { isNamed: name !== undefined });
+  });
+}
+
+class Held implements HeldHistory {
+  readonly #context: HistoryContext;
+  readonly #hold: Hold;
+  readonly #isNamed: boolean;
+  #release: Promise<void> | undefined;
+  #detach: Promise<void> | undefined;
+
+  constructor(context: HistoryContext, hold: Hold, { isNamed }: { readonly isNamed: boolean }) {
+    this.#context = context;
+    this.#hold = hold;
+    this.#isNamed = isNamed;
+  }
+
+  get ts(): Timestamp {
+    return this.#hold.ts;
+  }
+
+  get name(): string {
+    return this.#hold.name;
+  }
+
+  get signal(): AbortSignal {
+    return this.#hold.ended.signal;
+  }
+
+  advance(ts: Timestamp): void {
+    this.#context.barriers.advance(this.#hold, checkGcTs("ts", ts));
+  }
+
+  async detach(options: CallOptions = {}): Promise<void> {
+    checkCallOptions(options);
+    if (!this.#isNamed) {
+      throw new TypeError('detach() needs a hold with a "name" for the next run to take over');
+    }
+    await (this.#detach ??= this.#leave(options));
+  }
+
+  release(options: CallOptions = {}): Promise<void> {
+    checkCallOptions(options);
+    return this.#release ??= this.#letGo(options).catch((error) => {
+      // The next call retries.
+      this.#release = undefined;
+      throw error;
+    });
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    try {
+      await this.release();
+    } catch (cause) {
+      // The work that needed the history has succeeded, and the barrier expires by itself.
+      warnOfLeftBarrier(this.#context.session.settings.observe, this.name, cause);
+    }
+  }
+
+  async #leave(options: CallOptions): Promise<void> {
+    const { session, defaults, barriers } = this.#context;
+    this.signal.throwIfAborted();
+    this.#hold.outlivesClient = true;
+    try {
+      const start = { name: "history.detach", options, defaults };
+      await runOperation(sessionOfBegun(session), start, (operation) => barriers.renew(this.name, operation));
+      this.signal.throwIfAborted();
+    } finally {
+      barriers.drop(this.#hold);
+      this.#hold.ended.abort(new TikvError("closed", `GC barrier "${this.name}" was detached`));
+    }
+  }
+
+  async #letGo(options: CallOptions): Promise<void> {
+    const { session, defaults, barriers, releasesLazily } = this.#context;
+    const isLost = this.signal.reason instanceof SnapshotTooOldError;
+    if (isLost || this.#hold.outlivesClient || session.closing.aborted) return;
+    const hasOthers = barriers.drop(this.#hold);
+    this.#hold.ended.abort(new TikvError("closed", `The hold on GC barrier "${this.name}" was released`));
+    if (hasOthers && releasesLazily) return;
+    const start = { name: "history.release", options, defaults };
+    await runOperation(sessionOfBegun(session), start, async (operation) => {
+      // If the others have left meanwhile, the last of them deletes the barrier.
+      if (!hasOthers || barriers.isHeld(this.name)) await barriers.sync(this.name, operation);
+    });
+  }
+}
+
+const TTL_MS = 300_000;
+/** Almost 25 days. */
+const MAX_TTL_MS = 2 ** 31 - 1;
+const HOLD_NAMES = namesOf<HoldHistoryOptions>({
+  signal: true,
+  timeoutMs: true,
+  ts: true,
+  name: true,
+  ttlMs: true,
+});

@@ -1,0 +1,387 @@
+// SPDX-License-Identifier: Apache-2.0
+// A range that gets the data of an earlier moment again. Its regions are closed first, all of them, and opened
+// with the old data then: whoever reads sees either.
+
+import { Deadline } from "../async/deadline.ts";
+import { Operation } from "../async/operation.ts";
+import { crc64 } from "../bytes/crc64.ts";
+import { withJsonWithin } from "../bytes/json_form.ts";
+import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
+import { nameOf, utf8Encode } from "../bytes/utf8.ts";
+import { TikvError, TimeoutError, UnfinishedFlashbackError } from "../errors.ts";
+import { assertOfCluster, checkCallOptions, checkFunction, checkNames, namesOf } from "../config/checks.ts";
+import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
+import { runShares } from "../plan/range_task.ts";
+import { runOperation, startOfLongCall } from "../plan/session.ts";
+import { isRegionError } from "../region/failure/region_error.ts";
+import type { Hold, HoldRequest } from "./gc/barriers.ts";
+import { endLocks } from "../txn/locks/lock_scan.ts";
+import { boundedRange, concurrencyOf } from "./range_removal.ts";
+import type { CallOptions, Timestamp } from "../types.ts";
+import {
+  AbandonedFlashback,
+  closeRegions,
+  type FlashbackTimes,
+  haveLocks,
+  openRegions,
+  prepareRegions,
+  restoreRegions,
+} from "./flashback_regions.ts";
+import { splitAt } from "./range_split.ts";
+import type { TxnLayers } from "./txn_layers.ts";
+
+/** Options of {@linkcode Ranges.reopen}. */
+export interface ReopenRangeOptions extends CallOptions {
+  /**
+   * Overall timeout. Regions already in progress are awaited.
+   *
+   * @default {Infinity} a range may be large
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * Regions processed in parallel.
+   *
+   * @default {maxConcurrentParts} of the client
+   */
+  readonly concurrency?: number | undefined;
+}
+
+/** Options of {@linkcode Ranges.flashback}. */
+export interface FlashbackOptions extends ReopenRangeOptions {
+  /** The timestamp to restore, inclusive. */
+  readonly to: Timestamp;
+  /**
+   * Resumes an unfinished flashback with the same range and `to`: {@linkcode UnfinishedFlashbackError.cursor}
+   * or {@linkcode FlashbackProgress.cursor}.
+   */
+  readonly cursor?: string | undefined;
+  /** Called at each step and after each region. Throwing stops the call. */
+  readonly onProgress?: ((progress: FlashbackProgress) => void) | undefined;
+}
+
+/** Progress of {@linkcode Ranges.flashback}. */
+export interface FlashbackProgress {
+  /** Closing the regions, or restoring and reopening them. */
+  readonly step: "close" | "restore";
+  /** Regions that are done in this step. */
+  readonly regions: number;
+  /** Resumes the flashback, also in another process; undefined before the restore step. */
+  readonly cursor: string | undefined;
+}
+
+/** Result of {@linkcode Ranges.flashback}. */
+export interface FlashbackResult {
+  /** Regions restored. */
+  readonly regions: number;
+  /** The last timestamp before the flashback; flash back to it to undo. */
+  readonly beforeTs: Timestamp;
+}
+
+/** Result of {@linkcode Ranges.reopen}. */
+export interface ReopenedRange {
+  /** Regions that were closed. */
+  readonly regions: number;
+}
+
+/** What ranges are flashed back with. */
+export interface FlashbackContext {
+  readonly parts: TxnLayers;
+  readonly defaults: CallOptions;
+  /** What stands in front of every key where it is stored. */
+  readonly keyPrefix: Uint8Array;
+  /** Names the cluster and the keyspace, so that a cursor of another one is refused. */
+  readonly place: string;
+}
+
+interface Run extends FlashbackContext {
+  readonly range: KeyRange;
+  readonly concurrency: number;
+  readonly to: Timestamp;
+  readonly onProgress: FlashbackOptions["onProgress"];
+}
+
+/** What a cursor stores. */
+interface Resumable extends FlashbackTimes {
+  /** Names the GC barrier. It equals `startTs`, which closed regions report, except in cursors of older versions. */
+  readonly id: Timestamp;
+}
+
+interface Prepared extends Resumable {
+  readonly hold: Hold;
+}
+
+/** Gives a range the data of an earlier moment again; see {@linkcode Ranges.flashback}. */
+export async function flashbackRange(
+  context: FlashbackContext,
+  input: RangeInput,
+  options: FlashbackOptions,
+): Promise<FlashbackResult> {
+  checkNames("the options of the call", options, FLASHBACK_NAMES);
+  const range = boundedRange(input, "flash back");
+  const { to, cursor, onProgress } = options;
+  if (typeof to !== "bigint") throw new TypeError(`Cannot use ${nameOf(to)} as "to": expected a timestamp`);
+  assertOfCluster("to", to);
+  checkFunction("onProgress", onProgress);
+  const { parts: { session, clock }, defaults } = context;
+  const concurrency = concurrencyOf(session, options);
+  const begun = cursor === undefined ? undefined : readCursor({ ...context, range, to }, cursor);
+  const start = startOfLongCall(session, { name: "ranges.flashback", options, defaults });
+  return await runOperation(session, start, async (whole) => {
+    // Doubts about single requests are settled here: the caller hears what became of the range.
+    const operation = whole.fork({ keepsDoubt: true });
+    await clock.assertPast(to, operation, "flash a range back to");
+    if (isEmptyRange(range)) return withJsonWithin({ regions: 0, beforeTs: to });
+    const run: Run = { ...context, range, concurrency, to, onProgress };
+    const prepared = begun === undefined
+      ? await prepare(run, operation)
+      : { ...begun, hold: await holdForResume(run, begun.id, operation) };
+    const regions = await restore(run, prepared, operation);
+    return withJsonWithin({ regions, beforeTs: prepared.commitTs - 1n as Timestamp });
+  });
+}
+
+/** Opens what an unfinished flashback has closed; see {@linkcode Ranges.reopen}. */
+export async function reopenRange(
+  { parts, defaults, keyPrefix }: Omit<FlashbackContext, "place">,
+  input: RangeInput,
+  options: ReopenRangeOptions = {},
+): Promise<ReopenedRange> {
+  checkCallOptions(options, REOPEN_NAMES);
+  const range = toRange(input);
+  const { session } = parts;
+  const concurrency = concurrencyOf(session, options);
+  const start = startOfLongCall(session, { name: "ranges.reopen", options, defaults });
+  return await runOperation(session, start, async (whole) => {
+    // It can be made again, whatever became of it: no data depends on it.
+    const operation = whole.fork({ keepsDoubt: true });
+    const abandoned = new Set<bigint>();
+    const onClosedBy = (startTs: bigint): void => void abandoned.add(startTs);
+    try {
+      return { regions: await openRegions({ parts, keyPrefix, range, concurrency, onClosedBy }, operation) };
+    } finally {
+      for (const id of abandoned) await parts.barriers.cleanUp(barrierName(id));
+    }
+  });
+}
+
+/** Closes the range. Until then there is nothing to resume, so the client's shared barrier holds the history. */
+async function prepare(run: Run, operation: Operation): Promise<Prepared> {
+  const hold = await acquire(run, { name: undefined, ts: run.to, ttlMs: CLOSING_HISTORY_MS }, operation);
+  try {
+    return await close(run, operation);
+  } catch (error) {
+    throw operation.deadline.isAbortReason(error) ? error : unchanged(error);
+  } finally {
+    await release(run, hold);
+  }
+}
+
+/** Takes, or takes over, the barrier that lets another process finish the flashback. */
+function holdForResume(run: Run, id: Timestamp, operation: Operation): Promise<Hold> {
+  return acquire(
+    run,
+    { name: barrierName(id), ts: run.to, ttlMs: HISTORY_MS, outlivesClient: true },
+    operation,
+  );
+}
+
+function acquire({ parts }: Run, request: HoldRequest, operation: Operation): Promise<Hold> {
+  return parts.barriers.acquire(request, operation.fork({ deadline: operation.deadline.within(HOLD_MS) }));
+}
+
+function barrierName(id: bigint): string {
+  return `flashback-${id}`;
+}
+
+/**
+ * Closes the range in a moment in which no transaction has locked anything there. To close a region for its old data
+ * rolls back what is locked, and so a part of transactions that are committed already: with keys elsewhere, with
+ * data from before the moment, and with all of it if the flashback is given up.
+ */
+async function close(run: Run, operation: Operation): Promise<Prepared> {
+  const { parts: { session: { oracle } }, range } = run;
+  for (let round = 0; round < MAX_ROUNDS; round++) {
+    await endTransactions(run, operation);
+    // Neighbours stay open.
+    if (round === 0) await splitAt(run, [range.start, range.end], operation);
+    try {
+      let done = 0;
+      const tell = (regions: number): void => {
+        done += regions;
+        run.onProgress?.(withJsonWithin({ step: "close", regions: done, cursor: undefined }));
+      };
+      tell(0);
+      await closeRegions(run, await oracle.timestamp(operation), operation);
+      // All that is there has begun by now. Reads do not see locks that are committed later than they read, which can
+      // be at the timestamp after the newest one: so one is left out.
+      await oracle.timestamp(operation);
+      const now = await oracle.timestamp(operation);
+      await closeRegions(run, now, operation);
+      if (!await haveLocks({ ...run, onDone: tell }, now - 1n as Timestamp, operation)) {
+        return await begin(run, operation);
+      }
+    } catch (error) {
+      await giveUp(run, error);
+      throw error;
+    }
+    const cause = new TikvError("region-unavailable", "Transactions are being committed in the range");
+    await giveUp(run, cause);
+    await operation.backoffs.wait("txnLock", cause);
+  }
+  throw new TikvError(
+    "region-unavailable",
+    `Transactions were committing in the range in all ${MAX_ROUNDS} attempts; stop its writers`,
+  );
+}
+
+/** Prepares the closed regions for the commit. Returns its timestamps. */
+async function begin(run: Run, operation: Operation): Promise<Prepared> {
+  const { to, parts: { session: { oracle } } } = run;
+  for (let round = 0; round < MAX_ROUNDS; round++) {
+    const startTs = await oracle.timestamp(operation);
+    if (!await prepareRegions(run, { to, startTs }, operation)) continue;
+    const commitTs = await oracle.timestamp(operation);
+    operation.deadline.throwIfOver("flash a range back");
+    try {
+      return { to, startTs, commitTs, id: startTs, hold: await holdForResume(run, startTs, operation) };
+    } catch (error) {
+      await run.parts.barriers.cleanUp(barrierName(startTs));
+      throw error;
+    }
+  }
+  throw new TikvError("region-unavailable", `Responses were lost ${MAX_ROUNDS} times in a row`);
+}
+
+/** Ends the transactions that have locks in the range, with all of their keys. */
+async function endTransactions(
+  { parts: { session: { oracle, routing, settings }, locks }, range, concurrency }: Run,
+  operation: Operation,
+): Promise<void> {
+  const maxTs = await oracle.timestamp(operation);
+  try {
+    await runShares(routing.regions, {
+      range,
+      regionsPerTask: 1,
+      concurrency,
+      lookUpMs: settings.timeoutMs,
+      work: async (share, ofShare) =>
+        void await endLocks({ routing, locks }, { range: share.range, maxTs }, ofShare),
+    }, operation);
+  } catch (error) {
+    if (operation.deadline.isAbortReason(error) || !isRegionError(error, "FlashbackInProgress")) throw error;
+    const hint = "finish that one with its cursor, or call ranges.reopen() first";
+    throw new TikvError("region-unavailable", `Another flashback has closed regions: ${hint}`, {
+      cause: error,
+    });
+  }
+}
+
+/** Opens the regions as they are, in a time of its own: the caller may have none left. */
+async function giveUp(run: Run, reason: unknown): Promise<void> {
+  const { environment, observe } = run.parts.session.settings;
+  const deadline = Deadline.after(environment.clock, GIVE_UP_MS);
+  const operation = new Operation("ranges.reopen", { deadline, environment, observer: observe });
+  try {
+    await openRegions(run, operation);
+  } catch (error) {
+    const why = [reason, error].map((each) => each instanceof Error ? each.message : String(each)).join("; ");
+    const hint = "Some regions refuse reads and writes until ranges.reopen() has opened them";
+    throw new TikvError("region-unavailable", `${hint}: ${why}`, { cause: reason });
+  }
+}
+
+/** The error of a flashback that has changed nothing. */
+function unchanged(error: unknown): unknown {
+  if (!TikvError.is(error)) return error;
+  const message = `Flashback failed without changing data: ${error.message}`;
+  const options = { cause: error, context: error.context };
+  if (error.kind === "timeout") return new TimeoutError(message, options);
+  return new TikvError(error.kind === "undetermined" ? "region-unavailable" : error.kind, message, options);
+}
+
+async function restore(run: Run, times: Prepared, operation: Operation): Promise<number> {
+  const cursor = cursorOf(run, times);
+  let regions = 0;
+  const tell = (more: number): void => {
+    regions += more;
+    run.onProgress?.(withJsonWithin({ step: "restore", regions, cursor }));
+  };
+  try {
+    tell(0);
+    await restoreRegions({ ...run, onDone: tell }, times, operation);
+  } catch (error) {
+    const seen = error instanceof Error ? error.message : String(error);
+    const isAbandoned = error instanceof AbandonedFlashback;
+    if (isAbandoned) await release(run, times.hold);
+    else run.parts.barriers.drop(times.hold);
+    throw new UnfinishedFlashbackError(
+      isAbandoned
+        ? `Flashback cannot be finished: ${seen}`
+        : `Flashback stopped after ${regions} regions: ${seen}; ` +
+          "the others reject reads and writes until the call is repeated with this error's cursor",
+      {
+        startTs: times.startTs,
+        cursor,
+        cause: error,
+        context: TikvError.is(error) ? error.context : undefined,
+      },
+    );
+  }
+  await release(run, times.hold);
+  return regions;
+}
+
+async function release({ parts: { barriers } }: Run, hold: Hold): Promise<void> {
+  barriers.drop(hold);
+  await barriers.cleanUp(hold.name);
+}
+
+type Place = Pick<Run, "place" | "range" | "to">;
+
+function cursorOf(
+  { place, range, to }: Place,
+  { id, startTs, commitTs }: Resumable,
+): string {
+  const body = new Uint8Array(CURSOR_BYTES);
+  const view = new DataView(body.buffer);
+  for (const [index, part] of [ownerOf(place), to, id, startTs, commitTs].entries()) {
+    view.setBigUint64(8 * index, part);
+  }
+  return encodeCursor({ range, isReverse: false }, body);
+}
+
+function readCursor({ place, range, to }: Place, cursor: string): Resumable {
+  const body = decodeCursor({ range, isReverse: false }, cursor);
+  const view = new DataView(body.buffer, body.byteOffset, body.byteLength);
+  if (body.length !== CURSOR_BYTES || view.getBigUint64(0) !== ownerOf(place)) {
+    throw new RangeError('Invalid "cursor": not from a flashback in this cluster and keyspace');
+  }
+  const timestampAt = (index: number): Timestamp => view.getBigUint64(8 * index) as Timestamp;
+  const then = timestampAt(1);
+  if (then !== to) {
+    throw new RangeError(`Invalid "cursor": it belongs to a flashback to ${then}, expected one to ${to}`);
+  }
+  return { to, id: timestampAt(2), startTs: timestampAt(3), commitTs: timestampAt(4) };
+}
+
+function ownerOf(place: string): bigint {
+  return crc64(utf8Encode(`flashback/${place}`));
+}
+
+/** Each begins anew, with other timestamps. */
+const MAX_ROUNDS = 16;
+const CURSOR_BYTES = 40;
+/** Long enough for somebody to see that a flashback has ended half-way. */
+const HISTORY_MS = 24 * 3_600_000;
+const GIVE_UP_MS = 60_000;
+const CLOSING_HISTORY_MS = 300_000;
+const HOLD_MS = 120_000;
+const REOPEN_NAMES = namesOf<ReopenRangeOptions>({ signal: true, timeoutMs: true, concurrency: true });
+const FLASHBACK_NAMES = namesOf<FlashbackOptions>({
+  signal: true,
+  timeoutMs: true,
+  concurrency: true,
+  to: true,
+  cursor: true,
+  onProgress: true,
+});

@@ -1,0 +1,212 @@
+// SPDX-License-Identifier: Apache-2.0
+// Ranges that nobody uses any more are removed as they are on disk, with all versions and locks.
+
+import type { Doubt, Operation } from "../async/operation.ts";
+import { withJsonWithin } from "../bytes/json_form.ts";
+import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
+import { TikvError } from "../errors.ts";
+import { checkBoolean, checkCallOptions, checkNumber, namesOf } from "../config/checks.ts";
+import { sendRange } from "../plan/dispatch.ts";
+import type { PlanStore, StoreTargets } from "../plan/plan.ts";
+import { runShares } from "../plan/range_task.ts";
+import { runParts } from "../plan/run.ts";
+import { serverError } from "../plan/server_error.ts";
+import { runOperation, startOfLongCall } from "../plan/session.ts";
+import { textErrorOf } from "../region/failure/reply_error.ts";
+import { COMMANDS } from "../rpc/commands/table.ts";
+import type { CallOptions } from "../types.ts";
+import type { TxnSession } from "../txn/session.ts";
+
+/** Options of {@linkcode Ranges.destroy}. */
+export interface DestroyRangeOptions extends CallOptions {
+  /**
+   * Overall timeout.
+   *
+   * @default {Infinity}
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * Stores, and then regions, processed in parallel.
+   *
+   * @default {maxConcurrentParts} of the client
+   */
+  readonly concurrency?: number | undefined;
+}
+
+/** Options of {@linkcode Ranges.delete}. */
+export interface DeleteRangeOptions extends DestroyRangeOptions {
+  /**
+   * Deletes nothing, and only has the regions recompute their size after a deletion by other means.
+   * {@linkcode Ranges.destroy} does this automatically.
+   *
+   * @default {false}
+   */
+  readonly notifyOnly?: boolean | undefined;
+}
+
+/** Result of {@linkcode Ranges.delete}. */
+export interface DeletedRange {
+  /** Regions processed. */
+  readonly regions: number;
+}
+
+/** Result of {@linkcode Ranges.destroy}. */
+export interface DestroyedRange extends DeletedRange {
+  /** Stores that have removed the range: all that have data. */
+  readonly stores: number;
+}
+
+/** What ranges are removed with. */
+export interface RemovalContext {
+  readonly session: TxnSession;
+  readonly stores: StoreTargets;
+  readonly defaults: CallOptions;
+}
+
+/** Removes a range through the regions that have it. */
+export async function deleteRange(
+  { session, defaults }: Omit<RemovalContext, "stores">,
+  input: RangeInput,
+  options: DeleteRangeOptions = {},
+): Promise<DeletedRange> {
+  checkCallOptions(options, DELETE_NAMES);
+  const range = boundedRange(input, "delete");
+  const notifyOnly = checkBoolean("notifyOnly", options.notifyOnly ?? false);
+  const concurrency = concurrencyOf(session, options);
+  const start = startOfLongCall(session, { name: "ranges.delete", options, defaults });
+  return await runOperation(
+    session,
+    start,
+    async (operation) =>
+      withJsonWithin({
+        regions: await askRegions(session, { range, notifyOnly, concurrency }, operation),
+      }),
+  );
+}
+
+/** Removes a range on every store, below the regions. */
+export async function destroyRange(
+  { session, stores, defaults }: RemovalContext,
+  input: RangeInput,
+  options: DestroyRangeOptions = {},
+): Promise<DestroyedRange> {
+  checkCallOptions(options, DESTROY_NAMES);
+  const range = boundedRange(input, "destroy");
+  const concurrency = concurrencyOf(session, options);
+  const start = startOfLongCall(session, { name: "ranges.destroy", options, defaults });
+  return await runOperation(session, start, async (operation) => {
+    if (isEmptyRange(range)) return withJsonWithin({ stores: 0, regions: 0 });
+    const all = await stores.list(operation);
+    const failures: { readonly store: PlanStore; readonly error: unknown }[] = [];
+    const doubts: Doubt[] = [];
+    await runParts(all, async (store, ofPart) => {
+      try {
+        await destroyOn(store, { stores, range }, ofPart);
+      } catch (error) {
+        ofPart.deadline.throwIfOver("destroy a range");
+        // The others can free their disks all the same.
+        failures.push({ store, error });
+        if (ofPart.doubt !== undefined) doubts.push(ofPart.doubt);
+      }
+      return undefined;
+    }, { operation, concurrency });
+    // Parts that do not throw are taken for answered.
+    for (const doubt of doubts) operation.noteDoubt(doubt);
+    if (failures.length > 0) throw failureOf(failures, all.length);
+    const regions = await askRegions(session, { range, notifyOnly: true, concurrency }, operation);
+    return withJsonWithin({ stores: all.length, regions });
+  });
+}
+
+async function destroyOn(
+  store: PlanStore,
+  { stores, range: { start, end } }: { readonly stores: StoreTargets; readonly range: KeyRange },
+  operation: Operation,
+): Promise<void> {
+  const command = COMMANDS.UnsafeDestroyRange;
+  const body = { startKey: start, endKey: end };
+  const reply = await stores.send(store, { command, body, attemptTimeoutMs: DESTROY_MS }, operation);
+  const text = textErrorOf(reply);
+  if (text !== undefined) throw serverError(command.name, text);
+}
+
+function failureOf(
+  failures: readonly { readonly store: PlanStore; readonly error: unknown }[],
+  stores: number,
+): unknown {
+  const [first] = failures;
+  if (!failures.every(({ error }) => TikvError.is(error))) return first?.error;
+  const cause = first?.error as TikvError;
+  const seen = failures.map(({ store, error }) => `store ${store.id}: ${(error as TikvError).message}`);
+  const message = `Cannot destroy the range on ${failures.length} of ${stores} stores, ` +
+    `so repeat the call: ${seen.join("; ")}`;
+  return new TikvError(cause.kind, message, { cause, context: cause.context });
+}
+
+async function askRegions(
+  { routing, settings }: TxnSession,
+  { range, notifyOnly, concurrency }: {
+    readonly range: KeyRange;
+    readonly notifyOnly: boolean;
+    readonly concurrency: number;
+  },
+  operation: Operation,
+): Promise<number> {
+  let regions = 0;
+  await runShares(routing.regions, {
+    range,
+    regionsPerTask: 1,
+    concurrency,
+    lookUpMs: settings.timeoutMs,
+    work: async (share, ofShare) => {
+      // Of its own time, so that one region that is away does not keep the work for ever.
+      const ofRegion = ofShare.fork({ deadline: ofShare.deadline.within(REGION_MS) });
+      try {
+        await sendRange(routing, {
+          range: share.range,
+          request: ({ start, end }) =>
+            routing.sender.request(COMMANDS.KvDeleteRange, { startKey: start, endKey: end, notifyOnly }),
+          take: ({ error }) => {
+            if (error !== "") throw serverError("KvDeleteRange", error);
+            regions++;
+          },
+        }, ofRegion);
+      } finally {
+        ofShare.join(ofRegion);
+      }
+    },
+  }, operation);
+  return regions;
+}
+
+/**
+ * Stores refuse one without an end, or end their process (`unsafe_destroy_range` in `src/server/service/kv.rs` of
+ * TiKV). In keyspaces, where they would not, it is refused as well: nothing brings the data back.
+ */
+export function boundedRange(input: RangeInput, what: "delete" | "destroy" | "flash back"): KeyRange {
+  const range = toRange(input);
+  const open = range.start.length === 0 ? "start" : range.end.length === 0 ? "end" : undefined;
+  if (open === undefined) return range;
+  throw new RangeError(`Cannot ${what} a range without "${open}": expected both "start" and "end"`);
+}
+
+/** Stores or regions that are asked at a time. */
+export function concurrencyOf(
+  { routing }: TxnSession,
+  { concurrency }: Pick<DestroyRangeOptions, "concurrency">,
+): number {
+  if (concurrency === undefined) return routing.concurrency;
+  return checkNumber("concurrency", concurrency, { min: 1, max: 2 ** 16, isWhole: true });
+}
+
+/** As client-go (`UnsafeDestroyRangeTimeout`). */
+const DESTROY_MS = 300_000;
+/** As client-go for a region (`deleteRangeOneRegionMaxBackoff`). */
+const REGION_MS = 100_000;
+const DESTROY_NAMES = namesOf<DestroyRangeOptions>({ signal: true, timeoutMs: true, concurrency: true });
+const DELETE_NAMES = namesOf<DeleteRangeOptions>({
+  signal: true,
+  timeoutMs: true,
+  concurrency: true,
+  notifyOnly: true,
+});

@@ -1,0 +1,238 @@
+// SPDX-License-Identifier: Apache-2.0
+// New borders of regions within a range, where its data is, and regions that are moved apart.
+
+import type { Operation } from "../async/operation.ts";
+import { withJsonWithin } from "../bytes/json_form.ts";
+import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
+import { compareBytes } from "../bytes/compare.ts";
+import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../config/checks.ts";
+import type { PdMetaCall, PdOperator } from "../pd/meta.ts";
+import type { PdOperationCall } from "../pd/pd_link.ts";
+import { runShares } from "../plan/range_task.ts";
+import { runOperation, sessionOfBegun, startOfLongCall } from "../plan/session.ts";
+import { openSnapshot } from "../txn/snapshot/snapshot.ts";
+import type { CallOptions, RegionId } from "../types.ts";
+import { cutByWeight, cutEvenly, joinPairs, type Piece, weighEntries } from "./range_pieces.ts";
+import { untilScattered } from "./region_splitter.ts";
+import { splitOnStores } from "./store_split.ts";
+import type { TxnLayers } from "./txn_layers.ts";
+
+/** How to split: into a number of regions with similar entry counts, or into regions of a given size. */
+export type SplitTarget =
+  | { readonly regions: number; readonly regionBytes?: undefined }
+  | { readonly regionBytes: number; readonly regions?: undefined };
+
+/** Options of {@linkcode Ranges.scatter}. */
+export interface ScatterRangeOptions extends CallOptions {
+  /**
+   * Overall timeout.
+   *
+   * @default {Infinity}
+   */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** Options of {@linkcode Ranges.split}. */
+export interface SplitRangeOptions extends ScatterRangeOptions {
+  /**
+   * Also scatters the regions and waits for it; see {@linkcode Ranges.scatter}.
+   *
+   * @default {true}
+   */
+  readonly scatter?: boolean | undefined;
+}
+
+/** Result of {@linkcode Ranges.scatter}. */
+export interface ScatteredRange {
+  /** Regions that PD was asked to move. */
+  readonly regions: number;
+  /** Those that it could not move, such as ones that lack a replica. */
+  readonly failedRegionIds: readonly RegionId[];
+}
+
+/** Result of {@linkcode Ranges.split}. */
+export interface SplitRange extends ScatteredRange {
+  /** The region boundaries: the range's ends and the split points. */
+  readonly borders: readonly Uint8Array[];
+}
+
+/** What ranges are cut with. */
+export interface SplitContext {
+  readonly parts: TxnLayers;
+  readonly defaults: CallOptions;
+}
+
+/** Cuts a range where its data is; see {@linkcode Ranges.split}. */
+export async function splitRange(
+  context: SplitContext,
+  input: RangeInput,
+  into: SplitTarget,
+  options: SplitRangeOptions = {},
+): Promise<SplitRange> {
+  checkCallOptions(options, SPLIT_NAMES);
+  const range = toRange(input);
+  const target = checkTarget(into);
+  const isScattered = checkBoolean("scatter", options.scatter ?? true);
+  const { parts: { session }, defaults } = context;
+  const start = startOfLongCall(session, { name: "ranges.split", options, defaults });
+  return await runOperation(session, start, async (operation) => {
+    if (isEmptyRange(range)) return withJsonWithin({ borders: [], regions: 0, failedRegionIds: [] });
+    const pieces = await weighRange(context, { range, isBySize: target.regions === undefined }, operation);
+    const cuts = target.regions === undefined
+      ? cutBySize(pieces, target.regionBytes)
+      : cutEvenly(pieces, target.regions);
+    const inner = cuts.filter((key) => compareBytes(key, range.start) > 0);
+    const borders = [range.start, ...inner, range.end].filter((key) => key.length > 0);
+    const ids = await splitAt(context, borders, operation);
+    const failedRegionIds = isScattered ? await scatterRegions(context, ids, operation) : [];
+    return withJsonWithin({ borders, regions: isScattered ? ids.length : 0, failedRegionIds });
+  });
+}
+
+/** Moves the regions of a range apart; see {@linkcode Ranges.scatter}. */
+export async function scatterRange(
+  context: SplitContext,
+  input: RangeInput,
+  options: ScatterRangeOptions = {},
+): Promise<ScatteredRange> {
+  checkCallOptions(options, SCATTER_NAMES);
+  const range = toRange(input);
+  const { parts: { session, meta }, defaults } = context;
+  const start = startOfLongCall(session, { name: "ranges.scatter", options, defaults });
+  return await runOperation(session, start, async (operation) => {
+    const failedRegionIds: RegionId[] = [];
+    let regions = 0;
+    let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
+    while (rest !== undefined) {
+      const of: KeyRange = rest;
+      const page = await askPd(operation, (call) => meta.scanRegions(of, PAGE, call));
+      failedRegionIds.push(...await scatterRegions(context, page.map(({ id }) => id), operation));
+      regions += page.length;
+      const end = page.length < PAGE ? undefined : page.at(-1)?.end;
+      rest = end === undefined || end.length === 0 || isEmptyRange({ start: end, end: range.end })
+        ? undefined
+        : { start: end, end: range.end };
+    }
+    return withJsonWithin({ regions, failedRegionIds });
+  });
+}
+
+/** The pieces of all regions of a range, in the order of their keys. */
+async function weighRange(
+  { parts, defaults }: SplitContext,
+  { range, isBySize }: { readonly range: KeyRange; readonly isBySize: boolean },
+  operation: Operation,
+): Promise<readonly Piece[]> {
+  const { session } = parts;
+  const { routing: { regions, concurrency }, settings } = session;
+  const begun = { ...parts, session: sessionOfBegun(session) };
+  let found: { readonly start: Uint8Array; pieces: readonly Piece[] }[] = [];
+  let size = 0;
+  await runShares(regions, {
+    range,
+    regionsPerTask: 1,
+    concurrency,
+    lookUpMs: settings.timeoutMs,
+    work: async (share, { deadline }) => {
+      const signal = deadline.signal;
+      // Of its own moment: all of them may take longer than one is kept.
+      const snapshot = await openSnapshot(begun, { signal }, {
+        defaults,
+        timestamp: (ofSnapshot) => session.oracle.timestamp(ofSnapshot),
+      });
+      const pieces = await weighEntries(
+        share.range,
+        (part, options) =>
+          isBySize ? snapshot.scan(part, options).pages() : snapshot.scanKeys(part, options)
+            .mapPages((keys) => keys.map((key) => ({ key, value: key }))).pages(),
+        ({ key, value }) => isBySize ? key.length + value.length : 1,
+      );
+      found.push({ start: share.range.start, pieces });
+      size += pieces.length;
+      while (size > MOST_PIECES && size > 2 * found.length) {
+        found = found.map(({ start, pieces }) => ({ start, pieces: joinPairs(pieces) }));
+        size = found.reduce((sum, { pieces }) => sum + pieces.length, 0);
+      }
+    },
+  }, operation);
+  return found.sort((a, b) => compareBytes(a.start, b.start)).flatMap(({ pieces }) => pieces);
+}
+
+/** Splits regions until one begins at each key; returns these regions. */
+export function splitAt(
+  { parts: { session, meta, regions } }: SplitContext,
+  keys: readonly Uint8Array[],
+  operation: Operation,
+): Promise<RegionId[]> {
+  return splitOnStores({ ...session.routing, meta, regions, isRawKv: false }, keys, operation);
+}
+
+/** Has regions moved, and waits until they are where they shall be. Returns those that cannot be moved. */
+async function scatterRegions(
+  context: SplitContext,
+  ids: readonly RegionId[],
+  operation: Operation,
+): Promise<RegionId[]> {
+  const failed = new Set<RegionId>();
+  for (let at = 0; at < ids.length; at += PAGE) {
+    const some = ids.slice(at, at + PAGE);
+    const { failedRegionIds } = await askPd(
+      operation,
+      (call) => context.parts.meta.scatterRegions(some, call),
+    );
+    for (const id of failedRegionIds) failed.add(id as RegionId);
+  }
+  const operatorOf = (id: RegionId): Promise<PdOperator | undefined> =>
+    askPd(operation, (call) => context.parts.meta.operator(id, call));
+  for (const id of ids) {
+    if (!failed.has(id)) await untilScattered(operatorOf, id, operation);
+  }
+  return [...failed];
+}
+
+/** One question, which is asked again when its answer is lost: it does no harm to ask for the same twice. */
+async function askPd<T>(
+  operation: Operation,
+  ask: (call: PdMetaCall & PdOperationCall) => Promise<T>,
+): Promise<T> {
+  const step = operation.fork({ deadline: operation.deadline.within(STEP_MS) });
+  try {
+    return await ask({ operation: step, deadline: step.deadline });
+  } finally {
+    operation.join(step);
+  }
+}
+
+/** Refuses a size that is meant in another unit, before anything is cut. */
+function cutBySize(pieces: readonly Piece[], regionBytes: number): Uint8Array[] {
+  const bytes = pieces.reduce((sum, { weight }) => sum + weight, 0);
+  const regions = Math.ceil(bytes / regionBytes);
+  if (regions <= MOST_REGIONS) return cutByWeight(pieces, regionBytes);
+  throw new RangeError(
+    `Cannot split the range: its ${bytes} bytes would make ${regions} regions, expected at most ${MOST_REGIONS}`,
+  );
+}
+
+function checkTarget(into: SplitTarget): SplitTarget {
+  checkNames("what the range is split into", into, TARGET_NAMES);
+  const { regions, regionBytes } = into;
+  if ((regions === undefined) === (regionBytes === undefined)) {
+    throw new TypeError('Cannot split the range: expected either "regions" or "regionBytes"');
+  }
+  if (regions !== undefined) {
+    return { regions: checkNumber("regions", regions, { min: 1, max: MOST_REGIONS, isWhole: true }) };
+  }
+  return { regionBytes: checkNumber("regionBytes", regionBytes, { min: 1, max: Number.MAX_SAFE_INTEGER }) };
+}
+
+/** More are hardly meant: a store leads some ten thousand. */
+const MOST_REGIONS = 2 ** 17;
+/** Regions that PD is asked about at a time. */
+const PAGE = 256;
+/** client-go's limit for a split (`maxSplitRegionsBackoff`). */
+const STEP_MS = 120_000;
+/** Pieces of all regions that are kept. */
+const MOST_PIECES = 2 ** 18;
+const TARGET_NAMES = namesOf<SplitTarget>({ regions: true, regionBytes: true });
+const SCATTER_NAMES = namesOf<ScatterRangeOptions>({ signal: true, timeoutMs: true });
+const SPLIT_NAMES = namesOf<SplitRangeOptions>({ signal: true, timeoutMs: true, scatter: true });

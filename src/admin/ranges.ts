@@ -1,0 +1,251 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { RangeInput } from "../bytes/key_range.ts";
+import { type RangeProgress, type RangeRunOptions, type RangeTask, runOnRange } from "../plan/range_run.ts";
+import {
+  type DeletedRange,
+  deleteRange,
+  type DeleteRangeOptions,
+  type DestroyedRange,
+  destroyRange,
+  type DestroyRangeOptions,
+} from "./range_removal.ts";
+import type { Session } from "../plan/session.ts";
+import type { CallOptions } from "../types.ts";
+import type { Pd } from "../pd/pd_client.ts";
+import type { StoreTargets } from "../plan/plan.ts";
+import type { TxnLayers } from "./txn_layers.ts";
+import { checksumRange, type RangeChecksum, type RangeChecksumOptions } from "./range_checksum.ts";
+import {
+  type FlashbackContext,
+  type FlashbackOptions,
+  flashbackRange,
+  type FlashbackResult,
+  type ReopenedRange,
+  reopenRange,
+  type ReopenRangeOptions,
+} from "./range_flashback.ts";
+import {
+  type ScatteredRange,
+  scatterRange,
+  type ScatterRangeOptions,
+  type SplitRange,
+  splitRange,
+  type SplitRangeOptions,
+  type SplitTarget,
+} from "./range_split.ts";
+
+/** Operations on whole key ranges. Keys follow the client's `mode`, or the kind of data it used first. */
+export interface Ranges {
+  /**
+   * Divides a range at region boundaries and runs a callback on the parts in parallel. The parts cover every
+   * key once, even while regions change. The first failure cancels the rest and is thrown.
+   *
+   * The latest progress cursor resumes an interrupted run. Parts that had started run again, so the callback
+   * must be idempotent.
+   *
+   * @example Count the users, and go on where it has stopped
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379");
+   * await client.transaction((txn) => {
+   *   for (const name of ["ada", "bob", "eve"]) txn.put(`member/${name}`, "1");
+   * });
+   * const snapshot = await client.snapshot();
+   * let cursor: string | undefined;
+   * const { keys } = await client.ranges.run({ prefix: "member/" }, async (task) => {
+   *   for await (const _ of snapshot.scanKeys(task.range, { signal: task.signal })) task.count({ keys: 1 });
+   * }, { cursor, onProgress: (progress) => cursor = progress.cursor });
+   * assert.equal(keys, 3);
+   * assert.equal(cursor, undefined);
+   * await client.close();
+   * ```
+   */
+  run(
+    range: RangeInput,
+    work: (task: RangeTask) => Promise<unknown> | unknown,
+    options?: RangeRunOptions,
+  ): Promise<RangeProgress>;
+
+  /**
+   * Has every store drop all versions of an unused range of transactional data. Fast for any size.
+   *
+   * **Irreversible, and bypasses isolation:** transactions that still use the range get wrong results, also
+   * for their other keys. Call `client.gc()` first, with a timestamp after the last write.
+   *
+   * The range needs both ends. If a store fails, the others still drop the range and the error names that
+   * store; repeat the call.
+   *
+   * @example Remove a tenant
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379");
+   * await client.transaction((txn) => txn.put("tenant/42/name", "Ada"));
+   * const { stores } = await client.ranges.destroy({ prefix: "tenant/42/" });
+   * assert.equal(stores, 3);
+   * await client.close();
+   * ```
+   */
+  destroy(range: RangeInput, options?: DestroyRangeOptions): Promise<DestroyedRange>;
+
+  /**
+   * Like {@linkcode Ranges.destroy}, with the same risks, but region by region through Raft: slower, and an
+   * offline store catches up by itself. For raw data, use `raw.deleteRange()`.
+   */
+  delete(range: RangeInput, options?: DeleteRangeOptions): Promise<DeletedRange>;
+
+  /**
+   * Splits a range of transactional data into regions of similar entry count or size, and waits until they
+   * are scattered.
+   *
+   * The range's ends also become boundaries, and existing boundaries remain. Stores scan the whole range but
+   * return only a sample, one key in 64 for a large range. PD merges small regions again after
+   * `split-merge-interval`, one hour by default.
+   *
+   * @example Spread what one store has
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379");
+   * await client.transaction((txn) => {
+   *   for (let n = 10; n < 50; n++) txn.put(`order/${n}`, "open");
+   * });
+   * const { borders } = await client.ranges.split({ prefix: "order/" }, { regions: 4 });
+   * const texts = borders.map((key) => new TextDecoder().decode(key));
+   * assert.deepEqual(texts, ["order/", "order/20", "order/30", "order/40", "order0"]);
+   * await client.close();
+   * ```
+   */
+  split(range: RangeInput, into: SplitTarget, options?: SplitRangeOptions): Promise<SplitRange>;
+
+  /** Spreads the replicas and leaders of a transactional range evenly over the stores, and waits for it. */
+  scatter(range: RangeInput, options?: ScatterRangeOptions): Promise<ScatteredRange>;
+
+  /**
+   * Computes a checksum of transactional data on the stores: the XOR of the CRC-64/XZ of each key followed by
+   * its value. For raw data, use {@linkcode Raw.checksum}.
+   *
+   * Equal checksums do not prove equal data: an even number of identical changes cancels out.
+   *
+   * @example Compare a range with what it was
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379");
+   * await client.transaction((txn) => txn.put("stock/apple", "3"));
+   * const before = await client.ranges.checksum({ prefix: "stock/" });
+   * await client.transaction((txn) => txn.put("stock/apple", "2"));
+   * const after = await client.ranges.checksum({ prefix: "stock/" });
+   * assert.notEqual(after.checksum, before.checksum);
+   * const again = await client.ranges.checksum({ prefix: "stock/" }, { ts: before.ts });
+   * assert.equal(again.checksum, before.checksum);
+   * await client.close();
+   * ```
+   */
+  checksum(range: RangeInput, options?: RangeChecksumOptions): Promise<RangeChecksum>;
+
+  /**
+   * Restores a range of transactional data to an earlier timestamp by rewriting every changed key at one
+   * commit timestamp. A flashback to the result's `beforeTs` undoes it.
+   *
+   * Meanwhile the range rejects writes and new reads, and its running transactions are aborted. **Stop
+   * writers first:** the call gives up if transactions keep committing in the range.
+   *
+   * `to` must not be in the future (`RangeError`) or before the GC safe point (`snapshot-too-old`). The range
+   * needs both ends.
+   *
+   * A failure before any data has changed reopens the range. A later one is an
+   * {@linkcode UnfinishedFlashbackError}, whose `cursor` resumes the flashback within a day.
+   *
+   * @example Undo what a faulty program did
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379");
+   * await client.transaction((txn) => txn.put("price/tea", "3"));
+   * const { ts } = await client.snapshot();
+   * await client.transaction((txn) => txn.put("price/tea", "0"));
+   * await client.ranges.flashback({ prefix: "price/" }, { to: ts });
+   * const snapshot = await client.snapshot();
+   * assert.equal(new TextDecoder().decode(await snapshot.get("price/tea")), "3");
+   * await client.close();
+   * ```
+   */
+  flashback(range: RangeInput, options: FlashbackOptions): Promise<FlashbackResult>;
+
+  /**
+   * Abandons an unfinished flashback: opens the regions it left closed and deletes its GC barrier. No data
+   * changes, so the range may be partly restored.
+   *
+   * Never call it while that flashback is running.
+   */
+  reopen(range: RangeInput, options?: ReopenRangeOptions): Promise<ReopenedRange>;
+}
+
+/** The parts of a client that range operations use. */
+export interface RangesParts {
+  readonly clusterId: bigint;
+  readonly storeTargets: StoreTargets;
+  readonly anySession: () => Session;
+  readonly pd: () => Pd;
+  readonly txn: () => TxnLayers;
+  readonly txnKeyPrefix: () => Uint8Array;
+}
+
+/** The ranges of a client. */
+export function createRanges(parts: RangesParts, defaults: CallOptions): Ranges {
+  // Cursors are good for one cluster and keyspace.
+  const placeOf = ({ settings: { keyspace = "", apiVersion } }: Session): string =>
+    `${parts.clusterId}/${apiVersion}/${keyspace}`;
+  const flashbackContext = (): FlashbackContext => {
+    const txn = parts.txn();
+    const place = placeOf(txn.session);
+    return { parts: txn, defaults, keyPrefix: parts.txnKeyPrefix(), place };
+  };
+  return {
+    flashback: async (range, options) => await flashbackRange(flashbackContext(), range, options),
+    reopen: async (range, options) => await reopenRange(flashbackContext(), range, options),
+    destroy: async (range, options) =>
+      await destroyRange(
+        { session: parts.txn().session, stores: parts.storeTargets, defaults },
+        range,
+        options,
+      ),
+    delete: async (range, options) =>
+      await deleteRange({ session: parts.txn().session, defaults }, range, options),
+    checksum: async (range, options) => {
+      const context = { parts: parts.txn(), defaults, keyPrefix: parts.txnKeyPrefix() };
+      return await checksumRange(context, range, options);
+    },
+
+    split: async (range, into, options) =>
+      await splitRange({ parts: parts.txn(), defaults }, range, into, options),
+    scatter: async (range, options) => await scatterRange({ parts: parts.txn(), defaults }, range, options),
+
+    run: async (range, work, options) => {
+      const session = parts.anySession();
+      return await runOnRange(
+        {
+          session,
+          defaults,
+          place: placeOf(session),
+          countRegions: async (of, { deadline }) => {
+            let regions = 0;
+            const page = { timeoutMs: session.settings.timeoutMs, signal: deadline.signal };
+            for await (const _ of parts.pd().regions(of, page)) regions++;
+            return regions;
+          },
+        },
+        { range, work },
+        options,
+      );
+    },
+  };
+}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { Background } from "../async/background.ts";
+import type { Deadline } from "../async/deadline.ts";
+import type { Running } from "../async/running.ts";
+import type { Turnstile } from "../async/turnstile.ts";
+import type { PdMeta } from "../pd/meta.ts";
+import type { Pd } from "../pd/pd_client.ts";
+import type { Routing } from "../plan/dispatch.ts";
+import type { RegionCache } from "../region/cache/regions.ts";
+import type { StoreTargets } from "../plan/plan.ts";
+import type { Settings } from "../config/settings.ts";
+import { GcBarriers } from "./gc/barriers.ts";
+import { createSafePointQuery, type SafePointQuery } from "./gc/safe_point_query.ts";
+import { Latches } from "../txn/latches.ts";
+import { LockClock } from "../txn/locks/lock_clock.ts";
+import { LockResolver } from "../txn/locks/lock_resolver.ts";
+import { SafePoint } from "../txn/snapshot/safe_point.ts";
+import { SafeTs, type SafeTsOptions } from "../txn/snapshot/safe_ts.ts";
+import type { SnapshotParts } from "../txn/snapshot/snapshot_reads.ts";
+import { StaleTime } from "../txn/snapshot/stale_time.ts";
+import type { TxnSession } from "../txn/session.ts";
+import { createRegionSplitter } from "./region_splitter.ts";
+
+/** How stores are asked up to which timestamp they have everything. */
+export type SafeTsStores = Pick<SafeTsOptions, "stores" | "ask">;
+
+/** What transactions and snapshots of a client are built on. */
+export interface TxnLayers extends SnapshotParts {
+  readonly session: TxnSession;
+  /** What PD knows of regions, with the keys of transactions. */
+  readonly meta: PdMeta;
+  readonly regions: RegionCache;
+  readonly clock: LockClock;
+  readonly barriers: GcBarriers;
+  readonly gcSafePoint: SafePointQuery;
+  /** Resolves locks whose keys are those of another way to the regions. */
+  readonly locksOf: (routing: Routing) => LockResolver;
+  /** Waits for what goes on in the background; what is left at the deadline is resolved by others. */
+  finish(deadline: Deadline): Promise<void>;
+}
+
+/** Makes what transactions share, on requests whose keys are those of transactions. */
+export function createTxnLayers(
+  { settings, pd, hasOwnGc, routing, stores, targets, closing, running, turnstile, onUse }: {
+    readonly settings: Settings;
+    readonly pd: Pd;
+    readonly hasOwnGc: boolean;
+    readonly routing: Routing & { readonly regions: RegionCache };
+    readonly stores: SafeTsStores;
+    readonly targets: StoreTargets;
+    readonly closing: AbortSignal;
+    readonly running: Running;
+    readonly turnstile: Turnstile;
+    readonly onUse: () => void;
+  },
+): TxnLayers {
+  const { environment, observe } = settings;
+  const clock = new LockClock({ timestamp: (operation) => pd.timestampWithin(operation) }, observe);
+  const background = new Background((name, cause) => {
+    observe({
+      type: "warning",
+      message: `Background task "${name}" failed; other clients will resolve its locks`,
+      cause,
+    });
+  });
+  const load: ConstructorParameters<typeof SafePoint>[0]["load"] = (operation) =>
+    pd.txnSafePointWithin(operation);
+  const safePoint = new SafePoint({ load, background, environment, observe });
+  const safeTs = new SafeTs({ ...stores, background, environment, observe });
+  const locksOf = (to: Routing): LockResolver =>
+    new LockResolver({ routing: to, settings, clock, background, safePoint });
+  const ofGc = { gc: pd.gcSteps, hasOwnGc, closing, background, environment, observe };
+  return {
+    session: {
+      routing,
+      settings,
+      closing,
+      running,
+      turnstile,
+      onUse,
+      oracle: clock,
+      background,
+      targets,
+      latches: settings.localLatches === 0 ? undefined : new Latches(settings.localLatches),
+      splitter: createRegionSplitter({ pd, regions: routing.regions }),
+    },
+    meta: pd.meta(),
+    regions: routing.regions,
+    clock,
+    staleTime: new StaleTime({ clock, safeTs, background, environment, observe }),
+    locks: locksOf(routing),
+    locksOf,
+    safePoint,
+    barriers: new GcBarriers(ofGc),
+    gcSafePoint: createSafePointQuery(ofGc),
+    finish: (deadline) => background.close(deadline),
+  };
+}

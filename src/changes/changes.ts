@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+// The changes of a client's data as it reads them.
+
+import { withJson } from "../bytes/json_form.ts";
+import { intersect, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
+import type { KeyInput } from "../bytes/utf8.ts";
+import type { Codec, KeyCodec } from "../codec/codec.ts";
+import {
+  type ByteKeys,
+  type ByteValues,
+  type Coding,
+  type KeyOut,
+  ROOT_CODING,
+  subCoding,
+  type ValueOut,
+  type ViewCodecs,
+} from "../codec/coding.ts";
+import type { Timestamp } from "../types.ts";
+import { type ChangesOptions, checkChangesOptions } from "./changes_options.ts";
+import { LazyIterator } from "./lazy_iterator.ts";
+import type { FeedStart } from "./reader.ts";
+
+/** The change of one key by a transaction. */
+export interface Change<K = Uint8Array, V = Uint8Array> {
+  /** The key. */
+  readonly key: K;
+  /** The new value; undefined for a delete. */
+  readonly value: V | undefined;
+  /** The previous value; undefined if there was none or it was empty. */
+  readonly oldValue: V | undefined;
+}
+
+/** A committed transaction or a resolved timestamp. */
+export interface ChangeEvent<K = Uint8Array, V = Uint8Array> {
+  /** A `resolved` event has no changes: a snapshot at its `ts` contains exactly those delivered so far. */
+  readonly kind: "transaction" | "resolved";
+  /** The commit timestamp, or the resolved timestamp. */
+  readonly ts: Timestamp;
+  /** The transaction's start timestamp; undefined for a `resolved` event. */
+  readonly startTs: Timestamp | undefined;
+  /** The transaction's changes within the range, in key order. */
+  readonly changes: readonly Change<K, V>[];
+  /** Pass it as `since` to resume after this event. Save it once the event is processed. */
+  readonly cursor: string;
+}
+
+/**
+ * The changes of a range, in commit order. Each iteration opens its own feed from `since`; no request is
+ * sent before the first read.
+ */
+export interface Changes<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
+  extends AsyncIterable<ChangeEvent<KeyOut<K>, ValueOut<V>>> {
+  /** Narrows the feed to `prefix`, optionally with other codecs. Returned keys omit the prefix. */
+  sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
+    prefix: KeyInput,
+    codecs?: ViewCodecs<K2, V2>,
+  ): Changes<K2, V2>;
+}
+
+/** Checks the arguments of `client.changes()`. */
+export function createChanges(
+  load: (mode: ChangesOptions["mode"]) => Promise<FeedStart>,
+  range: RangeInput = {},
+  options: ChangesOptions = {},
+): Changes {
+  checkChangesOptions(options);
+  return new ChangesView({ load: () => load(options.mode), options }, toRange(range), ROOT_CODING);
+}
+
+interface ViewParts {
+  readonly load: () => Promise<FeedStart>;
+  readonly options: ChangesOptions;
+}
+
+class ChangesView<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements Changes<K, V> {
+  readonly #parts: ViewParts;
+  readonly #range: KeyRange;
+  readonly #coding: Coding<K, V>;
+
+  constructor(parts: ViewParts, range: KeyRange, coding: Coding<K, V>) {
+    this.#parts = parts;
+    this.#range = range;
+    this.#coding = coding;
+  }
+
+  sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
+    prefix: KeyInput,
+    codecs: ViewCodecs<K2, V2> = {},
+  ): Changes<K2, V2> {
+    const coding = subCoding<K2, V2>(this.#coding, prefix, codecs);
+    const range = intersect(this.#range, toRange({ prefix: coding.prefix }));
+    if (range === undefined) {
+      throw new RangeError("The prefix is outside the change feed's range");
+    }
+    return new ChangesView(this.#parts, range, coding);
+  }
+
+  [Symbol.asyncIterator](): AsyncIterableIterator<ChangeEvent<KeyOut<K>, ValueOut<V>>> {
+    const { load, options } = this.#parts;
+    const coding = this.#coding;
+    return new LazyIterator(async (leaving) => {
+      const { startReader } = await load();
+      return startReader([this.#range], options, leaving);
+    }, ({ kind, ts, startTs, rows, cursor }) =>
+      withJson({
+        kind,
+        ts: ts as Timestamp,
+        startTs: startTs as Timestamp | undefined,
+        changes: rows.map(({ key, value, oldValue }) =>
+          withJson({
+            key: coding.decodeKey(key),
+            value: value && coding.decodeValue(value),
+            oldValue: oldValue && coding.decodeValue(oldValue),
+          })
+        ),
+        cursor,
+      }));
+  }
+}

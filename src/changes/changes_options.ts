@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { nameOf } from "../bytes/utf8.ts";
+import {
+  assertOfCluster,
+  checkNames,
+  checkNumber,
+  checkOneOf,
+  checkSignal,
+  checkText,
+  namesOf,
+} from "../config/checks.ts";
+import type { Timestamp } from "../types.ts";
+
+/** Options of `client.changes()`. */
+export interface ChangesOptions {
+  /**
+   * Where to start, exclusive: the `cursor` of an event, or a timestamp such as a snapshot's `ts`.
+   *
+   * @default {undefined} now
+   */
+  readonly since?: Timestamp | string | undefined;
+  /**
+   * Which data to follow. Raw feeds need API version 2. They report each write request as a transaction, 3 seconds
+   * later and without old values, may omit overwritten values, and start 10 seconds before `since`.
+   *
+   * @default {"txn"} or `"raw"` if that is the client's `mode`
+   */
+  readonly mode?: "raw" | "txn" | undefined;
+  /** Ends the feed: the next read rejects with the signal's reason, and buffered events are discarded. */
+  readonly signal?: AbortSignal | undefined;
+  /** Skips transactions with this `txnSource`, such as the reader's own. Use 16 to 255; TiCDC reserves the rest. */
+  readonly exceptSource?: bigint | undefined;
+  /**
+   * TTL of the GC barrier in milliseconds: how long a crashed reader has to resume from its cursor. A client's
+   * readers share one barrier, with the longest of their TTLs.
+   *
+   * @default {300_000} 5 minutes
+   */
+  readonly historyTtlMs?: number | undefined;
+  /**
+   * Approximate memory limit for undelivered changes. The excess goes to `spillDirectory`, or is fetched again.
+   *
+   * @default {67_108_864} 64 MiB
+   */
+  readonly maxBufferedBytes?: number | undefined;
+  /**
+   * An existing directory in which a backlog larger than the buffer is sorted. Without one, the cost of catching up
+   * is quadratic in the backlog, and the client emits a warning. The files are unencrypted and unlinked on
+   * creation. An I/O error ends the feed with a `misuse` error; its cursors stay valid.
+   */
+  readonly spillDirectory?: string | undefined;
+}
+
+/** Refuses options that cannot be meant. */
+export function checkChangesOptions(options: ChangesOptions): void {
+  checkNames("the options of the changes", options, NAMES);
+  checkSignal(options.signal);
+  if (options.mode !== undefined) checkOneOf("mode", options.mode, { raw: true, txn: true });
+  if (checkText("spillDirectory", options.spillDirectory) === "") {
+    throw new RangeError('"spillDirectory" is empty: expected the path of a directory');
+  }
+  const { since, exceptSource, historyTtlMs, maxBufferedBytes } = options;
+  if (typeof since === "bigint") assertOfCluster("since", since);
+  else if (since !== undefined && typeof since !== "string") {
+    throw new TypeError(`Cannot use ${nameOf(since)} as "since": expected a cursor or a timestamp`);
+  }
+  if (exceptSource !== undefined && typeof exceptSource !== "bigint") {
+    throw new TypeError(`Cannot use ${nameOf(exceptSource)} as "exceptSource": expected a bigint`);
+  }
+  if (historyTtlMs !== undefined) checkNumber("historyTtlMs", historyTtlMs, { min: 1_000, max: 2 ** 31 - 1 });
+  if (maxBufferedBytes !== undefined) {
+    checkNumber("maxBufferedBytes", maxBufferedBytes, { min: 1, max: Number.MAX_SAFE_INTEGER });
+  }
+}
+
+const NAMES = namesOf<ChangesOptions>({
+  since: true,
+  mode: true,
+  signal: true,
+  exceptSource: true,
+  historyTtlMs: true,
+  maxBufferedBytes: true,
+  spillDirectory: true,
+});

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+// The text by which a feed goes on where it was: `1-CLUSTER-RANGE-COMMIT-START`, numbers in base 36.
+
+import { concatBytes } from "../bytes/concat.ts";
+import { crc64 } from "../bytes/crc64.ts";
+import type { KeyRange } from "../bytes/key_range.ts";
+import { encodeBytes } from "../bytes/memcomparable.ts";
+import { TikvError } from "../errors.ts";
+
+/** How far a reader is: it has all transactions up to here, in the order of the feed. */
+export interface Position {
+  readonly commitTs: bigint;
+  /** Of transactions with the same commit timestamp, those that began no later; `MAX_TS` for all. */
+  readonly startTs: bigint;
+}
+
+/** Whose cursors are meant: one that belongs to other data would leave a gap. */
+export interface CursorScope {
+  readonly clusterId: bigint;
+  readonly ranges: readonly KeyRange[];
+}
+
+/** Makes the cursors of one feed. */
+export class CursorFormat {
+  readonly #scope: string;
+
+  constructor({ clusterId, ranges }: CursorScope) {
+    const bounds = ranges.flatMap(({ start, end }) => [encodeBytes(start), encodeBytes(end)]);
+    this.#scope = `${FORMAT}-${clusterId.toString(BASE)}-${crc64(concatBytes(...bounds)).toString(BASE)}`;
+  }
+
+  write({ commitTs, startTs }: Position): string {
+    return `${this.#scope}-${commitTs.toString(BASE)}-${startTs.toString(BASE)}`;
+  }
+
+  read(cursor: string): Position {
+    const match = /^(\d+)-([0-9a-z]+)-([0-9a-z]+)-([0-9a-z]+)-([0-9a-z]+)$/.exec(cursor);
+    if (match === null || match[1] !== FORMAT) {
+      throw new RangeError(`Invalid "since": ${JSON.stringify(cursor)} is not a change feed cursor`);
+    }
+    if (!cursor.startsWith(`${this.#scope}-`)) {
+      const isOther = !cursor.startsWith(this.#scope.slice(0, this.#scope.lastIndexOf("-")));
+      const whose = isOther ? "cluster" : "key range";
+      throw new TikvError(
+        "misuse",
+        `The cursor belongs to another ${whose}: resume where it was created, or pass a timestamp`,
+      );
+    }
+    return { commitTs: numberOf(match[4]), startTs: numberOf(match[5]) };
+  }
+}
+
+function numberOf(digits: string = "0"): bigint {
+  let number = 0n;
+  for (const digit of digits) number = number * 36n + BigInt(Number.parseInt(digit, BASE));
+  return number;
+}
+
+const FORMAT = "1";
+const BASE = 36;

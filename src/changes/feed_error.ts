@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+// What the errors of a region's feed mean.
+
+import type { Error as FeedError } from "../../gen/cdcpb_pb.ts";
+import type { KeyRange } from "../bytes/key_range.ts";
+import { SnapshotTooOldError, TikvError } from "../errors.ts";
+import { GRPC } from "../rpc/grpc_status.ts";
+import type { WireStatus } from "../rpc/transport.ts";
+import type { Timestamp } from "../types.ts";
+
+/** What is done about an error. */
+export type FeedFailure =
+  /** The region has another leader; it may not be known which. */
+  | {
+    readonly kind: "moved";
+    readonly cause: string;
+    readonly leader: { readonly id: bigint; readonly storeId: bigint } | undefined;
+  }
+  /** The region is not what it was, and has to be looked up. */
+  | { readonly kind: "changed"; readonly cause: string }
+  /** The subscription made no progress and was ended by the client. */
+  | { readonly kind: "silent"; readonly cause: string }
+  /** The store cannot now. */
+  | { readonly kind: "busy"; readonly cause: string; readonly waitMs: number }
+  /** Nothing comes of it, however often it is tried. */
+  | { readonly kind: "refused"; readonly error: TikvError };
+
+/** What an error of a store means. */
+export function failureOf(error: FeedError): FeedFailure {
+  if (error.notLeader !== undefined) {
+    return { kind: "moved", cause: "NotLeader", leader: error.notLeader.leader };
+  }
+  if (error.clusterIdMismatch !== undefined) {
+    const { current, request } = error.clusterIdMismatch;
+    const message =
+      `Cluster ID mismatch in the change feed: the store belongs to cluster ${current}, expected ${request}`;
+    return { kind: "refused", error: new TikvError("cluster-mismatch", message) };
+  }
+  if (error.compatibility !== undefined) {
+    const { requiredVersion } = error.compatibility;
+    const message =
+      `The store has no change feed for this data mode: it requires version "${requiredVersion}"`;
+    return { kind: "refused", error: new TikvError("unsupported", message) };
+  }
+  // Also stands for everything that went wrong on the store.
+  if (error.regionNotFound !== undefined) return { kind: "changed", cause: "RegionNotFound" };
+  if (error.epochNotMatch !== undefined) return { kind: "changed", cause: "EpochNotMatch" };
+  if (error.serverIsBusy !== undefined) {
+    const { reason, backoffMs } = error.serverIsBusy;
+    return { kind: "busy", cause: `ServerIsBusy (${reason})`, waitMs: Number(backoffMs) };
+  }
+  const cause = error.congested === undefined
+    ? "the store rejected the subscription"
+    : "the store's CDC memory quota is exhausted";
+  return { kind: "busy", cause, waitMs: 0 };
+}
+
+/** What the end of a stream means. */
+export function failureOfStatus({ code, message }: WireStatus, address: string): FeedFailure {
+  if (code !== GRPC.UNIMPLEMENTED) {
+    return { kind: "changed", cause: `the stream to ${address} ended with gRPC status ${code} (${message})` };
+  }
+  const seen = `The store at ${address} does not implement EventFeedV2 ("${message}")`;
+  return {
+    kind: "refused",
+    error: new TikvError("unsupported", `${seen}: change feeds need TiKV 7.5 or later`),
+  };
+}
+
+/** Garbage collection was faster than the reader. */
+export function goneError(
+  ts: Timestamp,
+  { safePoint, cause }: { readonly safePoint: Timestamp; readonly cause?: unknown },
+): SnapshotTooOldError {
+  const seen = `garbage collection has passed it and is at ${safePoint}`;
+  const message = `Cannot read changes since ${ts}: ${seen}, so some of them may be gone`;
+  return new SnapshotTooOldError(message, { ts, safePoint, ...(cause === undefined ? {} : { cause }) });
+}
+
+/**
+ * Whether a subscription can crash this TiKV version: a prewrite over a stale entry of the lock tracker fails an
+ * assertion in `push_lock` (tikv/tikv#18498).
+ */
+export function crashesOnFeeds(version: string): boolean {
+  return /^v?(8\.5\.[0-3]|9\.0\.0-beta\.1)(?!\d)/.test(version);
+}
+
+/** The message of a thrown value. */
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** Keys that start with `r`, which the feed treats as raw data in every API version (`sink_put` in TiKV). */
+export const RAW_KEYS: KeyRange = { start: Uint8Array.of(0x72), end: Uint8Array.of(0x73) };

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { Semaphore } from "../async/semaphore.ts";
+import { SingleFlight } from "../async/single_flight.ts";
+import { sendToKey } from "../plan/dispatch.ts";
+import type { Region } from "../region/cache/region.ts";
+import { COMMANDS } from "../rpc/commands/table.ts";
+import { keyErrorOf } from "../txn/locks/key_error.ts";
+import { AlignedTimers } from "./aligned_timers.ts";
+import { feedOperation, type FeedParts } from "./feed_parts.ts";
+import { RegionFeed, type Subscriber, type Subscription } from "./region_feed.ts";
+
+/** What all feeds of one client and data mode share, so that the cluster's load does not grow with their number. */
+export class FeedHub {
+  readonly timers: AlignedTimers;
+  /** Bounds the snapshot reads of watches. Polls of a stalled region must not delay the start of other watches. */
+  readonly reads: Readonly<Record<"first" | "poll", Semaphore>> = {
+    first: new Semaphore(MAX_READS),
+    poll: new Semaphore(MAX_READS),
+  };
+  readonly #parts: FeedParts;
+  readonly #regions = new Map<string, RegionFeed>();
+  readonly #lockScans = new Semaphore(MAX_LOCK_SCANS);
+  readonly #apiChecks = new SingleFlight<bigint, void>();
+  /** By topic, oldest first. */
+  readonly #warnedAt = new Map<string, number>();
+  #isApiChecked: boolean;
+
+  constructor(parts: FeedParts) {
+    this.#parts = parts;
+    this.timers = new AlignedTimers(parts.session.settings.environment);
+    this.#isApiChecked = parts.keys.mode === "raw";
+  }
+
+  subscribe(region: Region, subscriber: Subscriber): Subscription {
+    const id = `${region.id}/${region.version}/${region.leader.store.address}`;
+    const feed = this.#regions.get(id) ?? new RegionFeed(this.#parts, {
+      region,
+      timers: this.timers,
+      lockScans: this.#lockScans,
+      onEnd: () => this.#regions.delete(id),
+    });
+    this.#regions.set(id, feed);
+    return feed.subscribe(subscriber);
+  }
+
+  /**
+   * A registration carries no API version. With the wrong one it would return other keys, and can crash a V1
+   * store that has raw data. A read is rejected instead.
+   */
+  async assertApiVersion(
+    region: Region,
+    { start, ts }: { readonly start: Uint8Array; readonly ts: bigint },
+    signal: AbortSignal,
+  ): Promise<void> {
+    if (this.#isApiChecked) return;
+    const { routing, settings: { revealKeys } } = this.#parts.session;
+    await this.#apiChecks.run(region.id, {
+      deadline: feedOperation(this.#parts, signal).deadline,
+      what: "check the API version",
+      run: async (abandoned) => {
+        const key = start.length === 0 ? FIRST_KEY : start;
+        const request = routing.sender.request(COMMANDS.KvGet, { key, version: ts });
+        const { error } = await sendToKey(routing, key, {
+          request,
+          operation: feedOperation(this.#parts, abandoned),
+        });
+        if (error !== undefined && error.locked === undefined) {
+          throw keyErrorOf(error, { method: "KvGet", revealKeys });
+        }
+        this.#isApiChecked = true;
+      },
+    });
+  }
+
+  /** Emits a warning, unless one with the same topic was emitted in the last minute. */
+  warn(topic: string, message: string, cause?: unknown): void {
+    const { environment, observe } = this.#parts.session.settings;
+    const now = environment.clock.now();
+    for (const [other, at] of this.#warnedAt) {
+      if (now - at < WARN_AGAIN_MS) break;
+      this.#warnedAt.delete(other);
+    }
+    if (this.#warnedAt.has(topic)) return;
+    this.#warnedAt.set(topic, now);
+    observe({ type: "warning", message, cause });
+  }
+}
+
+/** The hub of a client's data mode, created on first use. */
+export function hubOf(parts: FeedParts): FeedHub {
+  const hub = HUBS.get(parts.regions) ?? new FeedHub(parts);
+  HUBS.set(parts.regions, hub);
+  return hub;
+}
+
+/** There is one region cache per client and data mode. */
+const HUBS = new WeakMap<FeedParts["regions"], FeedHub>();
+const FIRST_KEY = new Uint8Array(1);
+const MAX_READS = 128;
+const MAX_LOCK_SCANS = 8;
+const WARN_AGAIN_MS = 60_000;

@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { Deadline } from "../async/deadline.ts";
+import { Operation } from "../async/operation.ts";
+import type { ApiKeyCodec } from "../codec/keyspace.ts";
+import type { RegionCache } from "../region/cache/regions.ts";
+import type { StoreCache } from "../region/cache/stores.ts";
+import type { LockResolver } from "../txn/locks/lock_resolver.ts";
+import type { TxnSession } from "../txn/session.ts";
+import type { FeedStreams } from "./feed_streams.ts";
+
+/** The layers of a client that its feeds use. */
+export interface FeedParts {
+  readonly session: TxnSession;
+  readonly streams: FeedStreams;
+  readonly regions: Pick<RegionCache, "peek" | "locate" | "invalidate" | "updateLeader">;
+  readonly stores: Pick<StoreCache, "onSendFailure">;
+  readonly locks: LockResolver;
+  readonly keys: ApiKeyCodec;
+}
+
+/** An operation for one background step of a feed. */
+export function feedOperation({ session }: FeedParts, signal: AbortSignal): Operation {
+  const { environment, observe: observer } = session.settings;
+  const deadline = Deadline.after(environment.clock, STEP_MS, signal);
+  return new Operation("changes", { deadline, environment, observer });
+}
+
+const STEP_MS = 20_000;

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { withCallerFrames } from "../async/caller_frames.ts";
+
+/** What is read one by one until it is closed. */
+export interface Source<T> {
+  next(): Promise<T>;
+  /** Ends what was begun. A call that waits rejects. */
+  close(): Promise<void>;
+}
+
+/** Reads a source that never ends by itself, which is opened by the first call. */
+export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
+  readonly #open: (leaving: AbortSignal) => Promise<Source<S>>;
+  readonly #leaving = new AbortController();
+  readonly #map: (item: S) => T;
+  #source: Promise<Source<S>> | undefined;
+  /** Never rejects. */
+  #last: Promise<unknown> = Promise.resolve();
+  #isOver = false;
+
+  /** @param open is told by the signal that nobody waits for the source any more */
+  constructor(open: (leaving: AbortSignal) => Promise<Source<S>>, map: (item: S) => T) {
+    this.#open = open;
+    this.#map = map;
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  /** One after the other, also when the caller does not wait for the item before. */
+  next(): Promise<IteratorResult<T>> {
+    const next = this.#last.then(() => this.#next());
+    this.#last = next.catch(() => {});
+    return next;
+  }
+
+  async return(): Promise<IteratorResult<T>> {
+    this.#isOver = true;
+    this.#leaving.abort();
+    // One that could not be opened has told so.
+    const source = await this.#source?.catch(() => undefined);
+    await source?.close();
+    return OVER;
+  }
+
+  async #next(): Promise<IteratorResult<T>> {
+    if (this.#isOver) return OVER;
+    try {
+      const source = await (this.#source ??= this.#open(this.#leaving.signal));
+      return { done: false, value: this.#map(await source.next()) };
+    } catch (error) {
+      if (this.#isOver) return OVER;
+      await this.return();
+      throw withCallerFrames(error);
+    }
+  }
+}
+
+const OVER: { readonly done: true; readonly value: undefined } = { done: true, value: undefined };

@@ -1,0 +1,299 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { onAborted } from "../async/abort_listeners.ts";
+import { Deadline } from "../async/deadline.ts";
+import type { Permit } from "../async/semaphore.ts";
+import { intersect, type KeyRange } from "../bytes/key_range.ts";
+import { SnapshotTooOldError, TikvError } from "../errors.ts";
+import { eitherOf } from "../plan/session.ts";
+import type { CallOptions, Timestamp } from "../types.ts";
+import type { HeldHistory, HoldHistoryOptions } from "../admin/gc/history.ts";
+import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";
+import { MAX_TS } from "../txn/timestamps.ts";
+import type { ChangesOptions } from "./changes_options.ts";
+import { CursorFormat, type Position } from "./cursor.ts";
+import { ChangeFeed } from "./feed.ts";
+import { goneError, RAW_KEYS } from "./feed_error.ts";
+import { hubOf } from "./feed_hub.ts";
+import type { FeedParts } from "./feed_parts.ts";
+import type { Source } from "./lazy_iterator.ts";
+import type { RowChange } from "./row_matcher.ts";
+import { SpillFile } from "./spill_file.ts";
+
+/** What changes are read with. */
+export interface ChangesContext {
+  readonly feed: FeedParts;
+  readonly clusterId: bigint;
+  readonly defaults: CallOptions;
+  readonly safePoint: SafePointQuery;
+  /** Is not ended by the signal of the defaults. */
+  readonly hold: (options: HoldHistoryOptions) => Promise<HeldHistory>;
+}
+
+/** An event with the keys of the client, not decoded yet. */
+export interface ReaderEvent {
+  readonly kind: "transaction" | "resolved";
+  readonly ts: bigint;
+  readonly startTs: bigint | undefined;
+  readonly rows: readonly RowChange[];
+  readonly cursor: string;
+}
+
+/** Options of a reader. */
+export interface ReaderOptions extends ChangesOptions {
+  /** It reads a snapshot whenever `nextOrStall()` returns undefined. */
+  readonly canPoll?: boolean | undefined;
+}
+
+/** Reads changes for one reader. */
+export interface FeedStart {
+  /** Takes ranges in order, and apart from each other. `leaving` ends the start, and not the reading. */
+  startReader(
+    ranges: readonly KeyRange[],
+    options: ReaderOptions,
+    leaving: AbortSignal,
+  ): Promise<ChangeReader>;
+}
+
+/** The way from a client to its changes. */
+export function feedStartOf(context: ChangesContext): FeedStart {
+  return {
+    startReader: (ranges, options, leaving) => startReader(context, { ranges, options, leaving }),
+  };
+}
+
+async function startReader(
+  context: ChangesContext,
+  { ranges, options, leaving }: {
+    readonly ranges: readonly KeyRange[];
+    readonly options: ReaderOptions;
+    readonly leaving: AbortSignal;
+  },
+): Promise<ChangeReader> {
+  const { feed, clusterId, defaults, hold } = context;
+  const { since, historyTtlMs: ttlMs = HISTORY_TTL_MS } = options;
+  const signal = eitherOf(defaults.signal, options.signal);
+  if (signal?.aborted) throw signal.reason;
+  assertServable(feed, ranges);
+  // Fails now, and not at the first large backlog.
+  spillFilesOf(feed, options)?.().close();
+  // In the keys of the cluster, so that each keyspace and kind of data has cursors of its own.
+  const format = new CursorFormat({ clusterId, ranges: ranges.map((range) => feed.keys.encodeRange(range)) });
+  const position = typeof since === "string"
+    ? format.read(since)
+    : since === undefined
+    ? undefined
+    : { commitTs: before(feed, since), startTs: MAX_TS };
+  const ts = position === undefined ? undefined : beginningOf(position) as Timestamp;
+  const { background, settings: { environment } } = feed.session;
+  const holding = hold({ ts, ttlMs });
+  const ending = eitherOf(signal, leaving);
+  let held: HeldHistory;
+  try {
+    held = await new Deadline(environment.clock, Infinity, ending).race(holding, "hold history");
+  } catch (error) {
+    if (ending?.aborted) {
+      // PD may hear of it all the same, and would keep what nobody needs.
+      const drop = async (late: HeldHistory): Promise<void> => await late[Symbol.asyncDispose]();
+      background.start("release the history of changes", () => holding.then(drop, () => {}));
+    }
+    throw asReader(error);
+  }
+  return new ChangeReader({
+    context,
+    held,
+    format,
+    signal,
+    options,
+    ranges,
+    seen: position ?? { commitTs: before(feed, held.ts), startTs: MAX_TS },
+  });
+}
+
+/** One pass over the changes from some position on. */
+export class ChangeReader implements Source<ReaderEvent> {
+  readonly #feed: ChangeFeed;
+  readonly #history: HeldHistory;
+  readonly #context: ChangesContext;
+  readonly #format: CursorFormat;
+  readonly #exceptSource: bigint | undefined;
+  readonly #signal: AbortSignal | undefined;
+  readonly #stopListening: (() => void) | undefined;
+  /** When this reading began: a snapshot of that moment is what the changes come on top of. */
+  readonly startTs: Timestamp;
+  /** What the reader was given last. */
+  #given: Position;
+  #released: Promise<void> | undefined;
+
+  constructor({ context, held, format, signal, options, ranges, seen }: {
+    readonly context: ChangesContext;
+    readonly held: HeldHistory;
+    readonly format: CursorFormat;
+    readonly signal: AbortSignal | undefined;
+    readonly options: ReaderOptions;
+    readonly ranges: readonly KeyRange[];
+    readonly seen: Position;
+  }) {
+    const { exceptSource, maxBufferedBytes: maxBytes = BUFFERED_BYTES, canPoll = false } = options;
+    this.#context = context;
+    this.#format = format;
+    this.#exceptSource = exceptSource;
+    this.#signal = signal;
+    this.#given = seen;
+    this.startTs = held.ts;
+    const { safePoint } = context;
+    const createSpillFile = spillFilesOf(context.feed, options);
+    this.#feed = new ChangeFeed(context.feed, {
+      ranges,
+      seen,
+      maxBytes,
+      createSpillFile,
+      canPoll,
+      safePoint,
+    });
+    this.#history = held;
+    held.signal.addEventListener("abort", this.#onLost);
+    if (held.signal.aborted) this.#onLost();
+    this.#stopListening = signal && onAborted(signal, this.#onAbort);
+    if (signal?.aborted) this.#onAbort();
+  }
+
+  /** Whether there is something that need not be waited for. */
+  get hasMore(): boolean {
+    return this.#feed.hasMore;
+  }
+
+  async next(): Promise<ReaderEvent> {
+    for (;;) {
+      const event = await this.nextOrStall();
+      if (event !== undefined) return event;
+    }
+  }
+
+  /** The next event, or undefined once a second while the feed is stalled. */
+  async nextOrStall(): Promise<ReaderEvent | undefined> {
+    // Whoever asks for the next one is done with the last one.
+    this.#history.advance(beginningOf(this.#given) as Timestamp);
+    for (;;) {
+      const item = await this.#feed.next();
+      if (item === undefined) {
+        if (this.#feed.isAbandoned) void this.#release();
+        return undefined;
+      }
+      if (item.kind === "resolved") {
+        const { ts } = item;
+        this.#given = { commitTs: ts, startTs: MAX_TS };
+        return {
+          kind: "resolved",
+          ts,
+          startTs: undefined,
+          rows: [],
+          cursor: this.#format.write(this.#given),
+        };
+      }
+      const { commitTs, startTs, source, rows } = item.txn;
+      if (source === this.#exceptSource && source !== 0n) continue;
+      this.#given = { commitTs, startTs };
+      const { keys } = this.#context.feed;
+      return {
+        kind: "transaction",
+        ts: commitTs,
+        startTs,
+        rows: rows.map((row) => ({ ...row, key: keys.decodeKey(row.key) })),
+        cursor: this.#format.write(this.#given),
+      };
+    }
+  }
+
+  /** Waits for a turn to read a snapshot. */
+  admitRead(kind: "first" | "poll", signal: AbortSignal | undefined): Promise<Permit> {
+    const { feed } = this.#context;
+    const deadline = new Deadline(
+      feed.session.settings.environment.clock,
+      Infinity,
+      eitherOf(this.#signal, signal),
+    );
+    return hubOf(feed).reads[kind].acquire(deadline, "read the watched keys");
+  }
+
+  /** Emits a rate-limited warning. */
+  warn(message: string, cause: unknown): void {
+    hubOf(this.#context.feed).warn(message, message, cause);
+  }
+
+  async close(): Promise<void> {
+    this.#stopListening?.();
+    this.#feed.close(new TikvError("closed", "The change feed was closed"));
+    const { environment } = this.#context.feed.session.settings;
+    const released = this.#release();
+    if (this.#signal?.aborted) return;
+    // Once it is over, garbage collection is free. But nobody waits for a PD that is away.
+    const deadline = Deadline.after(environment.clock, RELEASE_MS);
+    await deadline.race(released, "release the history of changes").catch(() => {});
+  }
+
+  #release(): Promise<void> {
+    if (this.#released !== undefined) return this.#released;
+    this.#history.signal.removeEventListener("abort", this.#onLost);
+    const released = this.#released = Promise.resolve(this.#history[Symbol.asyncDispose]());
+    this.#context.feed.session.background.start("release the history of changes", () => released);
+    return released;
+  }
+
+  readonly #onLost = (): void => this.#feed.close(asReader(this.#history.signal.reason));
+  readonly #onAbort = (): void => this.#feed.close(this.#signal?.reason);
+}
+
+function spillFilesOf(
+  { session }: FeedParts,
+  { spillDirectory }: ChangesOptions,
+): (() => SpillFile) | undefined {
+  if (spillDirectory === undefined) return undefined;
+  return () => new SpillFile(spillDirectory, session.settings.environment.random);
+}
+
+/** A reader knows of no barrier. */
+function asReader(error: unknown): unknown {
+  if (!(error instanceof SnapshotTooOldError)) return error;
+  return goneError(error.ts, { safePoint: error.safePoint, cause: error });
+}
+
+/** Where to begin, so that whatever is written from a moment on comes later. */
+function before({ keys }: FeedParts, ts: bigint): bigint {
+  return keys.mode === "raw" ? ts - RAW_AGE : ts;
+}
+
+/** Everything up to here was seen; the rest of what has the next timestamp has to be told again. */
+function beginningOf({ commitTs, startTs }: Position): bigint {
+  return startTs === MAX_TS ? commitTs : commitTs - 1n;
+}
+
+/** Refuses what a store would tell wrong, or not survive. */
+function assertServable({ session: { settings }, keys }: FeedParts, ranges: readonly KeyRange[]): void {
+  if (keys.apiVersion === "v2") return;
+  if (keys.mode === "raw") {
+    const message = `Raw change feeds need API version 2: raw data has no timestamps in "${keys.apiVersion}"`;
+    throw new TikvError("unsupported", message);
+  }
+  if (settings.mode === "mixed") {
+    const why = "a raw write to a subscribed region can crash TiKV";
+    throw new TikvError(
+      "unsupported",
+      `Change feeds are unsupported in "mode" "mixed" of API version 1: ${why}`,
+    );
+  }
+  if (ranges.some((range) => intersect(range, RAW_KEYS) !== undefined)) {
+    const why = "TiKV loses their changes in API version 1";
+    throw new TikvError("unsupported", `The change feed's range includes keys that begin with "r": ${why}`);
+  }
+}
+
+const HISTORY_TTL_MS = 300_000;
+/**
+ * Raw writes get timestamps that their store has in stock, which are 3 s old (`causal-ts.alloc-ahead-buffer`), and
+ * more where it is short of time.
+ */
+const RAW_AGE = 10_000n << 18n;
+/** Time for PD to answer a reader that leaves. */
+const RELEASE_MS = 1_000;
+const BUFFERED_BYTES = 64 * 1024 * 1024;

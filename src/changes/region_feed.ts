@@ -1,0 +1,345 @@
+// SPDX-License-Identifier: Apache-2.0
+// One live registration for a whole region, shared by all readers of a client.
+//
+// It must cover the whole region: since TiKV 8.3 a registration's resolved timestamp waits only for locks in its own
+// range, and a flashback locks just one key per region. Subscribers get their history from a backfill: a temporary
+// registration for their own range, which ends once both it and the live one have finished their scans.
+
+import type { Timer } from "../async/clock.ts";
+import { Deadline } from "../async/deadline.ts";
+import type { Permit, Semaphore } from "../async/semaphore.ts";
+import { compareBytes } from "../bytes/compare.ts";
+import { compareEnds, covers, type KeyRange } from "../bytes/key_range.ts";
+import type { Region } from "../region/cache/region.ts";
+import type { CachedStore } from "../region/cache/store.ts";
+import type { AlignedTimers } from "./aligned_timers.ts";
+import { failureOf, failureOfStatus, type FeedFailure, messageOf } from "./feed_error.ts";
+import { feedOperation, type FeedParts } from "./feed_parts.ts";
+import { RangeIndex } from "./range_index.ts";
+import { type RowChange, RowMatcher } from "./row_matcher.ts";
+import { clearLocksIn } from "./stuck_locks.ts";
+
+/** A reader of a part of a region. No callback runs during `subscribe()`, or after `onFailure` or `leave()`. */
+export interface Subscriber {
+  readonly range: KeyRange;
+  /** Receives every change committed after this, possibly more than once. */
+  readonly checkpointTs: bigint;
+  /** Stores batch the resolved timestamps of regions that are registered under one ID. */
+  readonly requestId: bigint;
+  /** Multiplies the timeouts for an unresponsive store. */
+  readonly patience: number;
+  onChanges(changes: readonly RowChange[]): void;
+  /** The history is complete. Precedes `onResolved`. */
+  onScanned(): void;
+  onResolved(ts: bigint): void;
+  onFailure(failure: FeedFailure): void;
+}
+
+/** A subscriber's handle on its region. */
+export interface Subscription {
+  leave(): void;
+  /** Clears locks that block the resolved timestamp, in the background. Rate-limited per region. */
+  unblock(): void;
+  /** Why the subscriber does not advance. `isGuess` if the cause may also lie in another region. */
+  diagnose(): { readonly cause: string; readonly isGuess: boolean };
+}
+
+/** Options of {@linkcode RegionFeed}. */
+export interface RegionFeedOptions {
+  readonly region: Region;
+  readonly timers: AlignedTimers;
+  readonly lockScans: Semaphore;
+  /** The last subscriber has left or failed. */
+  readonly onEnd: () => void;
+}
+
+/** The bounds are in stored keys. */
+interface Member extends KeyRange {
+  readonly subscriber: Subscriber;
+  isScanned: boolean;
+}
+
+interface Registration {
+  readonly members: Set<Member>;
+  readonly matcher: RowMatcher;
+  readonly patience: number;
+  readonly leave: () => void;
+  heardAt: number;
+}
+
+/** Distributes the changes of one region epoch on one store. */
+export class RegionFeed {
+  readonly #parts: FeedParts;
+  readonly #options: RegionFeedOptions;
+  readonly #store: CachedStore;
+  readonly #members = new Set<Member>();
+  readonly #index = new RangeIndex<Member>();
+  /** Waiting for a backfill slot. */
+  readonly #waiting = new Set<Member>();
+  readonly #backfills = new Set<Registration>();
+  readonly #ended = new AbortController();
+  #live: Registration | undefined;
+  /** Gets its history from the scan of the live registration. */
+  #founder: Member | undefined;
+  #timer: Timer | undefined;
+  #resolvedTs = 0n;
+  #movedAt = Infinity;
+  #nextLockScanAt = -Infinity;
+  /** What the last lock scan found, until the resolved timestamp advances. */
+  #blocker: string | undefined;
+
+  constructor(parts: FeedParts, options: RegionFeedOptions) {
+    this.#parts = parts;
+    this.#options = options;
+    this.#store = options.region.leader.store;
+  }
+
+  subscribe(subscriber: Subscriber): Subscription {
+    const { start, end } = this.#parts.keys.encodeRange(subscriber.range);
+    const member: Member = { start, end, subscriber, isScanned: false };
+    this.#members.add(member);
+    this.#index.add(member);
+    if (this.#live === undefined) this.#start(member);
+    if (member !== this.#founder) this.#waiting.add(member);
+    this.#startBackfills();
+    return {
+      leave: () => this.#remove([member]),
+      unblock: () => void this.#unblock(),
+      diagnose: () => this.#diagnose(member),
+    };
+  }
+
+  get #now(): number {
+    return this.#parts.session.settings.environment.clock.now();
+  }
+
+  #start(member: Member): void {
+    const { region } = this.#options;
+    const { subscriber } = member;
+    if (covers(subscriber.range, region)) this.#founder = member;
+    const request = member === this.#founder
+      ? subscriber
+      : { range: region, checkpointTs: NO_HISTORY, patience: subscriber.patience };
+    this.#live = this.#register(this.#members, request);
+    this.#checkLater();
+  }
+
+  /** When more wait than there are slots, those with similar checkpoints share a scan. */
+  #startBackfills(): void {
+    for (const first of this.#waiting) {
+      if (this.#backfills.size >= MAX_BACKFILLS) return;
+      let { range: { start, end }, checkpointTs } = first.subscriber;
+      const members = new Set<Member>();
+      for (const member of this.#waiting.size > MAX_BACKFILLS ? this.#waiting : [first]) {
+        const { range, checkpointTs: ts } = member.subscriber;
+        const distance = ts - first.subscriber.checkpointTs;
+        if (distance > SIMILAR || -distance > SIMILAR) continue;
+        if (compareBytes(range.start, start) < 0) start = range.start;
+        if (compareEnds(range.end, end) > 0) end = range.end;
+        if (ts < checkpointTs) checkpointTs = ts;
+        members.add(member);
+        this.#waiting.delete(member);
+      }
+      const { patience } = first.subscriber;
+      this.#backfills.add(this.#register(members, { range: { start, end }, checkpointTs, patience }));
+    }
+  }
+
+  #register(
+    members: Set<Member>,
+    request: Pick<Subscriber, "range" | "checkpointTs" | "patience"> & { readonly requestId?: bigint },
+  ): Registration {
+    const { streams, keys, stores, session } = this.#parts;
+    const { range, checkpointTs, patience, requestId = streams.nextRequestId() } = request;
+    const { id: regionId, version, confVer } = this.#options.region;
+    const { address } = this.#store;
+    const isLive = members === this.#members;
+    const changes: RowChange[] = [];
+    // Later subscribers of the live registration may have earlier checkpoints.
+    const matcher = new RowMatcher(isLive ? 0n : checkpointTs, (change) => changes.push(change));
+    const leave = streams.open(requestId, {
+      address,
+      regionId,
+      version,
+      confVer,
+      range: keys.encodeRegionRange(range),
+      isRaw: keys.mode === "raw",
+      checkpointTs,
+    }, {
+      onRows: (rows) => {
+        registration.heardAt = this.#now;
+        const outcomes = rows.map((row) => matcher.take(row));
+        if (outcomes.includes("lost-prewrite")) {
+          return this.#fail(members, {
+            kind: "busy",
+            waitMs: 0,
+            cause: "a commit arrived without its prewrite",
+          });
+        }
+        this.#deliver(changes.splice(0), members);
+        if (!outcomes.includes("initialized")) return;
+        if (isLive) this.#movedAt = this.#now;
+        this.#finishScans();
+      },
+      onResolved: (ts) => {
+        registration.heardAt = this.#now;
+        if (isLive && matcher.isInitialized) this.#resolve(ts);
+      },
+      onError: (error) => this.#fail(members, failureOf(error)),
+      onLost: (status) => {
+        // Only probes the store, so that its regions are looked up again if it is down.
+        stores.onSendFailure(this.#store, feedOperation(this.#parts, session.closing).deadline).catch(
+          () => {},
+        );
+        this.#fail(this.#members, failureOfStatus(status, address));
+      },
+    });
+    const registration: Registration = { members, matcher, patience, leave, heardAt: this.#now };
+    return registration;
+  }
+
+  /** The store's own range filter is not trusted: it is off for an unbounded range and for raw scans. */
+  #deliver(changes: readonly RowChange[], members: ReadonlySet<Member>): void {
+    const batches = new Map<Member, RowChange[]>();
+    for (const change of changes) {
+      let isTaken = false;
+      for (const member of this.#index.containing(change.key)) {
+        if (!members.has(member) || change.commitTs <= member.subscriber.checkpointTs) continue;
+        const batch = batches.get(member) ?? [];
+        batch.push(isTaken ? copyOf(change) : change);
+        batches.set(member, batch);
+        isTaken = true;
+      }
+    }
+    for (const [member, batch] of batches) if (members.has(member)) member.subscriber.onChanges(batch);
+  }
+
+  /**
+   * A store sends a scan's rows after all earlier live rows on the stream (the barrier in `initializer.rs`), so
+   * whichever registration took its snapshot first has covered the time up to the other's.
+   */
+  #finishScans(): void {
+    if (this.#live?.matcher.isInitialized !== true) return;
+    const done = [...this.#backfills].filter(({ matcher }) => matcher.isInitialized);
+    for (const backfill of done) this.#endBackfill(backfill);
+    const scanned = done.flatMap(({ members }) => [...members]);
+    if (this.#founder !== undefined) scanned.push(this.#founder);
+    this.#founder = undefined;
+    for (const member of scanned) {
+      member.isScanned = true;
+      if (this.#members.has(member)) member.subscriber.onScanned();
+    }
+    this.#startBackfills();
+  }
+
+  #resolve(ts: bigint): void {
+    // A batch of regions gets the timestamp of its slowest, so it can regress.
+    if (ts > this.#resolvedTs) {
+      this.#resolvedTs = ts;
+      this.#movedAt = this.#now;
+      this.#blocker = undefined;
+    }
+    for (const { isScanned, subscriber } of this.#members) if (isScanned) subscriber.onResolved(ts);
+  }
+
+  #fail(members: ReadonlySet<Member>, failure: FeedFailure): void {
+    const failed = [...members];
+    this.#remove(failed);
+    for (const { subscriber } of failed) subscriber.onFailure(failure);
+  }
+
+  #remove(members: readonly Member[]): void {
+    if (this.#ended.signal.aborted) return;
+    for (const member of members) {
+      this.#members.delete(member);
+      this.#waiting.delete(member);
+      this.#index.delete(member);
+      for (const backfill of this.#backfills) {
+        if (backfill.members.delete(member) && backfill.members.size === 0) this.#endBackfill(backfill);
+      }
+    }
+    if (this.#members.size > 0) return this.#startBackfills();
+    this.#live?.leave();
+    this.#timer?.cancel();
+    this.#ended.abort();
+    this.#options.onEnd();
+  }
+
+  #endBackfill(backfill: Registration): void {
+    this.#backfills.delete(backfill);
+    backfill.leave();
+  }
+
+  /** A registration can stop without an error. Ending the last one also resets the store's lock tracker. */
+  #checkLater(): void {
+    const { timers } = this.#options;
+    this.#timer = timers.at(timers.next(CHECK_MS), () => {
+      this.#checkLater();
+      for (const registration of [this.#live, ...this.#backfills]) {
+        if (registration === undefined) continue;
+        const { members, heardAt, patience } = registration;
+        const isStill = registration === this.#live &&
+          this.#blocker === undefined && this.#now - this.#movedAt > STILL_MS * patience;
+        if (isStill || this.#now - heardAt > SILENT_MS * patience) {
+          this.#fail(members, { kind: "silent", cause: "the subscription timed out without progress" });
+        }
+      }
+    });
+  }
+
+  async #unblock(): Promise<void> {
+    const matcher = this.#live?.matcher;
+    if (matcher === undefined || this.#parts.keys.mode === "raw" || this.#now < this.#nextLockScanAt) return;
+    this.#nextLockScanAt = Infinity;
+    const { region, lockScans } = this.#options;
+    const { clock } = this.#parts.session.settings.environment;
+    let permit: Permit | undefined;
+    try {
+      permit = await lockScans.acquire(new Deadline(clock, Infinity, this.#ended.signal), "scan locks");
+      const operation = feedOperation(this.#parts, this.#ended.signal);
+      const oldest = await clearLocksIn(
+        this.#parts,
+        { range: region, prewrites: matcher.pending() },
+        operation,
+      );
+      this.#blocker = oldest <= this.#resolvedTs
+        ? `transaction ${oldest} holds a lock in the region`
+        : undefined;
+    } catch (error) {
+      this.#blocker = `resolving its locks failed: ${messageOf(error)}`;
+    } finally {
+      permit?.release();
+      this.#nextLockScanAt = this.#now + LOCK_SCAN_MS;
+    }
+  }
+
+  #diagnose({ isScanned }: Member): ReturnType<Subscription["diagnose"]> {
+    const isSilent = this.#resolvedTs === 0n || this.#now - (this.#live?.heardAt ?? 0) > 2 * CHECK_MS;
+    if (!isScanned) return { cause: "the incremental scan has not finished", isGuess: false };
+    if (isSilent) return { cause: "the store sends no resolved timestamps", isGuess: false };
+    return { cause: this.#blocker ?? STALE_LOCK, isGuess: this.#blocker === undefined };
+  }
+}
+
+/** Each reader owns the bytes that it receives. */
+function copyOf(change: RowChange): RowChange {
+  return {
+    ...change,
+    key: change.key.slice(),
+    value: change.value?.slice(),
+    oldValue: change.oldValue?.slice(),
+  };
+}
+
+const STALE_LOCK = "no lock blocks its resolved timestamp, so TiKV may be tracking a stale lock; " +
+  "a split or leader transfer clears it";
+/** A checkpoint whose scan returns locks only. It does not filter live rows. */
+const NO_HISTORY = 2n ** 63n - 1n;
+/** A store runs 6 scans at a time (`cdc.incremental-scan-concurrency`). */
+const MAX_BACKFILLS = 4;
+const SIMILAR = 10_000n << 18n;
+const CHECK_MS = 2_000;
+const LOCK_SCAN_MS = 4_000;
+/** Stores send resolved timestamps every second, but a scan may queue for longer. */
+const SILENT_MS = 15_000;
+const STILL_MS = 30_000;

@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { intersect } from "../bytes/key_range.ts";
+import { RAW_KEYS } from "./feed_error.ts";
+import { hubOf } from "./feed_hub.ts";
+import type { FeedParts } from "./feed_parts.ts";
+import type { Piece } from "./pieces.ts";
+
+/** Warns about the one of a feed's slowest pieces that best explains why it does not advance. */
+export function reportStall(parts: FeedParts, slowest: readonly Piece[]): void {
+  const piece = slowest.find(({ lastError }) => lastError !== undefined) ??
+    slowest.find(({ subscription }) => subscription?.diagnose().isGuess === false) ?? slowest[0];
+  if (piece === undefined) return;
+  const { region, subscription, lastError, movedAt, ts } = piece;
+  const { clock } = parts.session.settings.environment;
+  const lagMs = Math.max(clock.now() - movedAt, clock.wallNow() - Number(ts >> 18n));
+  const where = region === undefined
+    ? "a region lookup"
+    : `region ${region.id} on store ${region.leader.storeId}`;
+  const causes = [subscription?.diagnose().cause ?? "not subscribed"];
+  if (lastError !== undefined) causes.push(`last error: ${lastError}`);
+  const hasRawKeys = parts.keys.apiVersion !== "v2" && region !== undefined &&
+    intersect(region, RAW_KEYS) !== undefined;
+  if (hasRawKeys && lastError === "RegionNotFound") {
+    causes.push(
+      'writes to keys that start with "r" interrupt this region\'s feed: isolate them with pd.split(["r", "s"])',
+    );
+  }
+  hubOf(parts).warn(
+    where,
+    `Change feed stalled at ${where} (lag ${Math.round(lagMs / 1_000)} s): ${causes.join("; ")}`,
+  );
+}

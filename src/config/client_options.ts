@@ -1,0 +1,412 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { Transport as ConnectTransport } from "@connectrpc/connect";
+import type { Environment } from "../async/clock.ts";
+import type { Observer } from "../observe/events.ts";
+import type { LoggerLike } from "../observe/logger.ts";
+import type { MeterLike } from "../observe/meter.ts";
+import type { RequestTrace } from "../observe/request_trace.ts";
+import type { TracerLike } from "../observe/tracer.ts";
+import type { Interceptor } from "../observe/interceptor.ts";
+import type { ApiVersionInput } from "../types.ts";
+
+/**
+ * How the cluster lays out its data: `1`, `"v1ttl"` (version 1 with `enable-ttl`), or `2` (with
+ * keyspaces). It must be what the stores are configured with (`storage.api-version`).
+ */
+export type ApiVersion = 1 | "v1ttl" | 2;
+
+/**
+ * PEM certificates and keys, as strings or bytes (not paths). If they are malformed or mismatched,
+ * `connect()` fails with a `TypeError` before connecting.
+ */
+export interface TlsMaterial {
+  /** Trusted CA certificates. Defaults to the runtime's. */
+  readonly ca?: string | Uint8Array | undefined;
+  /** The client's certificate; needs `key`. */
+  readonly cert?: string | Uint8Array | undefined;
+  /** The client's private key, without a passphrase; needs `cert`. */
+  readonly key?: string | Uint8Array | undefined;
+}
+
+/** TLS and mTLS options. */
+export interface TlsOptions extends TlsMaterial {
+  /** Name that the servers' certificates must have, instead of the host that is dialled. */
+  readonly serverName?: string | undefined;
+  /**
+   * Returns the TLS material for each new connection, replacing the fields above, so that rotated
+   * certificates and CAs take effect without a restart.
+   */
+  readonly reload?: (() => TlsMaterial | Promise<TlsMaterial>) | undefined;
+}
+
+/** The endpoint to connect to for an advertised address. */
+export interface DialTarget {
+  /** Name or address, IPv6 without brackets. */
+  readonly host: string;
+  /** Port, from 1 to 65535. */
+  readonly port: number;
+  /** Name that the server's certificate must have; default: `host`. */
+  readonly serverName?: string | undefined;
+}
+
+/** Maps an address advertised by PD (`host:port`) to a reachable one. `undefined` leaves it unchanged. */
+export type ResolveAddress = (
+  address: string,
+  about: { readonly kind: "pd" | "store" },
+) => string | DialTarget | undefined | Promise<string | DialTarget | undefined>;
+
+/** Options of {@linkcode ClientOptions.pdCircuitBreaker}. */
+export interface PdCircuitBreakerOptions {
+  /** Percentage of failed requests at which the breaker opens, from 1 to 100. */
+  readonly errorPercent: number;
+  /**
+   * Window over which the error rate is measured.
+   *
+   * @default {30000} as client-go
+   */
+  readonly windowMs?: number | undefined;
+  /**
+   * Request rate below which the breaker stays closed.
+   *
+   * @default {10} as client-go
+   */
+  readonly minCallsPerSecond?: number | undefined;
+  /**
+   * How long the breaker stays open.
+   *
+   * @default {10000} as client-go
+   */
+  readonly coolDownMs?: number | undefined;
+  /**
+   * Successful probes required after the cooldown to close the breaker.
+   *
+   * @default {1} as client-go
+   */
+  readonly probes?: number | undefined;
+}
+
+/** Weights and scale factor for version 2 request units (RU). */
+export interface Version2Weights {
+  /** @default {2.1} so that the units are about as many as those of version 1 */
+  readonly scale: number;
+  /** Per write request. @default {0.09642181} */
+  readonly write: number;
+  /** Per byte written to the Raft log. @default {0.000061} */
+  readonly writeByte: number;
+  /** Per key of a point read. @default {0.01416829} */
+  readonly key: number;
+  /** Per key of a batch read. @default {0.00266791} */
+  readonly batchKey: number;
+  /** Per storage engine cache miss. @default {0.45975389} */
+  readonly cacheMiss: number;
+  /** Per coprocessor iteration. @default {0.05775369} */
+  readonly round: number;
+  /** Per row processed by a coprocessor. @default {0.0000315} */
+  readonly row: number;
+  /** Per byte of a coprocessor response. @default {0.00000087} */
+  readonly answerByte: number;
+}
+
+/** Options of {@linkcode ClientOptions.resourceControl}. */
+export interface ResourceControlOptions {
+  /**
+   * Overrides the weights of version 2 request units. PD records these units but does not throttle by them.
+   *
+   * @default those of client-go (`ru-v2`)
+   */
+  readonly version2?: Partial<Version2Weights> | undefined;
+}
+
+/** Client options, excluding the transport. */
+export interface ClientOptions {
+  /**
+   * The API version that the stores are configured with.
+   *
+   * @default {1} or 2 when a keyspace is named
+   */
+  readonly apiVersion?: ApiVersionInput | undefined;
+  /**
+   * Name of the keyspace, with `apiVersion: 2` only.
+   *
+   * @default {"DEFAULT"} the keyspace that every V2 cluster has
+   */
+  readonly keyspace?: string | undefined;
+  /**
+   * The data mode. In API version 1, raw and transactional data share one key space: they overwrite each
+   * other, and region boundaries created for one are unreadable to the other. The first API used therefore
+   * fixes the mode, and the other fails with `unsupported`. `"mixed"` allows both; you must keep their keys
+   * apart. The mode also determines how `client.pd` encodes keys: as raw keys under `"mixed"` and, for
+   * lookups, while the mode is still unknown.
+   *
+   * @default the first one used; both in API version 2
+   */
+  readonly mode?: "raw" | "txn" | "mixed" | undefined;
+  /**
+   * Default timeout for a call, including retries.
+   *
+   * @default {20000} the retry budget of a raw call in client-go (`rawkvMaxBackoff`)
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * Timeout for one request to one store, after which another replica or connection is tried. Keep it well
+   * below `timeoutMs`, so that a hung store leaves time for failover.
+   *
+   * @default {5000} client-go waits 30 s (`ReadTimeoutShort`), longer than its whole budget
+   */
+  readonly attemptTimeoutMs?: number | undefined;
+  /**
+   * Timeout for one request that processes a whole region: delete range, checksum, coprocessor.
+   *
+   * @default {60000} `ReadTimeoutMedium` of client-go
+   */
+  readonly longAttemptTimeoutMs?: number | undefined;
+  /**
+   * Timeout for {@linkcode connect}, and for opening a connection later.
+   *
+   * @default {10000} twice client-go's dial timeout (5 s): two members may be tried
+   */
+  readonly connectTimeoutMs?: number | undefined;
+  /**
+   * Default grace period that `close()` gives pending calls.
+   *
+   * @default {5000} half of what `docker stop` gives a process
+   */
+  readonly closeTimeoutMs?: number | undefined;
+  /**
+   * Retries until `connectTimeoutMs` while no PD address accepts connections, for programs that may start
+   * before the cluster. Otherwise {@linkcode connect} fails immediately.
+   *
+   * @default {false}
+   */
+  readonly waitForPd?: boolean | undefined;
+  /**
+   * Forwards requests for an unreachable store or PD member through another one, to survive a partial network
+   * partition. The proxy carries the extra traffic.
+   *
+   * @default {false} calls wait for a reachable leader
+   */
+  readonly allowForwarding?: boolean | undefined;
+  /**
+   * Maximum concurrent TSO requests, up to 10. Above 1, a new transaction need not wait for the request in
+   * flight, but PD receives more and smaller batches. Always 1 with `timestampsThroughFollowers`.
+   *
+   * @default {1} as client-go (`TSOClientRPCConcurrency`)
+   */
+  readonly parallelTimestampRequests?: number | undefined;
+  /**
+   * Sends TSO requests through any PD member (TSO follower proxy). Followers batch their clients' requests,
+   * which reduces load on the leader at the cost of one extra hop.
+   *
+   * @default {false}
+   */
+  readonly timestampsThroughFollowers?: boolean | undefined;
+  /**
+   * Timeout for one request to PD, after which another member is tried.
+   *
+   * @default {3000} `pd-server-timeout`
+   */
+  readonly pdTimeoutMs?: number | undefined;
+  /**
+   * Suspends region lookups when too many time out or are rejected, so that an overloaded PD can recover.
+   * Calls that need a lookup wait within their timeout; calls to cached regions are unaffected.
+   *
+   * @default disabled
+   */
+  readonly pdCircuitBreaker?: PdCircuitBreakerOptions | undefined;
+  /** Enables TLS on all connections. `https://` addresses enable it with the runtime's CAs. */
+  readonly tls?: TlsOptions | undefined;
+  /** Maps addresses advertised by PD to reachable ones, both as `host:port`. */
+  readonly addressMap?: Readonly<Record<string, string>> | ReadonlyMap<string, string> | undefined;
+  /** Maps addresses that are not in `addressMap`. */
+  readonly resolveAddress?: ResolveAddress | undefined;
+  /**
+   * Connection pool size per store. The next connection is used only when one is full, to keep batches large.
+   *
+   * @default {4} `grpc-connection-count`
+   */
+  readonly connectionsPerStore?: number | undefined;
+  /**
+   * Maximum commands per batch; 0 disables batching.
+   *
+   * @default {128} `max-batch-size`
+   */
+  readonly maxBatchSize?: number | undefined;
+  /**
+   * Maximum in-flight requests per store; further requests are queued. An abandoned request counts until its
+   * server-side timeout expires.
+   *
+   * @default {16384} bounds memory use when a store stalls
+   */
+  readonly maxInFlightRequests?: number | undefined;
+  /**
+   * Maximum concurrent requests of one call that spans several regions or batches.
+   *
+   * @default {32} keeps a large batch from starving other calls; client-go has no limit
+   */
+  readonly maxConcurrentParts?: number | undefined;
+  /**
+   * Memory limit of the region cache (LRU).
+   *
+   * @default {67108864} 64 MiB
+   */
+  readonly regionCacheBytes?: number | undefined;
+  /**
+   * Idle TTL of a cached region.
+   *
+   * @default {600000} `region-cache-ttl`
+   */
+  readonly regionCacheTtlMs?: number | undefined;
+  /**
+   * Timeout for the health check of an unresponsive store.
+   *
+   * @default {1000} `store-liveness-timeout`
+   */
+  readonly storeLivenessTimeoutMs?: number | undefined;
+  /**
+   * Interval for reloading all regions, so that calls need not wait for a lookup after a split or move. Costs
+   * one PD request per thousand regions, and memory for all of them. Call `warmUp()` to load them at startup.
+   *
+   * @default none: regions are looked up when they are needed
+   */
+  readonly regionsRefreshMs?: number | undefined;
+  /**
+   * Interval for reloading store addresses and states from PD.
+   *
+   * @default {60000} `stores-refresh-interval`
+   */
+  readonly storesRefreshMs?: number | undefined;
+  /**
+   * Keepalive interval: a connection with calls in flight is pinged after this much silence. PD is pinged at
+   * most every 5 s, because it closes connections that ping more often.
+   *
+   * @default {10000} `grpc-keepalive-time`
+   */
+  readonly keepAliveMs?: number | undefined;
+  /**
+   * Timeout for a keepalive ping, after which the connection is closed.
+   *
+   * @default {3000} `grpc-keepalive-timeout`
+   */
+  readonly keepAliveTimeoutMs?: number | undefined;
+  /**
+   * How long a connection without calls stays open.
+   *
+   * @default {180000} client-go closes idle connections after 3 min
+   */
+  readonly idleCloseMs?: number | undefined;
+  /**
+   * Maximum response size. A larger response is rejected before it is buffered, without affecting other
+   * requests.
+   *
+   * @default {67108864} 64 MiB: eight of TiKV's largest entries; client-go has no limit
+   */
+  readonly maxResponseBytes?: number | undefined;
+  /**
+   * Maximum key size, checked before sending.
+   *
+   * @default {8192} `storage.max-key-size` of TiKV, which counts the 4 bytes of a keyspace too
+   */
+  readonly maxKeyBytes?: number | undefined;
+  /**
+   * Maximum size of a key plus its value, checked before sending.
+   *
+   * @default {8388608} `raftstore.raft-entry-max-size` of TiKV
+   */
+  readonly maxEntryBytes?: number | undefined;
+  /**
+   * Target size of a scan page in bytes; the number of keys per request adapts to it.
+   *
+   * @default {1048576} 1 MiB
+   */
+  readonly scanPageBytes?: number | undefined;
+  /**
+   * This client's availability zone, such as `"eu-1a"`; shorthand for `zone` in `labels`. `"closest"` reads
+   * stay in the zone where possible. Cross-zone traffic is reported in `details`, `rpc` events and metrics.
+   *
+   * @default none
+   */
+  readonly zone?: string | undefined;
+  /**
+   * This client's location labels, such as `{ zone: "a" }`. `"closest"` reads go to stores with matching
+   * labels.
+   *
+   * @default none
+   */
+  readonly labels?: Readonly<Record<string, string>> | undefined;
+  /**
+   * Number of local latch slots. With latches, this client's optimistic transactions on the same keys commit
+   * in FIFO order, and a stale one fails with `write-conflict` before anything is sent. Useful for contention
+   * within one process; stores still detect all other conflicts. A slot tracks up to 16 keys for about two
+   * minutes.
+   *
+   * @default {0} none, as `txn-local-latches` of client-go
+   */
+  readonly localLatches?: number | undefined;
+  /**
+   * The default resource group; see {@linkcode Pd.resourceGroups}.
+   *
+   * @default none, which stores treat as `"default"`
+   */
+  readonly resourceGroup?: string | undefined;
+  /**
+   * Throttles requests whose resource group has run out of request units. Applies when `resourceGroup` is set
+   * on the client, a view, a snapshot or a transaction. An unknown group fails with `misuse`; a call that
+   * cannot get units before its timeout fails with `overloaded`.
+   *
+   * @default {false} only busy stores enforce the group's share
+   */
+  readonly resourceControl?: boolean | ResourceControlOptions | undefined;
+  /** Wrap each attempt of each request to a store. */
+  readonly interceptors?: readonly Interceptor[] | undefined;
+  /**
+   * An OpenTelemetry-compatible tracer. Each call (such as `txn.get`) and scan page is a span; a
+   * `transaction` span covers all attempts. Child spans show requests with server-side timings, waits and PD
+   * calls. Spans contain no keys or values.
+   */
+  readonly tracer?: TracerLike | undefined;
+  /**
+   * Trace context for the stores' logs; a function is called for each request.
+   *
+   * @default the trace of the active span, with a `tracer`
+   */
+  readonly requestTrace?: RequestTrace | (() => RequestTrace | undefined) | undefined;
+  /**
+   * An OpenTelemetry-compatible meter, for `db.client.operation.duration` and client internals. For
+   * Prometheus, use the `./metrics` entry point.
+   */
+  readonly meter?: MeterLike | undefined;
+  /**
+   * Calls slower than this, successful or not, emit a `slow-call` event with a latency breakdown, which
+   * `logger` receives as a warning. Also adds the breakdown to the `context` of errors.
+   *
+   * @default disabled, because timing each call adds overhead
+   */
+  readonly slowCallMs?: number | undefined;
+  /**
+   * Store requests still pending after this time emit a `hung-request` event, which `logger` receives as a
+   * warning. The threshold is ten times higher for whole-region requests.
+   *
+   * @default {3000} below the default `attemptTimeoutMs`
+   */
+  readonly hungRequestMs?: number | undefined;
+  /** Receives client events. */
+  readonly observe?: Observer | undefined;
+  /** Receives events as log lines. Accepts `console` and the common logging libraries. */
+  readonly logger?: LoggerLike | undefined;
+  /**
+   * Shows the first 32 bytes of keys in messages, as hex. Otherwise keys are redacted to their length.
+   *
+   * @default {false} keys are the caller's data
+   */
+  readonly revealKeys?: boolean | undefined;
+  /** Refuses a cluster with another id. */
+  readonly expectClusterId?: bigint | undefined;
+  /**
+   * Transport for PD calls, such as gRPC-web through a proxy: one for all members, or one per address
+   * (`host:port`). Not used for plain HTTP requests such as `pd.http()`.
+   */
+  readonly controlTransport?: ConnectTransport | ((address: string) => ConnectTransport) | undefined;
+  /** Clock and RNG, for tests and embedded clusters. @default the system's */
+  readonly environment?: Environment | undefined;
+}

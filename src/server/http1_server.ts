@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+// The server half of plain HTTP, on the port that serves gRPC. A request is a call as any other: its path
+// has the method in front, and its answer is one message.
+
+import http from "node:http";
+import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
+import type { Socket } from "node:net";
+import type { Readable } from "node:stream";
+import { joinBytes } from "../bytes/concat.ts";
+import { TikvError } from "../errors.ts";
+import { metadataOfHeaders } from "../rpc/grpc_metadata.ts";
+import { GRPC } from "../rpc/grpc_status.ts";
+import { HTTP_STATUS, type ServerCall, type ServerStatus } from "../rpc/server.ts";
+import type { Metadata } from "../rpc/transport.ts";
+import type { ServePlan } from "./server_call.ts";
+
+/** Takes over the sockets of clients that speak HTTP/1.1. */
+export function http1Acceptor(plan: () => ServePlan): (socket: Socket) => void {
+  const server = http.createServer((request, response) => {
+    const about = { method: request.method ?? "GET", target: request.url ?? "/", fields: request.headers };
+    servePlain(plan(), about, {
+      body: request,
+      isOpen: () => !response.destroyed && !response.writableEnded,
+      answer: ({ status, type, body }) => {
+        response.writeHead(status, { "content-type": type, "content-length": body.length });
+        response.end(body);
+      },
+    });
+  });
+  return (socket) => void server.emit("connection", socket);
+}
+
+/** Serves a request that came over HTTP/2 and is none of gRPC, as clients with TLS send them. */
+export function servePlainStream(
+  plan: ServePlan,
+  stream: ServerHttp2Stream,
+  fields: IncomingHttpHeaders,
+): void {
+  const about = { method: String(fields[":method"]), target: String(fields[":path"] ?? "/"), fields };
+  servePlain(plan, about, {
+    body: stream,
+    isOpen: () => !stream.destroyed && !stream.headersSent,
+    answer: ({ status, type, body }) => {
+      stream.respond({ ":status": status, "content-type": type });
+      stream.end(body);
+    },
+  });
+}
+
+interface Answer {
+  readonly status: number;
+  readonly type: string;
+  readonly body: Uint8Array;
+}
+
+interface Exchange {
+  readonly body: Readable;
+  isOpen(): boolean;
+  answer(answer: Answer): void;
+}
+
+function servePlain(
+  plan: ServePlan,
+  about: { readonly method: string; readonly target: string; readonly fields: IncomingHttpHeaders },
+  exchange: Exchange,
+): void {
+  const call = new PlainCall(plan, `${about.method} ${about.target}`, about.fields, exchange);
+  const chunks: Uint8Array[] = [];
+  exchange.body.on("error", () => {});
+  exchange.body.on("close", () => call.closed());
+  exchange.body.on("data", (chunk: Uint8Array) => chunks.push(chunk));
+  exchange.body.on("end", () => {
+    try {
+      const handlers = plan.service(call);
+      if (handlers === undefined) return call.end({ code: GRPC.UNIMPLEMENTED, message: "" });
+      handlers.onMessage(joinBytes(chunks));
+      handlers.onEnd?.();
+    } catch (error) {
+      call.end({ code: GRPC.INTERNAL, message: String(error) });
+    }
+  });
+}
+
+class PlainCall implements ServerCall {
+  readonly path: string;
+  readonly metadata: Metadata;
+  readonly localAddress: string;
+  readonly #exchange: Exchange;
+  readonly #abort = new AbortController();
+  #body: Uint8Array = new Uint8Array(0);
+  #hasEnded = false;
+
+  constructor(plan: ServePlan, path: string, fields: IncomingHttpHeaders, exchange: Exchange) {
+    this.path = path;
+    this.metadata = metadataOfHeaders(fields);
+    this.localAddress = plan.localAddress;
+    this.#exchange = exchange;
+  }
+
+  get signal(): AbortSignal {
+    return this.#abort.signal;
+  }
+
+  send(message: Uint8Array): boolean {
+    this.#body = message;
+    return true;
+  }
+
+  end(status?: ServerStatus): void {
+    if (this.#hasEnded || !this.#exchange.isOpen()) return;
+    this.#hasEnded = true;
+    const code = status?.code ?? GRPC.OK;
+    this.#exchange.answer(
+      code === GRPC.OK
+        ? {
+          status: Number(status?.trailers?.[HTTP_STATUS] ?? 200),
+          type: "application/json",
+          body: this.#body,
+        }
+        : {
+          status: STATUS_OF_CODE[code] ?? 500,
+          type: "text/plain",
+          body: new TextEncoder().encode(status?.message),
+        },
+    );
+  }
+
+  closed(): void {
+    if (this.#hasEnded || this.#exchange.isOpen()) return;
+    this.#abort.abort(new TikvError("connection", "Cannot serve the request: the caller disconnected"));
+  }
+}
+
+const STATUS_OF_CODE: Readonly<Record<number, number>> = {
+  [GRPC.UNIMPLEMENTED]: 404,
+  [GRPC.UNAVAILABLE]: 503,
+};

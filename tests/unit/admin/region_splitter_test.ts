@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+// How long a region is waited for that PD moves.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Deadline } from "../../../src/async/deadline.ts";
+import { Operation } from "../../../src/async/operation.ts";
+import { untilScattered } from "../../../src/admin/region_splitter.ts";
+import type { PdOperator } from "../../../src/pd/meta.ts";
+import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
+import type { RegionId } from "../../../src/types.ts";
+import { hasKind } from "../../helpers/error_kind.ts";
+
+const REGION = 7n as RegionId;
+
+function operator(description: string, status: PdOperator["status"]): PdOperator {
+  return { regionId: REGION, description, kind: "leader,region", status };
+}
+
+/** Waits with what PD answers one time after the other, the last one for ever; returns how often it was asked. */
+async function asked(answers: readonly (PdOperator | undefined)[], timeoutMs = Infinity): Promise<number> {
+  const clock = new ManualClock();
+  const deadline = Deadline.after(clock, timeoutMs);
+  const operation = new Operation("ranges.scatter", {
+    deadline,
+    environment: { clock, random: new SeededRandom(1) },
+  });
+  let count = 0;
+  const next = (): Promise<PdOperator | undefined> =>
+    Promise.resolve(answers[Math.min(count++, answers.length - 1)]);
+  await clock.run(untilScattered(next, REGION, operation));
+  return count;
+}
+
+test("[KV-009] a region is waited for while it is being scattered, and no longer", async () => {
+  const running = operator("scatter-region", "running");
+  assert.equal(await asked([running, running, operator("scatter-region", "success")]), 3);
+  assert.equal(await asked([running, operator("scatter-region", "timeout")]), 2);
+  assert.equal(await asked([operator("balance-leader", "running")]), 1);
+  assert.equal(await asked([undefined]), 1);
+  await assert.rejects(asked([running], 5_000), hasKind("region-unavailable"));
+});

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+// From the rows of a feed to changes in their order: the parts that know nothing of stores.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { create } from "@bufbuild/protobuf";
+import { Event_LogType, type Event_Row, Event_Row_OpType, Event_RowSchema } from "../../../gen/cdcpb_pb.ts";
+import type { KeyRange } from "../../../src/bytes/key_range.ts";
+import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
+import { CursorFormat } from "../../../src/changes/cursor.ts";
+import { HeldChanges } from "../../../src/changes/held_changes.ts";
+import { Pieces } from "../../../src/changes/pieces.ts";
+import { type RowChange, RowMatcher } from "../../../src/changes/row_matcher.ts";
+import { MAX_TS } from "../../../src/txn/timestamps.ts";
+
+type RowName = "PREWRITE" | "COMMIT" | "ROLLBACK" | "COMMITTED" | "INITIALIZED";
+
+function row(
+  name: RowName,
+  startTs = 0n,
+  { commitTs = 0n, value = "", key = "k", isDelete = false } = {},
+): Event_Row {
+  return create(Event_RowSchema, {
+    type: Event_LogType[name],
+    startTs,
+    commitTs,
+    key: utf8Encode(key),
+    value: utf8Encode(value),
+    opType: isDelete ? Event_Row_OpType.DELETE : Event_Row_OpType.PUT,
+  });
+}
+
+/** What comes of rows, with the outcome of the last one. */
+function changesOf(rows: readonly Event_Row[], checkpointTs = 10n): readonly [string[], string] {
+  const seen: string[] = [];
+  const matcher = new RowMatcher(checkpointTs, ({ commitTs, value }) => {
+    seen.push(`${commitTs}:${value === undefined ? "-" : utf8Decode(value)}`);
+  });
+  let outcome = "";
+  for (const one of rows) outcome = matcher.take(one);
+  return [seen, outcome];
+}
+
+test("a commit that comes before its prewrite waits for the end of the scan", () => {
+  const rows = [
+    row("COMMIT", 20n, { commitTs: 21n }),
+    row("PREWRITE", 20n, { value: "v" }),
+    row("INITIALIZED"),
+  ];
+  assert.deepEqual(changesOf(rows), [["21:v"], "initialized"]);
+});
+
+test("a commit that the scan has told of whole needs no prewrite, but one after the scan does", () => {
+  const early = [row("COMMIT", 20n, { commitTs: 21n }), row("COMMITTED", 20n, { commitTs: 21n, value: "v" })];
+  assert.deepEqual(changesOf([...early, row("INITIALIZED")]), [["21:v"], "initialized"]);
+  const late = [row("INITIALIZED"), row("COMMIT", 20n, { commitTs: 21n })];
+  assert.deepEqual(changesOf(late), [[], "lost-prewrite"]);
+});
+
+test("of several values before the end of the scan nobody knows the last one, unless one is none", () => {
+  const values = (...all: string[]): Event_Row[] => all.map((value) => row("PREWRITE", 20n, { value }));
+  const commit = row("COMMIT", 20n, { commitTs: 21n });
+  const end = row("INITIALIZED");
+  assert.deepEqual(changesOf([...values("b", "a"), commit, end]), [[], "lost-prewrite"]);
+  assert.deepEqual(changesOf([...values("b", "a"), end, commit]), [[], "lost-prewrite"]);
+  assert.deepEqual(changesOf([...values("b", "a"), end, ...values("c"), commit]), [["21:c"], "ok"]);
+  assert.deepEqual(changesOf([...values("", "a", "a", ""), commit, end]), [["21:a"], "initialized"]);
+});
+
+test("a lock that is written again keeps its value, unless it deletes by then", () => {
+  const first = [row("INITIALIZED"), row("PREWRITE", 20n, { value: "v" })];
+  const commit = row("COMMIT", 20n, { commitTs: 21n });
+  assert.deepEqual(changesOf([...first, row("PREWRITE", 20n), commit]), [["21:v"], "ok"]);
+  const deleted = { commitTs: 21n, isDelete: true };
+  const again = [row("PREWRITE", 20n, { isDelete: true }), row("COMMIT", 20n, deleted)];
+  assert.deepEqual(changesOf([...first, ...again]), [["21:-"], "ok"]);
+});
+
+test("what was rolled back, or committed before the beginning, is no change", () => {
+  const rows = [
+    row("PREWRITE", 5n, { value: "old" }),
+    row("PREWRITE", 20n, { value: "v", key: "other" }),
+    row("ROLLBACK", 20n, { key: "other" }),
+    row("COMMIT", 5n, { commitTs: 9n }),
+    row("COMMITTED", 3n, { commitTs: 10n, value: "old" }),
+    row("INITIALIZED"),
+  ];
+  assert.deepEqual(changesOf(rows), [[], "initialized"]);
+});
+
+function change(commitTs: bigint, startTs: bigint, key = "k"): RowChange {
+  return { key: utf8Encode(key), value: utf8Encode("v"), oldValue: undefined, commitTs, startTs, source: 0n };
+}
+
+test("held changes come out as transactions in their order, each once", () => {
+  const held = new HeldChanges();
+  for (
+    const one of [
+      change(7n, 2n, "b"),
+      change(5n, 4n),
+      change(7n, 1n),
+      change(7n, 2n, "a"),
+      change(7n, 2n, "a"),
+    ]
+  ) {
+    held.add(one);
+  }
+  held.add(change(9n, 8n));
+  const taken = held.takeUpTo(8n, { commitTs: 7n, startTs: 1n });
+  assert.deepEqual(taken.map(({ startTs, rows }) => [startTs, rows.map(({ key }) => utf8Decode(key))]), [
+    [2n, ["a", "b"]],
+  ]);
+  assert.deepEqual(held.takeUpTo(MAX_TS, { commitTs: 8n, startTs: MAX_TS }).length, 1);
+  assert.equal(held.bytes, 0);
+});
+
+test("shrinking drops the newest, and never all", () => {
+  const held = new HeldChanges();
+  for (const ts of [3n, 1n, 2n]) held.add(change(ts, 0n));
+  assert.equal(held.shrinkTo(0), 1n);
+  assert.equal(held.takeUpTo(MAX_TS, { commitTs: 0n, startTs: MAX_TS }).length, 1);
+  assert.equal(held.shrinkTo(0), undefined);
+});
+
+function range(start: string, end: string): KeyRange {
+  return { start: utf8Encode(start), end: utf8Encode(end) };
+}
+
+function shown(pieces: Pieces): string {
+  return pieces.all().map(({ start, end, ts }) => `${utf8Decode(start)}-${utf8Decode(end)}:${ts}`).join(" ");
+}
+
+test("pieces follow the borders of regions without gaps, from the oldest moment of what is joined", () => {
+  const pieces = new Pieces([range("a", "m"), range("p", "")], 5n);
+  const [first, last] = pieces.all();
+  assert.ok(first !== undefined && last !== undefined);
+  pieces.fit(first, range("", "e"));
+  pieces.fit(last, range("p", "t"));
+  assert.equal(shown(pieces), "a-e:5 e-m:5 p-t:5 t-:5");
+  first.ts = 9n;
+  const second = pieces.all()[1];
+  assert.ok(second !== undefined);
+  second.ts = 7n;
+  assert.equal(pieces.minTs, 5n);
+  pieces.fit(first, range("", "h"));
+  assert.equal(shown(pieces), "a-h:7 h-m:7 p-t:5 t-:5");
+  pieces.fit(first, range("", ""));
+  assert.equal(shown(pieces), "a-m:7 p-t:5 t-:5");
+});
+
+test("a cursor comes back as it was, and belongs to its cluster and range", () => {
+  const own = new CursorFormat({ clusterId: 7n, ranges: [range("a", "b")] });
+  const position = { commitTs: 455412358402719745n, startTs: MAX_TS };
+  assert.deepEqual(own.read(own.write(position)), position);
+  for (
+    const other of [{ clusterId: 8n, ranges: [range("a", "b")] }, {
+      clusterId: 7n,
+      ranges: [range("a", "c")],
+    }]
+  ) {
+    assert.throws(() => new CursorFormat(other).read(own.write(position)), /The cursor belongs to another/);
+  }
+  assert.throws(() => own.read("1-2-3"), RangeError);
+});
