@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+// The options of a client. A new option is a documented field of `ClientOptions` and a row of `CLIENT` below;
+// every layer then finds it in `Settings`.
 
 import type { Transport as ConnectTransport } from "@connectrpc/connect";
-import type { Environment } from "../async/clock.ts";
+import { type Environment, systemEnvironment } from "../async/clock.ts";
+import { asBytes, nameOf } from "../bytes/utf8.ts";
 import type { Observer } from "../observe/events.ts";
 import type { LoggerLike } from "../observe/logger.ts";
 import type { MeterLike } from "../observe/meter.ts";
@@ -9,6 +12,8 @@ import type { RequestTrace } from "../observe/request_trace.ts";
 import type { TracerLike } from "../observe/tracer.ts";
 import type { Interceptor } from "../observe/interceptor.ts";
 import type { ApiVersionInput } from "../types.ts";
+import { checkApiVersion, checkBoolean, checkLabels, checkMethods, entriesOf } from "./checks.ts";
+import * as schema from "./schema.ts";
 
 /**
  * How the cluster lays out its data: `1`, `"v1ttl"` (version 1 with `enable-ttl`), or `2` (with
@@ -410,3 +415,176 @@ export interface ClientOptions {
   /** Clock and RNG, for tests and embedded clusters. @default the system's */
   readonly environment?: Environment | undefined;
 }
+
+/** The options whose checked type differs from what {@linkcode schema.Checked} derives. */
+interface Converted {
+  apiVersion: "v1" | "v1ttl" | "v2" | undefined;
+  mode: ClientOptions["mode"];
+  pdCircuitBreaker: schema.Checked<PdCircuitBreakerOptions> | undefined;
+  addressMap: ReadonlyMap<string, string>;
+  labels: ReadonlyMap<string, string>;
+  /** The weights of version 2 request units, if resource control is enabled. */
+  resourceControl: false | Version2Weights;
+  interceptors: readonly Interceptor[];
+  environment: Environment;
+}
+
+/** {@linkcode ClientOptions}, each checked by itself and completed with its default. */
+export type CheckedClientOptions = schema.Checked<ClientOptions, Converted>;
+
+const pem = schema.asGiven<string | Uint8Array>((name, value) => {
+  if (typeof value === "string" || asBytes(value) !== undefined) return;
+  throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected PEM text or bytes`);
+});
+
+/** The schema of {@linkcode TlsOptions}. */
+export const TLS: schema.Of<TlsOptions> = schema.object<TlsOptions>({
+  ca: pem,
+  cert: pem,
+  key: pem,
+  serverName: schema.text,
+  reload: schema.callback(),
+});
+
+const BREAKER = schema.object<PdCircuitBreakerOptions>({
+  errorPercent: schema.number(1, 100).required(),
+  windowMs: schema.duration.default(30_000),
+  minCallsPerSecond: schema.number(0).default(10),
+  coolDownMs: schema.duration.default(10_000),
+  probes: schema.integer(1).default(1),
+});
+
+const weight = schema.number(0, Number.MAX_VALUE);
+
+// The defaults are those of client-go at b75f6efa.
+const WEIGHTS = schema.object<Partial<Version2Weights>>({
+  scale: weight.default(2.1),
+  write: weight.default(0.09642181),
+  writeByte: weight.default(0.000061),
+  key: weight.default(0.01416829),
+  batchKey: weight.default(0.00266791),
+  cacheMiss: weight.default(0.45975389),
+  round: weight.default(0.05775369),
+  row: weight.default(0.0000315),
+  answerByte: weight.default(0.00000087),
+});
+
+const RESOURCE_CONTROL = schema.object<ResourceControlOptions, { version2: Version2Weights }>({
+  version2: WEIGHTS.nested().default(WEIGHTS.read("the weights", {})),
+}).nested();
+
+/** The schema of {@linkcode ClientOptions}, in the order of the interface. */
+export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientOptions, Converted>({
+  apiVersion: schema.custom((_, value) => checkApiVersion(value)),
+  keyspace: schema.text.map(notEmpty('a name, or none for "DEFAULT"')),
+  mode: schema.oneOf("raw", "txn", "mixed"),
+  timeoutMs: schema.duration.default(20_000),
+  attemptTimeoutMs: schema.duration.default(5_000),
+  longAttemptTimeoutMs: schema.duration.default(60_000),
+  connectTimeoutMs: schema.duration.default(10_000),
+  closeTimeoutMs: schema.number(0).default(5_000),
+  waitForPd: schema.boolean.default(false),
+  allowForwarding: schema.boolean.default(false),
+  parallelTimestampRequests: schema.integer(1, 10).default(1),
+  timestampsThroughFollowers: schema.boolean.default(false),
+  pdTimeoutMs: schema.duration.default(3_000),
+  pdCircuitBreaker: BREAKER.nested(),
+  tls: schema.custom(checkTls),
+  addressMap: schema.custom(checkAddressMap).default(new Map()),
+  resolveAddress: schema.callback(),
+  connectionsPerStore: schema.integer(1, 256).default(4),
+  // The IDs of a batch stream are plain numbers, and its frames must stay far below 4 GiB.
+  maxBatchSize: schema.integer(0, 4096).default(128),
+  maxInFlightRequests: schema.integer(1).default(16_384),
+  maxConcurrentParts: schema.integer(1).default(32),
+  regionCacheBytes: schema.integer(1).default(64 * 1024 * 1024),
+  regionCacheTtlMs: schema.duration.default(600_000),
+  storeLivenessTimeoutMs: schema.duration.default(1_000),
+  regionsRefreshMs: schema.duration.default(0),
+  storesRefreshMs: schema.duration.default(60_000),
+  keepAliveMs: schema.duration.default(10_000),
+  keepAliveTimeoutMs: schema.duration.default(3_000),
+  idleCloseMs: schema.duration.default(180_000),
+  // The length prefix of a gRPC frame has 32 bits.
+  maxResponseBytes: schema.integer(1, 0xffff_ffff).default(64 * 1024 * 1024),
+  maxKeyBytes: schema.integer(1).default(8 * 1024),
+  maxEntryBytes: schema.integer(1).default(8 * 1024 * 1024),
+  scanPageBytes: schema.integer(1).default(1024 * 1024),
+  zone: schema.text.map(notEmpty("its name, or none")),
+  labels: schema.custom(checkLabels).default(new Map()),
+  localLatches: schema.integer(0, 2 ** 20).default(0),
+  resourceGroup: schema.text,
+  resourceControl: schema.custom(checkResourceControl).default(false),
+  interceptors: schema.custom(checkInterceptors).default([]),
+  tracer: schema.methods("startSpan"),
+  // `requestTracerOf()` checks it, as it does each result of a function.
+  requestTrace: schema.asGiven(() => undefined),
+  meter: schema.methods("createHistogram", "createCounter"),
+  slowCallMs: schema.duration.default(Infinity),
+  hungRequestMs: schema.duration.default(3_000),
+  observe: schema.callback(),
+  logger: schema.methods("debug", "info", "warn", "error"),
+  revealKeys: schema.boolean.default(false),
+  expectClusterId: schema.bigint().map((id, name) => {
+    if (id > 0n && id < 1n << 64n) return id;
+    throw new RangeError(`Cannot use ${id} as "${name}": expected a positive 64-bit number`);
+  }),
+  controlTransport: schema.asGiven((name, value) => {
+    if (typeof value !== "function") checkMethods(name, value, ["unary", "stream"]);
+  }),
+  environment: schema.asGiven<Environment>((name, value) => {
+    checkMethods(`${name}.clock`, value?.clock ?? null, ["now", "wallNow", "timer"]);
+    checkMethods(`${name}.random`, value.random ?? null, ["next"]);
+  }).default(systemEnvironment),
+});
+
+function notEmpty(expected: string): (value: string, name: string) => string {
+  return (value, name) => {
+    if (value === "") throw new RangeError(`Cannot use an empty "${name}": expected ${expected}`);
+    return value;
+  };
+}
+
+function checkTls(name: string, options: TlsOptions): TlsOptions {
+  const { cert, key } = TLS.read("the TLS options", options, `${name}.`);
+  if ((cert === undefined) !== (key === undefined)) {
+    throw new TypeError('Cannot use one of "tls.cert" and "tls.key": expected both or none');
+  }
+  return Object.freeze({ ...options });
+}
+
+function checkAddressMap(name: string, map: unknown): ReadonlyMap<string, string> {
+  const entries = entriesOf(name, map);
+  for (const address of entries.flatMap(([from, to]) => [from, to])) {
+    if (typeof address !== "string") {
+      throw new TypeError(`Cannot use ${nameOf(address)} in "${name}": expected strings`);
+    }
+    const port = Number(HOST_AND_PORT.exec(address)?.[2]);
+    if (!(port > 0 && port < 65_536)) {
+      throw new RangeError(`Cannot use "${address}" in "${name}": expected "host:port"`);
+    }
+  }
+  return new Map(entries as [string, string][]);
+}
+
+function checkResourceControl(
+  name: string,
+  value: boolean | ResourceControlOptions,
+): false | Version2Weights {
+  if (typeof value === "object" && value !== null) return RESOURCE_CONTROL.check(name, value).version2;
+  return checkBoolean(name, value) && RESOURCE_CONTROL.check(name, {}).version2;
+}
+
+function checkInterceptors(name: string, interceptors: readonly Interceptor[]): readonly Interceptor[] {
+  if (!Array.isArray(interceptors)) {
+    throw new TypeError(`Cannot use ${nameOf(interceptors)} as "${name}": expected an array`);
+  }
+  for (const interceptor of interceptors) {
+    if (typeof interceptor !== "function") {
+      throw new TypeError(`Cannot use ${nameOf(interceptor)} in "${name}": expected functions`);
+    }
+  }
+  return Object.freeze([...interceptors]);
+}
+
+const HOST_AND_PORT = /^(\[[0-9a-fA-F:.]+\]|[^\s:/@[\]]+):(\d{1,5})$/;

@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+// One schema per options type: a row per option gives its validation and its default, and the rows are the
+// allowed names. A missing row, an extra row, or a row of the wrong type does not compile.
+//
+//   const RETRY = schema.object<RetryOptions>({ attempts: schema.integer(1).default(3) });
+//   const { attempts } = RETRY.read("the retry options", options);
+//
+// Schemas compose by spreading their `fields`.
+
+import { nameOf } from "../bytes/utf8.ts";
+import type { CallOptions } from "../types.ts";
+import {
+  checkBoolean,
+  checkFunction,
+  checkMethods,
+  checkNames,
+  checkNumber,
+  checkOneOf,
+  checkSignal,
+  checkText,
+  checkTimeout,
+} from "./checks.ts";
+
+/**
+ * What a schema returns for the options `O`. Numbers, booleans and unions of string literals have a default;
+ * other options may be undefined. `Changed` lists the exceptions, and the options that are converted.
+ */
+export type Checked<O, Changed = unknown> =
+  & Readonly<Changed>
+  & { readonly [N in Exclude<keyof O, keyof Changed>]: Completed<O[N]> };
+
+type Completed<T> = string extends T ? T
+  : [T] extends [number | boolean | string | undefined] ? Exclude<T, undefined>
+  : T;
+
+/** The rows of a schema that turns the options `O` into `S`. */
+export type Fields<O, S> = {
+  readonly [N in keyof O & keyof S]: Field<Exclude<O[N], undefined>, S[N], S[N]>;
+};
+
+/** One option: `check` turns an `In` into an `Out` or throws, and an absent option becomes `Absent`. */
+export class Field<in In, out Out, out Absent = undefined> {
+  readonly check: (name: string, value: In) => Out;
+  readonly absent: Absent;
+  readonly isRequired: boolean;
+
+  constructor(check: (name: string, value: In) => Out, absent: Absent, isRequired = false) {
+    this.check = check;
+    this.absent = absent;
+    this.isRequired = isRequired;
+  }
+
+  /** Sets the result for an absent option. All reads share it, so it must be immutable. */
+  default(value: Out): Field<In, Out, Out> {
+    return new Field(this.check, value);
+  }
+
+  /** Passes an absent option to the check too, which rejects it. */
+  required(): Field<In, Out, never> {
+    return new Field(this.check, undefined as never, true);
+  }
+
+  /** Treats `null` as absent. Only for released options that accept it. */
+  orNull(): Field<In, Out | Absent, Absent> {
+    return new Field((name, value) => value === null ? this.absent : this.check(name, value), this.absent);
+  }
+
+  /** Adds a further check or a conversion. */
+  map<T>(next: (value: Out, name: string) => T): Field<In, T> {
+    return custom((name, value) => next(this.check(name, value), name));
+  }
+}
+
+/** Validates options of the type `O` and completes them to `S`. */
+export class Schema<O, S> {
+  readonly fields: Fields<O, S>;
+  readonly names: ReadonlySet<string>;
+  readonly #rows: ReadonlyMap<string, Field<unknown, unknown, unknown>>;
+  readonly #defaults: Readonly<Record<string, unknown>>;
+  readonly #hasRequired: boolean;
+
+  constructor(fields: Fields<O, S>) {
+    const rows = Object.entries(fields) as [string, Field<unknown, unknown, unknown>][];
+    this.fields = fields;
+    this.names = new Set(Object.keys(fields));
+    this.#rows = new Map(rows);
+    this.#defaults = Object.fromEntries(rows.map(([name, field]) => [name, field.absent]));
+    this.#hasRequired = rows.some(([, field]) => field.isRequired);
+  }
+
+  /** Returns a new object with every option. Errors call the object `what`, and its options `prefix + name`. */
+  read(what: string, options: O, prefix = ""): S {
+    const given = options as Record<string, unknown>;
+    checkNames(what, given, this.names);
+    // Only the given options cost time, unless the object may inherit some.
+    const isSparse = !this.#hasRequired && Object.getPrototypeOf(given) === Object.prototype;
+    const checked = { ...this.#defaults };
+    for (const name of isSparse ? Object.getOwnPropertyNames(given) : this.names) {
+      const field = this.#rows.get(name);
+      const value = given[name];
+      if (field !== undefined && (value !== undefined || field.isRequired)) {
+        checked[name] = field.check(prefix + name, value);
+      }
+    }
+    return checked as S;
+  }
+
+  /** Returns this schema as an option of another one. */
+  nested(): Field<O, S> {
+    return custom((name, value) => this.read(`"${name}"`, value, `${name}.`));
+  }
+}
+
+/** Declares the schema of the options `O`; see {@linkcode Checked} for `Changed`. */
+export function object<O, Changed = unknown>(fields: Fields<O, Checked<O, Changed>>): Of<O, Changed> {
+  return new Schema(fields);
+}
+
+/** The type of an exported schema. */
+export type Of<O, Changed = unknown> = Schema<O, Checked<O, Changed>>;
+
+/** An option with its own check, which must not trust the type of the value. */
+export function custom<In, Out>(check: (name: string, value: In) => Out): Field<In, Out> {
+  return new Field(check, undefined);
+}
+
+/** An option that is returned as given, unless `check` throws. */
+export function asGiven<T>(check: (name: string, value: T) => unknown): Field<T, T> {
+  return custom((name, value) => {
+    check(name, value);
+    return value;
+  });
+}
+
+/** A number from `min` to `max`. */
+export function number(min: number, max: number = Infinity): Field<number, number> {
+  const rule = { min, max };
+  return custom((name, value) => checkNumber(name, value, rule));
+}
+
+/** An integer from `min` to `max`. */
+export function integer(min: number, max: number = Number.MAX_SAFE_INTEGER): Field<number, number> {
+  const rule = { min, max, isWhole: true };
+  return custom((name, value) => checkNumber(name, value, rule));
+}
+
+/** One of some strings. */
+export function oneOf<const T extends string>(...values: T[]): Field<T, T> {
+  return lookup(Object.fromEntries(values.map((value) => [value, value])) as Record<T, T>);
+}
+
+/** One of a table's names, converted to its value. */
+export function lookup<T extends Readonly<Record<string, unknown>>>(
+  table: T,
+): Field<keyof T & string, T[keyof T]> {
+  return custom((name, value) => checkOneOf(name, value, table) as T[keyof T]);
+}
+
+/** A function. */
+export function callback<T extends (...parameters: never) => unknown>(): Field<T, T> {
+  return asGiven<T>(checkFunction);
+}
+
+/** An object with these methods. */
+export function methods<T extends object>(...names: string[]): Field<T, T> {
+  return asGiven((name, value) => checkMethods(name, value, names));
+}
+
+/** A `bigint`, with an optional brand. */
+export function bigint<T extends bigint>(): Field<T, T> {
+  return asGiven((name, value) => {
+    if (typeof value === "bigint") return;
+    throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a bigint`);
+  });
+}
+
+/** A boolean. */
+export const boolean: Field<boolean, boolean> = custom(checkBoolean);
+
+/** A string. */
+export const text: Field<string, string> = asGiven<string>(checkText);
+
+/** A positive, finite number of milliseconds. */
+export const duration: Field<number, number> = custom(checkTimeout);
+
+/** An `AbortSignal`. */
+export const signal: Field<AbortSignal, AbortSignal> = asGiven((_, value) => checkSignal(value));
+
+/** The options that every call has, checked. */
+export type Call = { readonly [N in keyof Required<CallOptions>]: CallOptions[N] };
+
+/** The rows of the options that every call has. */
+export const CALL: Fields<CallOptions, Call> = { signal, timeoutMs: duration };
