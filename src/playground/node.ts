@@ -89,9 +89,13 @@ export class Node {
     const { pages } = this.#options;
     if (pages === undefined || ports.tls !== undefined) return;
     const { listenStatus } = await import("../server/status_server.ts");
-    const port = this.#statusAddress === "" ? 0 : portOf(this.#statusAddress);
     const host = ports.host ?? "127.0.0.1";
-    const listener = await this.#listen(port, (at) => listenStatus(pages, { host, port: at }));
+    const listen = (port: number): Promise<Listener> => listenStatus(pages, { host, port });
+    // A restarted store prefers its old port, but the system may have given that to another process.
+    const listener = this.#statusAddress === ""
+      ? await listen(0)
+      : await listen(portOf(this.#statusAddress)).catch(() => listen(0));
+    this.#listeners.push(listener);
     this.#statusAddress = advertised(listener.address, ports.advertiseHost);
   }
 

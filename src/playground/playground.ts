@@ -199,7 +199,9 @@ export class Playground implements AsyncDisposable {
   /** Starts a stopped store at its old address. Regions without a leader elect one on it. */
   async startStore(id: bigint): Promise<void> {
     const store = this.#cluster.storeOf(id);
-    await this.#nodes.store(id).restart();
+    const node = this.#nodes.store(id);
+    await node.restart();
+    store.statusAddress = node.statusAddress;
     store.isRunning = true;
     store.isReportedDown = false;
     this.#cluster.electMissingLeaders();
@@ -209,6 +211,7 @@ export class Playground implements AsyncDisposable {
   async readdressStore(id: bigint): Promise<void> {
     const store = this.#cluster.storeOf(id);
     store.address = await this.#nodes.moveStore(id);
+    store.statusAddress = this.#nodes.store(id).statusAddress;
     store.isRunning = true;
   }
 

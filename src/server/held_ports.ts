@@ -4,6 +4,7 @@
 
 import net from "node:net";
 import type { Server } from "node:net";
+import { systemRandom } from "../async/clock.ts";
 import { codeOf } from "../rpc/http2/connection_lost.ts";
 import { bind } from "./server.ts";
 
@@ -45,7 +46,7 @@ interface Group {
 }
 
 const groups: Map<number, Group> = new Map();
-let nextGroup = 0;
+let nextGroup: number | undefined;
 let lastTake: Promise<unknown> = Promise.resolve();
 
 /** 0 when every group has an owner. */
@@ -70,9 +71,11 @@ function giveBack(port: number): void {
 }
 
 async function claimGroup(): Promise<Group | undefined> {
+  // Processes that started at the same group would keep taking the ports that the others just released.
+  nextGroup ??= Math.floor(systemRandom.next() * GROUP_COUNT);
   for (let attempt = 0; attempt < GROUP_COUNT; attempt++) {
     // Never the last one again: somebody may still look there for who has left.
-    const first = FIRST_PORT + nextGroup * GROUP_SIZE;
+    const first: number = FIRST_PORT + nextGroup * GROUP_SIZE;
     nextGroup = (nextGroup + 1) % GROUP_COUNT;
     const owner = net.createServer((socket) => socket.destroy());
     const isOurs = await bind(owner, "127.0.0.1", first).then(() => true, () => false);

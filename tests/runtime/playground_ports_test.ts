@@ -30,6 +30,21 @@ test("ports stay with a store that is down, and with the address it left", async
   }
 });
 
+test("a store restarts on another status port when its old one was taken", async () => {
+  await using cluster = await Playground.start({ ports: {} });
+  const old = portOf(cluster.stores()[0]?.statusAddress);
+  await cluster.stopStore(1n);
+  const stranger = createServer();
+  await bind(stranger, "127.0.0.1", old);
+  try {
+    await cluster.startStore(1n);
+    const response = await fetch(`http://${cluster.stores()[0]?.statusAddress}/status`);
+    assert.deepEqual(await response.json(), {});
+  } finally {
+    stranger.close();
+  }
+});
+
 test("a port that somebody else took is passed over, and any other fault is told", async () => {
   const { listener: first, giveBack } = await hold();
   const stranger = createServer();

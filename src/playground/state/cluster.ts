@@ -65,7 +65,7 @@ export interface StoreState {
   /** `host:port` as PD advertises it. */
   address: string;
   /** `host:port` of the HTTP status server; empty if there is none. */
-  readonly statusAddress: string;
+  statusAddress: string;
   /** Whether it takes connections. */
   isRunning: boolean;
   /** `removed` is what the protocol calls a tombstone. */
