@@ -26,10 +26,10 @@ const WITH_GO: Traits = { prerequisites: [GO], needs: [INSTALLED, BUILT] };
 const WAITING = 0.25;
 
 /** The slowest suites are split between the runtimes, unless `TIKV_MATRIX=full` runs them whole in each. */
-const SHARDS = Deno.env.get("TIKV_MATRIX") === "full" ? 1 : RUNTIMES.length;
+const IS_SHARDED = Deno.env.get("TIKV_MATRIX") !== "full";
 
-function shardOf(index: number): string {
-  return `${index % SHARDS + 1}/${SHARDS}`;
+function shardOf(index: number, count: number = RUNTIMES.length): string {
+  return IS_SHARDED ? `${index % count + 1}/${count}` : "1/1";
 }
 
 /** A step that is one command. Its output is printed if it fails. */
@@ -62,6 +62,13 @@ function suite(title: string, runtime: RuntimeName, { files, env, ...traits }: S
 
 function everywhere(title: string, traits: SuiteTraits): Step[] {
   return RUNTIMES.map((runtime) => suite(title, runtime, traits));
+}
+
+/** Splits a suite that reads `TIKV_SHARD` between the runtimes. */
+function sharded(title: string, traits: Omit<SuiteTraits, "env">): Step[] {
+  return RUNTIMES.map((runtime, index) =>
+    suite(title, runtime, { ...traits, env: { TIKV_SHARD: shardOf(index) } })
+  );
 }
 
 function install(name: string, runtimes: readonly RuntimeName[]): Step {
@@ -146,10 +153,10 @@ const CHECKERS = testFiles("tools/gate_test.ts", "tools/known_bugs_test.ts");
 const HTTP2 = ["calls", "connections", "peers", "tls"].map((what) => `runtime/http2_${what}_test.ts`);
 const CONNECT = ["connect", "guard", "dashboard"].map((what) => `contract/${what}_test.ts`);
 
-/** Tests of every layer of the client. */
-function layers(runtime: RuntimeName): Step[] {
+/** Tests of every layer. `share` selects the part of the contract suite and the models that this runtime runs. */
+function layers(runtime: RuntimeName, share: string): Step[] {
   return [
-    ...["1/2", "2/2"].map((shard) =>
+    ...["1/2", "2/2"].filter(sharding(share)).map((shard) =>
       suite(`contract in memory ${shard}`, runtime, {
         files: testFiles("contract/playground_test.ts"),
         env: { TIKV_SHARD: shard },
@@ -161,7 +168,7 @@ function layers(runtime: RuntimeName): Step[] {
       files: except(testFiles("protocol"), [...SWEEPS, ...OWNERSHIP, ...MEMORY]),
     }),
     suite("unit", runtime, { files: testFiles("unit", "types") }),
-    suite("model", runtime, { files: except(testFiles("model"), SIMULATOR) }),
+    suite("model", runtime, { files: except(testFiles("model"), SIMULATOR).filter(sharding(share)) }),
   ];
 }
 
@@ -176,7 +183,7 @@ export const QUICK_STEPS: readonly Step[] = [
   command("API report", ["task", "api", "--check"]),
   // No test starts before the checks above have passed.
   command("manifests", ["run", "-A", "tools/check_manifests.ts"], { isAlone: true }),
-  ...layers("deno"),
+  ...layers("deno", "1/1"),
   ...everywhere("smoke", { files: testFiles("compat", ...CONNECT), load: 2 * WAITING }),
   suite("checkers", "deno", { files: CHECKERS }),
   ...RUNTIMES.map(demo),
@@ -189,7 +196,7 @@ export const ALL_STEPS: readonly Step[] = [
   buildGo(),
   ...goServerSteps(),
   suite("chaos", "deno", { files: testFiles("chaos"), ...WITH_GO, load: 2 * WAITING }),
-  ...everywhere("contract on ports", { files: testFiles("contract/ports_test.ts"), load: WAITING }),
+  ...sharded("contract on ports", { files: testFiles("contract/ports_test.ts"), load: WAITING }),
   suite("connect-node", "node", {
     files: testFiles(...HTTP2, "contract/connect_node_test.ts"),
     env: { TIKV_TRANSPORT: "connect-node" },
@@ -212,13 +219,11 @@ export const ALL_STEPS: readonly Step[] = [
     })
   ),
   ...everywhere("recipes", { files: testFiles("recipes"), load: WAITING }),
-  ...layers("node"),
-  ...layers("bun"),
+  ...layers("node", shardOf(0, 2)),
+  ...layers("bun", shardOf(1, 2)),
   command("documentation", ["task", "docs"]),
   command("site", ["task", "site"], { needs: [INSTALLED] }),
-  ...RUNTIMES.map((runtime, index) =>
-    suite("fault points", runtime, { files: SWEEPS, env: { TIKV_SHARD: shardOf(index) } })
-  ),
+  ...sharded("fault points", { files: SWEEPS }),
   ...everywhere("buffer ownership", { files: OWNERSHIP }),
   // In a process of its own: garbage of other tests would distort the heap sizes.
   ...everywhere("memory", { files: MEMORY }),

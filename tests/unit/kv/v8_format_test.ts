@@ -63,10 +63,9 @@ test("values come back as they were written", () => {
   assert.deepEqual([copy.message, copy.cause, copy.stack], ["no", { code: 5 }, error.stack]);
 });
 
-test(
-  "the bytes are those of the engine",
-  { skip: "Bun" in globalThis && "the engine of Bun writes another format" },
-  () => {
+// Bun's `node:v8` uses the format of JavaScriptCore.
+if (!("Bun" in globalThis)) {
+  test("the bytes are those of the engine", () => {
     for (const [name, value] of Object.entries(VALUES)) {
       assert.deepEqual(v8.deserialize(encodeV8(value)), value, name);
       assert.deepEqual(decodeV8(new Uint8Array(v8.serialize(value))), value, name);
@@ -76,8 +75,8 @@ test(
     assert.deepEqual(views.readValue(), VIEWS);
     const error = v8.deserialize(encodeV8(new TypeError("no")));
     assert.ok(error instanceof TypeError);
-  },
-);
+  });
+}
 
 test("bytes of the engine are read in every runtime", () => {
   const stored = "ff0f6f220161490222016241024e333333333333f33f4902240002220163630 4ac20ac207b03".replace(
