@@ -8,8 +8,9 @@
 // Schemas compose by spreading their `fields`.
 
 import { nameOf } from "../bytes/utf8.ts";
-import type { CallOptions } from "../types.ts";
+import type { CallOptions, Timestamp } from "../types.ts";
 import {
+  assertOfCluster,
   checkBoolean,
   checkFunction,
   checkMethods,
@@ -173,6 +174,12 @@ export function bigint<T extends bigint>(): Field<T, T> {
     throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a bigint`);
   });
 }
+
+/** A timestamp that PD can have issued. */
+export const timestamp: Field<Timestamp, Timestamp> = asGiven((name, value) => {
+  if (typeof value === "bigint") return assertOfCluster(name, value);
+  throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a timestamp`);
+});
 
 /** A boolean. */
 export const boolean: Field<boolean, boolean> = custom(checkBoolean);

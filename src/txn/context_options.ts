@@ -3,7 +3,7 @@
 
 import { copyBytes } from "../bytes/concat.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
-import { checkOneOf, checkText } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import { type ContextFields, HIGH_PRIORITY, type ResourceTagger } from "../rpc/commands/context.ts";
 
 /** Request context options of transactions and snapshots. */
@@ -22,14 +22,23 @@ export interface ContextOptions {
   readonly requestSource?: string | undefined;
 }
 
-/** The fields of these options, checked. */
-export function commonFields(options: ContextOptions): ContextFields {
-  return {
-    priority: checkOneOf("priority", options.priority ?? "normal", PRIORITIES),
-    resourceGroup: checkText("resourceGroup", options.resourceGroup),
-    resourceGroupTag: checkResourceTag(options.resourceGroupTag),
-    requestSource: checkText("requestSource", options.requestSource),
-  };
+/** {@linkcode ContextOptions} as requests carry them. */
+export type CheckedContext = schema.Checked<ContextOptions, { priority: number }>;
+
+/** The rows of {@linkcode ContextOptions}. */
+export const CONTEXT: schema.Fields<ContextOptions, CheckedContext> = {
+  // `kvrpcpb.CommandPri`.
+  priority: schema.lookup({ "normal": 0, "low": 1, "high": HIGH_PRIORITY }).default(0).orNull(),
+  resourceGroup: schema.text,
+  resourceGroupTag: schema.custom(checkResourceTag),
+  requestSource: schema.text,
+};
+
+/** Picks the context options from other options or fields. */
+export function commonFields(
+  { priority, resourceGroup, resourceGroupTag, requestSource }: Pick<ContextFields, keyof ContextOptions>,
+): ContextFields {
+  return { priority, resourceGroup, resourceGroupTag, requestSource };
 }
 
 /** Nothing for what says nothing: the usual context of a peer is encoded once for all such requests. */
@@ -38,12 +47,9 @@ export function usedFields(fields: ContextFields): ContextFields | undefined {
   return isUsed ? fields : undefined;
 }
 
-function checkResourceTag(tag: ContextOptions["resourceGroupTag"]): ContextOptions["resourceGroupTag"] {
-  if (tag === undefined || typeof tag === "function") return tag;
+function checkResourceTag(name: string, tag: Uint8Array | ResourceTagger): Uint8Array | ResourceTagger {
+  if (typeof tag === "function") return tag;
   const bytes = asBytes(tag);
   if (bytes !== undefined) return copyBytes(bytes);
-  throw new TypeError(`Cannot use ${nameOf(tag)} as "resourceGroupTag": expected bytes or a function`);
+  throw new TypeError(`Cannot use ${nameOf(tag)} as "${name}": expected bytes or a function`);
 }
-
-// `kvrpcpb.CommandPri`.
-const PRIORITIES = { "normal": 0, "low": 1, "high": HIGH_PRIORITY } as const;

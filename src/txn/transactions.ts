@@ -2,14 +2,14 @@
 
 import type { Operation } from "../async/operation.ts";
 import { runOperation, sessionOfBegun } from "../plan/session.ts";
-import { checkNumber } from "../config/checks.ts";
 import { Instant } from "../async/instant.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
 import type { WriteFate } from "../errors.ts";
 import {
-  BEGIN_NAMES,
   type BeginOptions,
   checkBeginOptions,
+  checkTransactionOptions,
+  type TransactionOptions,
   type TxnSettings,
 } from "./transaction/options.ts";
 import { type TxnIdentity } from "./identity.ts";
@@ -25,23 +25,7 @@ import { TransactionCore } from "./transaction/core.ts";
 import { whyUnfinished } from "./transaction/unfinished.ts";
 import type { TxnSession } from "./session.ts";
 
-/** Options of an automatically retried transaction. */
-export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
-  /**
-   * Maximum number of times the callback runs.
-   *
-   * @default {10}
-   */
-  readonly maxAttempts?: number | undefined;
-  /**
-   * Number of conflicts after which the transaction retries pessimistically: it locks the conflicting keys
-   * before running the callback, and reads at that timestamp. Until then, another transaction's lock also
-   * counts as a conflict if waiting for it would mean holding other locks.
-   *
-   * @default {3} never with `mode: "optimistic"` or the client's `localLatches`
-   */
-  readonly pessimisticAfter?: number | undefined;
-}
+export type { TransactionOptions };
 
 /** What transactions are made with. */
 export interface TransactionsParts extends SnapshotParts {
@@ -81,13 +65,10 @@ export class Transactions {
   async run<T>(body: (txn: Transaction) => Promise<T> | T, options: TransactionOptions = {}): Promise<T> {
     const { session } = this.#parts;
     if (typeof body !== "function") throw new TypeError("Cannot run the transaction: expected a function");
-    const settings = checkBeginOptions(options, session.settings, RUN_NAMES);
-    const { maxAttempts = DEFAULT_ATTEMPTS } = options;
-    const staysOptimistic = options.mode === "optimistic" || session.latches !== undefined ||
+    const settings = checkTransactionOptions(options, session.settings);
+    const staysOptimistic = settings.mode === "optimistic" || session.latches !== undefined ||
       settings.pipelined !== undefined;
-    const { pessimisticAfter = staysOptimistic ? Infinity : DEFAULT_CONFLICTS } = options;
-    checkNumber("maxAttempts", maxAttempts, { min: 1, max: Infinity });
-    checkNumber("pessimisticAfter", pessimisticAfter, { min: 1, max: Infinity });
+    const { maxAttempts, pessimisticAfter = staysOptimistic ? Infinity : DEFAULT_CONFLICTS } = settings;
     if (settings.pipelined !== undefined && pessimisticAfter !== Infinity) {
       throw new TypeError(
         'Cannot use "pipelined" together with "pessimisticAfter": ' +
@@ -206,10 +187,4 @@ export class Transactions {
   }
 }
 
-const DEFAULT_ATTEMPTS = 10;
 const DEFAULT_CONFLICTS = 3;
-// Every attempt has a timestamp of its own.
-const RUN_NAMES: ReadonlySet<string> = new Set([
-  ...[...BEGIN_NAMES].filter((name) => name !== "startTs"),
-  ...["maxAttempts", "pessimisticAfter"] as const satisfies readonly (keyof TransactionOptions)[],
-]);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkNames, checkNumber, namesOf } from "../../config/checks.ts";
+import * as schema from "../../config/schema.ts";
 import { nameOf } from "../../bytes/utf8.ts";
 
 /** How a pipelined transaction writes. */
@@ -33,43 +33,26 @@ export interface PipelinedOptions {
 }
 
 /** {@linkcode PipelinedOptions} checked and completed. */
-export interface PipelinedSettings {
-  readonly flushBytes: number;
-  /** Undefined: as many as any operation of the client. */
-  readonly flushConcurrency: number | undefined;
-  readonly resolveConcurrency: number;
-  readonly writeThrottleRatio: number;
-}
+export type PipelinedSettings = schema.Checked<PipelinedOptions, { flushConcurrency: number | undefined }>;
 
 /** Checks the option; undefined when the transaction is an ordinary one. */
 export function checkPipelined(
-  option: boolean | PipelinedOptions | undefined,
+  name: string,
+  option: boolean | PipelinedOptions,
 ): PipelinedSettings | undefined {
-  if (option === undefined || option === false) return undefined;
-  if (typeof option !== "boolean" && typeof option !== "object") {
-    throw new TypeError(`Cannot use ${nameOf(option)} as "pipelined": expected true, or an object`);
+  if (option === false) return undefined;
+  if (option === true || typeof option === "object") {
+    return PIPELINED.check(name, option === true ? {} : option);
   }
-  const options = option === true ? {} : option;
-  checkNames('"pipelined"', options, NAMES);
-  const { flushBytes = 8 * 1024 * 1024, flushConcurrency, resolveConcurrency = 8, writeThrottleRatio = 0 } =
-    options;
-  const count = { min: 1, max: Infinity };
-  if (flushConcurrency !== undefined) checkNumber("pipelined.flushConcurrency", flushConcurrency, count);
-  checkNumber("pipelined.writeThrottleRatio", writeThrottleRatio, { min: 0, max: 1 });
-  if (writeThrottleRatio === 1) {
-    throw new RangeError('Cannot use 1 as "pipelined.writeThrottleRatio": it would never write');
-  }
-  return {
-    flushBytes: checkNumber("pipelined.flushBytes", flushBytes, count),
-    flushConcurrency,
-    resolveConcurrency: checkNumber("pipelined.resolveConcurrency", resolveConcurrency, count),
-    writeThrottleRatio,
-  };
+  throw new TypeError(`Cannot use ${nameOf(option)} as "${name}": expected true, or an object`);
 }
 
-const NAMES: ReadonlySet<string> = namesOf<PipelinedOptions>({
-  flushBytes: true,
-  flushConcurrency: true,
-  resolveConcurrency: true,
-  writeThrottleRatio: true,
-});
+const PIPELINED = schema.object<PipelinedOptions, PipelinedSettings>({
+  flushBytes: schema.number(1).default(8 * 1024 * 1024),
+  flushConcurrency: schema.number(1),
+  resolveConcurrency: schema.number(1).default(8),
+  writeThrottleRatio: schema.number(0, 1).map((ratio, name) => {
+    if (ratio === 1) throw new RangeError(`Cannot use 1 as "${name}": it would never write`);
+    return ratio;
+  }).default(0),
+}).nested();

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../../bytes/utf8.ts";
-import { checkLabels, checkNumber } from "../../config/checks.ts";
+import { checkLabels } from "../../config/checks.ts";
+import * as schema from "../../config/schema.ts";
 import type { ReadRoute } from "../../region/replica/selector.ts";
 
 /**
@@ -61,25 +62,29 @@ export interface Routes {
   readonly of: (request: RoutedRequest) => ReadRoute | undefined;
 }
 
-/** Names of {@linkcode ReplicaReadOptions}. */
-export const ROUTE_NAMES = [
-  "replicaRead",
-  "matchLabels",
-  "matchStores",
-  "busyThresholdMs",
-] as const satisfies readonly (keyof ReplicaReadOptions)[];
+/** {@linkcode ReplicaReadOptions} checked and completed. */
+export type CheckedRoute = schema.Checked<
+  ReplicaReadOptions,
+  { matchLabels: ReadonlyMap<string, string>; matchStores: ReadonlySet<bigint> }
+>;
 
-/** Checks options; undefined where all reads go to the leader. */
-export function checkRoutes(
-  options: ReplicaReadOptions,
+/** The rows of {@linkcode ReplicaReadOptions}. */
+export const ROUTE: schema.Fields<ReplicaReadOptions, CheckedRoute> = {
+  replicaRead: schema.asGiven((_, value) => typeof value === "function" || checkReplicas(value)),
+  matchLabels: schema.custom(checkLabels).default(new Map()),
+  matchStores: schema.custom(checkStores).default(new Set()).orNull(),
+  // The protobuf field has 32 bits.
+  busyThresholdMs: schema.integer(0, 0xffff_ffff).default(0).orNull(),
+};
+
+/** Combines the options with the client's labels; undefined where all reads go to the leader. */
+export function routesOf(
+  options: CheckedRoute,
   { isStale, labels }: { readonly isStale: boolean; readonly labels: ReadonlyMap<string, string> },
 ): Routes | undefined {
-  const own = checkLabels("matchLabels", options.matchLabels);
-  const near = new Map([...labels, ...own]);
-  const shared = {
-    storeIds: checkStores(options.matchStores ?? []),
-    busyThresholdMs: checkNumber("busyThresholdMs", options.busyThresholdMs ?? 0, THRESHOLD_RULE),
-  };
+  const own = options.matchLabels;
+  const near = own.size === 0 ? labels : new Map([...labels, ...own]);
+  const shared = { storeIds: options.matchStores, busyThresholdMs: options.busyThresholdMs };
   const { replicaRead = !isStale ? "leader" : near.size > 0 ? "closest" : "mixed" } = options;
   const routeTo = (replicas: ReplicaRead): ReadRoute | undefined => {
     const mode = checkReplicas(replicas);
@@ -117,13 +122,13 @@ function checkReplicas(value: unknown): ReplicaRead {
   throw new RangeError(`Cannot use "${value}" as "replicaRead": expected one of ${wanted}`);
 }
 
-function checkStores(ids: readonly bigint[]): ReadonlySet<bigint> {
+function checkStores(name: string, ids: readonly bigint[]): ReadonlySet<bigint> {
   if (!Array.isArray(ids)) {
-    throw new TypeError(`Cannot use ${nameOf(ids)} as "matchStores": expected an array`);
+    throw new TypeError(`Cannot use ${nameOf(ids)} as "${name}": expected an array`);
   }
   for (const id of ids) {
     if (typeof id !== "bigint") {
-      throw new TypeError(`Cannot use ${nameOf(id)} in "matchStores": expected bigints`);
+      throw new TypeError(`Cannot use ${nameOf(id)} in "${name}": expected bigints`);
     }
   }
   return new Set(ids);
@@ -137,6 +142,3 @@ const REPLICAS = [
   "learner",
   "closest",
 ] as const satisfies readonly ReplicaRead[];
-
-// The wire has 32 bits for it.
-const THRESHOLD_RULE = { min: 0, max: 0xffff_ffff, isWhole: true };

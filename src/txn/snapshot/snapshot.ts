@@ -30,7 +30,6 @@ import { MAX_TS } from "../timestamps.ts";
 import type { Reader } from "./reader.ts";
 import type { Versioned } from "./snapshot_cache.ts";
 import {
-  checkMoment,
   checkReadTs,
   checkSnapshotOptions,
   checkSnapshotScan,
@@ -128,7 +127,6 @@ export async function openSnapshot(
   },
 ): Promise<Snapshot> {
   const settings = checkSnapshotOptions(options, parts.session.settings.labels);
-  const moment = checkMoment(options);
   const { signal, timeoutMs } = options;
   const ofSnapshot = narrowDefaults(defaults, { signal, timeoutMs });
   const { staleTime } = parts;
@@ -145,7 +143,7 @@ export async function openSnapshot(
     parts.session,
     { name: "snapshot", options: undefined, defaults: ofSnapshot },
     async (operation) => {
-      const ts = await tsOf(moment, operation);
+      const ts = await tsOf(settings, operation);
       const begun = { ...parts, session: sessionOfBegun(parts.session) };
       const opened = new SnapshotReads(begun, ts ?? await timestamp(operation), settings);
       await opened.prepare(operation);

@@ -1,24 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../../bytes/utf8.ts";
-import {
-  assertOfCluster,
-  CALL_NAMES,
-  checkBoolean,
-  checkCallEnd,
-  checkNames,
-  checkNumber,
-  checkOneOf,
-  checkTimeout,
-} from "../../config/checks.ts";
+import { assertOfCluster, checkNumber } from "../../config/checks.ts";
+import * as schema from "../../config/schema.ts";
 import { type CheckedScan, checkScanOptions, PAGE_RULE, SCAN_NAMES } from "../../plan/scan_options.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
-import { commonFields, type ContextOptions, usedFields } from "../context_options.ts";
+import {
+  type CheckedContext,
+  commonFields,
+  CONTEXT,
+  type ContextOptions,
+  usedFields,
+} from "../context_options.ts";
 import { MAX_TS } from "../timestamps.ts";
 import type { ReadDetails } from "./read_details.ts";
 import type { ReadScanOptions } from "./reader.ts";
-import { checkRoutes, type ReplicaReadOptions, ROUTE_NAMES, type Routes } from "./read_route.ts";
+import { type CheckedRoute, type ReplicaReadOptions, ROUTE, type Routes, routesOf } from "./read_route.ts";
 
 /** The isolation level of a read. */
 export type IsolationLevel = "snapshot" | "read-committed" | "read-committed-check-ts";
@@ -116,41 +114,42 @@ export interface Moment {
   readonly maxStaleMs?: number | undefined;
 }
 
-/** Checks which moment a snapshot shows. */
-export function checkMoment({ ts, staleMs, maxStaleMs }: SnapshotOptions): Moment {
-  const given = Object.entries({ ts, staleMs, maxStaleMs }).filter(([, value]) => value !== undefined);
-  if (given.length > 1) {
-    const names = given.map(([name]) => `"${name}"`).join(" and ");
-    throw new TypeError(`Cannot use ${names} together: expected one of them`);
-  }
-  return {
-    ts: checkReadTs(ts),
-    staleMs: staleMs === undefined ? undefined : checkNumber("staleMs", staleMs, STALE_RULE),
-    maxStaleMs: maxStaleMs === undefined ? undefined : checkNumber("maxStaleMs", maxStaleMs, STALE_RULE),
-  };
-}
-
 /** Checks options of a snapshot; `labels` say where the client is. */
 export function checkSnapshotOptions(
   options: SnapshotOptions,
   labels: ReadonlyMap<string, string>,
-): SnapshotSettings {
-  checkNames("the options of the snapshot", options, SNAPSHOT_NAMES);
-  checkCallEnd(options);
-  const { firstAttemptTimeoutMs, cacheBytes = DEFAULT_CACHE_BYTES, details } = options;
-  // Not `instanceof`: after a hot reload the class belongs to another copy of the module.
-  if (details !== undefined && typeof details?.addReply !== "function") {
-    throw new TypeError(`Cannot use ${nameOf(details)} as "details": expected a ReadDetails`);
-  }
-  return {
-    context: contextOf(options),
-    routes: checkRoutes(options, { isStale: checkStale(options), labels }),
-    firstAttemptTimeoutMs: firstAttemptTimeoutMs === undefined
-      ? undefined
-      : checkTimeout("firstAttemptTimeoutMs", firstAttemptTimeoutMs),
-    cacheBytes: checkNumber("cacheBytes", cacheBytes, { min: 0, max: Number.MAX_SAFE_INTEGER }),
+): SnapshotSettings & Moment {
+  const checked = SNAPSHOT.read("the options of the snapshot", options);
+  const {
+    ts,
+    staleMs,
+    maxStaleMs,
+    isolation,
+    fillCache,
+    taskId,
+    firstAttemptTimeoutMs,
+    cacheBytes,
     details,
-  };
+  } = checked;
+  const given = (["ts", "staleMs", "maxStaleMs"] as const).filter((name) => checked[name] !== undefined);
+  if (given.length > 1) {
+    throw new TypeError(`Cannot use "${given.join('" and "')}" together: expected one of them`);
+  }
+  const isPast = staleMs !== undefined || maxStaleMs !== undefined;
+  const isStale = checked.staleRead ?? isPast;
+  if (isStale && !isPast && (ts === undefined || ts === MAX_TS)) {
+    throw new TypeError(
+      'Cannot use "staleRead" for current data: expected a "ts", "staleMs" or "maxStaleMs"',
+    );
+  }
+  const context = usedFields({
+    ...commonFields(checked),
+    isolationLevel: isolation,
+    notFillCache: !fillCache,
+    taskId,
+  });
+  const routes = routesOf(checked, { isStale, labels });
+  return { ts, staleMs, maxStaleMs, context, routes, firstAttemptTimeoutMs, cacheBytes, details };
 }
 
 /** How a transaction reads: with those of its fields that are for reads as well. */
@@ -158,14 +157,8 @@ export function transactionReads(
   context: ContextFields | undefined,
   routes: Routes | undefined,
 ): SnapshotSettings {
-  const ofReads = context === undefined ? undefined : {
-    priority: context.priority,
-    resourceGroup: context.resourceGroup,
-    resourceGroupTag: context.resourceGroupTag,
-    requestSource: context.requestSource,
-  };
   return {
-    context: ofReads,
+    context: context && commonFields(context),
     routes,
     firstAttemptTimeoutMs: undefined,
     cacheBytes: DEFAULT_CACHE_BYTES,
@@ -196,26 +189,6 @@ export function checkSnapshotScan(
   };
 }
 
-function checkStale({ ts, staleMs, maxStaleMs, staleRead }: SnapshotOptions): boolean {
-  const isPast = staleMs !== undefined || maxStaleMs !== undefined;
-  if (staleRead === undefined || !checkBoolean("staleRead", staleRead)) return staleRead ?? isPast;
-  if (isPast || (ts !== undefined && ts !== "latest" && ts !== MAX_TS)) return true;
-  throw new TypeError('Cannot use "staleRead" for current data: expected a "ts", "staleMs" or "maxStaleMs"');
-}
-
-function contextOf(options: SnapshotOptions): ContextFields | undefined {
-  const { taskId } = options;
-  if (taskId !== undefined && typeof taskId !== "bigint") {
-    throw new TypeError(`Cannot use ${nameOf(taskId)} as "taskId": expected a bigint`);
-  }
-  return usedFields({
-    ...commonFields(options),
-    isolationLevel: checkOneOf("isolation", options.isolation ?? "snapshot", ISOLATION_LEVELS),
-    notFillCache: !checkBoolean("fillCache", options.fillCache ?? true),
-    taskId,
-  });
-}
-
 // `kvrpcpb.IsolationLevel`.
 const ISOLATION_LEVELS = {
   "snapshot": 0,
@@ -225,24 +198,33 @@ const ISOLATION_LEVELS = {
 
 const DEFAULT_CACHE_BYTES = 16 * 1024 * 1024;
 
-const STALE_RULE = { min: 1, max: Number.MAX_SAFE_INTEGER, isWhole: true };
-
 const SNAPSHOT_SCAN_NAMES: ReadonlySet<string> = new Set([...SCAN_NAMES, "sampleStep"]);
-const SNAPSHOT_NAMES: ReadonlySet<string> = new Set([
-  ...CALL_NAMES,
-  ...ROUTE_NAMES,
-  "ts",
-  "staleMs",
-  "maxStaleMs",
-  "staleRead",
-  "isolation",
-  "priority",
-  "fillCache",
-  "taskId",
-  "resourceGroup",
-  "resourceGroupTag",
-  "requestSource",
-  "firstAttemptTimeoutMs",
-  "cacheBytes",
-  "details",
-]);
+
+interface Converted extends schema.Call, CheckedRoute, CheckedContext {
+  ts: Timestamp | undefined;
+  staleMs: number | undefined;
+  maxStaleMs: number | undefined;
+  staleRead: boolean | undefined;
+  isolation: number;
+  firstAttemptTimeoutMs: number | undefined;
+}
+
+const SNAPSHOT = schema.object<SnapshotOptions, Converted>({
+  ...schema.CALL,
+  ...ROUTE,
+  ...CONTEXT,
+  ts: schema.custom((_, ts) => checkReadTs(ts)),
+  staleMs: schema.integer(1),
+  maxStaleMs: schema.integer(1),
+  staleRead: schema.boolean,
+  isolation: schema.lookup(ISOLATION_LEVELS).default(ISOLATION_LEVELS.snapshot).orNull(),
+  fillCache: schema.boolean.default(true).orNull(),
+  taskId: schema.bigint(),
+  firstAttemptTimeoutMs: schema.duration,
+  cacheBytes: schema.number(0, Number.MAX_SAFE_INTEGER).default(DEFAULT_CACHE_BYTES),
+  details: schema.asGiven((name, details) => {
+    // Not `instanceof`: after a hot reload the class belongs to another copy of the module.
+    if (typeof details?.addReply === "function") return;
+    throw new TypeError(`Cannot use ${nameOf(details)} as "${name}": expected a ReadDetails`);
+  }),
+});

@@ -2,24 +2,29 @@
 
 import { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
 import { nameOf } from "../../bytes/utf8.ts";
-import {
-  assertOfCluster,
-  checkBoolean,
-  checkCallEnd,
-  checkFunction,
-  checkNames,
-  checkNumber,
-  checkOneOf,
-} from "../../config/checks.ts";
+import * as schema from "../../config/schema.ts";
+import type { Settings } from "../../config/settings.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import type { BufferLimits } from "../buffer/buffer_limits.ts";
 import type { BackgroundTask } from "../identity.ts";
-import { commonFields, type ContextOptions, usedFields } from "../context_options.ts";
+import {
+  type CheckedContext,
+  commonFields,
+  CONTEXT,
+  type ContextOptions,
+  usedFields,
+} from "../context_options.ts";
 import type { TransactionDetails } from "./details.ts";
 import { checkPipelined, type PipelinedOptions, type PipelinedSettings } from "../pipelined/options.ts";
 import type { CommitLag, CommitPath, CommitWait } from "../commit/run.ts";
-import { checkRoutes, type ReplicaReadOptions, ROUTE_NAMES, type Routes } from "../snapshot/read_route.ts";
+import {
+  type CheckedRoute,
+  type ReplicaReadOptions,
+  ROUTE,
+  type Routes,
+  routesOf,
+} from "../snapshot/read_route.ts";
 
 /** The information passed to `onCommit`. */
 export interface CommitInfo {
@@ -195,23 +200,45 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
   readonly onBackground?: ((task: BackgroundTask) => void) | undefined;
 }
 
-/** {@linkcode BeginOptions} checked and completed. */
-export interface TxnSettings {
-  readonly isPessimistic: boolean;
+/** Options of an automatically retried transaction. */
+export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
+  /**
+   * Maximum number of times the callback runs.
+   *
+   * @default {10}
+   */
+  readonly maxAttempts?: number | undefined;
+  /**
+   * Number of conflicts after which the transaction retries pessimistically: it locks the conflicting keys
+   * before running the callback, and reads at that timestamp. Until then, another transaction's lock also
+   * counts as a conflict if waiting for it would mean holding other locks.
+   *
+   * @default {3} never with `mode: "optimistic"` or the client's `localLatches`
+   */
+  readonly pessimisticAfter?: number | undefined;
+}
+
+/** The options whose checked type differs from what {@linkcode schema.Checked} derives. */
+interface Converted extends schema.Call, CheckedRoute, CheckedContext {
+  mode: BeginOptions["mode"];
   /** Undefined where nothing is written before the commit. */
-  readonly pipelined: PipelinedSettings | undefined;
-  readonly fairLocking: boolean;
-  readonly startTs: Timestamp | undefined;
-  readonly commit: "auto" | "1pc" | "async" | "2pc";
+  pipelined: PipelinedSettings | undefined;
+  commitWait: CommitWait | undefined;
+  assertions: AssertionLevel;
+  onFullDisk: number;
+  maxEntryBytes: number | undefined;
+}
+
+type CheckedBegin = schema.Checked<BeginOptions, Converted>;
+
+/** {@linkcode BeginOptions} checked and completed, with what follows from them. */
+export interface TxnSettings extends CheckedBegin {
+  readonly isPessimistic: boolean;
   readonly isCausal: boolean;
-  readonly commitWait: CommitWait | undefined;
-  readonly acceptsCommitTs: BeginOptions["acceptsCommitTs"];
-  readonly checkSchema: BeginOptions["checkSchema"];
-  readonly filter: BeginOptions["filter"];
   readonly failsOnLock: boolean;
+  readonly assertionLevel: AssertionLevel;
   /** See {@linkcode CommitterOptions.yieldsToLocks}. */
   readonly yieldsToLocks?: boolean | undefined;
-  readonly assertionLevel: AssertionLevel;
   /** Of all requests. */
   readonly context: ContextFields | undefined;
   /** Of those that write its data: with what changes how they are written. */
@@ -219,61 +246,57 @@ export interface TxnSettings {
   /** Undefined where all reads go to the leader. */
   readonly routes: Routes | undefined;
   readonly limits: BufferLimits;
-  readonly onCommit: BeginOptions["onCommit"];
-  readonly onBackground: BeginOptions["onBackground"];
-  readonly onMemoryChange: BeginOptions["onMemoryChange"];
-  readonly details: TransactionDetails | undefined;
 }
 
-/** Checks options, whose names are among those that are known. */
-export function checkBeginOptions(
-  options: BeginOptions,
-  { maxEntryBytes, labels }: {
-    readonly maxEntryBytes: number;
-    readonly labels: ReadonlyMap<string, string>;
-  },
-  known: ReadonlySet<string> = BEGIN_NAMES,
-): TxnSettings {
-  checkNames("the options of the transaction", options, known);
-  checkCallEnd(options);
-  for (const name of FUNCTIONS) checkFunction(name, options[name]);
-  // Not `instanceof`: after a hot reload the class belongs to another copy of the module.
-  if (options.details !== undefined && typeof options.details?.addAttempt !== "function") {
-    throw new TypeError(`Cannot use ${nameOf(options.details)} as "details": expected TransactionDetails`);
-  }
-  const limits = {
-    maxEntryBytes: options.maxEntryBytes ?? maxEntryBytes,
-    maxTotalBytes: options.maxTotalBytes ?? DEFAULT_TOTAL_BYTES,
-    maxKeys: options.maxKeys ?? DEFAULT_KEYS,
-  };
-  for (const [name, limit] of Object.entries(limits)) checkNumber(name, limit, { min: 1, max: Infinity });
-  const pipelined = checkPipelined(options.pipelined);
-  if (pipelined !== undefined) assertPipelined(options);
-  return {
-    pipelined,
-    routes: checkRoutes(options, { isStale: false, labels }),
-    isPessimistic: checkOneOf("mode", options.mode ?? "optimistic", MODES),
-    fairLocking: checkBoolean("fairLocking", options.fairLocking ?? true),
-    startTs: checkTs("startTs", options.startTs),
-    commit: checkOneOf("commit", options.commit ?? "auto", COMMITS),
-    isCausal: checkBoolean("causalConsistency", options.causalConsistency ?? false),
-    commitWait: options.commitWait === undefined ? undefined : checkCommitWait(options.commitWait),
-    acceptsCommitTs: options.acceptsCommitTs,
-    checkSchema: options.checkSchema,
-    filter: options.filter,
-    failsOnLock: checkOneOf("onLock", options.onLock ?? "resolve", ON_LOCK),
-    assertionLevel: checkOneOf("assertions", options.assertions ?? "fast", ASSERTION_LEVELS),
-    ...contextsOf(options),
-    limits,
-    onCommit: options.onCommit,
-    onBackground: options.onBackground,
-    onMemoryChange: options.onMemoryChange,
-    details: options.details,
-  };
+type OfClient = Pick<Settings, "maxEntryBytes" | "labels">;
+
+/** Checks the options of a transaction that its caller ends. */
+export function checkBeginOptions(options: BeginOptions, client: OfClient): TxnSettings {
+  return withDerived(BEGIN.read(WHAT, options), client);
+}
+
+/** Checks the options of a retried transaction. */
+export function checkTransactionOptions(
+  options: TransactionOptions,
+  client: OfClient,
+): TxnSettings & { readonly maxAttempts: number; readonly pessimisticAfter: number | undefined } {
+  return withDerived(RUN.read(WHAT, options), client);
+}
+
+/** Checks and completes what the commit has to wait for. */
+export function checkCommitWait(wait: CommitWaitOptions): CommitWait {
+  return COMMIT_WAIT.check("commitWait", wait);
+}
+
+function withDerived<T extends Omit<CheckedBegin, "startTs"> & Pick<BeginOptions, "startTs">>(
+  checked: T,
+  client: OfClient,
+): T & TxnSettings {
+  const { startTs, pipelined, maxEntryBytes = client.maxEntryBytes, maxTotalBytes, maxKeys } = checked;
+  if (pipelined !== undefined) assertPipelined(checked);
+  const fields: ContextFields = { ...commonFields(checked), syncLog: checked.syncLog };
+  return Object.assign(checked, {
+    startTs,
+    isPessimistic: checked.mode === "pessimistic",
+    isCausal: checked.causalConsistency,
+    failsOnLock: checked.onLock === "conflict",
+    assertionLevel: checked.assertions,
+    context: usedFields(fields),
+    writeContext: usedFields({
+      ...fields,
+      diskFullOpt: checked.onFullDisk,
+      txnSource: checked.txnSource,
+      requestSource: fields.requestSource ?? (pipelined && PIPELINED_SOURCE),
+    }),
+    routes: routesOf(checked, { isStale: false, labels: client.labels }),
+    limits: { maxEntryBytes, maxTotalBytes, maxKeys },
+  });
 }
 
 /** Refuses what cannot be had together with `pipelined`. */
-function assertPipelined({ mode, startTs, filter, commit }: BeginOptions): void {
+function assertPipelined(
+  { mode, startTs, filter, commit }: Pick<BeginOptions, "mode" | "startTs" | "filter" | "commit">,
+): void {
   const seen = mode === "pessimistic"
     ? ['mode: "pessimistic"', "it locks what it writes by itself"]
     : startTs !== undefined
@@ -287,106 +310,63 @@ function assertPipelined({ mode, startTs, filter, commit }: BeginOptions): void 
   throw new TypeError(`Cannot use "pipelined" together with "${seen[0]}": ${seen[1]}`);
 }
 
-function contextsOf(options: BeginOptions): Pick<TxnSettings, "context" | "writeContext"> {
-  const { txnSource } = options;
-  if (txnSource !== undefined) {
-    if (typeof txnSource !== "bigint") {
-      throw new TypeError(`Cannot use ${nameOf(txnSource)} as "txnSource": expected a bigint`);
-    }
-    if (txnSource < 0n || txnSource > MAX_U64) {
-      throw new RangeError(`Cannot use ${txnSource} as "txnSource": expected at most 64 bits`);
-    }
-  }
-  const fields: ContextFields = {
-    ...commonFields(options),
-    syncLog: checkBoolean("syncLog", options.syncLog ?? false),
-  };
-  const ofWrites: ContextFields = {
-    ...fields,
-    diskFullOpt: checkOneOf("onFullDisk", options.onFullDisk ?? "refuse", DISK_FULL),
-    txnSource,
-    requestSource: fields.requestSource ?? (options.pipelined ? PIPELINED_SOURCE : undefined),
-  };
-  return { context: usedFields(fields), writeContext: usedFields(ofWrites) };
-}
-
 /** client-go's `PipelinedRequestSource`: dashboards know large transactions by it. */
 const PIPELINED_SOURCE = "external_pdml";
 
-/** Checks and completes what the commit has to wait for. */
-export function checkCommitWait(wait: CommitWaitOptions): CommitWait {
-  checkNames('"commitWait"', wait, WAIT_NAMES);
-  const untilTs = checkTs("commitWait.untilTs", wait.untilTs);
-  if (untilTs === undefined) throw new TypeError('Cannot use "commitWait": expected "untilTs" in it');
-  const timeoutMs = checkNumber("commitWait.timeoutMs", wait.timeoutMs ?? 1_000, { min: 0, max: Infinity });
-  return { untilTs, timeoutMs };
-}
+const WHAT = "the options of the transaction";
 
-function checkTs(name: string, value: Timestamp | undefined): Timestamp | undefined {
-  if (value === undefined) return undefined;
-  if (typeof value !== "bigint") {
-    throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a timestamp`);
-  }
-  assertOfCluster(name, value);
-  return value;
-}
+const COMMIT_WAIT = schema.object<CommitWaitOptions>({
+  untilTs: schema.timestamp.required(),
+  timeoutMs: schema.number(0).default(1_000).orNull(),
+}).nested();
 
-const MODES = { "optimistic": false, "pessimistic": true };
-const COMMITS = { "auto": "auto", "1pc": "1pc", "async": "async", "2pc": "2pc" } as const;
-const ON_LOCK = { "resolve": false, "conflict": true };
 const ASSERTION_LEVELS = {
-  "off": AssertionLevel.Off,
-  "fast": AssertionLevel.Fast,
-  "strict": AssertionLevel.Strict,
-} as const;
+  off: AssertionLevel.Off,
+  fast: AssertionLevel.Fast,
+  strict: AssertionLevel.Strict,
+};
 // `kvrpcpb.DiskFullOpt`.
 const DISK_FULL = { "refuse": 0, "write-almost-full": 1, "write-full": 2 };
 
-const MAX_U64 = 0xffff_ffff_ffff_ffffn;
+/** The rows that `begin()` and `transaction()` share. */
+const SHARED: schema.Fields<Omit<BeginOptions, "startTs">, CheckedBegin> = {
+  ...schema.CALL,
+  ...ROUTE,
+  ...CONTEXT,
+  mode: schema.oneOf("optimistic", "pessimistic").orNull(),
+  pipelined: schema.custom(checkPipelined),
+  fairLocking: schema.boolean.default(true).orNull(),
+  commit: schema.oneOf("auto", "1pc", "async", "2pc").default("auto").orNull(),
+  causalConsistency: schema.boolean.default(false).orNull(),
+  commitWait: COMMIT_WAIT,
+  acceptsCommitTs: schema.callback(),
+  checkSchema: schema.callback(),
+  filter: schema.callback(),
+  onLock: schema.oneOf("resolve", "conflict").default("resolve").orNull(),
+  assertions: schema.lookup(ASSERTION_LEVELS).default(AssertionLevel.Fast).orNull(),
+  onFullDisk: schema.lookup(DISK_FULL).default(DISK_FULL.refuse).orNull(),
+  syncLog: schema.boolean.default(false).orNull(),
+  txnSource: schema.bigint().map((source, name) => {
+    if (source >= 0n && source < 1n << 64n) return source;
+    throw new RangeError(`Cannot use ${source} as "${name}": expected at most 64 bits`);
+  }),
+  maxEntryBytes: schema.number(1).orNull(),
+  maxTotalBytes: schema.number(1).default(100 * 1024 * 1024).orNull(),
+  maxKeys: schema.number(1).default(1_000_000).orNull(),
+  details: schema.asGiven((name, details) => {
+    // Not `instanceof`: after a hot reload the class belongs to another copy of the module.
+    if (typeof details?.addAttempt === "function") return;
+    throw new TypeError(`Cannot use ${nameOf(details)} as "${name}": expected TransactionDetails`);
+  }),
+  onMemoryChange: schema.callback(),
+  onCommit: schema.callback(),
+  onBackground: schema.callback(),
+};
 
-const DEFAULT_TOTAL_BYTES = 100 * 1024 * 1024;
-const DEFAULT_KEYS = 1_000_000;
+const BEGIN = schema.object<BeginOptions, Converted>({ ...SHARED, startTs: schema.timestamp });
 
-const FUNCTIONS = [
-  "onCommit",
-  "onBackground",
-  "onMemoryChange",
-  "acceptsCommitTs",
-  "checkSchema",
-  "filter",
-] as const;
-const WAIT_NAMES: ReadonlySet<string> = new Set(["untilTs", "timeoutMs"]);
-/** The options of a transaction that its caller ends. */
-export const BEGIN_NAMES: ReadonlySet<string> = new Set(
-  [
-    ...ROUTE_NAMES,
-    "signal",
-    "timeoutMs",
-    "mode",
-    "pipelined",
-    "fairLocking",
-    "startTs",
-    "commit",
-    "causalConsistency",
-    "commitWait",
-    "acceptsCommitTs",
-    "checkSchema",
-    "filter",
-    "onLock",
-    "assertions",
-    "priority",
-    "onFullDisk",
-    "syncLog",
-    "resourceGroup",
-    "resourceGroupTag",
-    "requestSource",
-    "txnSource",
-    "maxEntryBytes",
-    "maxTotalBytes",
-    "maxKeys",
-    "onCommit",
-    "onBackground",
-    "onMemoryChange",
-    "details",
-  ] as const satisfies readonly (keyof BeginOptions)[],
-);
+const RUN = schema.object<TransactionOptions, Converted & { pessimisticAfter: number | undefined }>({
+  ...SHARED,
+  maxAttempts: schema.number(1).default(10),
+  pessimisticAfter: schema.number(1),
+});
