@@ -33,8 +33,9 @@ import * as codec from "./src/codec/mod.ts";
 
 // What users need. `codec` has all codecs; see the entry `./codec`.
 export { codec };
-export { connect } from "./src/client/client.ts";
-export type { Client, CloseOptions, ConnectOptions, EmbeddedCluster } from "./src/client/client.ts";
+export { connect } from "./src/client/connect.ts";
+export type { ConnectOptions, EmbeddedCluster } from "./src/client/connect.ts";
+export type { Client, CloseOptions } from "./src/client/client.ts";
 export type { Health, StoreHealth, WarmUp, WarmUpOptions } from "./src/client/health.ts";
 export type { RangeChecksum, RangeChecksumOptions } from "./src/admin/range_checksum.ts";
 export type {

@@ -2,7 +2,8 @@
 // A cluster and its clients in virtual time, in which every chance comes from one seed.
 
 import assert from "node:assert/strict";
-import { type Client, connect, type ConnectOptions } from "../../src/client/client.ts";
+import type { Client } from "../../src/client/client.ts";
+import { connect, type ConnectOptions } from "../../src/client/connect.ts";
 import { TikvError } from "../../src/errors.ts";
 import { MemoryNetwork } from "../../src/rpc/memory/transport.ts";
 import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Playground } from "../../src/playground/mod.ts";
-import { connect } from "../../src/client/client.ts";
+import { connect } from "../../src/client/connect.ts";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 import { TikvError } from "../../src/errors.ts";

@@ -3,7 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect } from "../../src/client/client.ts";
+import type { Client } from "../../src/client/client.ts";
+import { connect } from "../../src/client/connect.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { GRPC } from "../../src/rpc/grpc_status.ts";
 import type { Transport } from "../../src/rpc/transport.ts";

@@ -4,7 +4,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
-import { type Client, connect } from "../../src/client/client.ts";
+import type { Client } from "../../src/client/client.ts";
+import { connect } from "../../src/client/connect.ts";
 import type { ClientOptions } from "../../src/config/client_options.ts";
 import * as codec from "../../src/codec/mod.ts";
 import { UndeterminedError } from "../../src/errors.ts";

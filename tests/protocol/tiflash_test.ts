@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect } from "../../src/client/client.ts";
+import { connect } from "../../src/client/connect.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { GRPC } from "../../src/rpc/grpc_status.ts";
 import { ManualClock } from "../../src/testing/mod.ts";

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect } from "../../../src/client/client.ts";
+import { connect } from "../../../src/client/connect.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { splitTikvUrl } from "../../../src/client/url.ts";
 

@@ -3,7 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect, type ConnectOptions } from "../../../../src/client/client.ts";
+import type { Client } from "../../../../src/client/client.ts";
+import { connect, type ConnectOptions } from "../../../../src/client/connect.ts";
 import { utf8Decode } from "../../../../src/bytes/utf8.ts";
 import { fault, Playground } from "../../../../src/playground/mod.ts";
 import { ManualClock, SeededRandom } from "../../../../src/testing/mod.ts";
