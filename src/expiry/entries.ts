@@ -1,24 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { systemClock } from "../async/clock.ts";
-import { KeyMap, type ReadonlyKeyMap } from "../bytes/key_map.ts";
 import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import {
-  type Coding,
-  iterable,
-  type KeyIn,
-  type KeyOut,
-  type RawRange,
-  type ValueIn,
-  type ValueOut,
-} from "../codec/coding.ts";
+import type { KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
-import { ScanResult } from "../plan/scan_result.ts";
+import { TypedReader } from "../plan/typed_reader.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { type CallOptions, type Entry, physicalMsOf, type Timestamp } from "../types.ts";
+import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
 import {
   decodeLasting,
   dueMsOf,
@@ -29,30 +20,21 @@ import {
   MARK,
   shardOf,
 } from "./layout.ts";
-import type {
-  ExpiringReader,
-  ExpiringScanOptions,
-  ExpiringWriter,
-  ExpiryOptions,
-  NewestClient,
-} from "./types.ts";
+import { ExpiringSource } from "./source.ts";
+import type { ExpiringReader, ExpiringWriter, ExpiryOptions, NewestClient } from "./types.ts";
 
 /** Entries that expire, where they are read. */
-export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknown>>
+export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements ExpiringReader<K, V> {
   protected readonly layout: ExpiringLayout<K, V>;
-  readonly #entries: Reader;
-  readonly #ts: Timestamp;
+  readonly #source: ExpiringSource;
 
   /** `root` has the keys of the layout, at the moment `ts`. */
   constructor(root: Reader, ts: Timestamp, layout: ExpiringLayout<K, V>) {
+    const source = new ExpiringSource(root.sub(layout.prefix, { key: bytes, value: bytes }), ts);
+    super(source, layout.coding);
     this.layout = layout;
-    this.#entries = root.sub(layout.prefix, { key: bytes, value: bytes });
-    this.#ts = ts;
-  }
-
-  async get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
-    return (await this.getEntry(key, options))?.value;
+    this.#source = source;
   }
 
   /** Reads a value together with its expiry time. */
@@ -62,96 +44,18 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
     return found && { value: coding.decodeValue(found.value), expiresAtMs: found.expiresAtMs };
   }
 
-  async has(key: KeyIn<K>, options?: CallOptions): Promise<boolean> {
-    return await this.read(this.layout.coding.encodeKey(key), options) !== undefined;
-  }
-
   async expiresAtMs(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined> {
     return (await this.read(this.layout.coding.encodeKey(key), options))?.expiresAtMs;
   }
 
-  async batchGet(
-    keys: Iterable<KeyIn<K>>,
-    options?: CallOptions,
-  ): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
-    const { coding } = this.layout;
-    const own = Array.from(iterable(keys, "keys"), (key) => coding.encodeKey(key));
-    const living = new KeyMap<ValueOut<V>>();
-    const nowMs = this.nowMs;
-    for (const [key, stored] of await this.#entries.batchGet(own, options)) {
-      const { value, expiresAtMs } = decodeLasting(stored);
-      if (expiresAtMs > nowMs) living.set(key, coding.decodeValue(value));
-    }
-    return coding.mapOf(living);
-  }
-
-  scan(range: RawRange<K>, options: ExpiringScanOptions = {}): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
-    const { limit = Infinity, ...others } = options;
-    if (limit !== Infinity) {
-      checkNumber("limit", limit, { min: 0, max: Number.MAX_SAFE_INTEGER, isWhole: true });
-    }
-    const { coding } = this.layout;
-    const { start, end } = coding.encodeRange(range);
-    const read: LivingScan<K, V>["read"] = (part) =>
-      this.#entries.scan({ start, end: end.length === 0 ? undefined : end }, { ...others, ...part });
-    const scan = { read, coding, nowMs: this.nowMs, limit };
-    return new ScanResult(() => livingPages(scan));
-  }
-
-  /** What is over from the moment's point of view. The latest data has none, so this machine's clock decides. */
+  /** The time that decides what has expired. */
   get nowMs(): number {
-    return this.#ts === LATEST ? systemClock.wallNow() : physicalMsOf(this.#ts);
+    return this.#source.nowMs;
   }
 
   /** An entry by its own key, unless it is over. */
-  async read(own: Uint8Array, options?: CallOptions): Promise<LastingValue | undefined> {
-    const stored = await this.#entries.get(own, options);
-    // Some stores tell of a key that is not there as if its value were empty, and no entry is.
-    if (stored === undefined || stored.length === 0) return undefined;
-    const found = decodeLasting(stored);
-    return found.expiresAtMs > this.nowMs ? found : undefined;
-  }
-}
-
-interface LivingScan<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
-  readonly read: (
-    part: { readonly limit?: number; readonly after?: Uint8Array | undefined },
-  ) => ScanResult<Entry>;
-  readonly coding: Coding<K, V>;
-  readonly nowMs: number;
-  readonly limit: number;
-}
-
-/** Expired entries do not count for the limit, so the rest of the range follows if the caller asks for it. */
-async function* storedPages(
-  read: LivingScan<KeyCodec<unknown>, Codec<unknown>>["read"],
-  limit: number,
-): AsyncGenerator<readonly Entry[], void, undefined> {
-  let after: Uint8Array | undefined;
-  let count = 0;
-  for await (const page of read(limit === Infinity ? {} : { limit }).pages()) {
-    count += page.length;
-    after = page.at(-1)?.key.slice();
-    yield page;
-  }
-  if (count === limit) yield* read({ after }).pages();
-}
-
-async function* livingPages<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
-  { read, coding, nowMs, limit }: LivingScan<K, V>,
-): AsyncGenerator<Entry<KeyOut<K>, ValueOut<V>>[], void, undefined> {
-  let left = limit;
-  if (left === 0) return;
-  for await (const page of storedPages(read, limit)) {
-    const living: Entry<KeyOut<K>, ValueOut<V>>[] = [];
-    for (const { key, value: stored } of page) {
-      const { value, expiresAtMs } = decodeLasting(stored);
-      if (expiresAtMs <= nowMs) continue;
-      living.push({ key: coding.decodeKey(key), value: coding.decodeValue(value) });
-      if (--left === 0) break;
-    }
-    if (living.length > 0) yield living;
-    if (left === 0) return;
+  read(own: Uint8Array, options?: CallOptions): Promise<LastingValue | undefined> {
+    return this.#source.get(own, this.#source.names.get, options);
   }
 }
 
@@ -247,7 +151,6 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
   }
 }
 
-const LATEST = (1n << 64n) - 1n;
 /** The last moment of a `Date`. */
 const MOST_MS = 8.64e15;
 const EXPIRY_NAMES: ReadonlySet<string> = namesOf<ExpiryOptions>({ ttlMs: true, expiresAtMs: true });

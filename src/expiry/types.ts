@@ -6,6 +6,7 @@ import type { ReadonlyKeyMap } from "../bytes/key_map.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyIn, KeyOut, RawRange, ValueIn, ValueOut } from "../codec/coding.ts";
+import type { ScanOptions } from "../plan/scan_options.ts";
 import type { ScanResult } from "../plan/scan_result.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
@@ -35,15 +36,8 @@ export interface ExpiryOptions {
   readonly expiresAtMs?: number | undefined;
 }
 
-/** Options of a scan over entries that expire. */
-export interface ExpiringScanOptions extends CallOptions {
-  /** The maximum number of entries returned. */
-  readonly limit?: number | undefined;
-  /** Scans in descending key order. @default {false} */
-  readonly reverse?: boolean | undefined;
-  /** The number of entries per request. */
-  readonly batchSize?: number | undefined;
-}
+/** Options of a scan over expiring entries. Expired entries do not count for the `limit`. */
+export type ExpiringScanOptions<K = never> = ScanOptions<K>;
 
 /**
  * Expiring entries at one timestamp. Entries that have expired by then are invisible, swept or not, so all
@@ -57,7 +51,12 @@ export interface ExpiringReader<K extends KeyCodec<unknown>, V extends Codec<unk
   /** Reads many keys, as {@linkcode Reader.batchGet}. */
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
   /** Reads the entries of a range in the order of their keys. */
-  scan(range: RawRange<K>, options?: ExpiringScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scan(
+    range: RawRange<K>,
+    options?: ExpiringScanOptions<KeyIn<K>>,
+  ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  /** Scans the keys of a range. Values are transferred, because they hold the expiry time, but not decoded. */
+  scanKeys(range: RawRange<K>, options?: ExpiringScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
   /**
    * Returns the expiry time in Unix milliseconds: `Infinity` without a TTL, `undefined` for a missing key.
    */

@@ -4,10 +4,10 @@ import { shortKey } from "../bytes/hex.ts";
 import { TikvError } from "../errors.ts";
 import type { Settings } from "../config/settings.ts";
 
-/** Refuses a key that no store takes. */
-export function assertKeySize(settings: Settings, key: Uint8Array): void {
+/** Returns the key, unless it is too large for the stores. */
+export function assertKeySize(settings: Settings, key: Uint8Array): Uint8Array {
   const limit = mostKeyBytes(settings);
-  if (key.length <= limit) return;
+  if (key.length <= limit) return key;
   const shown = shortKey(key, settings.revealKeys);
   throw new TikvError(
     "too-large",

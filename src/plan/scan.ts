@@ -21,8 +21,10 @@ import {
   startOperation,
   tellCall,
 } from "./session.ts";
+import type { ScanRequest } from "./scan_request.ts";
 import type { PageTiming } from "./scan_result.ts";
 import type { RegionSource } from "./shard.ts";
+import type { Pages } from "./typed_reader.ts";
 
 /** One request of a scan: at most `limit` entries of a range that is within the region. */
 export interface PageRequest {
@@ -40,6 +42,9 @@ export interface PartialPage<E> {
 
 /** How the pages of a scan are loaded: each is an operation of its own. */
 export interface PageCalls {
+  readonly regions: RegionSource;
+  /** About how many bytes a page should have. */
+  readonly pageBytes: number;
   /** Ends the scan; what is under way is cancelled down to the wire. */
   readonly signal: AbortSignal | undefined;
   /** Begins the operation that loads one page; it has to end with the signal. */
@@ -52,26 +57,13 @@ export interface PageCalls {
   readonly timing?: PageTiming | undefined;
 }
 
-/** What is read, and how. */
-export interface PagedScan<E> extends PageCalls {
-  readonly range: KeyRange;
-  /** Scans in descending key order. */
-  readonly isReverse: boolean;
-  /** Entries in all; `Infinity` for no limit. */
-  readonly limit: number;
-  /** Entries of one request; found by itself when absent. */
-  readonly batchSize: number | undefined;
-  /** About how many bytes a page should have. */
-  readonly pageBytes: number;
-  readonly regions: RegionSource;
-  /** Sends one request. Fewer entries than `limit` mean that the range has no more. */
-  readonly load: (
-    page: PageRequest,
-    operation: Operation,
-  ) => Promise<readonly E[] | PartialPage<E> | typeof STALE>;
-  /** Bytes that an entry takes in an answer. */
-  readonly sizeOf: (entry: E) => number;
-}
+/** Sends one request. Fewer entries than its `limit` mean that the range has no more. */
+export type LoadPage<E> = (
+  page: PageRequest,
+  operation: Operation,
+) => Promise<readonly E[] | PartialPage<E> | typeof STALE>;
+
+type PageEntry = Entry<Uint8Array, Uint8Array | undefined>;
 
 /** How the pages of one public call are loaded. */
 export function pageCallsOf(
@@ -80,9 +72,11 @@ export function pageCallsOf(
   timing?: PageTiming,
 ): PageCalls {
   const { timeoutMs } = options ?? {};
-  const { running, settings: { observe, slowCallMs } } = session;
+  const { running, settings: { observe, slowCallMs, scanPageBytes } } = session;
   const inSpan = spanFor(session, name);
   return {
+    regions: session.routing.regions,
+    pageBytes: scanPageBytes,
     timing,
     signal: eitherOf(defaults.signal, options?.signal),
     inSpan: async (work) => {
@@ -102,18 +96,31 @@ export function pageCallsOf(
   };
 }
 
+/** Loads all pages within one operation. */
+export function pageCallsWithin({ routing, settings }: Session, operation: Operation): PageCalls {
+  return {
+    regions: routing.regions,
+    pageBytes: settings.scanPageBytes,
+    signal: undefined,
+    startOperation: () => operation,
+    timing: "on-demand",
+  };
+}
+
 /**
  * Reads a range page by page, each from one region, and one page ahead of the caller unless `timing` says
  * otherwise. Pages are never empty. Leaving early cancels what is under way.
  */
-export function scanPages<E extends { readonly key: Uint8Array }>(
-  options: PagedScan<E>,
-): AsyncGenerator<readonly E[], void, undefined> {
-  const { signal, timing } = options;
-  if (timing === "on-demand") return loadPages(options, signal);
+export function scanPages<E extends PageEntry>(
+  scan: ScanRequest,
+  load: LoadPage<E>,
+  calls: PageCalls,
+): Pages<E> {
+  const { signal, timing } = calls;
+  if (timing === "on-demand") return loadPages(scan, load, calls);
   const leave = new AbortController();
   const both = signal === undefined ? leave.signal : AbortSignal.any([signal, leave.signal]);
-  const pages = prefetch(loadPages(options, both), () => leave.abort(LEFT));
+  const pages = prefetch(loadPages(scan, load, { ...calls, signal: both }), () => leave.abort(LEFT));
   return endWith(pages, signal);
 }
 
@@ -129,21 +136,23 @@ async function* endWith<T>(
 }
 
 /** The same pages as {@linkcode scanPages}, each read when it is asked for. */
-export async function* loadPages<E extends { readonly key: Uint8Array }>(
-  options: PagedScan<E>,
-  signal: AbortSignal | undefined,
-): AsyncGenerator<readonly E[], void, undefined> {
-  const { isReverse } = options;
-  const size = new PageSize(options);
-  let rest = options.range;
-  let remaining = options.limit;
+async function* loadPages<E extends PageEntry>(
+  scan: ScanRequest,
+  load: LoadPage<E>,
+  calls: PageCalls,
+): Pages<E> {
+  const isReverse = scan.reverse;
+  const size = new PageSize(scan.batchSize, calls.pageBytes);
+  let rest = scan.range;
+  let remaining = scan.limit;
   while (remaining > 0 && !isEmptyRange(rest)) {
-    const operation = options.startOperation(signal);
+    const operation = calls.startOperation(calls.signal);
     let isTold = false;
     try {
-      const load = () => loadPage(rest, { options, operation, size, remaining });
-      const { range, page } = await (options.inSpan === undefined ? load() : options.inSpan(load));
-      options.onPage?.(operation, undefined);
+      const work = () =>
+        loadPage(rest, { regions: calls.regions, isReverse, load, operation, size, remaining });
+      const { range, page } = await (calls.inSpan === undefined ? work() : calls.inSpan(work));
+      calls.onPage?.(operation, undefined);
       isTold = true;
       const { entries, lastKey } = page;
       remaining -= entries.length;
@@ -153,25 +162,26 @@ export async function* loadPages<E extends { readonly key: Uint8Array }>(
       rest = next;
     } catch (error) {
       // Whoever has left early wants no more.
-      if (!isTold && error !== LEFT) options.onPage?.(operation, error);
+      if (!isTold && error !== LEFT) calls.onPage?.(operation, error);
       throw operation.fail(error);
     }
   }
 }
 
 interface PageContext<E> {
-  readonly options: PagedScan<E>;
+  readonly regions: RegionSource;
+  readonly isReverse: boolean;
+  readonly load: LoadPage<E>;
   readonly operation: Operation;
-  readonly size: PageSize<E>;
+  readonly size: PageSize;
   readonly remaining: number;
 }
 
 /** Loads the next page of `rest`, with as many tries as its operation allows. */
-async function loadPage<E extends { readonly key: Uint8Array }>(
+async function loadPage<E extends PageEntry>(
   rest: KeyRange,
-  { options, operation, size, remaining }: PageContext<E>,
+  { regions, isReverse, load, operation, size, remaining }: PageContext<E>,
 ): Promise<{ range: KeyRange; page: PartialPage<E> }> {
-  const { regions, isReverse } = options;
   for (;;) {
     operation.deadline.throwIfOver("scan");
     const region = isReverse
@@ -186,7 +196,7 @@ async function loadPage<E extends { readonly key: Uint8Array }>(
     }
     const request = { region, range, limit: Math.min(size.next(), remaining) };
     try {
-      const loaded = await options.load(request, operation);
+      const loaded = await load(request, operation);
       if (loaded === STALE) continue;
       const page = isWhole(loaded) ? pageOf(loaded, request.limit) : loaded;
       size.note(page.entries);
@@ -202,7 +212,7 @@ function isWhole<E>(loaded: readonly E[] | PartialPage<E>): loaded is readonly E
   return Array.isArray(loaded);
 }
 
-function pageOf<E extends { readonly key: Uint8Array }>(
+function pageOf<E extends PageEntry>(
   entries: readonly E[],
   limit: number,
 ): PartialPage<E> {
@@ -257,16 +267,18 @@ export function after(key: Uint8Array, rest: KeyRange, isReverse: boolean): KeyR
 }
 
 /** How many keys to ask for: from what the entries so far weighed, and what was refused. */
-class PageSize<E> {
-  readonly #options: PagedScan<E>;
+class PageSize {
+  readonly #isFixed: boolean;
+  readonly #pageBytes: number;
   #ceiling = MAX_PAGE_KEYS;
   #keys: number;
   /** The last page, until somebody asks what follows from it: most scans have no other. */
-  #last: readonly E[] = [];
+  #last: readonly PageEntry[] = [];
 
-  constructor(options: PagedScan<E>) {
-    this.#options = options;
-    this.#keys = options.batchSize ?? FIRST_PAGE_KEYS;
+  constructor(batchSize: number | undefined, pageBytes: number) {
+    this.#isFixed = batchSize !== undefined;
+    this.#pageBytes = pageBytes;
+    this.#keys = batchSize ?? FIRST_PAGE_KEYS;
   }
 
   /** How many keys to ask for next. */
@@ -274,17 +286,16 @@ class PageSize<E> {
     const entries = this.#last;
     this.#last = [];
     if (entries.length === 0) return this.#keys;
-    const { pageBytes, sizeOf } = this.#options;
     let bytes = 0;
-    for (const entry of entries) bytes += sizeOf(entry);
-    const ideal = Math.floor(pageBytes / Math.max(1, bytes / entries.length));
+    for (const { key, value } of entries) bytes += key.length + (value?.length ?? 0);
+    const ideal = Math.floor(this.#pageBytes / Math.max(1, bytes / entries.length));
     // Grows step by step: the entries that come need not be as small as those that were.
     this.#keys = Math.max(1, Math.min(ideal, this.#keys * 4, this.#ceiling));
     return this.#keys;
   }
 
-  note(entries: readonly E[]): void {
-    if (this.#options.batchSize === undefined) this.#last = entries;
+  note(entries: readonly PageEntry[]): void {
+    if (!this.#isFixed) this.#last = entries;
   }
 
   /** Asks for half as much from now on; false when that is not possible. */

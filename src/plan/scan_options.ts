@@ -38,12 +38,8 @@ export interface ScanOptions<K = never> extends CallOptions {
   readonly batchSize?: number | undefined;
 }
 
-/** A scan, checked and completed. */
-export interface CheckedScan {
-  readonly limit: number;
-  readonly isReverse: boolean;
-  readonly batchSize: number | undefined;
-}
+/** {@linkcode ScanOptions} with their defaults. */
+export type CheckedScan = ScanOptions<unknown> & { readonly limit: number; readonly reverse: boolean };
 
 /** Checks options of a scan, at once and not first when it is read. */
 export function checkScanOptions(
@@ -54,15 +50,16 @@ export function checkScanOptions(
     checkNames("the options of the scan", options, names);
     checkCallEnd(options);
   }
-  const { limit = Infinity, reverse = false, batchSize, after, cursor } = options ?? {};
-  if (after !== undefined && cursor !== undefined && cursor !== null) {
-    throw new TypeError('Cannot use "after" and "cursor" together: expected one of them');
-  }
+  const { signal, timeoutMs, limit = Infinity, reverse = false, batchSize, after, cursor } = options ?? {};
   return {
+    signal,
+    timeoutMs,
+    after,
+    cursor,
     limit: limit === Infinity ? limit : checkNumber("limit", limit, COUNT_RULE),
-    isReverse: checkBoolean("reverse", reverse),
+    reverse: checkBoolean("reverse", reverse),
     batchSize: batchSize === undefined ? undefined : checkNumber("batchSize", batchSize, PAGE_RULE),
-  };
+  } satisfies Record<keyof ScanOptions, unknown>;
 }
 
 /** The options that every scan has. */

@@ -24,16 +24,12 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 
   key(key: KeyIn<K>): Uint8Array {
-    const encoded = this.#coding.encodeKey(key);
-    assertKeySize(this.#scope.session.settings, encoded);
-    return encoded;
+    return assertKeySize(this.#scope.session.settings, this.#coding.encodeKey(key));
   }
 
   /** A key for the time of one call. */
   briefKey(key: KeyIn<K>): Uint8Array {
-    const encoded = this.#coding.encodeKeyBriefly(key);
-    assertKeySize(this.#scope.session.settings, encoded);
-    return encoded;
+    return assertKeySize(this.#scope.session.settings, this.#coding.encodeKeyBriefly(key));
   }
 
   keys(keys: Iterable<KeyIn<K>>): Encoded<Uint8Array> {

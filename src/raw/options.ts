@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { CALL_NAMES, checkBoolean, checkCallOptions, checkNames, checkNumber } from "../config/checks.ts";
-import { PAGE_RULE } from "../plan/scan_options.ts";
+import { CALL_NAMES, checkCallOptions, checkNames, checkNumber } from "../config/checks.ts";
+import { type CheckedScan, checkScanOptions, PAGE_RULE } from "../plan/scan_options.ts";
 import type { CallOptions } from "../types.ts";
 
 /** Options of a call that writes values. */
@@ -42,14 +42,10 @@ export function checkPutOptions(options: PutOptions | undefined, ofView: bigint)
 }
 
 /** The options of a scan of several ranges, checked and completed. */
-export function checkBatchScanOptions(
-  options: BatchScanOptions,
-): { readonly eachLimit: number; readonly isReverse: boolean } {
+export function checkBatchScanOptions(options: BatchScanOptions): CheckedScan {
   checkNames("the options of the scan", options, BATCH_SCAN_NAMES);
-  return {
-    eachLimit: checkNumber("eachLimit", options.eachLimit, PAGE_RULE),
-    isReverse: checkBoolean("reverse", options.reverse ?? false),
-  };
+  const limit = checkNumber("eachLimit", options.eachLimit, PAGE_RULE);
+  return checkScanOptions({ limit, reverse: options.reverse ?? false });
 }
 
 const TTL_RULE = { min: 0, max: Number.MAX_SAFE_INTEGER, isWhole: true };

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { ReadonlyKeyMap } from "../bytes/key_map.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import {
   type Coding,
@@ -13,13 +12,11 @@ import {
 } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
-import { checkScanOptions, type ScanOptions } from "../plan/scan_options.ts";
-import { entryScan, placeOf } from "../plan/entry_scan.ts";
-import type { PageTiming, ScanResult } from "../plan/scan_result.ts";
 import { eitherOf, runWhole } from "../plan/session.ts";
+import { TypedReader } from "../plan/typed_reader.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import type { PrefixIn, PutEntry, RawView } from "./api.ts";
-import { deleteKeys, getValues, putValues } from "./batch.ts";
+import { deleteKeys, putValues } from "./batch.ts";
 import { checkLoadOptions, loadEntries, type LoadOptions, type LoadProgress } from "./load.ts";
 import {
   type BatchScanOptions,
@@ -28,31 +25,24 @@ import {
   checkTtl,
   type PutOptions,
 } from "./options.ts";
-import { deleteKey, getTtl, getValue, putValue } from "./point.ts";
+import { deleteKey, getTtl, putValue } from "./point.ts";
 import { checksumOf, deleteRange, type RawChecksum } from "./range.ts";
-import { type RawScanSpec, scanRange, scanRanges } from "./scan.ts";
 import { ViewEncoder } from "./encode.ts";
-import { type RawScope, runCall, scopeOfScan } from "./scope.ts";
+import { type RawScope, runCall } from "./scope.ts";
+import { RawSource, scanRanges } from "./source.ts";
 
 /** The calls that all views have; see `api.ts` for what each promises. */
-export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements RawView<K, V> {
+export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
+  implements RawView<K, V> {
   readonly #scope: RawScope;
   readonly #coding: Coding<K, V>;
   readonly #encode: ViewEncoder<K, V>;
 
   constructor(scope: RawScope, coding: Coding<K, V>) {
+    super(new RawSource(scope), coding);
     this.#scope = scope;
     this.#coding = coding;
     this.#encode = new ViewEncoder(scope, coding);
-  }
-
-  async get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
-    const value = await this.#read("raw.get", key, options);
-    return value === undefined ? undefined : this.#coding.decodeValue(value);
-  }
-
-  async has(key: KeyIn<K>, options?: CallOptions): Promise<boolean> {
-    return await this.#read("raw.has", key, options) !== undefined;
   }
 
   async put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void> {
@@ -70,20 +60,6 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> imp
       options,
       work: (operation) => deleteKey(this.#scope, encoded, operation),
     });
-  }
-
-  async batchGet(
-    keys: Iterable<KeyIn<K>>,
-    options?: CallOptions,
-  ): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
-    checkCallOptions(options);
-    const encoded = this.#encode.keys(keys);
-    const found = await runCall(this.#scope, "raw.batchGet", {
-      options,
-      work: async (operation) => getValues(this.#scope, await encoded, operation),
-    });
-    const { clock } = this.#scope.session.settings.environment;
-    return await this.#coding.decodeMap(found, (value) => this.#coding.decodeValue(value), clock);
   }
 
   async batchPut(entries: Iterable<PutEntry<K, V>>, options?: PutOptions): Promise<void> {
@@ -142,33 +118,16 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> imp
     await this.deleteRange({ prefix }, options);
   }
 
-  scan(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
-    return this.#scan({ name: "raw.scan", range, options }, (page) => this.#coding.decodeEntries(page));
-  }
-
-  scanKeys(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>> {
-    const scan = { name: "raw.scanKeys", range, options, isKeysOnly: true };
-    return this.#scan(scan, (page) => page.map(({ key }) => this.#coding.decodeKey(key)));
-  }
-
   async batchScan(
     ranges: Iterable<RawRange<K>>,
     options: BatchScanOptions,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[][]> {
-    const specs = this.#batchScanSpecs(ranges, options, false);
-    const found = await runCall(this.#scope, "raw.batchScan", {
-      options,
-      work: (operation) => scanRanges(this.#scope, specs, operation),
-    });
+    const found = await this.#batchScan(ranges, options, false);
     return found.map((entries) => [...this.#coding.decodeEntries(entries)]);
   }
 
   async batchScanKeys(ranges: Iterable<RawRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]> {
-    const specs = this.#batchScanSpecs(ranges, options, true);
-    const found = await runCall(this.#scope, "raw.batchScanKeys", {
-      options,
-      work: (operation) => scanRanges(this.#scope, specs, operation),
-    });
+    const found = await this.#batchScan(ranges, options, true);
     return found.map((entries) => entries.map(({ key }) => this.#coding.decodeKey(key)));
   }
 
@@ -196,55 +155,21 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> imp
     });
   }
 
-  async #read(
-    name: string,
-    key: KeyIn<K>,
-    options: CallOptions | undefined,
-  ): Promise<Uint8Array | undefined> {
-    checkCallOptions(options);
-    const encoded = this.#encode.briefKey(key);
-    return await runCall(this.#scope, name, {
-      options,
-      work: (operation) => getValue(this.#scope, encoded, operation),
-    });
-  }
-
-  #batchScanSpecs(
+  #batchScan(
     ranges: Iterable<RawRange<K>>,
     options: BatchScanOptions,
     isKeysOnly: boolean,
-  ): RawScanSpec[] {
-    const { eachLimit: limit, isReverse } = checkBatchScanOptions(options);
-    const specs: RawScanSpec[] = [];
-    for (const range of iterable(ranges, "ranges")) {
-      specs.push({
-        range: this.#coding.encodeRange(range),
-        isKeysOnly,
-        isReverse,
-        limit,
-        // A range rarely has more than its limit, so a first page of that size is the last one.
-        batchSize: undefined,
-      });
-    }
-    return specs;
-  }
-
-  #scan<T>(
-    { range, isKeysOnly = false, name, options }: {
-      readonly name: string;
-      readonly range: RawRange<K>;
-      readonly options: ScanOptions<KeyIn<K>> | undefined;
-      readonly isKeysOnly?: boolean;
-    },
-    decode: (page: readonly Entry[]) => readonly T[],
-  ): ScanResult<T> {
-    const checked = checkScanOptions(options);
-    const place = placeOf(this.#coding, range, { ...options, isReverse: checked.isReverse });
-    const spec = { ...checked, range: place.range, isKeysOnly };
-    const scope = scopeOfScan(this.#scope);
-    const pages = (limit: number, timing: PageTiming): AsyncGenerator<readonly Entry[], void, undefined> =>
-      scanRange(scope, { ...spec, limit }, { name, options, timing });
-    return entryScan({ ...place, limit: checked.limit, pages, decode });
+  ): Promise<Entry[][]> {
+    const name = isKeysOnly ? "raw.batchScanKeys" : "raw.batchScan";
+    const checked = checkBatchScanOptions(options);
+    const scans = Array.from(
+      iterable(ranges, "ranges"),
+      (range) => ({ ...checked, name, range: this.#coding.encodeRange(range), isKeysOnly }),
+    );
+    return runCall(this.#scope, name, {
+      options,
+      work: (operation) => scanRanges(this.#scope, scans, operation),
+    });
   }
 }
 

@@ -42,6 +42,15 @@ export function expirySuite(backend: Backend): void {
     assert.deepEqual(await keysOf({}), ["ada", "bob"]);
     assert.deepEqual(await keysOf({ limit: 1, reverse: true }), ["bob"]);
     assert.deepEqual(await keysOf({ limit: 0 }), []);
+    assert.deepEqual(await keysOf({ after: "ada" }), ["bob"]);
+    const first = await view.scanKeys({}, { limit: 1, reverse: true }).toPage();
+    assert.deepEqual(first.items, ["bob"]);
+    assert.deepEqual(await view.scan({}, { limit: 1, reverse: true, cursor: first.cursor }).toPage(), {
+      items: [{ key: "ada", value: "1" }],
+      cursor: undefined,
+    });
+    // Only expired entries follow, so there is no next page.
+    assert.equal((await view.scan({}, { limit: 2 }).toPage()).cursor, undefined);
     assert.equal(await view.expiresAtMs("ada"), Infinity);
     assert.equal(await view.expiresAtMs("eve"), undefined);
     await write(async (txn) => {

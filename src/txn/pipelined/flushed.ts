@@ -4,9 +4,10 @@
 import type { Operation } from "../../async/operation.ts";
 import { copyBytes, EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
-import type { KeyRange } from "../../bytes/key_range.ts";
 import { sendItems } from "../../plan/dispatch.ts";
 import { type PageCalls, type PageRequest, type PartialPage, scanPages } from "../../plan/scan.ts";
+import type { ScanRequest } from "../../plan/scan_request.ts";
+import type { Pages } from "../../plan/typed_reader.ts";
 import { STALE } from "../../region/stale.ts";
 import { COMMANDS } from "../../rpc/commands/table.ts";
 import { Op } from "../../../gen/kvrpcpb_pb.ts";
@@ -44,31 +45,10 @@ export async function readFlushed(
   return found;
 }
 
-/** A range of flushed writes. */
-export interface FlushedScan {
-  readonly range: KeyRange;
-  readonly isKeysOnly: boolean;
-  readonly batchSize: number | undefined;
-}
-
 /** The flushed writes of a range, in order: stores tell of locks, and then of what is in those of this transaction. */
-export function scanFlushed(
-  txn: TxnIdentity,
-  { range, isKeysOnly, batchSize }: FlushedScan,
-  calls: PageCalls,
-): AsyncGenerator<readonly LayerEntry[], void, undefined> {
-  const { routing, settings } = txn.session;
-  return scanPages<LayerEntry>({
-    range,
-    isReverse: false,
-    limit: Infinity,
-    batchSize,
-    pageBytes: settings.scanPageBytes,
-    regions: routing.regions,
-    load: (page, operation) => loadPage(txn, { page, isKeysOnly }, operation),
-    sizeOf: ({ key, value }) => key.length + (value?.length ?? 0),
-    ...calls,
-  });
+export function scanFlushed(txn: TxnIdentity, scan: ScanRequest, calls: PageCalls): Pages<LayerEntry> {
+  const { isKeysOnly } = scan;
+  return scanPages(scan, (page, operation) => loadPage(txn, { page, isKeysOnly }, operation), calls);
 }
 
 async function loadPage(

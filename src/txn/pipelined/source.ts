@@ -5,7 +5,7 @@ import { KeyMap } from "../../bytes/key_map.ts";
 import { TikvError } from "../../errors.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { after, type PageCalls } from "../../plan/scan.ts";
-import type { Entry } from "../../types.ts";
+import type { Pages } from "../../plan/typed_reader.ts";
 import type { SnapshotScan } from "../snapshot/snapshot_scan.ts";
 import type { SnapshotSource } from "../transaction/source.ts";
 import { scanFlushed } from "./flushed.ts";
@@ -45,13 +45,14 @@ export class PipelinedSource implements SnapshotSource {
     return found;
   }
 
-  async *scanPages(scan: SnapshotScan, calls: PageCalls): AsyncGenerator<readonly Entry[], void, undefined> {
-    if (scan.isReverse) return yield* this.#scanBackwards(scan, calls);
+  async *scanPages(scan: SnapshotScan, calls: PageCalls): Pages {
+    if (scan.reverse) return yield* this.#scanBackwards(scan, calls);
     const pipeline = this.#pipeline;
     const { range, isKeysOnly, limit } = scan;
     // What is deleted here makes a limit come out short, but a short scan needs no long pages.
     const { batchSize = limit <= SHORT ? limit : undefined } = scan;
-    const below = new PageLayer(this.#below.scanPages({ ...scan, batchSize, limit: Infinity }, calls));
+    const unlimited = { ...scan, batchSize, limit: Infinity };
+    const below = new PageLayer(this.#below.scanPages(unlimited, calls));
     let flushed: PageLayer | undefined;
     let arrived = 0n;
     let rest: KeyRange | undefined = range;
@@ -61,7 +62,7 @@ export class PipelinedSource implements SnapshotSource {
         if (pipeline.arrived !== arrived) {
           arrived = pipeline.arrived;
           await flushed?.close();
-          flushed = new PageLayer(scanFlushed(pipeline.txn, { range: rest, isKeysOnly, batchSize }, calls));
+          flushed = new PageLayer(scanFlushed(pipeline.txn, { ...unlimited, range: rest }, calls));
         }
         await Promise.all([below.fill(), flushed?.fill()]);
         // What has arrived since then may be missing there, and is not above it any more.
@@ -85,7 +86,7 @@ export class PipelinedSource implements SnapshotSource {
   async *#scanBackwards(
     scan: SnapshotScan,
     calls: PageCalls,
-  ): AsyncGenerator<readonly Entry[], void, undefined> {
+  ): Pages {
     this.#assertUnwritten();
     for await (const page of this.#below.scanPages(scan, calls)) {
       this.#assertUnwritten();

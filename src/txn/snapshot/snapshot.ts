@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { withJson } from "../../bytes/json_form.ts";
-import type { KeyMap, ReadonlyKeyMap } from "../../bytes/key_map.ts";
+import type { ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import type { KeyInput } from "../../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import {
@@ -17,14 +17,11 @@ import {
   type ValueOut,
   type ViewCodecs,
 } from "../../codec/coding.ts";
-import type { Clock } from "../../async/clock.ts";
 import type { Operation } from "../../async/operation.ts";
-import { encodeAll } from "../../async/pace.ts";
-import { CALL_NAMES, checkCallOptions, checkNames } from "../../config/checks.ts";
-import { entryScan, placeOf } from "../../plan/entry_scan.ts";
-import type { PageTiming, ScanResult } from "../../plan/scan_result.ts";
-import { pageCallsOf } from "../../plan/scan.ts";
+import { CALL_NAMES, checkNames } from "../../config/checks.ts";
+import type { ScanResult } from "../../plan/scan_result.ts";
 import { narrowDefaults, runOperation, sessionOfBegun } from "../../plan/session.ts";
+import { TypedReader } from "../../plan/typed_reader.ts";
 import type { CallOptions, Entry, Timestamp } from "../../types.ts";
 import { MAX_TS } from "../timestamps.ts";
 import type { Reader } from "./reader.ts";
@@ -32,12 +29,12 @@ import type { Versioned } from "./snapshot_cache.ts";
 import {
   checkReadTs,
   checkSnapshotOptions,
-  checkSnapshotScan,
   type Moment,
   type SnapshotOptions,
   type SnapshotScanOptions,
 } from "./snapshot_options.ts";
 import { type SnapshotParts, SnapshotReads } from "./snapshot_reads.ts";
+import { SnapshotViewSource } from "./view_source.ts";
 
 /** A value with its commit timestamp. */
 export interface VersionedValue<V = Uint8Array> {
@@ -150,56 +147,30 @@ export async function openSnapshot(
       return opened;
     },
   );
-  return new SnapshotView<ByteKeys, ByteValues>(reads, ROOT_CODING, ofSnapshot);
+  return new SnapshotView<ByteKeys, ByteValues>(new SnapshotViewSource(reads, ofSnapshot), ROOT_CODING);
 }
 
-class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements Snapshot<K, V> {
-  readonly #reads: SnapshotReads;
+class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
+  implements Snapshot<K, V> {
+  readonly #source: SnapshotViewSource;
   readonly #coding: Coding<K, V>;
-  readonly #defaults: CallOptions;
 
-  constructor(reads: SnapshotReads, coding: Coding<K, V>, defaults: CallOptions) {
-    this.#reads = reads;
+  constructor(source: SnapshotViewSource, coding: Coding<K, V>) {
+    super(source, coding);
+    this.#source = source;
     this.#coding = coding;
-    this.#defaults = defaults;
   }
 
   get ts(): Timestamp {
-    return this.#reads.ts;
-  }
-
-  get #clock(): Clock {
-    return this.#reads.parts.session.settings.environment.clock;
-  }
-
-  async get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
-    const found = await this.#getBytes("snapshot.get", key, options);
-    return found === undefined ? undefined : this.#coding.decodeValue(found);
-  }
-
-  async has(key: KeyIn<K>, options?: CallOptions): Promise<boolean> {
-    return await this.#getBytes("snapshot.has", key, options) !== undefined;
-  }
-
-  async batchGet(
-    keys: Iterable<KeyIn<K>>,
-    options?: CallOptions,
-  ): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
-    const found = await this.#batchGet("snapshot.batchGet", keys, { options, needsCommitTs: false });
-    return await this.#coding.decodeMap(found, ({ value }) => this.#coding.decodeValue(value), this.#clock);
+    return this.#source.reads.ts;
   }
 
   async getVersioned(
     key: KeyIn<K>,
     options?: CallOptions,
   ): Promise<VersionedValue<ValueOut<V>> | undefined> {
-    checkCallOptions(options);
     const encoded = this.#coding.encodeKeyBriefly(key);
-    const found = await this.#run(
-      "snapshot.getVersioned",
-      options,
-      (operation) => this.#reads.getVersioned(encoded, operation, { needsCommitTs: true }),
-    );
+    const found = await this.#source.get(encoded, "snapshot.getVersioned", options, WITH_COMMIT_TS);
     return found === undefined ? undefined : this.#decodeVersioned(found);
   }
 
@@ -207,107 +178,37 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> implem
     keys: Iterable<KeyIn<K>>,
     options?: CallOptions,
   ): Promise<ReadonlyKeyMap<VersionedValue<ValueOut<V>>, KeyOut<K>>> {
-    const found = await this.#batchGet("snapshot.batchGetVersioned", keys, { options, needsCommitTs: true });
-    return await this.#coding.decodeMap(found, (one) => this.#decodeVersioned(one), this.#clock);
-  }
-
-  scan(
-    range: RawRange<K>,
-    options?: SnapshotScanOptions<KeyIn<K>>,
-  ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
-    const scan = { name: "snapshot.scan", range, options, isKeysOnly: false };
-    return this.#scan(scan, (page) => this.#coding.decodeEntries(page));
-  }
-
-  scanKeys(range: RawRange<K>, options?: SnapshotScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>> {
-    const scan = { name: "snapshot.scanKeys", range, options, isKeysOnly: true };
-    return this.#scan(scan, (page) => page.map(({ key }) => this.#coding.decodeKey(key)));
+    const encode = (key: KeyIn<K>): Uint8Array => this.#coding.encodeKeyBriefly(key);
+    const found = await this.#source.batchGet(iterable(keys, "keys"), encode, options, WITH_COMMIT_TS);
+    return await this.#coding.decodeMap(found, (one) => this.#decodeVersioned(one), this.#source.clock);
   }
 
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs: ViewCodecs<K2, V2> = {},
   ): Snapshot<K2, V2> {
-    return new SnapshotView(this.#reads, subCoding<K2, V2>(this.#coding, prefix, codecs), this.#defaults);
+    return new SnapshotView(this.#source, subCoding<K2, V2>(this.#coding, prefix, codecs));
   }
 
   with(options: CallOptions): Snapshot<K, V> {
     checkNames("the options of a view", options, CALL_NAMES);
-    return new SnapshotView(this.#reads, this.#coding, narrowDefaults(this.#defaults, options));
+    const { reads, defaults } = this.#source;
+    return new SnapshotView(new SnapshotViewSource(reads, narrowDefaults(defaults, options)), this.#coding);
   }
 
   at(ts: Timestamp): Snapshot<K, V> {
-    const { parts, settings } = this.#reads;
+    const { reads: { parts, settings }, defaults } = this.#source;
     const checked = checkReadTs(ts) ?? MAX_TS as Timestamp;
     if (checked === MAX_TS && settings.routes?.isStale === true) {
       throw new RangeError('Reads at "latest" must go to the leader: follower reads need a fixed timestamp');
     }
-    return new SnapshotView(new SnapshotReads(parts, checked, settings), this.#coding, this.#defaults);
-  }
-
-  async #getBytes(
-    name: string,
-    key: KeyIn<K>,
-    options: CallOptions | undefined,
-  ): Promise<Uint8Array | undefined> {
-    checkCallOptions(options);
-    const encoded = this.#coding.encodeKeyBriefly(key);
-    return await this.#run(name, options, (operation) => this.#reads.get(encoded, operation));
-  }
-
-  async #batchGet(
-    name: string,
-    keys: Iterable<KeyIn<K>>,
-    { options, needsCommitTs }: {
-      readonly options: CallOptions | undefined;
-      readonly needsCommitTs: boolean;
-    },
-  ): Promise<KeyMap<Versioned | undefined>> {
-    checkCallOptions(options);
-    const encoded = encodeAll(
-      iterable(keys, "keys"),
-      (key) => this.#coding.encodeKeyBriefly(key),
-      this.#clock,
-    );
-    return await this.#run(
-      name,
-      options,
-      async (operation) => this.#reads.batchGetVersioned(await encoded, operation, { needsCommitTs }),
-    );
-  }
-
-  #run<T>(
-    name: string,
-    options: CallOptions | undefined,
-    work: (operation: Operation) => Promise<T>,
-  ): Promise<T> {
-    return runOperation(this.#reads.parts.session, { name, options, defaults: this.#defaults }, work);
+    const reads = new SnapshotReads(parts, checked, settings);
+    return new SnapshotView(new SnapshotViewSource(reads, defaults), this.#coding);
   }
 
   #decodeVersioned({ value, commitTs }: Versioned): VersionedValue<ValueOut<V>> {
     return withJson({ value: this.#coding.decodeValue(value), commitTs: commitTs as Timestamp });
   }
-
-  #scan<T>(
-    { name, range, options, isKeysOnly }: {
-      readonly name: string;
-      readonly range: RawRange<K>;
-      readonly options: SnapshotScanOptions<KeyIn<K>> | undefined;
-      readonly isKeysOnly: boolean;
-    },
-    decode: (page: readonly Entry[]) => readonly T[],
-  ): ScanResult<T> {
-    const reads = this.#reads;
-    const defaults = this.#defaults;
-    // At once, and not first when the scan is read.
-    reads.assertOneMoment("scan");
-    const checked = checkSnapshotScan(options);
-    const place = placeOf(this.#coding, range, { ...options, isReverse: checked.isReverse });
-    const { session } = reads.parts;
-    const pages = (limit: number, timing: PageTiming): AsyncGenerator<readonly Entry[], void, undefined> => {
-      const calls = pageCallsOf(session, { name, options, defaults }, timing);
-      return reads.scanPages({ ...checked, range: place.range, isKeysOnly, limit }, calls);
-    };
-    return entryScan({ ...place, limit: checked.limit, pages, decode });
-  }
 }
+
+const WITH_COMMIT_TS = { needsCommitTs: true };

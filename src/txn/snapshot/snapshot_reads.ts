@@ -5,7 +5,8 @@ import type { Operation } from "../../async/operation.ts";
 import { Pace } from "../../async/pace.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import type { PageCalls } from "../../plan/scan.ts";
-import type { Entry, Timestamp } from "../../types.ts";
+import type { Pages } from "../../plan/typed_reader.ts";
+import type { Timestamp } from "../../types.ts";
 import { Moment, type ReadFacts, type SnapshotParts } from "./moment.ts";
 import { batchGetFromStores } from "./snapshot_batch.ts";
 import { SnapshotCache, type Versioned } from "./snapshot_cache.ts";
@@ -43,7 +44,7 @@ export class SnapshotReads extends Moment {
   }
 
   /** The pages of a range, read one ahead. */
-  scanPages(scan: SnapshotScan, calls: PageCalls): AsyncGenerator<readonly Entry[], void, undefined> {
+  scanPages(scan: SnapshotScan, calls: PageCalls): Pages {
     return scanSnapshot(this, scan, calls);
   }
 

@@ -5,7 +5,6 @@ import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
-import type { KeyRange } from "../../bytes/key_range.ts";
 import {
   entriesOf,
   type PageCalls,
@@ -14,6 +13,8 @@ import {
   requestBounds,
   scanPages,
 } from "../../plan/scan.ts";
+import type { ScanRequest } from "../../plan/scan_request.ts";
+import type { Pages } from "../../plan/typed_reader.ts";
 import { STALE } from "../../region/stale.ts";
 import { type EntriesReply, SCAN_ENTRIES, type ScannedEntry } from "../../rpc/commands/entry_scans.ts";
 import type { Entry } from "../../types.ts";
@@ -22,38 +23,15 @@ import type { Moment } from "./moment.ts";
 import { batchGetFromStores } from "./snapshot_batch.ts";
 import type { Versioned } from "./snapshot_cache.ts";
 import { LockedRead } from "./snapshot_locks.ts";
+import type { SnapshotScanOptions } from "./snapshot_options.ts";
 
-/** What a scan reads. */
-export interface SnapshotScan {
-  readonly range: KeyRange;
-  readonly isReverse: boolean;
-  /** Values do not travel; they come back empty. */
-  readonly isKeysOnly: boolean;
-  readonly limit: number;
-  readonly batchSize: number | undefined;
-  /** Takes every n-th key; 0 for all. */
-  readonly sampleStep?: number | undefined;
-}
+/** A scan at one timestamp. */
+export type SnapshotScan = ScanRequest & Pick<SnapshotScanOptions, "sampleStep">;
 
-/** The pages of a range, read one ahead. */
-export function scanSnapshot(
-  moment: Moment,
-  scan: SnapshotScan,
-  calls: PageCalls,
-): AsyncGenerator<readonly Entry[], void, undefined> {
+/** The pages of a range. */
+export function scanSnapshot(moment: Moment, scan: SnapshotScan, calls: PageCalls): Pages {
   moment.assertOneMoment("scan");
-  const { routing, settings } = moment.parts.session;
-  return scanPages<Entry>({
-    range: scan.range,
-    isReverse: scan.isReverse,
-    limit: scan.limit,
-    batchSize: scan.batchSize,
-    pageBytes: settings.scanPageBytes,
-    regions: routing.regions,
-    load: (page, operation) => loadPage(moment, { page, scan }, operation),
-    sizeOf: ({ key, value }) => key.length + value.length,
-    ...calls,
-  });
+  return scanPages(scan, (page, operation) => loadPage(moment, { page, scan }, operation), calls);
 }
 
 interface PageOf {
@@ -92,11 +70,11 @@ async function sendUntilWhole(
 ): Promise<EntriesReply | typeof STALE> {
   const { routing, settings } = moment.parts.session;
   const body = {
-    ...requestBounds(page.range, scan.isReverse, settings),
+    ...requestBounds(page.range, scan.reverse, settings),
     limit: page.limit,
     version: moment.ts,
     keyOnly: scan.isKeysOnly,
-    reverse: scan.isReverse,
+    reverse: scan.reverse,
     sampleStep: scan.sampleStep,
   };
   let locked: LockedRead | undefined;

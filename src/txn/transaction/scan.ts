@@ -7,51 +7,31 @@ import { compareBytes } from "../../bytes/compare.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { keyAfter, type KeyRange } from "../../bytes/key_range.ts";
 import { after, pageCallsOf } from "../../plan/scan.ts";
-import type { PageTiming } from "../../plan/scan_result.ts";
+import type { ScanRequest } from "../../plan/scan_request.ts";
 import { runOperation } from "../../plan/session.ts";
-import type { CallOptions, Entry } from "../../types.ts";
+import type { Pages, ScanPass } from "../../plan/typed_reader.ts";
+import type { Entry } from "../../types.ts";
 import type { BufferEntry, BufferView } from "../buffer/pending_write.ts";
-import type { CheckedScan } from "../../plan/scan_options.ts";
 import type { TransactionCore } from "./core.ts";
 import type { SnapshotSource } from "./source.ts";
 
-/** How a scan of a transaction is called. */
-export interface TransactionScan extends CheckedScan {
-  /** For errors and spans. */
-  readonly name: string;
-  /** How long a request may take, and what ends it. */
-  readonly call: CallOptions;
-  readonly isKeysOnly: boolean;
-  /** The writes of the transaction. */
-  readonly writes: BufferView;
-}
-
-type Pages = AsyncGenerator<readonly Entry[], void, undefined>;
-
-/** What it returns begins one pass over the range, of so many entries. */
-export function scanPagesOf(
-  core: TransactionCore,
-  range: KeyRange,
-  scan: TransactionScan,
-): (limit: number, timing?: PageTiming) => Pages {
-  const { name, call: options, isReverse, batchSize, isKeysOnly } = scan;
+/** Prepares a scan that merges `writes` over the transaction's snapshot. */
+export function scanTransaction(core: TransactionCore, scan: ScanRequest, writes: BufferView): ScanPass {
   // The scan belongs to the statement that it was begun in.
   const { statement } = core.reads;
-  const read = (part: KeyRange, limit: number, timing: PageTiming | undefined): Pages => {
-    const { session } = core.txn;
-    const defaults = core.defaults;
-    const start = { name, options, defaults };
-    const calls = pageCallsOf(session, start, timing);
-    const pagesOf = (source: SnapshotSource): Pages =>
-      source.scanPages({ range: part, limit, isReverse, batchSize, isKeysOnly }, calls);
-    if (statement === undefined) return pagesOf(core.reads.snapshot);
-    return pagesOfLater(
-      () => runOperation(session, start, (operation) => statement.source(operation)),
-      pagesOf,
-    );
+  const { session } = core.txn;
+  return (limit, timing) => {
+    const read = (part: ScanRequest): Pages => {
+      const start = { name: scan.name, options: scan, defaults: core.defaults };
+      const calls = pageCallsOf(session, start, timing);
+      if (statement === undefined) return core.reads.snapshot.scanPages(part, calls);
+      return pagesOfLater(
+        () => runOperation(session, start, (operation) => statement.source(operation)),
+        (source) => source.scanPages(part, calls),
+      );
+    };
+    return unionPages(core, { ...scan, limit }, { writes, read });
   };
-  return (limit, timing) =>
-    unionPages(core, range, { ...scan, limit, read: (part, most) => read(part, most, timing) });
 }
 
 async function* pagesOfLater(
@@ -61,25 +41,22 @@ async function* pagesOfLater(
   yield* pagesOf(await source());
 }
 
-interface UnionScan extends TransactionScan {
+interface Layers {
+  readonly writes: BufferView;
   /** Pages of what was there when the transaction began. */
-  readonly read: (range: KeyRange, limit: number) => Pages;
+  readonly read: (part: ScanRequest) => Pages;
 }
 
 /**
  * The pages of both. Each is put together in one go when it is asked for: writes that are made while
  * one is worked on show from the next one on.
  */
-async function* unionPages(
-  core: TransactionCore,
-  range: KeyRange,
-  scan: UnionScan,
-): AsyncGenerator<readonly Entry[], void, undefined> {
-  let rest: KeyRange | undefined = range;
+async function* unionPages(core: TransactionCore, scan: ScanRequest, { writes, read }: Layers): Pages {
+  let rest: KeyRange | undefined = scan.range;
   let wanted = scan.limit;
   let remaining = scan.limit;
   while (rest !== undefined && remaining > 0) {
-    const pages = scan.read(rest, wanted);
+    const pages = read({ ...scan, range: rest, limit: wanted });
     let seen = 0;
     try {
       for (;;) {
@@ -90,17 +67,18 @@ async function* unionPages(
         // the limit ended it.
         const last: Uint8Array | undefined = done === true ? undefined : lastKeyOf(page);
         if (done === true && seen >= wanted) break;
-        const part: KeyRange = last === undefined ? rest : upTo(last, rest, scan.isReverse);
-        const there = await withLocked(core, { range: part, page: done === true ? [] : page }, scan);
+        const range: KeyRange = last === undefined ? rest : upTo(last, rest, scan.reverse);
+        const part = { ...scan, range, limit: remaining };
+        const there = await withLocked(core, part, { page: done === true ? [] : page, writes });
         core.assertActive(scan.name);
-        for (const merged of mergedPages(scan.writes, part, { ...scan, limit: remaining, page: there })) {
+        for (const merged of mergedPages(part, { page: there, writes })) {
           remaining -= merged.length;
           yield merged;
           core.assertActive(scan.name);
         }
         if (done === true || remaining <= 0) return;
         seen += page.length;
-        rest = last === undefined ? undefined : after(last, rest, scan.isReverse);
+        rest = last === undefined ? undefined : after(last, rest, scan.reverse);
         if (rest === undefined) return;
       }
     } finally {
@@ -111,13 +89,20 @@ async function* unionPages(
   }
 }
 
+interface PageAndWrites {
+  /** All that the snapshot has in the range. */
+  readonly page: readonly Entry[];
+  readonly writes: BufferView;
+}
+
 /** A page with the locked keys of its range as they are since their locks; see `isNewerByLock()`. */
 async function withLocked(
   core: TransactionCore,
-  { range, page }: { readonly range: KeyRange; readonly page: readonly Entry[] },
-  { name, call, writes, isReverse }: UnionScan,
+  scan: ScanRequest,
+  { page, writes }: PageAndWrites,
 ): Promise<readonly Entry[]> {
   if (core.locks.size === 0 || core.locks.forUpdateTs <= core.reads.ts) return page;
+  const { name, range, reverse } = scan;
   const locked = new KeySet();
   for (const { key } of core.buffer.entries(range, { lockOnly: true })) {
     if (core.reads.isNewerByLock(key)) locked.add(key);
@@ -125,24 +110,17 @@ async function withLocked(
   if (locked.size === 0) return page;
   const found = await core.call(
     { name },
-    () => core.run(name, call, (operation) => core.reads.many([...locked], { operation, writes })),
+    () => core.run(name, scan, (operation) => core.reads.many([...locked], { operation, writes })),
   );
   const there = page.filter(({ key }) => !locked.has(key));
   for (const [key, value] of found) there.push({ key: copyBytes(key), value });
-  return there.sort((a, b) => isReverse ? compareBytes(b.key, a.key) : compareBytes(a.key, b.key));
-}
-
-interface MergeOptions extends CheckedScan {
-  readonly isKeysOnly: boolean;
-  /** All that was there in the range. */
-  readonly page: readonly Entry[];
+  return there.sort((a, b) => reverse ? compareBytes(b.key, a.key) : compareBytes(a.key, b.key));
 }
 
 /** What is in a range, as pages of bounded size; the caller may write between two of them. */
 function* mergedPages(
-  buffer: BufferView,
-  range: KeyRange,
-  { page, limit, batchSize = MAX_PAGE_KEYS, isReverse, isKeysOnly }: MergeOptions,
+  { range, limit, batchSize = MAX_PAGE_KEYS, reverse, isKeysOnly }: ScanRequest,
+  { page, writes }: PageAndWrites,
 ): Generator<readonly Entry[], void, undefined> {
   let rest: KeyRange | undefined = range;
   let from = 0;
@@ -150,11 +128,11 @@ function* mergedPages(
   while (rest !== undefined && remaining > 0) {
     const merged: Entry[] = [];
     const room = Math.min(batchSize, remaining);
-    const pending = buffer.entries(rest, { reverse: isReverse })[Symbol.iterator]();
+    const pending = writes.entries(rest, { reverse })[Symbol.iterator]();
     let own = pending.next();
     while (merged.length < room) {
       const there = page[from];
-      const order = orderOf(own.done === true ? undefined : own.value, there, isReverse);
+      const order = orderOf(own.done === true ? undefined : own.value, there, reverse);
       if (order === undefined) break;
       if (order >= 0) from++;
       if (order > 0) {
@@ -172,7 +150,7 @@ function* mergedPages(
     if (last === undefined) return;
     remaining -= merged.length;
     yield merged;
-    rest = after(last, rest, isReverse);
+    rest = after(last, rest, reverse);
   }
 }
 

@@ -3,7 +3,7 @@
 import type { Operation } from "../../async/operation.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";
 import type { PageCalls } from "../../plan/scan.ts";
-import type { Entry } from "../../types.ts";
+import type { Pages } from "../../plan/typed_reader.ts";
 import type { SnapshotScan } from "../snapshot/snapshot_scan.ts";
 
 /** What was there at one timestamp, in bytes. */
@@ -12,5 +12,5 @@ export interface SnapshotSource {
   /** Those without a value are not in the map. */
   batchGet(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>>;
   /** The pages of a range, read one ahead. */
-  scanPages(scan: SnapshotScan, calls: PageCalls): AsyncGenerator<readonly Entry[], void, undefined>;
+  scanPages(scan: SnapshotScan, calls: PageCalls): Pages;
 }

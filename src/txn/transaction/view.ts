@@ -26,17 +26,17 @@ import {
   namesOf,
 } from "../../config/checks.ts";
 import { type Changed, type CountOf, countUp, stepOf } from "../../codec/counter.ts";
-import { placeOf } from "../../plan/entry_scan.ts";
 import { checkScanOptions } from "../../plan/scan_options.ts";
-import { scanPagesOf } from "./scan.ts";
+import { remainingRange } from "../../plan/scan_request.ts";
+import { TypedReader } from "../../plan/typed_reader.ts";
+import { scanTransaction } from "./scan.ts";
 import { lockFreeKeys } from "./free_locks.ts";
 import { updateKey } from "./update.ts";
 import { assertKeySize, mostKeyBytes } from "../../plan/key_size.ts";
-import type { ScanResult } from "../../plan/scan_result.ts";
 import { TikvError } from "../../errors.ts";
 import type { CallOptions, Entry, Timestamp } from "../../types.ts";
 import { checkCommitWait } from "./options.ts";
-import type { Reader, ReadScanOptions } from "../snapshot/reader.ts";
+import type { Reader } from "../snapshot/reader.ts";
 import type { TransactionStateName } from "./state.ts";
 import { runStatement } from "./statement.ts";
 import type {
@@ -53,7 +53,7 @@ import type { TransactionCore } from "./core.ts";
 import type { CommitResult } from "./data.ts";
 import { lockKeys, type LockRequest } from "./locks.ts";
 import { assertKey, deleteKey, insertKey, putKey } from "./writes.ts";
-import { TransactionReader } from "./reader.ts";
+import { StatementReader, TransactionSource } from "./reader.ts";
 import { COMPOSED, type ComposedCall, type Composing, MAX_KEY_BYTES } from "./composed_call.ts";
 
 /**
@@ -74,11 +74,10 @@ export function putEmpty(txn: Transaction, key: Uint8Array): void {
 }
 
 /** A transaction through codecs; see `api.ts` for what each call promises. */
-class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
+class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements Transaction<K, V>, Composing {
   readonly #core: TransactionCore;
   readonly #coding: Coding<K, V>;
-  readonly #reader: TransactionReader<K, V>;
   /** Each view of the transaction has the same. */
   readonly #handle: object;
 
@@ -86,10 +85,10 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
     core: TransactionCore,
     { coding, handle }: { readonly coding: Coding<K, V>; readonly handle: object },
   ) {
+    super(new TransactionSource(core, core.buffer), coding);
     this.#core = core;
     this.#coding = coding;
     this.#handle = handle;
-    this.#reader = new TransactionReader(core, coding);
   }
 
   static putEmpty(view: TransactionView<ByteKeys, ByteValues>, key: Uint8Array): void {
@@ -132,29 +131,6 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
 
   get keyCount(): number {
     return this.#core.keyCount;
-  }
-
-  get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
-    return this.#reader.get(key, options);
-  }
-
-  has(key: KeyIn<K>, options?: CallOptions): Promise<boolean> {
-    return this.#reader.has(key, options);
-  }
-
-  batchGet(
-    keys: Iterable<KeyIn<K>>,
-    options?: CallOptions,
-  ): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
-    return this.#reader.batchGet(keys, options);
-  }
-
-  scan(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
-    return this.#reader.scan(range, options);
-  }
-
-  scanKeys(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>> {
-    return this.#reader.scanKeys(range, options);
   }
 
   put(key: KeyIn<K>, value: ValueIn<V>, options?: undefined): void {
@@ -243,12 +219,16 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
         max: Number.MAX_SAFE_INTEGER,
         isWhole: true,
       });
-      const checked = checkScanOptions({ reverse });
-      const place = placeOf(this.#coding, range, { after, isReverse: checked.isReverse });
       const call = { signal, timeoutMs };
-      const spec = { ...checked, name, call, isKeysOnly: true, writes: this.#core.buffer };
+      const checked = checkScanOptions({ ...call, after, reverse });
+      const { rest } = remainingRange(this.#coding, range, checked);
+      const pass = scanTransaction(
+        this.#core,
+        { ...checked, name, range: rest, isKeysOnly: true },
+        this.#core.buffer,
+      );
       const found: Entry<KeyOut<K>, ValueOut<V>>[] = [];
-      for await (const page of scanPagesOf(this.#core, place.range, spec)(Infinity)) {
+      for await (const page of pass(Infinity, "ahead")) {
         for (let at = 0; at < page.length && found.length < limit;) {
           const keys = page.slice(at, at + limit - found.length).map(({ key }) => key);
           at += keys.length;
@@ -304,7 +284,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
       assertWhole(core, "run a statement");
       return await runStatement(
         core,
-        (before) => body(new TransactionReader<K, V>(core, coding, before)),
+        (before) => body(new StatementReader(new TransactionSource(core, before), coding)),
         options,
       );
     });
@@ -447,16 +427,12 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   }
 
   #keyOf(key: KeyIn<K>): Uint8Array {
-    const encoded = this.#coding.encodeKey(key);
-    assertKeySize(this.#core.txn.session.settings, encoded);
-    return encoded;
+    return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKey(key));
   }
 
   /** For what is copied into the buffer. */
   #briefKeyOf(key: KeyIn<K>): Uint8Array {
-    const encoded = this.#coding.encodeKeyBriefly(key);
-    assertKeySize(this.#core.txn.session.settings, encoded);
-    return encoded;
+    return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKeyBriefly(key));
   }
 
   #valuesOf(found: KeyMap<Uint8Array>): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { ROOT_CODING } from "../../../src/codec/coding.ts";
 import { decodeCursor, encodeCursor } from "../../../src/plan/cursor.ts";
-import { placeOf } from "../../../src/plan/entry_scan.ts";
+import { remainingRange } from "../../../src/plan/scan_request.ts";
 
 const RANGE = { start: utf8Encode("a"), end: utf8Encode("m") };
 
@@ -20,7 +20,7 @@ test("a cursor that somebody has made up does not lead out of the range", () => 
     for (const key of ["", "Z", "m", "z"]) {
       const cursor = encodeCursor({ range: RANGE, isReverse }, utf8Encode(key));
       assert.throws(
-        () => placeOf(ROOT_CODING, { start: "a", end: "m" }, { cursor, isReverse }),
+        () => remainingRange(ROOT_CODING, { start: "a", end: "m" }, { cursor, reverse: isReverse }),
         { name: "RangeError", message: /outside of the range/ },
       );
     }
@@ -28,8 +28,8 @@ test("a cursor that somebody has made up does not lead out of the range", () => 
 });
 
 test("nothing is before the empty key, and everything else behind it", () => {
-  const back = placeOf(ROOT_CODING, {}, { after: "", isReverse: true }).range;
+  const back = remainingRange(ROOT_CODING, {}, { after: "", reverse: true }).rest;
   assert.deepEqual(back, { start: Uint8Array.of(0), end: Uint8Array.of(0) });
-  const on = placeOf(ROOT_CODING, {}, { after: "", isReverse: false }).range;
+  const on = remainingRange(ROOT_CODING, {}, { after: "", reverse: false }).rest;
   assert.deepEqual(on, { start: Uint8Array.of(0), end: new Uint8Array(0) });
 });

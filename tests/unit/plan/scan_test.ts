@@ -6,7 +6,9 @@ import { compareBytes } from "../../../src/bytes/compare.ts";
 import { contains, type KeyRange } from "../../../src/bytes/key_range.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { TikvError } from "../../../src/errors.ts";
-import { type PagedScan, type PageRequest, scanPages } from "../../../src/plan/scan.ts";
+import { type LoadPage, type PageCalls, type PageRequest, scanPages } from "../../../src/plan/scan.ts";
+import { checkScanOptions } from "../../../src/plan/scan_options.ts";
+import type { ScanRequest } from "../../../src/plan/scan_request.ts";
 import { ScanResult } from "../../../src/plan/scan_result.ts";
 import { STALE } from "../../../src/region/send.ts";
 import { Deadline } from "../../../src/async/deadline.ts";
@@ -26,11 +28,13 @@ function rangeOf(start: string, end: string): KeyRange {
   return { start: utf8Encode(start), end: utf8Encode(end) };
 }
 
+type Overrides = Partial<ScanRequest & PageCalls & { load: LoadPage<Entry> }>;
+
 interface Table {
   readonly regions: FakeRegions;
   readonly requests: { range: string; limit: number }[];
   read(page: PageRequest, isReverse: boolean): Entry[];
-  scan(options?: Partial<PagedScan<Entry>>): AsyncGenerator<readonly Entry[], void>;
+  scan(options?: Overrides): AsyncGenerator<readonly Entry[], void>;
 }
 
 /** A table in regions, and the requests that were sent for it. */
@@ -50,13 +54,16 @@ function tableOf(
     if (isReverse) found.reverse();
     return found.slice(0, limit).map((key) => ({ key, value }));
   };
-  const scan = (options: Partial<PagedScan<Entry>> = {}): AsyncGenerator<readonly Entry[], void> => {
-    const isReverse = options.isReverse ?? false;
-    return scanPages<Entry>({
+  const scan = (options: Overrides = {}): AsyncGenerator<readonly Entry[], void> => {
+    const request = {
+      ...checkScanOptions({}),
+      name: "scan",
       range: rangeOf("", ""),
-      isReverse,
-      limit: Infinity,
-      batchSize: undefined,
+      isKeysOnly: false,
+      ...options,
+    };
+    const { load = (page) => Promise.resolve(read(page, request.reverse)) } = options;
+    return scanPages(request, load, {
       pageBytes: 1024 * 1024,
       regions,
       signal: undefined,
@@ -65,8 +72,6 @@ function tableOf(
           deadline: Deadline.after(clock, 1_000, signal),
           environment: { clock, random: new SeededRandom(1) },
         }),
-      load: (page) => Promise.resolve(read(page, isReverse)),
-      sizeOf: (entry) => entry.key.length + entry.value.length,
       ...options,
     });
   };
@@ -90,9 +95,9 @@ test("[RAW-012] a scan reads over regions, empty ones too, and stops at the end 
 
 test("[RAW-013] a reverse scan reads the same range from its end, trap 43: unbounded too", async () => {
   const table = tableOf({ borders: ["b", "d"], keys: ["", "a", "b", "c", "z"].map(utf8Encode) });
-  assert.deepEqual(await drain(table.scan({ isReverse: true })), ["z", "c", "b", "a", ""]);
+  assert.deepEqual(await drain(table.scan({ reverse: true })), ["z", "c", "b", "a", ""]);
   table.requests.length = 0;
-  assert.deepEqual(await drain(table.scan({ isReverse: true, range: rangeOf("b", "d") })), ["c", "b"]);
+  assert.deepEqual(await drain(table.scan({ reverse: true, range: rangeOf("b", "d") })), ["c", "b"]);
   assert.deepEqual(table.requests.map(({ range }) => range), ["b-d"]);
 });
 

@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { type Clock, systemClock } from "../async/clock.ts";
+import { copyBytes } from "../bytes/concat.ts";
+import { KeyMap } from "../bytes/key_map.ts";
+import { type CheckedScan, checkScanOptions, type ScanOptions } from "../plan/scan_options.ts";
+import type { ScanRequest } from "../plan/scan_request.ts";
+import {
+  type ByteSource,
+  type Pages,
+  type ReadNames,
+  readNamesOf,
+  type ScanPass,
+} from "../plan/typed_reader.ts";
+import type { Reader } from "../txn/snapshot/reader.ts";
+import { MAX_TS } from "../txn/timestamps.ts";
+import { type CallOptions, type Entry, physicalMsOf, type Timestamp } from "../types.ts";
+import { decodeLasting, type LastingValue } from "./layout.ts";
+
+/** Reads the entries that have not expired at a timestamp, in bytes. */
+export class ExpiringSource implements ByteSource {
+  readonly names: ReadNames = NAMES;
+  // Without `turn`, results are decoded in one slice: a reader does not expose its client's clock.
+  readonly clock: Clock = UNPACED;
+  readonly #entries: Reader;
+  readonly #ts: Timestamp;
+
+  constructor(entries: Reader, ts: Timestamp) {
+    this.#entries = entries;
+    this.#ts = ts;
+  }
+
+  /** The time that decides what has expired. The latest data has no timestamp, so this machine's clock does. */
+  get nowMs(): number {
+    return this.#ts === MAX_TS ? systemClock.wallNow() : physicalMsOf(this.#ts);
+  }
+
+  async get(
+    key: Uint8Array,
+    _name: string,
+    options: CallOptions | undefined,
+  ): Promise<LastingValue | undefined> {
+    const stored = await this.#entries.get(key, options);
+    // Some stores return an empty value for a missing key, and no entry is empty.
+    if (stored === undefined || stored.length === 0) return undefined;
+    const found = decodeLasting(stored);
+    return found.expiresAtMs > this.nowMs ? found : undefined;
+  }
+
+  async batchGet<T>(
+    keys: Iterable<T>,
+    encode: (key: T) => Uint8Array,
+    options: CallOptions | undefined,
+  ): Promise<KeyMap<LastingValue>> {
+    const live = new KeyMap<LastingValue>();
+    const { nowMs } = this;
+    for (const [key, stored] of await this.#entries.batchGet(Array.from(keys, encode), options)) {
+      const found = decodeLasting(stored);
+      if (found.expiresAtMs > nowMs) live.set(key, found);
+    }
+    return live;
+  }
+
+  checkScan(options: ScanOptions<unknown> | undefined): CheckedScan {
+    // Unlike other scans, these accept a limit of 0.
+    if (options?.limit !== 0) return checkScanOptions(options);
+    return { ...checkScanOptions({ ...options, limit: 1 }), limit: 0 };
+  }
+
+  scan(scan: ScanRequest): ScanPass {
+    return (limit) => this.#livePages({ ...scan, limit });
+  }
+
+  async *#livePages(scan: ScanRequest): Pages {
+    const { nowMs } = this;
+    let left = scan.limit;
+    if (left === 0) return;
+    for await (const page of this.#storedPages(scan)) {
+      const live: Entry[] = [];
+      for (const { key, value: stored } of page) {
+        const { value, expiresAtMs } = decodeLasting(stored);
+        if (expiresAtMs <= nowMs) continue;
+        live.push({ key, value });
+        if (--left === 0) break;
+      }
+      if (live.length > 0) yield live;
+      if (left === 0) return;
+    }
+  }
+
+  /** Expired entries do not count for the limit, so the rest of the range follows if the caller asks for it. */
+  async *#storedPages({ name: _name, isKeysOnly: _isKeysOnly, range, ...scan }: ScanRequest): Pages {
+    const options = { ...scan, after: undefined, cursor: undefined };
+    let last: Uint8Array | undefined;
+    let count = 0;
+    for await (const page of this.#entries.scan(range, options).pages()) {
+      count += page.length;
+      last = copyBytes((page.at(-1) as Entry).key);
+      yield page;
+    }
+    if (count === scan.limit) {
+      yield* this.#entries.scan(range, { ...options, limit: Infinity, after: last }).pages();
+    }
+  }
+}
+
+const NAMES = readNamesOf("expiry");
+const UNPACED: Clock = { now: systemClock.now, wallNow: systemClock.wallNow, timer: systemClock.timer };

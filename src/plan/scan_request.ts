@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+// The one description of a scan, which every layer receives whole.
+
+import { EMPTY } from "../bytes/concat.ts";
+import { contains, intersect, keyAfter, type KeyRange } from "../bytes/key_range.ts";
+import type { Codec, KeyCodec } from "../codec/codec.ts";
+import type { Coding, KeyIn, RawRange } from "../codec/coding.ts";
+import { type CursorScope, decodeCursor } from "./cursor.ts";
+import type { CheckedScan } from "./scan_options.ts";
+
+/** A scan in bytes: its checked options, and what the called method adds. */
+export interface ScanRequest extends CheckedScan {
+  /** For errors and spans, such as `"raw.scan"`. */
+  readonly name: string;
+  /** With `after` and `cursor` already applied. */
+  readonly range: KeyRange;
+  /** Values are not needed, and may come back empty. */
+  readonly isKeysOnly: boolean;
+}
+
+/** Encodes the range of a scan, and removes the part before `after` or `cursor`. */
+export function remainingRange<K extends KeyCodec<unknown>>(
+  coding: Coding<K, Codec<unknown>>,
+  range: RawRange<K>,
+  { after, cursor, reverse }: Pick<CheckedScan, "after" | "cursor" | "reverse">,
+): { readonly rest: KeyRange; readonly scope: CursorScope } {
+  const scope = { range: coding.encodeRange(range), isReverse: reverse };
+  const hasCursor = cursor !== undefined && cursor !== null;
+  if (after !== undefined) {
+    if (hasCursor) throw new TypeError('Cannot use "after" and "cursor" together: expected one of them');
+    return { rest: behind(coding.encodeKey(after as KeyIn<K>), scope), scope };
+  }
+  if (!hasCursor) return { rest: scope.range, scope };
+  const key = coding.addPrefix(decodeCursor(scope, cursor));
+  // A forged cursor must not escape the range.
+  if (!contains(scope.range, key)) {
+    throw new RangeError('Cannot use "cursor": its key is outside of the range');
+  }
+  return { rest: behind(key, scope), scope };
+}
+
+/** What is left of a range behind a key. */
+function behind(key: Uint8Array, { range, isReverse }: CursorScope): KeyRange {
+  // An exclusive end that is empty would be unbounded; nothing comes before the empty key.
+  if (isReverse && key.length === 0) return NOTHING;
+  const rest = isReverse ? { start: EMPTY, end: key } : { start: keyAfter(key), end: EMPTY };
+  return intersect(range, rest) ?? NOTHING;
+}
+
+const NOTHING: KeyRange = { start: Uint8Array.of(0), end: Uint8Array.of(0) };

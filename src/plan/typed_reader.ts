@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+// The read methods of every view: raw, snapshot, transaction and expiry. Each supplies a source of bytes.
+
+import type { Clock } from "../async/clock.ts";
+import type { KeyMap, ReadonlyKeyMap } from "../bytes/key_map.ts";
+import type { Codec, KeyCodec } from "../codec/codec.ts";
+import {
+  type Coding,
+  iterable,
+  type KeyIn,
+  type KeyOut,
+  type RawRange,
+  type ValueOut,
+} from "../codec/coding.ts";
+import type { CallOptions, Entry } from "../types.ts";
+import { encodeCursor } from "./cursor.ts";
+import type { CheckedScan, ScanOptions } from "./scan_options.ts";
+import { remainingRange, type ScanRequest } from "./scan_request.ts";
+import { mapEach, type PageTiming, ScanResult } from "./scan_result.ts";
+
+/** The non-empty pages of a scan. */
+export type Pages<E = Entry> = AsyncGenerator<readonly E[], void, undefined>;
+
+/** Starts one pass over the range of a scan, of at most `limit` entries. */
+export type ScanPass = (limit: number, timing: PageTiming) => Pages;
+
+/** A value, alone or in a record with more facts, which saves a source from copying its maps. */
+export type Found = Uint8Array | { readonly value: Uint8Array };
+
+/** The name of each read method in errors, events and spans. */
+export type ReadNames = Readonly<Record<"get" | "has" | "batchGet" | "scan" | "scanKeys", string>>;
+
+/**
+ * Reads bytes for a {@linkcode TypedReader}. A source checks the options of its reads, so it can accept more than
+ * the common ones; `S` is what its scans have. Its methods may throw synchronously.
+ */
+export interface ByteSource<S extends CheckedScan = CheckedScan> {
+  readonly names: ReadNames;
+  readonly clock: Clock;
+  get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<Found | undefined>;
+  /** The result is in the order of the keys. The source decides whether they are encoded in time slices. */
+  batchGet<T>(
+    keys: Iterable<T>,
+    encode: (key: T) => Uint8Array,
+    options: CallOptions | undefined,
+  ): Promise<KeyMap<Found | undefined>>;
+  checkScan(options: ScanOptions<unknown> | undefined): S;
+  /** Called when the scan is created. Sends nothing. */
+  scan(request: ScanRequest & S): ScanPass;
+  /** Wraps each call that the user awaits, including its encoding and decoding. */
+  track?<T>(name: string, work: () => Promise<T>): Promise<T>;
+}
+
+/** Returns the names of a kind of view, such as `"raw.get"` for `"raw"`. */
+export function readNamesOf(kind: string): ReadNames {
+  return {
+    get: `${kind}.get`,
+    has: `${kind}.has`,
+    batchGet: `${kind}.batchGet`,
+    scan: `${kind}.scan`,
+    scanKeys: `${kind}.scanKeys`,
+  };
+}
+
+/** Applies a view's prefix and codecs to a source. The public interfaces document the methods. */
+export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
+  readonly #source: ByteSource;
+  readonly #coding: Coding<K, V>;
+
+  constructor(source: ByteSource, coding: Coding<K, V>) {
+    this.#source = source;
+    this.#coding = coding;
+  }
+
+  get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
+    const name = this.#source.names.get;
+    return this.#call(name, async () => {
+      const found = await this.#source.get(this.#coding.encodeKeyBriefly(key), name, options);
+      return found === undefined ? undefined : this.#decode(found);
+    });
+  }
+
+  has(key: KeyIn<K>, options?: CallOptions): Promise<boolean> {
+    const name = this.#source.names.has;
+    return this.#call(
+      name,
+      async () => await this.#source.get(this.#coding.encodeKeyBriefly(key), name, options) !== undefined,
+    );
+  }
+
+  batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
+    const source = this.#source;
+    const coding = this.#coding;
+    return this.#call(source.names.batchGet, async () => {
+      const found = await source.batchGet(
+        iterable(keys, "keys"),
+        (key) => coding.encodeKeyBriefly(key),
+        options,
+      );
+      return await coding.decodeMap(found, (one) => this.#decode(one), source.clock);
+    });
+  }
+
+  scan(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
+    return this.#scan({ range, options, isKeysOnly: false }, (page) => this.#coding.decodeEntries(page));
+  }
+
+  scanKeys(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>> {
+    const decode = (page: readonly Entry[]): KeyOut<K>[] =>
+      page.map(({ key }) => this.#coding.decodeKey(key));
+    return this.#scan({ range, options, isKeysOnly: true }, decode);
+  }
+
+  #scan<T>(
+    { range, options, isKeysOnly }: {
+      readonly range: RawRange<K>;
+      readonly options: ScanOptions<KeyIn<K>> | undefined;
+      readonly isKeysOnly: boolean;
+    },
+    decode: (page: readonly Entry[]) => readonly T[],
+  ): ScanResult<T> {
+    const source = this.#source;
+    const name = isKeysOnly ? source.names.scanKeys : source.names.scan;
+    const checked = source.checkScan(options);
+    const { rest, scope } = remainingRange(this.#coding, range, checked);
+    const pass = source.scan({ ...checked, name, range: rest, isKeysOnly });
+    const { limit } = checked;
+    return new ScanResult((timing) => mapEach(pass(limit, timing), decode), {
+      run: (work) => this.#call(name, work),
+      readPage: async () => {
+        if (limit === Infinity) throw new TypeError('Cannot read one page: expected a scan with a "limit"');
+        const entries: Entry[] = [];
+        // One more entry shows whether there is another page.
+        for await (const page of pass(limit + 1, "on-demand")) entries.push(...page);
+        const last = entries.length > limit ? entries[limit - 1] : undefined;
+        const cursor = last && encodeCursor(scope, this.#coding.stripPrefix(last.key));
+        return { items: [...decode(entries.slice(0, limit))], cursor };
+      },
+    });
+  }
+
+  #call<T>(name: string, work: () => Promise<T>): Promise<T> {
+    return this.#source.track === undefined ? work() : this.#source.track(name, work);
+  }
+
+  #decode(found: Found): ValueOut<V> {
+    return this.#coding.decodeValue(ArrayBuffer.isView(found) ? found : found.value);
+  }
+}

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+// Raw reads in bytes.
+
+import type { Clock } from "../async/clock.ts";
+import type { Operation } from "../async/operation.ts";
+import { encodeAll } from "../async/pace.ts";
+import type { KeyMap } from "../bytes/key_map.ts";
+import { checkCallOptions } from "../config/checks.ts";
+import { assertKeySize } from "../plan/key_size.ts";
+import { runParts } from "../plan/run.ts";
+import {
+  entriesOf,
+  type LoadPage,
+  pageCallsOf,
+  pageCallsWithin,
+  requestBounds,
+  scanPages,
+} from "../plan/scan.ts";
+import { checkScanOptions } from "../plan/scan_options.ts";
+import type { ScanRequest } from "../plan/scan_request.ts";
+import { type ByteSource, type ReadNames, readNamesOf, type ScanPass } from "../plan/typed_reader.ts";
+import { STALE } from "../region/send.ts";
+import { SCAN_RAW_ENTRIES } from "../rpc/commands/entry_scans.ts";
+import type { CallOptions, Entry } from "../types.ts";
+import { getValues } from "./batch.ts";
+import { getValue } from "./point.ts";
+import { type RawScope, runCall, scopeOfScan } from "./scope.ts";
+import { assertNoPairError } from "./server_error.ts";
+
+/** The reads of one raw view. */
+export class RawSource implements ByteSource {
+  readonly names: ReadNames = NAMES;
+  readonly checkScan = checkScanOptions;
+  readonly clock: Clock;
+  readonly #scope: RawScope;
+
+  constructor(scope: RawScope) {
+    this.#scope = scope;
+    this.clock = scope.session.settings.environment.clock;
+  }
+
+  get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<Uint8Array | undefined> {
+    checkCallOptions(options);
+    const scope = this.#scope;
+    assertKeySize(scope.session.settings, key);
+    return runCall(scope, name, { options, work: (operation) => getValue(scope, key, operation) });
+  }
+
+  batchGet<T>(
+    keys: Iterable<T>,
+    encode: (key: T) => Uint8Array,
+    options: CallOptions | undefined,
+  ): Promise<KeyMap<Uint8Array | undefined>> {
+    checkCallOptions(options);
+    const scope = this.#scope;
+    const encoded = encodeAll(keys, (key) => assertKeySize(scope.session.settings, encode(key)), this.clock);
+    return runCall(scope, NAMES.batchGet, {
+      options,
+      work: async (operation) => getValues(scope, await encoded, operation),
+    });
+  }
+
+  scan(scan: ScanRequest): ScanPass {
+    const scope = scopeOfScan(this.#scope);
+    const start = { name: scan.name, options: scan, defaults: scope.defaults };
+    return (limit, timing) =>
+      scanPages({ ...scan, limit }, loaderOf(scope, scan), pageCallsOf(scope.session, start, timing));
+  }
+}
+
+/** The first entries of each range, in the order of the ranges. */
+export async function scanRanges(
+  scope: RawScope,
+  scans: readonly ScanRequest[],
+  operation: Operation,
+): Promise<Entry[][]> {
+  const parts = scans.map((scan) => ({ scan, entries: [] as Entry[] }));
+  await runParts(parts, async ({ scan, entries }, ofPart) => {
+    const calls = pageCallsWithin(scope.session, ofPart);
+    for await (const page of scanPages(scan, loaderOf(scope, scan), calls)) entries.push(...page);
+    return undefined;
+  }, { operation, concurrency: scope.session.routing.concurrency });
+  return parts.map(({ entries }) => entries);
+}
+
+function loaderOf({ session, columnFamily }: RawScope, scan: ScanRequest): LoadPage<Entry> {
+  const { routing: { sender }, settings } = session;
+  return async (page, operation) => {
+    const request = sender.request(SCAN_RAW_ENTRIES, {
+      ...requestBounds(page.range, scan.reverse, settings),
+      limit: page.limit,
+      keyOnly: scan.isKeysOnly,
+      reverse: scan.reverse,
+      cf: columnFamily,
+    });
+    const reply = await sender.send(page.region, request, operation);
+    if (reply === STALE) return STALE;
+    for (const { error } of reply.kvs) assertNoPairError("RawScan", error);
+    return entriesOf(reply.kvs, settings);
+  };
+}
+
+const NAMES = readNamesOf("raw");

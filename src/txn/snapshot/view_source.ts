@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { Clock } from "../../async/clock.ts";
+import type { Operation } from "../../async/operation.ts";
+import { encodeAll } from "../../async/pace.ts";
+import type { KeyMap } from "../../bytes/key_map.ts";
+import { checkCallOptions } from "../../config/checks.ts";
+import { pageCallsOf } from "../../plan/scan.ts";
+import { runOperation } from "../../plan/session.ts";
+import { type ByteSource, type ReadNames, readNamesOf, type ScanPass } from "../../plan/typed_reader.ts";
+import type { CallOptions } from "../../types.ts";
+import { checkSnapshotScan } from "./snapshot_options.ts";
+import type { ReadFacts, SnapshotReads, Versioned } from "./snapshot_reads.ts";
+import type { SnapshotScan } from "./snapshot_scan.ts";
+
+/** Runs the reads of a snapshot as public calls, with the defaults of one view. */
+export class SnapshotViewSource implements ByteSource {
+  readonly names: ReadNames = NAMES;
+  readonly checkScan = checkSnapshotScan;
+  readonly reads: SnapshotReads;
+  readonly defaults: CallOptions;
+
+  constructor(reads: SnapshotReads, defaults: CallOptions) {
+    this.reads = reads;
+    this.defaults = defaults;
+  }
+
+  get clock(): Clock {
+    return this.reads.parts.session.settings.environment.clock;
+  }
+
+  get(
+    key: Uint8Array,
+    name: string,
+    options: CallOptions | undefined,
+    facts?: ReadFacts,
+  ): Promise<Versioned | undefined> {
+    return this.#run(name, options, (operation) => this.reads.getVersioned(key, operation, facts));
+  }
+
+  batchGet<T>(
+    keys: Iterable<T>,
+    encode: (key: T) => Uint8Array,
+    options: CallOptions | undefined,
+    facts?: ReadFacts,
+  ): Promise<KeyMap<Versioned | undefined>> {
+    const name = facts?.needsCommitTs === true ? "snapshot.batchGetVersioned" : NAMES.batchGet;
+    const encoded = encodeAll(keys, encode, this.clock);
+    return this.#run(
+      name,
+      options,
+      async (operation) => this.reads.batchGetVersioned(await encoded, operation, facts),
+    );
+  }
+
+  scan(scan: SnapshotScan): ScanPass {
+    const { reads, defaults } = this;
+    reads.assertOneMoment("scan");
+    const start = { name: scan.name, options: scan, defaults };
+    return (limit, timing) =>
+      reads.scanPages({ ...scan, limit }, pageCallsOf(reads.parts.session, start, timing));
+  }
+
+  #run<T>(
+    name: string,
+    options: CallOptions | undefined,
+    work: (operation: Operation) => Promise<T>,
+  ): Promise<T> {
+    checkCallOptions(options);
+    return runOperation(this.reads.parts.session, { name, options, defaults: this.defaults }, work);
+  }
+}
+
+const NAMES = readNamesOf("snapshot");
