@@ -12,7 +12,8 @@ import { serverError } from "../plan/server_error.ts";
 import type { Region } from "../region/cache/region.ts";
 import { flashbackStartOf, isRegionError } from "../region/failure/region_error.ts";
 import { STALE, type Stale } from "../region/stale.ts";
-import { type Command, COMMANDS } from "../rpc/commands/table.ts";
+import type { Descriptor } from "../rpc/commands/descriptor.ts";
+import { COMMANDS } from "../rpc/commands/table.ts";
 import { scanLocks } from "../txn/locks/lock_scan.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import type { Timestamp } from "../types.ts";
@@ -251,7 +252,11 @@ async function eachRegion(
 /** Asks until there is no error in the answer: what a store has begun goes on where it was. */
 async function ask<I, O extends { readonly error: string }>(
   { parts: { session: { routing: { sender } } } }: FlashbackRegions,
-  { region, command, body }: { readonly region: Region; readonly command: Command<I, O>; readonly body: I },
+  { region, command, body }: {
+    readonly region: Region;
+    readonly command: Descriptor<I, O>;
+    readonly body: I;
+  },
   operation: Operation,
 ): Promise<Stale | undefined> {
   for (;;) {

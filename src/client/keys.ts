@@ -4,8 +4,8 @@
 import { EMPTY } from "../bytes/concat.ts";
 import { type ApiKeyCodec, type KeyMode, v1Codec, v1TtlCodec, v2Codec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
-import { type ApiCodec, createApiCodec } from "../rpc/commands/keyspace_codec.ts";
-import type { BodyOf, CommandName } from "../rpc/commands/table.ts";
+import { type ApiCodec, type ApiOf, createApiCodec } from "../rpc/commands/keyspace_codec.ts";
+import type { BodyOf } from "../rpc/commands/table.ts";
 import type { Settings } from "../config/settings.ts";
 import type { ModeGuard } from "./mode_guard.ts";
 
@@ -29,21 +29,21 @@ export function storeApis(
   raw: ApiCodec,
   keyspace: Keyspace | undefined,
   guard: ModeGuard,
-): (name: CommandName) => ApiCodec {
+): ApiOf {
   if (keyspace === undefined) {
     const destroying: ApiCodec = {
       ...raw,
-      encodeRequest: (name, body) => {
+      encodeRequest: (command, body) => {
         if (guard.known === "raw") assertPlainBounds(body as BodyOf<"UnsafeDestroyRange">);
-        return raw.encodeRequest(name, body);
+        return raw.encodeRequest(command, body);
       },
     };
     // Without keyspaces both kinds have the same keys in requests.
-    return (name) => name === "UnsafeDestroyRange" ? destroying : raw;
+    return ({ quirks }) => quirks.destroysRange ? destroying : raw;
   }
   const txn = createApiCodec(v2Codec("txn", keyspace.id), keyspace.name);
-  return (name) => {
-    if (name !== "UnsafeDestroyRange") return txn;
+  return ({ name, quirks }) => {
+    if (!quirks.destroysRange) return txn;
     if (guard.known !== undefined) return guard.known === "txn" ? txn : raw;
     const used = guard.hasUsedBoth ? "raw data and transactions" : "neither raw data nor transactions";
     throw new TikvError(

@@ -24,9 +24,9 @@ import { startRefresh } from "../region/cache/refresher.ts";
 import { RegionLoader } from "../region/cache/loader.ts";
 import { RegionSender } from "../region/send.ts";
 import { StoreCache } from "../region/cache/stores.ts";
-import { type ApiCodec, createApiCodec } from "../rpc/commands/keyspace_codec.ts";
+import { type ApiCodec, type ApiOf, createApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import { openTransport } from "../rpc/http2/settings_transport.ts";
-import { type CommandName, COMMANDS } from "../rpc/commands/table.ts";
+import { COMMANDS } from "../rpc/commands/table.ts";
 import { StoreClient } from "../rpc/store/client.ts";
 import type { Liveness } from "../rpc/store/probe.ts";
 import type { TransportMaker } from "../rpc/http2/transport.ts";
@@ -137,7 +137,7 @@ interface Foundation {
 
 function storeLayersOf(
   { settings, pd, meta, transport }: Foundation,
-  apiOf: (name: CommandName) => ApiCodec,
+  apiOf: ApiOf,
 ): StoreLayers {
   const { environment, observe } = settings;
   const client = new StoreClient({

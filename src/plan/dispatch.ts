@@ -6,7 +6,7 @@ import type { Operation } from "../async/operation.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import type { Region } from "../region/cache/region.ts";
 import { type RegionRequest, type RequestOptions, STALE } from "../region/send.ts";
-import type { Command } from "../rpc/commands/table.ts";
+import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import { runParts } from "./run.ts";
 import { ItemsSource } from "./part_source.ts";
 import {
@@ -22,7 +22,7 @@ import {
 /** Sends a request to a region; the region sender is one. */
 export interface RequestSender {
   /** Makes a request of a body in the caller's keys. */
-  request<I, O>(command: Command<I, O>, body: I, options?: RequestOptions): RegionRequest<I, O>;
+  request<I, O>(command: Descriptor<I, O>, body: I, options?: RequestOptions): RegionRequest<I, O>;
   /** The reply, or `STALE` when the region has to be looked up again. */
   send<I, O>(region: Region, request: RegionRequest<I, O>, operation: Operation): Promise<O | typeof STALE>;
 }

@@ -3,8 +3,7 @@
 import { type CommandName, COMMANDS, type Commands } from "../rpc/commands/table.ts";
 
 /** The name of a request in {@linkcode Kv}: the RPC name with a lowercase first letter. */
-export type KvName<C extends CommandName = CommandName> = C extends "KVPessimisticRollback"
-  ? "kvPessimisticRollback"
+export type KvName<C extends CommandName = CommandName> = C extends `KV${infer Rest}` ? `kv${Rest}`
   : Uncapitalize<C>;
 
 /** All requests that stores take, by {@linkcode KvName}. */
@@ -17,12 +16,10 @@ export type KvCommands = { readonly [C in CommandName as KvName<C>]: Commands[C]
  * in old TiKV versions, and otherwise fail with `unsupported`. `compact` is for TiFlash, which store plans
  * skip.
  */
-export const Kv: KvCommands = Object.freeze(
-  Object.fromEntries(Object.values(COMMANDS).map((command) => [kvNameOf(command.name), command])),
-) as KvCommands;
+export const Kv: KvCommands = /* @__PURE__ */ createKv();
 
-function kvNameOf(name: CommandName): string {
-  // The one RPC that kvproto writes with two capitals.
-  if (name === "KVPessimisticRollback") return "kvPessimisticRollback";
-  return name.charAt(0).toLowerCase() + name.slice(1);
+function createKv(): KvCommands {
+  const lower = (name: string): string => name.replace(/^(KV|.)/, (start) => start.toLowerCase());
+  const entries = Object.values(COMMANDS).map((command) => [lower(command.name), command]);
+  return Object.freeze(Object.fromEntries(entries)) as KvCommands;
 }

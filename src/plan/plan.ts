@@ -11,7 +11,8 @@ import { withJson } from "../bytes/json_form.ts";
 import { STALE } from "../region/send.ts";
 import type { Region } from "../region/cache/region.ts";
 import { textErrorOf } from "../region/failure/reply_error.ts";
-import { type Command, type CommandName, COMMANDS } from "../rpc/commands/table.ts";
+import type { Descriptor } from "../rpc/commands/descriptor.ts";
+import { type Command, COMMANDS } from "../rpc/commands/table.ts";
 import type { CallOptions } from "../types.ts";
 import { collect, type Merge } from "./merge.ts";
 import { runParts } from "./run.ts";
@@ -77,7 +78,7 @@ export interface PlanStore {
 
 /** A request as it goes to a store as a whole. */
 export interface StoreRequest<I, O> {
-  readonly command: Command<I, O>;
+  readonly command: Descriptor<I, O>;
   readonly body: I;
   /** @default {longAttemptTimeoutMs} of the client */
   readonly attemptTimeoutMs?: number | undefined;
@@ -93,12 +94,14 @@ export interface PlanContext {
 /** Begins a plan for a request; see {@linkcode PlanStart}. */
 export function createPlan<I, O>(
   context: PlanContext,
-  command: Command<I, O>,
+  given: Command<I, O>,
   body: Partial<I>,
 ): PlanStart<I, O> {
-  if (typeof command !== "object" || command === null || typeof command.encode !== "function") {
-    throw new TypeError(`Cannot plan ${nameOf(command)}: expected one of the requests in "Kv"`);
+  if (typeof given?.encode !== "function" || !Object.hasOwn(COMMANDS, given.name)) {
+    throw new TypeError(`Cannot plan ${nameOf(given)}: expected one of the requests in "Kv"`);
   }
+  // A command that a program has built from the public properties keeps the guards of its RPC.
+  const command = { ...COMMANDS[given.name], ...given } as unknown as Descriptor<I, O>;
   if (typeof body !== "object" || body === null) {
     throw new TypeError(`Cannot use ${nameOf(body)} as the body of ${command.name}: expected an object`);
   }
@@ -139,12 +142,12 @@ function planDefaults<O, A>(merge: Merge<A, O>): PlanOptions<O, A> {
 
 class PlanBuilder<O, A> implements Plan<O, A> {
   readonly #context: PlanContext;
-  readonly #what: { readonly command: { readonly name: CommandName }; readonly target: Target<O> };
+  readonly #what: { readonly command: Descriptor<unknown, O>; readonly target: Target<O> };
   readonly #options: PlanOptions<O, A>;
 
   constructor(
     context: PlanContext,
-    what: { readonly command: { readonly name: CommandName }; readonly target: Target<O> },
+    what: { readonly command: Descriptor<unknown, O>; readonly target: Target<O> },
     options: PlanOptions<O, A>,
   ) {
     this.#context = context;
@@ -180,7 +183,7 @@ class PlanBuilder<O, A> implements Plan<O, A> {
       await runParts(await target(operation), async (part, ofPart) => {
         if (part.send === undefined) return await part.again(ofPart);
         const reply = await part.send(ofPart).catch((error: unknown) => {
-          throw ofPart.deadline.isAbortReason(error) ? error : withHint(command.name, error);
+          throw ofPart.deadline.isAbortReason(error) ? error : withHint(command, error);
         });
         if (reply !== STALE) {
           const text = textErrorOf(reply);
@@ -203,8 +206,7 @@ class PlanBuilder<O, A> implements Plan<O, A> {
 }
 
 /** Says of a request that the stores do not know that this is no mistake of theirs. */
-function withHint(name: CommandName, error: unknown): unknown {
-  const hint = COMMANDS[name].gone;
+function withHint({ gone: hint }: Descriptor<unknown, unknown>, error: unknown): unknown {
   if (hint === undefined || !TikvError.is(error) || error.kind !== "unsupported") return error;
   return new TikvError("unsupported", `${error.message}; ${hint}`, { cause: error, context: error.context });
 }
@@ -212,7 +214,7 @@ function withHint(name: CommandName, error: unknown): unknown {
 function regionsTarget<I, O>(
   { session }: PlanContext,
   { command, range, bodyOf, whole }: {
-    readonly command: Command<I, O>;
+    readonly command: Descriptor<I, O>;
     readonly range: KeyRange;
     readonly bodyOf: (range: KeyRange) => Partial<I>;
     readonly whole: (rest: Partial<I>) => I;
@@ -235,7 +237,7 @@ function regionsTarget<I, O>(
 function keysTarget<I, O>(
   { session }: PlanContext,
   { command, keys, bodyOf, whole }: {
-    readonly command: Command<I, O>;
+    readonly command: Descriptor<I, O>;
     readonly keys: readonly Uint8Array[];
     readonly bodyOf: (keys: readonly Uint8Array[]) => Partial<I>;
     readonly whole: (rest: Partial<I>) => I;

@@ -19,7 +19,6 @@ import { noObserver, type Observer } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../region/send.ts";
 import { noTraffic, ZONE_LABEL } from "../region/traffic.ts";
-import type { CommandName } from "../rpc/commands/table.ts";
 import { execDetailsOf, type MeasuredReply } from "../rpc/commands/exec_details.ts";
 import type { RequestSender } from "./dispatch.ts";
 
@@ -80,7 +79,7 @@ export function budgetedSender(
           throw error;
         }
       };
-      if (ENDS_LOCKS.has(request.command.name)) budget.charge(cost);
+      if (request.command.cost.endsLocks) budget.charge(cost);
       else await takeTurn(budget.take(cost, operation));
       const units = { read: cost.rRU, write: cost.wRU, version2: 0, waitMs: clock.now() - askedAt };
       request.units = units;
@@ -118,7 +117,7 @@ function sizeOfRequest<I, O>(
   const hasZone = zone !== undefined && leader.store.labels.has(ZONE_LABEL);
   if (!command.isWrite) return { isWrite: false, writtenBytes: 0, replicas: 1, hasZone };
   const replicas = peers.filter(({ role }) => role === "voter" || role === "learner").length;
-  const writtenBytes = WRITES_DATA.has(command.name) ? sizeOfBody(body as WrittenBody) : 0;
+  const writtenBytes = command.cost.writesData ? sizeOfBody(body as WrittenBody) : 0;
   return { isWrite: true, writtenBytes, replicas, hasZone };
 }
 
@@ -180,27 +179,3 @@ function sumOf<T>(items: readonly T[] | undefined, size: (item: T) => number): n
 function sizeOf(bytes: Uint8Array | undefined): number {
   return bytes?.length ?? 0;
 }
-
-/** Others write records of a few bytes, which PD's own client does not count either. */
-const WRITES_DATA: ReadonlySet<CommandName> = new Set<CommandName>([
-  "KvPrewrite",
-  "KvCommit",
-  "KvFlush",
-  "RawPut",
-  "RawBatchPut",
-  "RawDelete",
-  "RawBatchDelete",
-  "RawCompareAndSwap",
-]);
-
-/** Others may wait for the locks that these end or keep alive, so they never wait themselves. */
-const ENDS_LOCKS: ReadonlySet<CommandName> = new Set<CommandName>([
-  "KvCommit",
-  "KvCleanup",
-  "KvBatchRollback",
-  "KVPessimisticRollback",
-  "KvTxnHeartBeat",
-  "KvResolveLock",
-  "KvCheckTxnStatus",
-  "KvCheckSecondaryLocks",
-]);

@@ -5,8 +5,7 @@ import type { ActiveSpan, Tracing } from "../async/tracing.ts";
 import { TikvError } from "../errors.ts";
 import { attributesOfServer } from "../observe/tracer.ts";
 import { isTiFlash, type PdStore } from "../pd/region.ts";
-import type { ApiCodec } from "../rpc/commands/keyspace_codec.ts";
-import type { CommandName } from "../rpc/commands/table.ts";
+import type { ApiOf } from "../rpc/commands/keyspace_codec.ts";
 import { encodeRegionContext } from "../rpc/commands/context.ts";
 import type { StoreClient } from "../rpc/store/client.ts";
 import type { PlanStore, StoreRequest, StoreTargets } from "./plan.ts";
@@ -15,7 +14,7 @@ import type { PlanStore, StoreRequest, StoreTargets } from "./plan.ts";
 export interface StoreTargetsOptions {
   readonly client: Pick<StoreClient, "call">;
   /** For the kind of data that the command is about. */
-  readonly apiOf: (name: CommandName) => ApiCodec;
+  readonly apiOf: ApiOf;
   readonly clusterId: bigint;
   /** Time for one request: a store may have to walk all that it has. */
   readonly attemptTimeoutMs: number;
@@ -44,8 +43,8 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
       { command, body, attemptTimeoutMs = options.attemptTimeoutMs }: StoreRequest<I, O>,
       operation: Operation,
     ): Promise<O> {
-      const api = apiOf(command.name);
-      const plain = api.encodeRequest(command.name, body);
+      const api = apiOf(command);
+      const plain = api.encodeRequest(command, body);
       const context = encodeRegionContext({
         regionId: 0n,
         confVer: 0n,
@@ -74,7 +73,7 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
       };
       try {
         const reply = await (tracing === undefined ? call() : traced(tracing));
-        return api.decodeReply(command.name, reply);
+        return api.decodeReply(command, reply);
       } catch (error) {
         const isLost = operation.deadline.isAbortReason(error) || isDoubtful(error);
         if (command.isWrite && isLost) operation.noteDoubt("open");

@@ -6,7 +6,7 @@ import { EMPTY } from "../bytes/concat.ts";
 import { TikvError } from "../errors.ts";
 import { sendToCached, sendToKey } from "../plan/dispatch.ts";
 import { STALE } from "../region/send.ts";
-import { COMMANDS, type Commands } from "../rpc/commands/table.ts";
+import { COMMANDS, type Descriptors } from "../rpc/commands/table.ts";
 import type { RawScope } from "./scope.ts";
 import { assertNoError } from "./server_error.ts";
 import { writeCommandsOf } from "./write_commands.ts";
@@ -92,7 +92,7 @@ export interface SwapRequest {
   readonly value: Uint8Array;
   readonly ttl: bigint;
   /** The command that is sent; by default the one that is not sent again when its answer is lost. */
-  readonly command?: Commands["RawCompareAndSwap"] | undefined;
+  readonly command?: Descriptors["RawCompareAndSwap"] | undefined;
 }
 
 /** Writes the value if the key has the expected one, and tells what it had. */

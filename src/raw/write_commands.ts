@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { COMMANDS, type Commands } from "../rpc/commands/table.ts";
+import { COMMANDS, type Descriptors } from "../rpc/commands/table.ts";
 import type { RawScope } from "./scope.ts";
 
 /** The commands that write, but for compare-and-swap. */
 export type WriteCommands = Pick<
-  Commands,
+  Descriptors,
   "RawPut" | "RawBatchPut" | "RawDelete" | "RawBatchDelete" | "RawDeleteRange"
 >;
 
@@ -17,13 +17,17 @@ export type WriteCommands = Pick<
  * answer is undetermined.
  */
 export function writeCommandsOf(scope: RawScope): WriteCommands {
-  return scope.isAtomic ? ONCE : COMMANDS;
+  return scope.isAtomic ? ONCE : RETRIED;
 }
 
-const ONCE: WriteCommands = {
-  RawPut: { ...COMMANDS.RawPut, isIdempotent: false },
-  RawBatchPut: { ...COMMANDS.RawBatchPut, isIdempotent: false },
-  RawDelete: { ...COMMANDS.RawDelete, isIdempotent: false },
-  RawBatchDelete: { ...COMMANDS.RawBatchDelete, isIdempotent: false },
-  RawDeleteRange: { ...COMMANDS.RawDeleteRange, isIdempotent: false },
+const RETRIED: WriteCommands = {
+  RawPut: COMMANDS.RawPut,
+  RawBatchPut: COMMANDS.RawBatchPut,
+  RawDelete: COMMANDS.RawDelete,
+  RawBatchDelete: COMMANDS.RawBatchDelete,
+  RawDeleteRange: COMMANDS.RawDeleteRange,
 };
+
+const ONCE = Object.fromEntries(
+  Object.entries(RETRIED).map(([name, command]) => [name, { ...command, isIdempotent: false }]),
+) as WriteCommands;

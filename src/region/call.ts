@@ -188,7 +188,7 @@ export class RegionCall<I, O> {
     if (route !== undefined && onAnswer !== undefined) {
       onAnswer({ isLeader, isStale: route.isStale, isFirst: this.#attempts === 1 });
     }
-    return { value: this.#options.api.decodeReply(request.command.name, outcome.reply) };
+    return { value: this.#options.api.decodeReply(request.command, outcome.reply) };
   }
 
   async #judge(target: Target, outcome: Outcome<O>): Promise<Verdict> {
@@ -204,7 +204,7 @@ export class RegionCall<I, O> {
     });
     if ("error" in outcome) return await this.#judgeFailure(target, outcome.error);
     const { command } = this.#parts.request;
-    const error = regionErrorOf(this.#options.api.decodeReply(command.name, outcome.reply), command);
+    const error = regionErrorOf(this.#options.api.decodeReply(command, outcome.reply), command);
     if (error === undefined) {
       throw new TikvError("protocol", "Invalid response: its region error is missing");
     }

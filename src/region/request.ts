@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { RequestOrigin } from "../../gen/kvrpcpb_pb.ts";
 import type { Environment } from "../async/clock.ts";
 import { Deadline } from "../async/deadline.ts";
 import type { Operation } from "../async/operation.ts";
@@ -9,7 +10,7 @@ import type { Observer } from "../observe/events.ts";
 import type { RequestTraceFields, RequestTracer } from "../observe/request_trace.ts";
 import type { RequestUnits } from "../pd/resource_control/request_units.ts";
 import type { ApiCodec } from "../rpc/commands/keyspace_codec.ts";
-import type { Command } from "../rpc/commands/table.ts";
+import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import { URGENT } from "../rpc/batch/lane.ts";
 import {
   type ContextFields,
@@ -22,7 +23,6 @@ import type { PeerContext, ReadKind, Region, RegionPeer } from "./cache/region.t
 import type { RegionCache } from "./cache/regions.ts";
 import type { ReadRoute } from "./replica/selector.ts";
 import type { RegionLoader } from "./cache/loader.ts";
-import { withOrigin } from "./request_origin.ts";
 import { countTraffic, type Traffic, ZONE_LABEL } from "./traffic.ts";
 import type { StoreCache } from "./cache/stores.ts";
 
@@ -67,7 +67,7 @@ export interface LateAnswers {
 
 /** A request that is sent to one region, perhaps several times. */
 export interface RegionRequest<I, O> {
-  readonly command: Command<I, O>;
+  readonly command: Descriptor<I, O>;
   /** In the keys of the cluster. */
   readonly body: I;
   readonly options: RequestOptions;
@@ -207,7 +207,7 @@ function withTraffic<I, O>(
     readonly peer: RegionPeer;
     readonly sent: { readonly context: Uint8Array; readonly body: Uint8Array };
   },
-): Command<I, O> {
+): Descriptor<I, O> {
   if (traffic === undefined) return command;
   const [own, other] = [settings.labels?.get(ZONE_LABEL), peer.store.labels.get(ZONE_LABEL)];
   const isOtherZone = own !== undefined && other !== undefined && own !== other;
@@ -248,8 +248,10 @@ function fieldsOf<I, O>(
   role: "leader" | "follower",
   kind: ReadKind,
 ): ContextFields | undefined {
-  const { penalty } = request;
-  const own = withOrigin(request.command.name, request.options.context);
+  const { penalty, command, options: { context } } = request;
+  const own = command.origin === "tidb"
+    ? { requestOrigin: RequestOrigin.RequestOriginTiDB, ...context }
+    : context;
   const fields = penalty === undefined ? own : { ...own, resourceGroupPenalty: penalty };
   const source = fields?.requestSource;
   if (source === undefined || source === "") return fields;

@@ -3,7 +3,7 @@
 import type { Operation } from "../async/operation.ts";
 import { copyTree } from "../bytes/ownership.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
-import type { Command } from "../rpc/commands/table.ts";
+import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import type { TaggedRequest } from "../rpc/commands/context.ts";
 import { settleByAnswer } from "./failure/doubt.ts";
 import type { Region } from "./cache/region.ts";
@@ -26,10 +26,14 @@ export class RegionSender {
   }
 
   /** Makes a request of a body in the caller's keys. It can be sent to one region after the other. */
-  request<I, O>(command: Command<I, O>, body: I, options: RequestOptions = NO_OPTIONS): RegionRequest<I, O> {
+  request<I, O>(
+    command: Descriptor<I, O>,
+    body: I,
+    options: RequestOptions = NO_OPTIONS,
+  ): RegionRequest<I, O> {
     return {
       command,
-      body: this.#options.api.encodeRequest(command.name, body),
+      body: this.#options.api.encodeRequest(command, body),
       options: typeof options.context?.resourceGroupTag === "function"
         ? this.#tagged(options, { method: command.name, request: body })
         : options,
@@ -69,8 +73,8 @@ export class RegionSender {
     }
     // An answer settles what an earlier attempt had left open.
     if (operation.isInDoubt) settleByAnswer(request.command, reply, operation);
-    if (request.command.name === "Coprocessor") noteBuckets(region, reply);
-    return options.api.decodeReply(request.command.name, reply);
+    if (request.command.quirks.returnsBucketsVersion) noteBuckets(region, reply);
+    return options.api.decodeReply(request.command, reply);
   }
 
   /** The options with the tag of this request instead of the function that makes it. */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Command } from "../rpc/commands/table.ts";
+import type { Descriptor } from "../rpc/commands/descriptor.ts";
 
 /**
  * Request and response bytes, excluding framing. Cross-zone traffic is counted only if both the client and
@@ -28,10 +28,10 @@ export const ZONE_LABEL = "zone";
 
 /** Counts what is sent, and makes the command count the answer when that is decoded. */
 export function countTraffic<I, O>(
-  command: Command<I, O>,
+  command: Descriptor<I, O>,
   traffic: Traffic,
   { sentBytes, isOtherZone }: { readonly sentBytes: number; readonly isOtherZone: boolean },
-): Command<I, O> {
+): Descriptor<I, O> {
   traffic.sentBytes += sentBytes;
   if (isOtherZone) traffic.otherZoneSentBytes += sentBytes;
   const receive = (bytes: number): void => {

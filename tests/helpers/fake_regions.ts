@@ -10,7 +10,7 @@ import type { RequestSender, Routing } from "../../src/plan/dispatch.ts";
 import type { RegionSource } from "../../src/plan/shard.ts";
 import { Region } from "../../src/region/cache/region.ts";
 import { type RegionRequest, STALE } from "../../src/region/send.ts";
-import type { Command } from "../../src/rpc/commands/table.ts";
+import type { Descriptor } from "../../src/rpc/commands/descriptor.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 
@@ -86,7 +86,7 @@ export class FakeRegions implements RegionSource, RequestSender {
     return Promise.resolve(groups.filter(({ indexes }) => indexes.length > 0));
   }
 
-  request<I, O>(command: Command<I, O>, body: I): RegionRequest<I, O> {
+  request<I, O>(command: Descriptor<I, O>, body: I): RegionRequest<I, O> {
     return { command, body } as RegionRequest<I, O>;
   }
 

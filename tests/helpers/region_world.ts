@@ -21,7 +21,6 @@ import { RegionSender } from "../../src/region/send.ts";
 import type { Liveness } from "../../src/rpc/store/probe.ts";
 import { StoreCache } from "../../src/region/cache/stores.ts";
 import { createApiCodec } from "../../src/rpc/commands/keyspace_codec.ts";
-import type { CommandName } from "../../src/rpc/commands/table.ts";
 import { GRPC, RpcError } from "../../src/rpc/grpc_status.ts";
 import type { StoreCallOptions, StoreRef, StoreRequest } from "../../src/rpc/store/client.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
@@ -157,7 +156,7 @@ export class FakeMeta implements MetaSource {
 export interface StoreCall {
   readonly address: string;
   readonly storeId: bigint | undefined;
-  readonly command: CommandName;
+  readonly command: string;
   readonly context: Context;
   readonly options: StoreCallOptions;
 }
@@ -173,7 +172,7 @@ export class FakeStores {
 
   async call<I, O>(
     ref: StoreRef,
-    command: { name: CommandName },
+    command: { name: string },
     request: StoreRequest<I>,
     options: StoreCallOptions,
   ): Promise<O> {

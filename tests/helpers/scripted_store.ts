@@ -13,6 +13,7 @@ import {
 import { Deadline } from "../../src/async/deadline.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import type { HealthReport } from "../../src/rpc/batch/wire.ts";
+import type { Descriptor } from "../../src/rpc/commands/descriptor.ts";
 import { type BodyOf, type CommandName, COMMANDS, type ReplyOf } from "../../src/rpc/commands/table.ts";
 import type { Interceptor } from "../../src/rpc/interceptor.ts";
 import { MemoryNetwork, type MemoryNetworkOptions } from "../../src/rpc/memory/transport.ts";
@@ -129,7 +130,7 @@ export class ScriptedStore {
     } = {},
   ): Promise<ReplyOf<C>> {
     const { timeoutMs = 1000, signal, context = new Uint8Array(), ...rest } = options;
-    const command = COMMANDS[name];
+    const command = COMMANDS[name] as Descriptor<BodyOf<C>, ReplyOf<C>>;
     const request = { context, body: command.encode(plain), plain };
     const deadline = Deadline.after(this.clock, timeoutMs, signal);
     return this.client.call<BodyOf<C>, ReplyOf<C>>({ address: ADDRESS }, command, request, {

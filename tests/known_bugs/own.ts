@@ -184,9 +184,9 @@ export const OWN: readonly KnownBug[] = [
     effect: "Destroying a range without an end ends the process of every store",
     from: "e2e872e",
     changes: [{
-      file: "src/rpc/store/harm.ts",
-      text: 'isEmpty(startKey) || isEmpty(endKey) ? "its',
-      by: 'isEmpty(startKey) && isEmpty(endKey) && false ? "its',
+      file: "src/rpc/commands/descriptors.ts",
+      text: 'startKey.length === 0 || endKey.length === 0 ? "its',
+      by: 'startKey.length === 0 && endKey.length === 0 && false ? "its',
     }],
     caughtBy: { file: "tests/unit/rpc/store_harm_test.ts", failure: "AssertionError: UnsafeDestroyRange" },
   },

@@ -186,6 +186,14 @@ class Reporter {
         edits.push({ from: node.getStart(file), to: node.end, text: "private constructor();" });
         return;
       }
+      if (ts.isTypeQueryNode(node) && this.#isModule(node.exprName)) {
+        edits.push({
+          from: node.getStart(file),
+          to: node.end,
+          text: this.#typeOfModule(node.exprName, page),
+        });
+        return;
+      }
       if (ts.isQualifiedName(node) && this.#isModule(node.left)) {
         // What a module is imported as whole is imported alone here.
         const text = this.#nameOn(page, node.right, declaration) ?? node.right.text;
@@ -235,6 +243,21 @@ class Reporter {
   #isModule(name: ts.EntityName): boolean {
     const found = this.#checker.getSymbolAtLocation(name);
     return found !== undefined && (this.#resolve(found).flags & ts.SymbolFlags.ValueModule) !== 0;
+  }
+
+  /** `typeof` a module namespace, as an object type. */
+  #typeOfModule(name: ts.EntityName, page: string): string {
+    const found = this.#checker.getSymbolAtLocation(name);
+    const members = found === undefined ? [] : this.#checker.getExportsOfModule(this.#resolve(found));
+    const lines = members.map((member) => {
+      const symbol = this.#resolve(member);
+      const place = this.#placeOf(symbol);
+      const local = place.page === page
+        ? place.name
+        : this.#import(this.#pageOf(page), `./${place.page}.d.ts`, place.name, symbol);
+      return `readonly ${member.name}: typeof ${local};\n`;
+    });
+    return `{\n${lines.join("")}}`;
   }
 
   /** The name of what an identifier refers to; undefined when it is declared right there, or global. */

@@ -16,6 +16,8 @@ export interface StoreCommand {
   readonly method: DescMethodUnary;
   /** Its name in the `cmd` of a batch; undefined when it cannot be batched. */
   readonly batchCase: string | undefined;
+  /** TiKV runs it in the read pool, whose queue can make the store busy. */
+  readonly usesReadPool?: boolean;
   run(scope: StoreScope, request: Message): Message | Promise<Message>;
 }
 
@@ -32,6 +34,12 @@ export function storeCommand<I extends DescMessage, O extends DescMessage>(
     run: (scope, request) => run(scope, request as MessageShape<I>),
   };
 }
+
+/** As {@linkcode storeCommand}, for a command that TiKV runs in the read pool. */
+export const readPoolCommand: typeof storeCommand = (method, batchCase, run) => ({
+  ...storeCommand(method, batchCase, run),
+  usesReadPool: true,
+});
 
 /** The Context of a request, of which every command of a region has one. */
 export function contextOf(request: Message): Context | undefined {

@@ -17,13 +17,13 @@ import { scanKeys } from "../mvcc/read.ts";
 import { RegionRefusal } from "../state/region_refusal.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
-import { storeCommand } from "./command.ts";
+import { readPoolCommand } from "./command.ts";
 import { openForRead, viewOf } from "./txn_access.ts";
 import { scanRange } from "./txn_read.ts";
 
 /** The commands of the coprocessor. */
 export const COPROCESSOR: readonly StoreCommand[] = [
-  storeCommand(Tikv.method.coprocessor, "Coprocessor", (scope, { context, tp, data, ranges, startTs }) => {
+  readPoolCommand(Tikv.method.coprocessor, "Coprocessor", (scope, { context, tp, data, ranges, startTs }) => {
     if (tp !== CHECKSUM) {
       const hint = tp === TIDB_QUERY || tp === TIDB_STATISTICS ? ", the playground knows no columns" : "";
       return create(ResponseSchema, { otherError: `unsupported tp ${tp}${hint}` });

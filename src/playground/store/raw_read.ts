@@ -30,12 +30,12 @@ import {
 import type { Region } from "../state/regions.ts";
 import { clampToRegion } from "../state/regions.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
-import { storeCommand } from "./command.ts";
+import { readPoolCommand, storeCommand } from "./command.ts";
 import { abortOf } from "../service/refusal.ts";
 
 /** The raw commands that do not write. */
 export const RAW_READS: readonly StoreCommand[] = [
-  storeCommand(Tikv.method.rawGet, "RawGet", (scope, { context, cf, key }) => {
+  readPoolCommand(Tikv.method.rawGet, "RawGet", (scope, { context, cf, key }) => {
     const { rules, raw } = scope.cluster;
     rules.checkKeys("raw_get", "raw", context?.apiVersion ?? 0, [key]);
     const region = read(scope, context);
@@ -46,7 +46,7 @@ export const RAW_READS: readonly StoreCommand[] = [
     return create(RawGetResponseSchema, value === undefined ? { notFound: true } : { value });
   }),
 
-  storeCommand(Tikv.method.rawBatchGet, "RawBatchGet", (scope, { context, cf, keys }) => {
+  readPoolCommand(Tikv.method.rawBatchGet, "RawBatchGet", (scope, { context, cf, keys }) => {
     const { rules, raw } = scope.cluster;
     rules.checkKeys("raw_batch_get", "raw", context?.apiVersion ?? 0, keys);
     const region = read(scope, context);
@@ -67,7 +67,7 @@ export const RAW_READS: readonly StoreCommand[] = [
     return create(RawBatchGetResponseSchema, { pairs });
   }),
 
-  storeCommand(Tikv.method.rawScan, "RawScan", (scope, request) => {
+  readPoolCommand(Tikv.method.rawScan, "RawScan", (scope, request) => {
     const { context, cf, startKey, endKey, limit, keyOnly, reverse } = request;
     const { rules } = scope.cluster;
     const range: RequestRange = { start: startKey, end: endKey.length === 0 ? undefined : endKey };
@@ -77,7 +77,7 @@ export const RAW_READS: readonly StoreCommand[] = [
     return create(RawScanResponseSchema, { kvs: scanRange(scope, region, range, scan) });
   }),
 
-  storeCommand(Tikv.method.rawBatchScan, "RawBatchScan", (scope, request) => {
+  readPoolCommand(Tikv.method.rawBatchScan, "RawBatchScan", (scope, request) => {
     const { context, cf, ranges, eachLimit, keyOnly, reverse } = request;
     const { rules } = scope.cluster;
     rules.checkRanges("raw_batch_scan", "raw", context?.apiVersion ?? 0, ranges.map(rangeOf));
@@ -92,7 +92,7 @@ export const RAW_READS: readonly StoreCommand[] = [
     return create(RawBatchScanResponseSchema, { kvs });
   }),
 
-  storeCommand(Tikv.method.rawGetKeyTTL, undefined, (scope, { context, cf, key }) => {
+  readPoolCommand(Tikv.method.rawGetKeyTTL, undefined, (scope, { context, cf, key }) => {
     const { rules, raw } = scope.cluster;
     rules.checkKeys("raw_get_key_ttl", "raw", context?.apiVersion ?? 0, [key]);
     const region = read(scope, context);

@@ -63,7 +63,7 @@ export function readCommand<
     readonly run: (scope: StoreScope, request: MessageShape<I>) => MessageShape<O>;
   },
 ): StoreCommand {
-  return txnCommand(method, batchCase, (scope, request) => {
+  const command = txnCommand(method, batchCase, (scope, request) => {
     const { cluster, storeId } = scope;
     const context = contextOf(request);
     if (context?.replicaRead !== true) return run(scope, request);
@@ -71,6 +71,7 @@ export function readCommand<
     const waiting = admitReplicaRead(cluster, { region, storeId, context, ts: tsOf(request) });
     return waiting === undefined ? run(scope, request) : waiting.then(() => run(scope, request));
   });
+  return { ...command, usesReadPool: true };
 }
 
 /** Keys as the engine has them. */

@@ -3,12 +3,12 @@
 
 import type { Operation } from "../../async/operation.ts";
 import { type ErrorContext, UndeterminedError } from "../../errors.ts";
-import type { Command } from "../../rpc/commands/table.ts";
+import type { Descriptor } from "../../rpc/commands/descriptor.ts";
 import { textErrorOf } from "./reply_error.ts";
 
 /** A write whose answer was an error that is also given to what was proposed. */
 export interface LostProposal {
-  readonly command: Pick<Command<never, unknown>, "name" | "isIdempotent">;
+  readonly command: Pick<Descriptor<unknown, unknown>, "name" | "isIdempotent">;
   readonly mayBeCommitted: "always" | "late";
   /** Time since it was sent. */
   readonly elapsedMs: number;
@@ -40,7 +40,7 @@ export function doubtProposal(proposal: LostProposal, operation: Operation): voi
  * Ends the doubt of a write that was answered, unless the answer says only that this attempt has failed, or
  * may be one to its own first try.
  */
-export function settleByAnswer<O>(command: Command<never, O>, reply: O, operation: Operation): void {
+export function settleByAnswer<O>(command: Descriptor<unknown, O>, reply: O, operation: Operation): void {
   if (textErrorOf(reply) !== undefined) return;
   if (command.meetsItself?.(reply) === true) {
     throw new UndeterminedError(

@@ -2,7 +2,7 @@
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { type Error as RegionError, ErrorSchema } from "../../../gen/errorpb_pb.ts";
-import type { Command } from "../../rpc/commands/table.ts";
+import type { Descriptor } from "../../rpc/commands/descriptor.ts";
 
 /** The places in which replies carry an error that is not one of the region. */
 interface ErrorPlaces {
@@ -23,15 +23,14 @@ interface KeyErrorText {
  */
 export function regionErrorOf(
   reply: unknown,
-  command: Pick<Command<unknown, unknown>, "name">,
+  command: Descriptor<unknown, unknown>,
 ): RegionError | undefined {
   const { regionError, error, errors, pairs, kvs } = reply as ErrorPlaces;
   if (regionError !== undefined) return regionError;
   const seen = error ?? errors?.[0] ?? (pairs ?? kvs)?.[0]?.error;
   if (seen === undefined || seen === "") return undefined;
   const text = typeof seen === "string" ? seen : seen.abort;
-  // The words of a plugin are its own.
-  if (text === undefined || text === "" || command.name === "RawCoprocessor") return undefined;
+  if (text === undefined || text === "" || command.quirks.hasOpaqueErrors) return undefined;
   const known = TEXTS.find(({ words }) => words.some((part) => text.includes(part)));
   return known === undefined ? undefined : create(ErrorSchema, known.errorOf(text));
 }

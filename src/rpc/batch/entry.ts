@@ -3,7 +3,7 @@
 import { type AbortListener, listenToAbort, noteListenerDone } from "../../async/abort_listeners.ts";
 import type { Deadline } from "../../async/deadline.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
-import type { Command } from "../commands/types.ts";
+import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestPurpose } from "./request_purpose.ts";
 import type { BatchItem } from "./wire.ts";
 
@@ -22,9 +22,10 @@ export interface EntryHolder {
 
 /** What is asked for with an entry. */
 export interface EntryRequest {
-  readonly command: Command<unknown, unknown>;
+  readonly command: Descriptor<unknown, unknown>;
   readonly context: Uint8Array;
   readonly body: Uint8Array;
+  readonly plain?: unknown;
   readonly deadline: Deadline;
   /** Priority in the queue; higher goes first. */
   readonly priority: number;
@@ -37,10 +38,12 @@ export interface EntryRequest {
  */
 export class Entry implements BatchItem, AbortListener {
   readonly id: number;
-  readonly command: Command<unknown, unknown>;
+  readonly command: Descriptor<unknown, unknown>;
   readonly tag: number;
   readonly context: Uint8Array;
   readonly body: Uint8Array;
+  /** What the body was encoded from. */
+  readonly plain: unknown;
   /** Bytes of it in a batch, about. */
   readonly size: number;
   readonly deadline: Deadline;
@@ -73,6 +76,7 @@ export class Entry implements BatchItem, AbortListener {
     this.tag = request.command.batchTag ?? 0;
     this.context = request.context;
     this.body = request.body;
+    this.plain = request.plain;
     this.size = about.size;
     this.deadline = request.deadline;
     this.priority = request.priority;

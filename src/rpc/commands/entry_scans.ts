@@ -8,7 +8,7 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { Reader } from "../../bytes/reader.ts";
 import type { RawScanBody, RegionReply, ScanBody } from "./bodies.ts";
 import { COMMANDS } from "./table.ts";
-import type { Command } from "./types.ts";
+import type { Descriptor } from "./descriptor.ts";
 import { BYTES, readKeyError, readRegionError } from "./wire_fields.ts";
 
 /** A key with its value, or with the error that there was instead. */
@@ -31,14 +31,14 @@ export interface EntriesReply extends RegionReply {
 }
 
 /** Scans raw data. */
-export const SCAN_RAW_ENTRIES: Command<RawScanBody, RawEntriesReply> = {
+export const SCAN_RAW_ENTRIES: Descriptor<RawScanBody, RawEntriesReply> = {
   ...COMMANDS.RawScan,
   decode: (bytes) => readRawEntries(new Reader(bytes)),
   decodeFrom: readRawEntries,
 };
 
 /** Scans at a timestamp. */
-export const SCAN_ENTRIES: Command<ScanBody, EntriesReply> = {
+export const SCAN_ENTRIES: Descriptor<ScanBody, EntriesReply> = {
   ...COMMANDS.KvScan,
   decode: (bytes) => readEntries(new Reader(bytes)),
   decodeFrom: readEntries,

@@ -3,8 +3,7 @@
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type { ApiKeyCodec, ApiVersion } from "../../codec/keyspace.ts";
 import { decodeRegionError } from "./keyspace_fields.ts";
-import { API_TABLE } from "./keyspace_table.ts";
-import type { CommandName } from "./types.ts";
+import type { Descriptor } from "./descriptor.ts";
 
 /** What requests say about the API version in their context. */
 export interface ApiContext {
@@ -20,13 +19,16 @@ export interface ApiCodec {
   readonly keys: ApiKeyCodec;
   readonly context: ApiContext;
   /** The body with the keys of the cluster. The one that was given stays as it is. */
-  encodeRequest<I>(name: CommandName, body: I): I;
+  encodeRequest<I>(command: Descriptor<I, unknown>, body: I): I;
   /**
    * The reply with the user's keys, those of its errors too. A key of another keyspace is a `codec`
    * error, except where a store tells of all keyspaces, and in regions: those are left out.
    */
-  decodeReply<O>(name: CommandName, reply: O): O;
+  decodeReply<O>(command: Descriptor<unknown, O>, reply: O): O;
 }
+
+/** Selects the codec for a request to a whole store. */
+export type ApiOf = (command: Descriptor<unknown, unknown>) => ApiCodec;
 
 /** Makes the codec for the keys of one API version; `keyspaceName` goes into requests as it is. */
 export function createApiCodec(keys: ApiKeyCodec, keyspaceName?: string): ApiCodec {
@@ -42,9 +44,8 @@ function v2Api(keys: ApiKeyCodec, context: ApiContext): ApiCodec {
   return {
     keys,
     context,
-    encodeRequest: <I>(name: CommandName, body: I) => ROWS[name].request(body, keys) as I,
-    decodeReply: <O>(name: CommandName, reply: O) =>
-      withRegionError(reply, keys) ?? ROWS[name].reply(reply, keys) as O,
+    encodeRequest: (command, body) => command.encodeKeys(body, keys),
+    decodeReply: (command, reply) => withRegionError(reply, keys) ?? command.decodeKeys(reply, keys),
   };
 }
 
@@ -53,10 +54,10 @@ function v1Api(keys: ApiKeyCodec, context: ApiContext): ApiCodec {
   return {
     keys,
     context,
-    encodeRequest: <I>(_name: CommandName, body: I) => body,
-    decodeReply: <O>(name: CommandName, reply: O) =>
+    encodeRequest: (_, body) => body,
+    decodeReply: (command, reply) =>
       withRegionError(reply, keys) ??
-        (name === "SplitRegion" ? ROWS[name].reply(reply, keys) as O : reply),
+        (command.quirks.returnsRegions ? command.decodeKeys(reply, keys) : reply),
   };
 }
 
@@ -67,14 +68,6 @@ function withRegionError<O>(reply: O, keys: ApiKeyCodec): O | undefined {
     ? undefined
     : { ...reply, regionError: decodeRegionError(regionError, keys) };
 }
-
-interface UntypedRow {
-  request(body: unknown, keys: ApiKeyCodec): unknown;
-  reply(reply: unknown, keys: ApiKeyCodec): unknown;
-}
-
-// The table is typed by the name of the command, which the sender of just any command does not know.
-const ROWS = API_TABLE as unknown as Readonly<Record<CommandName, UntypedRow>>;
 
 // Stores with a TTL in version 1 take requests of version 1 and refuse their own number
 // (`check_api_version` in `src/storage/mod.rs` of TiKV).

@@ -1,66 +1,190 @@
 // SPDX-License-Identifier: Apache-2.0
-// The messages with keys in them that several requests and replies share. All functions return
-// new objects: what they are given may be sent or read again.
+// Adds and removes the keyspace prefix in the fields of requests and responses. No function modifies its
+// argument, which may be sent or read again.
 
-import type { KeyRange as CopRange } from "../../../gen/coprocessor_pb.ts";
+import { create } from "@bufbuild/protobuf";
+import * as coprocessor from "../../../gen/coprocessor_pb.ts";
 import type { WaitForEntry } from "../../../gen/deadlock_pb.ts";
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
+import type * as pb from "../../../gen/kvrpcpb_pb.ts";
 import type { KeyError, LockInfo, MvccInfo, MvccLock, WriteConflict } from "../../../gen/kvrpcpb_pb.ts";
 import type { Region } from "../../../gen/metapb_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import type { ApiKeyCodec } from "../../codec/keyspace.ts";
 import { TikvError } from "../../errors.ts";
+import type { PessimisticLockBody } from "./bodies.ts";
+import type { Init } from "./descriptor.ts";
 
-/** The keys with the prefix of the keyspace. */
-export function encodeKeys(list: readonly Uint8Array[], keys: ApiKeyCodec): Uint8Array[] {
-  return list.map((key) => keys.encodeKey(key));
+type Key = Uint8Array | undefined;
+type Keys = readonly Uint8Array[] | undefined;
+type Bounds = { readonly startKey?: Key; readonly endKey?: Key };
+type Reversible = { readonly reverse?: boolean | undefined };
+type Fallible = { error?: KeyError | undefined };
+type Pair = Fallible & { key: Uint8Array };
+
+/** For a message without keys. */
+export function same<T>(message: T): T {
+  return message;
 }
 
-/** The keys without the prefix of the keyspace. */
-export function decodeKeys(list: readonly Uint8Array[], keys: ApiKeyCodec): Uint8Array[] {
-  return list.map((key) => keys.decodeKey(key));
+/** Translates a field if it is set. */
+export function optional<T, F extends keyof T>(
+  message: T,
+  field: F,
+  map: (value: NonNullable<T[F]>) => T[F],
+): T {
+  const value = message[field];
+  return value === undefined || value === null ? message : { ...message, [field]: map(value) };
 }
 
-/** Encodes the bounds of something with `startKey` and `endKey`; unbounded ends with the keyspace. */
-export function encodeBounds<
-  B extends { readonly startKey?: Uint8Array | undefined; readonly endKey?: Uint8Array | undefined },
->(body: B, keys: ApiKeyCodec): B {
+export function oneKey<B extends { readonly key?: Key }>(body: B, keys: ApiKeyCodec): B {
+  return { ...body, key: keys.encodeKey(body.key ?? EMPTY) };
+}
+
+export function manyKeys<B extends { readonly keys?: Keys }>(body: B, keys: ApiKeyCodec): B {
+  return { ...body, keys: encodeKeys(body.keys ?? [], keys) };
+}
+
+/** An empty primary key means that there is none, and stays empty. */
+export function primary<B extends { readonly primaryKey?: Key }>(body: B, keys: ApiKeyCodec): B {
+  return isSet(body.primaryKey) ? { ...body, primaryKey: keys.encodeKey(body.primaryKey) } : body;
+}
+
+export function lockKeys<B extends PessimisticLockBody & { readonly secondaries?: Keys }>(
+  body: B,
+  keys: ApiKeyCodec,
+): B {
+  return {
+    ...body,
+    mutations: encodeEach(body.mutations, keys),
+    primaryLock: keys.encodeKey(body.primaryLock),
+    ...(body.secondaries === undefined ? {} : { secondaries: encodeKeys(body.secondaries, keys) }),
+  };
+}
+
+/** An unbounded range ends with the keyspace. */
+export function bounds<B extends Bounds>(body: B, keys: ApiKeyCodec): B {
   const { start, end } = keys.encodeRange({ start: body.startKey ?? EMPTY, end: body.endKey ?? EMPTY });
   return { ...body, startKey: start, endKey: end };
 }
 
-/** As {@linkcode encodeBounds} for a reverse scan, which names its upper bound first. */
-export function encodeReversedBounds<
-  B extends { readonly startKey?: Uint8Array | undefined; readonly endKey?: Uint8Array | undefined },
->(body: B, keys: ApiKeyCodec): B {
-  const { start, end } = keys.encodeRange({ start: body.endKey ?? EMPTY, end: body.startKey ?? EMPTY });
-  return { ...body, startKey: end, endKey: start };
+export function scanBounds<B extends Bounds & Reversible>(body: B, keys: ApiKeyCodec): B {
+  return body.reverse === true ? reversedBounds(body, keys) : bounds(body, keys);
 }
 
-/** Encodes a range of a coprocessor request, which has other names for its bounds. */
-export function encodeCopRange(range: CopRange, keys: ApiKeyCodec): CopRange {
-  return { ...range, ...keys.encodeRange(range) };
+export function manyRanges<B extends { readonly ranges?: readonly Bounds[] | undefined }>(
+  body: B & Reversible,
+  keys: ApiKeyCodec,
+): B {
+  const encode = body.reverse === true ? reversedBounds : bounds;
+  return { ...body, ranges: (body.ranges ?? []).map((range) => encode(range, keys)) };
 }
 
-/** Decodes a range of a coprocessor reply; empty when all of it is outside the keyspace. */
-export function decodeCopRange(range: CopRange, keys: ApiKeyCodec): CopRange {
-  return { ...range, ...(keys.decodeRange(range) ?? { start: EMPTY, end: EMPTY }) };
+export function oneError<R extends Fallible>(reply: R, keys: ApiKeyCodec): R {
+  return reply.error === undefined ? reply : { ...reply, error: decodeKeyError(reply.error, keys) };
+}
+
+export function manyErrors<R extends { errors: KeyError[] }>(reply: R, keys: ApiKeyCodec): R {
+  if (reply.errors.length === 0) return reply;
+  return { ...reply, errors: reply.errors.map((error) => decodeKeyError(error, keys)) };
+}
+
+export function locksAndError<R extends Fallible & { locks: LockInfo[] }>(reply: R, keys: ApiKeyCodec): R {
+  return { ...oneError(reply, keys), locks: reply.locks.map((lock) => decodeLock(lock, keys)) };
+}
+
+export function pairs<R extends { pairs: Pair[] }>(reply: R, keys: ApiKeyCodec): R {
+  return { ...reply, pairs: decodePairs(reply.pairs, keys) };
+}
+
+export function pairsAndError<R extends Fallible & { pairs: Pair[] }>(reply: R, keys: ApiKeyCodec): R {
+  return pairs(oneError(reply, keys), keys);
+}
+
+export function kvs<R extends { kvs: Pair[] }>(reply: R, keys: ApiKeyCodec): R {
+  return { ...reply, kvs: decodePairs(reply.kvs, keys) };
+}
+
+export function mvcc<R extends { info?: MvccInfo | undefined }>(reply: R, keys: ApiKeyCodec): R {
+  return reply.info === undefined ? reply : { ...reply, info: decodeMvcc(reply.info, keys) };
+}
+
+/** A store reports the locks of all keyspaces; those of others are dropped. */
+export function ownLocks<R extends { locks: LockInfo[] }>(reply: R, keys: ApiKeyCodec): R {
+  const own = reply.locks.filter(({ key }) => isOwn(key, keys));
+  return { ...reply, locks: own.map((lock) => decodeLock(lock, keys)) };
+}
+
+/** As {@linkcode ownLocks}, for lock waits. */
+export function ownWaits<R extends { entries: WaitForEntry[] }>(reply: R, keys: ApiKeyCodec): R {
+  const own = reply.entries.filter(({ key }) => isOwn(key, keys));
+  return { ...reply, entries: own.map((entry) => withKey(entry, keys)) };
+}
+
+export function coprocessorRequest<B extends Init<typeof coprocessor.RequestSchema>>(
+  body: B,
+  keys: ApiKeyCodec,
+): B {
+  const encode = (range: coprocessor.KeyRange): coprocessor.KeyRange => ({
+    ...range,
+    ...keys.encodeRange(range),
+  });
+  const rangesOf = (of: Pick<B, "ranges" | "versionedRanges">): object => ({
+    ranges: (of.ranges ?? []).map((range) => encode(create(coprocessor.KeyRangeSchema, range))),
+    versionedRanges: (of.versionedRanges ?? []).map((one) =>
+      optional(create(coprocessor.VersionedKeyRangeSchema, one), "range", encode)
+    ),
+  });
+  const tasks = (body.tasks ?? []).map((task) => create(coprocessor.StoreBatchTaskSchema, task));
+  return { ...body, ...rangesOf(body), tasks: tasks.map((task) => ({ ...task, ...rangesOf(task) })) };
+}
+
+export function coprocessorReply(reply: coprocessor.Response, keys: ApiKeyCodec): coprocessor.Response {
+  const lock = (one: LockInfo): LockInfo => decodeLock(one, keys);
+  // The range is empty when all of it is outside the keyspace.
+  const range = (one: coprocessor.KeyRange): coprocessor.KeyRange => ({
+    ...one,
+    ...(keys.decodeRange(one) ?? { start: EMPTY, end: EMPTY }),
+  });
+  return {
+    ...optional(optional(reply, "locked", lock), "range", range),
+    // client-go leaves the answers to batched tasks as they are.
+    batchResponses: reply.batchResponses.map((one) =>
+      optional(optional(one, "locked", lock), "regionError", (error) => decodeRegionError(error, keys))
+    ),
+  };
+}
+
+export function splitRequest<B extends Init<typeof pb.SplitRegionRequestSchema>>(
+  body: B,
+  keys: ApiKeyCodec,
+): B {
+  return {
+    ...body,
+    splitKeys: encodeKeys(body.splitKeys ?? [], keys),
+    ...(isSet(body.splitKey) ? { splitKey: keys.encodeKey(body.splitKey) } : {}),
+  };
+}
+
+export function splitReply(reply: pb.SplitRegionResponse, keys: ApiKeyCodec): pb.SplitRegionResponse {
+  const { left, right, ...rest } = manyErrors(reply, keys);
+  const [newLeft, newRight] = [left, right].map((one) => one && decodeRegion(one, keys));
+  return {
+    ...rest,
+    ...(newLeft === undefined ? {} : { left: newLeft }),
+    ...(newRight === undefined ? {} : { right: newRight }),
+    regions: decodeRegions(reply.regions, keys),
+  };
 }
 
 /** Encodes the keys of things with a `key`. */
-export function encodeEach<T extends { readonly key?: Uint8Array | undefined }>(
-  list: readonly T[],
-  keys: ApiKeyCodec,
-): T[] {
+export function encodeEach<T extends { readonly key?: Key }>(list: readonly T[], keys: ApiKeyCodec): T[] {
   return list.map((item) => ({ ...item, key: keys.encodeKey(item.key ?? EMPTY) }));
 }
 
 /** Decodes the pairs of a reply and the errors in them. */
-export function decodePairs<P extends { key: Uint8Array; error?: KeyError | undefined }>(
-  pairs: readonly P[],
-  keys: ApiKeyCodec,
-): P[] {
-  return pairs.map((pair) =>
+function decodePairs(list: readonly Pair[], keys: ApiKeyCodec): Pair[] {
+  return list.map((pair) =>
     pair.error === undefined
       ? { ...pair, key: keys.decodeKey(pair.key) }
       : { ...pair, key: keys.decodeKey(pair.key), error: decodeKeyError(pair.error, keys) }
@@ -78,18 +202,8 @@ export function decodeLock(lock: LockInfo, keys: ApiKeyCodec): LockInfo {
   };
 }
 
-/** Decodes locks of all keyspaces of a store and leaves those of others out. */
-export function decodeOwnLocks(locks: readonly LockInfo[], keys: ApiKeyCodec): LockInfo[] {
-  return locks.filter((lock) => isOwn(lock.key, keys)).map((lock) => decodeLock(lock, keys));
-}
-
-/** Decodes the waits of all keyspaces of a store and leaves those of others out. */
-export function decodeOwnWaits(entries: readonly WaitForEntry[], keys: ApiKeyCodec): WaitForEntry[] {
-  return entries.filter((entry) => isOwn(entry.key, keys)).map((entry) => decodeWait(entry, keys));
-}
-
 /** Decodes what a key error tells of keys. */
-export function decodeKeyError(error: KeyError, keys: ApiKeyCodec): KeyError {
+function decodeKeyError(error: KeyError, keys: ApiKeyCodec): KeyError {
   const decoded: KeyError = { ...error };
   if (error.locked !== undefined) decoded.locked = decodeLock(error.locked, keys);
   if (error.conflict !== undefined) decoded.conflict = decodeConflict(error.conflict, keys);
@@ -105,7 +219,7 @@ export function decodeKeyError(error: KeyError, keys: ApiKeyCodec): KeyError {
       ...error.deadlock,
       lockKey: keys.decodeKey(error.deadlock.lockKey),
       deadlockKey: keys.decodeKey(error.deadlock.deadlockKey),
-      waitChain: error.deadlock.waitChain.map((entry) => decodeWait(entry, keys)),
+      waitChain: error.deadlock.waitChain.map((entry) => withKey(entry, keys)),
     };
   }
   const lockInfo = error.primaryMismatch?.lockInfo;
@@ -126,7 +240,7 @@ export function decodeKeyError(error: KeyError, keys: ApiKeyCodec): KeyError {
 }
 
 /** Decodes the versions of a key; the lock names other keys. */
-export function decodeMvcc(info: MvccInfo, keys: ApiKeyCodec): MvccInfo {
+function decodeMvcc(info: MvccInfo, keys: ApiKeyCodec): MvccInfo {
   return info.lock === undefined ? info : { ...info, lock: decodeMvccLock(info.lock, keys) };
 }
 
@@ -162,12 +276,12 @@ export function decodeRegionError(error: RegionError, keys: ApiKeyCodec): Region
 }
 
 /** Decodes regions; those outside the keyspace are left out. */
-export function decodeRegions(regions: readonly Region[], keys: ApiKeyCodec): Region[] {
+function decodeRegions(regions: readonly Region[], keys: ApiKeyCodec): Region[] {
   return regions.flatMap((region) => decodeRegion(region, keys) ?? []);
 }
 
 /** Decodes a region; undefined when all of it is outside the keyspace. */
-export function decodeRegion(region: Region, keys: ApiKeyCodec): Region | undefined {
+function decodeRegion(region: Region, keys: ApiKeyCodec): Region | undefined {
   const range = keys.decodeRegionRange({ start: region.startKey, end: region.endKey });
   return range === undefined ? undefined : { ...region, startKey: range.start, endKey: range.end };
 }
@@ -180,11 +294,7 @@ function decodeConflict(conflict: WriteConflict, keys: ApiKeyCodec): WriteConfli
   return { ...conflict, key: keys.decodeKey(conflict.key), primary: keys.decodeKey(conflict.primary) };
 }
 
-function decodeWait(entry: WaitForEntry, keys: ApiKeyCodec): WaitForEntry {
-  return withKey(entry, keys);
-}
-
-function withKey<T extends { key: Uint8Array }>(message: T, keys: ApiKeyCodec): T {
+export function withKey<T extends { key: Uint8Array }>(message: T, keys: ApiKeyCodec): T {
   return { ...message, key: keys.decodeKey(message.key) };
 }
 
@@ -196,4 +306,22 @@ function isOwn(key: Uint8Array, keys: ApiKeyCodec): boolean {
     if (TikvError.is(error)) return false;
     throw error;
   }
+}
+
+/** A reverse scan names its upper bound first. */
+function reversedBounds<B extends Bounds>(body: B, keys: ApiKeyCodec): B {
+  const { start, end } = keys.encodeRange({ start: body.endKey ?? EMPTY, end: body.startKey ?? EMPTY });
+  return { ...body, startKey: end, endKey: start };
+}
+
+function encodeKeys(list: readonly Uint8Array[], keys: ApiKeyCodec): Uint8Array[] {
+  return list.map((key) => keys.encodeKey(key));
+}
+
+function decodeKeys(list: readonly Uint8Array[], keys: ApiKeyCodec): Uint8Array[] {
+  return list.map((key) => keys.decodeKey(key));
+}
+
+function isSet(key: Key): key is Uint8Array {
+  return key !== undefined && key.length > 0;
 }

@@ -12,25 +12,20 @@ import { decodeBytes } from "../../bytes/memcomparable.ts";
 import { Reader } from "../../bytes/reader.ts";
 import { varintSize, Writer } from "../../bytes/writer.ts";
 import type { KvPairBody, KvPairReply, MutationBody } from "./bodies.ts";
+import type { MessageCodec } from "./descriptor.ts";
 
 export const VARINT = 0;
 export const BYTES = 2;
-
-/** Both halves of a hot command's codec, by hand. */
-export interface HandCodec<I, O> {
-  encode(body: I): Uint8Array;
-  decode(bytes: Uint8Array): O;
-  decodeFrom(reader: Reader): O;
-}
 
 // Memory that bodies are cut from. Nothing is read back from it, so clients can share it.
 const BODIES = new Writer(64 * 1024);
 
 /** Makes a codec of a function that writes the body and one that reads the reply. */
+/* @__NO_SIDE_EFFECTS__ */
 export function handCodec<I, O>(
   write: (writer: Writer, body: I) => void,
   read: (reader: Reader) => O,
-): HandCodec<I, O> {
+): MessageCodec<I, O> {
   return {
     encode(body: I): Uint8Array {
       // Also clears what a body that could not be written left behind.

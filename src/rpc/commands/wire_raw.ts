@@ -5,9 +5,9 @@ import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import type { Reader } from "../../bytes/reader.ts";
 import type * as hot from "./bodies.ts";
+import type { MessageCodec } from "./descriptor.ts";
 import {
   BYTES,
-  type HandCodec,
   handCodec,
   readPair,
   readRegionError,
@@ -22,12 +22,12 @@ import {
   writeUint64,
 } from "./wire_fields.ts";
 
-export const rawGet: HandCodec<hot.RawGetBody, hot.RawGetReply> = handCodec((writer, body) => {
+export const rawGet: MessageCodec<hot.RawGetBody, hot.RawGetReply> = handCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeText(writer, 3 << 3 | BYTES, body.cf);
 }, readRawGet);
 
-export const rawPut: HandCodec<hot.RawPutBody, hot.RawReply> = handCodec((writer, body) => {
+export const rawPut: MessageCodec<hot.RawPutBody, hot.RawReply> = handCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeBytes(writer, 3 << 3 | BYTES, body.value);
   writeText(writer, 4 << 3 | BYTES, body.cf);
@@ -35,13 +35,13 @@ export const rawPut: HandCodec<hot.RawPutBody, hot.RawReply> = handCodec((writer
   writeFlag(writer, 6 << 3 | VARINT, body.forCas);
 }, readRawReply);
 
-export const rawDelete: HandCodec<hot.RawDeleteBody, hot.RawReply> = handCodec((writer, body) => {
+export const rawDelete: MessageCodec<hot.RawDeleteBody, hot.RawReply> = handCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeText(writer, 3 << 3 | BYTES, body.cf);
   writeFlag(writer, 4 << 3 | VARINT, body.forCas);
 }, readRawReply);
 
-export const rawBatchGet: HandCodec<hot.RawBatchGetBody, hot.RawBatchGetReply> = handCodec(
+export const rawBatchGet: MessageCodec<hot.RawBatchGetBody, hot.RawBatchGetReply> = handCodec(
   (writer, body) => {
     writeEach(writer, 2 << 3 | BYTES, body.keys);
     writeText(writer, 3 << 3 | BYTES, body.cf);
@@ -52,7 +52,7 @@ export const rawBatchGet: HandCodec<hot.RawBatchGetBody, hot.RawBatchGetReply> =
   },
 );
 
-export const rawBatchPut: HandCodec<hot.RawBatchPutBody, hot.RawReply> = handCodec((writer, body) => {
+export const rawBatchPut: MessageCodec<hot.RawBatchPutBody, hot.RawReply> = handCodec((writer, body) => {
   writePairs(writer, 2 << 3 | BYTES, body.pairs);
   writeText(writer, 3 << 3 | BYTES, body.cf);
   writeUint64(writer, 4 << 3 | VARINT, body.ttl);
@@ -60,13 +60,16 @@ export const rawBatchPut: HandCodec<hot.RawBatchPutBody, hot.RawReply> = handCod
   writePacked(writer, 6 << 3 | BYTES, body.ttls);
 }, readRawReply);
 
-export const rawBatchDelete: HandCodec<hot.RawBatchDeleteBody, hot.RawReply> = handCodec((writer, body) => {
-  writeEach(writer, 2 << 3 | BYTES, body.keys);
-  writeText(writer, 3 << 3 | BYTES, body.cf);
-  writeFlag(writer, 4 << 3 | VARINT, body.forCas);
-}, readRawReply);
+export const rawBatchDelete: MessageCodec<hot.RawBatchDeleteBody, hot.RawReply> = handCodec(
+  (writer, body) => {
+    writeEach(writer, 2 << 3 | BYTES, body.keys);
+    writeText(writer, 3 << 3 | BYTES, body.cf);
+    writeFlag(writer, 4 << 3 | VARINT, body.forCas);
+  },
+  readRawReply,
+);
 
-export const rawScan: HandCodec<hot.RawScanBody, hot.RawScanReply> = handCodec((writer, body) => {
+export const rawScan: MessageCodec<hot.RawScanBody, hot.RawScanReply> = handCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.startKey);
   writeUint32(writer, 3 << 3 | VARINT, body.limit);
   writeFlag(writer, 4 << 3 | VARINT, body.keyOnly);

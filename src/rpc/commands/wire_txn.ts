@@ -8,9 +8,9 @@ import { EMPTY } from "../../bytes/concat.ts";
 import type { Reader } from "../../bytes/reader.ts";
 import type { Writer } from "../../bytes/writer.ts";
 import type * as hot from "./bodies.ts";
+import type { MessageCodec } from "./descriptor.ts";
 import {
   BYTES,
-  type HandCodec,
   handCodec,
   readKeyError,
   readPair,
@@ -27,19 +27,19 @@ import {
 } from "./wire_fields.ts";
 import { readPessimisticLock } from "./wire_lock_reply.ts";
 
-export const get: HandCodec<hot.GetBody, hot.GetReply> = handCodec((writer, body) => {
+export const get: MessageCodec<hot.GetBody, hot.GetReply> = handCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeUint64(writer, 3 << 3 | VARINT, body.version);
   writeFlag(writer, 4 << 3 | VARINT, body.needCommitTs);
 }, readGet);
 
-export const batchGet: HandCodec<hot.BatchGetBody, hot.BatchGetReply> = handCodec((writer, body) => {
+export const batchGet: MessageCodec<hot.BatchGetBody, hot.BatchGetReply> = handCodec((writer, body) => {
   writeEach(writer, 2 << 3 | BYTES, body.keys);
   writeUint64(writer, 3 << 3 | VARINT, body.version);
   writeFlag(writer, 4 << 3 | VARINT, body.needCommitTs);
 }, readBatchGet);
 
-export const scan: HandCodec<hot.ScanBody, hot.ScanReply> = handCodec((writer, body) => {
+export const scan: MessageCodec<hot.ScanBody, hot.ScanReply> = handCodec((writer, body) => {
   writeBytes(writer, 2 << 3 | BYTES, body.startKey);
   writeUint32(writer, 3 << 3 | VARINT, body.limit);
   writeUint64(writer, 4 << 3 | VARINT, body.version);
@@ -49,12 +49,12 @@ export const scan: HandCodec<hot.ScanBody, hot.ScanReply> = handCodec((writer, b
   writeUint32(writer, 8 << 3 | VARINT, body.sampleStep);
 }, readScan);
 
-export const prewrite: HandCodec<hot.PrewriteBody, hot.PrewriteReply> = handCodec(
+export const prewrite: MessageCodec<hot.PrewriteBody, hot.PrewriteReply> = handCodec(
   writePrewrite,
   readPrewrite,
 );
 
-export const commit: HandCodec<hot.CommitBody, hot.CommitReply> = handCodec((writer, body) => {
+export const commit: MessageCodec<hot.CommitBody, hot.CommitReply> = handCodec((writer, body) => {
   writeUint64(writer, 2 << 3 | VARINT, body.startVersion);
   writeEach(writer, 3 << 3 | BYTES, body.keys);
   writeUint64(writer, 4 << 3 | VARINT, body.commitVersion);
@@ -64,7 +64,7 @@ export const commit: HandCodec<hot.CommitBody, hot.CommitReply> = handCodec((wri
   writeFlag(writer, 100 << 3 | VARINT, body.isTxnFile);
 }, readCommit);
 
-export const pessimisticLock: HandCodec<hot.PessimisticLockBody, hot.PessimisticLockReply> = handCodec(
+export const pessimisticLock: MessageCodec<hot.PessimisticLockBody, hot.PessimisticLockReply> = handCodec(
   writePessimisticLock,
   readPessimisticLock,
 );

@@ -10,7 +10,7 @@ import { BatchLanes, type LaneLimits, type LanesOwner, type UnexplainedEnd } fro
 import type { BatchAnswers, HealthReport } from "../batch/wire.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
 import { messageSize, readHealthReport, wholeMessage } from "../batch/wire.ts";
-import type { Command, CommandName } from "../commands/types.ts";
+import type { Descriptor } from "../commands/descriptor.ts";
 import { COMMANDS } from "../commands/table.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Transport } from "../transport.ts";
@@ -35,9 +35,11 @@ export interface ChannelShared {
 
 /** A command with its encoded parts. */
 export interface ChannelRequest {
-  readonly command: Command<unknown, unknown>;
+  readonly command: Descriptor<unknown, unknown>;
   readonly context: Uint8Array;
   readonly body: Uint8Array;
+  /** What the body was encoded from. */
+  readonly plain?: unknown;
   readonly deadline: Deadline;
   readonly priority: number;
   readonly forwardedHost: string | undefined;
@@ -70,7 +72,7 @@ export class StoreChannel implements LanesOwner {
   readonly #direct: BatchLanes;
   #isUnsupported = false;
   // Commands that never go in a batch: a store that does not know one ends the whole stream.
-  readonly #unbatched = new Set<CommandName>(ALWAYS_ALONE);
+  readonly #unbatched = new Set<string>();
   #unaryCalls = 0;
   #unaryInFlight = 0;
   // Those that somebody is told about.
@@ -94,7 +96,7 @@ export class StoreChannel implements LanesOwner {
     const size = context.length + body.length;
     if (size > this.#shared.maxRequestBytes) return Promise.reject(this.#tooLarge(request));
     const isBatched = command.batchTag !== undefined && this.#shared.limits.maxBatchSize > 0 &&
-      !this.#unbatched.has(command.name);
+      !command.quirks.isUnary && !this.#unbatched.has(command.name);
     // Nothing is gained for a large one, and everything behind it in the stream would wait for it.
     if (!isBatched || this.#isUnsupported || (size > ALONE_BYTES && command.path !== "")) {
       return this.#sendAlone(request);
@@ -175,12 +177,12 @@ export class StoreChannel implements LanesOwner {
   onSettled(entry: Entry, isError: boolean, outcome: unknown): void {
     const { purpose } = entry;
     if (this.#shared.observer === undefined && purpose?.times === undefined) return;
-    const { command, context, body, startedAt, answerBytes } = entry;
+    const { command, context, body, plain, startedAt, answerBytes } = entry;
     const sentBytes = context.length + body.length;
     const sentAt = entry.isSent ? entry.sentAt : undefined;
     this.#tell({
       command,
-      body,
+      plain,
       purpose,
       startedAt,
       sentAt,
@@ -239,7 +241,7 @@ export class StoreChannel implements LanesOwner {
     const ask = { command: COMMANDS.RawGet, context, body: NO_BYTES, deadline, priority: 0, forwardedHost };
     let reason: unknown;
     try {
-      await this.#unary(ask as ChannelRequest);
+      await this.#unary(ask);
     } catch (error) {
       // Whatever else is wrong with it is no news about the batch.
       if (error instanceof RpcError && error.kind === "cluster-mismatch") reason = error;
@@ -300,7 +302,7 @@ export class StoreChannel implements LanesOwner {
       const sentBytes = messageSize(context, body);
       this.#tell({
         ...waiting,
-        body,
+        plain: request.plain,
         sentAt: startedAt,
         sentBytes,
         answerBytes: answer.bytes,
@@ -344,7 +346,7 @@ export class StoreChannel implements LanesOwner {
     }
   }
 
-  #decode(command: Command<unknown, unknown>, message: Uint8Array): unknown {
+  #decode(command: Descriptor<unknown, unknown>, message: Uint8Array): unknown {
     try {
       return command.decode(message);
     } catch (cause) {
@@ -381,14 +383,6 @@ export class StoreChannel implements LanesOwner {
     this.#shared.observer?.({ type: "warning", message, ...(cause === undefined ? {} : { cause }) });
   }
 }
-
-const ALWAYS_ALONE: readonly CommandName[] = [
-  // What a plugin of the store does may take long and must not happen twice; few stores have plugins.
-  "RawCoprocessor",
-  // No store of today does this. Alone it is refused, in a batch it is never answered (`future_gc` in
-  // `src/server/service/kv.rs` of TiKV at 8e964719).
-  "KvGC",
-];
 
 /** Single calls on one connection above which the next one is used; servers often allow just 100. */
 const FULL_UNARY_LANE = 100;

@@ -8,13 +8,12 @@ import type { DialTimes } from "../../observe/dial_times.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { HealthReport } from "../batch/wire.ts";
-import type { BodyOf, Command } from "../commands/types.ts";
+import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
 import { intercept, type InterceptedCall, type Interceptor } from "../interceptor.ts";
 import { type ChannelRequest, type ChannelShared, type ChannelStats, StoreChannel } from "./channel.ts";
-import { harmError, harmOf } from "./harm.ts";
 import { type Liveness, probeStore } from "./probe.ts";
-import { assertReached, type ClusterTime, timestampIn } from "./timestamps.ts";
+import { assertReached, type ClusterTime } from "./timestamps.ts";
 import { TtlChecks } from "./ttl_checks.ts";
 import type { Transport } from "../transport.ts";
 
@@ -31,7 +30,7 @@ export interface StoreClientSettings {
   /** @default {Infinity} requests that hang are not told */
   readonly hungRequestMs?: number | undefined;
   readonly storeLivenessTimeoutMs: number;
-  /** What the stores are said to have; see `harm.ts`. */
+  /** What the stores are said to have; see `commands/guards.ts`. */
   readonly apiVersion?: "v1" | "v1ttl" | "v2" | undefined;
   /** @default {67108864} bytes of commands that wait for one store */
   readonly maxQueuedBytes?: number | undefined;
@@ -128,16 +127,15 @@ export class StoreClient {
    */
   call<I, O>(
     store: StoreRef,
-    command: Command<I, O>,
+    command: Descriptor<I, O>,
     request: StoreRequest<I>,
     options: StoreCallOptions,
   ): Promise<O> {
-    if (command.name === "KvResolveLock" && !this.#isClosed) {
-      const key = collapseKey(request.plain as BodyOf<"KvResolveLock">, store, options);
-      if (key !== undefined) {
-        const call = (own: StoreCallOptions): Promise<O> => this.#callOnce(store, command, request, own);
-        return this.#collapse(key, { what: `call ${command.name} at ${store.address}`, options, call });
-      }
+    const shared = command.quirks.collapseKey?.(request.plain);
+    if (shared !== undefined && options.regionId !== undefined && !this.#isClosed) {
+      const key = [command.name, store.address, options.forwardedHost, options.regionId, shared].join(" ");
+      const call = (own: StoreCallOptions): Promise<O> => this.#callOnce(store, command, request, own);
+      return this.#collapse(key, { what: `call ${command.name} at ${store.address}`, options, call });
     }
     return this.#callOnce(store, command, request, options);
   }
@@ -179,7 +177,7 @@ export class StoreClient {
 
   #callOnce<I, O>(
     store: StoreRef,
-    command: Command<I, O>,
+    command: Descriptor<I, O>,
     request: StoreRequest<I>,
     options: StoreCallOptions,
   ): Promise<O> {
@@ -189,17 +187,17 @@ export class StoreClient {
 
   #send<I, O>(
     store: StoreRef,
-    command: Command<I, O>,
+    command: Descriptor<I, O>,
     request: StoreRequest<I>,
     options: StoreCallOptions,
   ): Promise<O> {
     if (this.#isClosed) return Promise.reject(closedError());
     // Here, where all requests come by, with what interceptors made of them.
-    const harm = harmOf(command.name, request.plain, this.#settings);
-    if (harm !== undefined) return Promise.reject(harmError(command.name, harm, store.address));
+    const harm = command.guard?.(request.plain, this.#settings.apiVersion);
+    if (harm !== undefined) return Promise.reject(harmError(command, harm, store.address));
     const time = this.#time;
     if (time !== undefined) {
-      const ts = timestampIn(command.name, request.plain);
+      const ts = command.timestamp?.(request.plain) ?? 0n;
       if (ts > time.last) {
         this.#shared.observer?.({ type: "timestamp-check", operation: options.operation });
         const what = { name: command.name, ts, address: store.address };
@@ -208,15 +206,16 @@ export class StoreClient {
       }
     }
     const sent: ChannelRequest = {
-      command: command as Command<unknown, unknown>,
+      command,
       context: command.hasContext ? request.context : NO_CONTEXT,
       body: request.body,
+      plain: request.plain,
       deadline: options.deadline,
       priority: options.priority ?? 0,
       forwardedHost: options.forwardedHost,
       purpose: options,
     };
-    if (command.name === "RawGetKeyTTL" && this.#settings.apiVersion === "v1ttl") {
+    if (command.quirks.needsTtl && this.#settings.apiVersion === "v1ttl") {
       return this.#sendTtlQuestion(store.address, sent) as Promise<O>;
     }
     const channel = this.#channelOf(store.address);
@@ -248,7 +247,7 @@ export class StoreClient {
 
   #callIntercepted<I, O>(
     store: StoreRef,
-    command: Command<I, O>,
+    command: Descriptor<I, O>,
     request: StoreRequest<I>,
     options: StoreCallOptions,
   ): Promise<O> {
@@ -274,7 +273,7 @@ export class StoreClient {
   // the call around them. Whether it was sent is not known then.
   #inTime<I, O>(
     answer: Promise<O>,
-    command: Command<I, O>,
+    command: Descriptor<I, O>,
     { store, options }: { readonly store: StoreRef; readonly options: StoreCallOptions },
   ): Promise<O> {
     return new Promise((resolve, reject) => {
@@ -367,25 +366,14 @@ async function startIntercepted(
   return await send(call);
 }
 
-/**
- * What two requests must have in common to be one. Only the form that resolves all locks of a
- * transaction in a region is shared; unlike client-go's, the key has the commit timestamp.
- */
-function collapseKey(
-  body: BodyOf<"KvResolveLock">,
-  store: StoreRef,
-  { regionId, forwardedHost = "" }: StoreCallOptions,
-): string | undefined {
-  const {
-    keys = [],
-    txnInfos = [],
-    startVersion = 0n,
-    commitVersion = 0n,
-    isAsync = false,
-    isTxnFile = false,
-  } = body;
-  if (regionId === undefined || keys.length > 0 || txnInfos.length > 0) return undefined;
-  return [store.address, forwardedHost, regionId, startVersion, commitVersion, isAsync, isTxnFile].join(" ");
+function harmError({ name, quirks }: Descriptor<unknown, unknown>, harm: string, address: string): RpcError {
+  const message = `Cannot send ${name}: ${harm}; otherwise TiKV crashes or hangs`;
+  return new RpcError(quirks.needsTtl ? "unsupported" : "misuse", message, {
+    code: GRPC.INVALID_ARGUMENT,
+    origin: "caller",
+    isMaybeExecuted: false,
+    context: { method: name, address },
+  });
 }
 
 function closedError(): TikvError {

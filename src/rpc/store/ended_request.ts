@@ -1,18 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 // What is told of a request to a store that is over. Nothing of this runs unless somebody listens.
 
-import { Reader } from "../../bytes/reader.ts";
 import { kindOf } from "../../errors.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
 import type { ClientEvent } from "../../observe/events.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
-import type { Command } from "../commands/types.ts";
+import type { Descriptor } from "../commands/descriptor.ts";
 import { storeMsOf } from "../commands/exec_details.ts";
 
 /** How a request ended. */
 export interface RequestEnd {
-  readonly command: Command<unknown, unknown>;
-  readonly body: Uint8Array;
+  readonly command: Descriptor<unknown, unknown>;
+  readonly plain: unknown;
   readonly purpose: RequestPurpose | undefined;
   readonly startedAt: number;
   /** Absent when it was never sent. */
@@ -60,7 +59,7 @@ export function endedRequest(
     isStaleRead,
     isBatched: end.isBatched,
     isSameZone: zone === undefined || storeZone === undefined ? undefined : zone === storeZone,
-    ...(command.name === "RawPut" ? sizesOfPut(end.body) : NO_SIZES),
+    ...(end.plain === undefined ? undefined : command.quirks.entrySizes?.(end.plain)),
   };
 }
 
@@ -71,20 +70,4 @@ export function noteTimes(end: RequestEnd, event: RpcEvent, dials: DialTimes | u
   end.purpose?.times?.addRequest({ ...event, connectMs });
 }
 
-function sizesOfPut(body: Uint8Array): Pick<RpcEvent, "keyBytes" | "valueBytes"> {
-  const reader = new Reader(body);
-  const sizes = { keyBytes: 0, valueBytes: 0 };
-  while (reader.pos < reader.end) {
-    const tag = reader.tag();
-    if (tag === PUT_KEY) sizes.keyBytes = reader.bytes().length;
-    else if (tag === PUT_VALUE) sizes.valueBytes = reader.bytes().length;
-    else reader.skip(tag);
-  }
-  return sizes;
-}
-
-/** `key` and `value` of `RawPutRequest`. */
-const PUT_KEY = 2 << 3 | 2;
-const PUT_VALUE = 3 << 3 | 2;
-const NO_SIZES = {};
 const NO_PURPOSE: RequestPurpose = {};

@@ -2,11 +2,11 @@
 
 import type { ClientEvent } from "../../observe/events.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
-import type { Command } from "../commands/types.ts";
+import type { Descriptor } from "../commands/descriptor.ts";
 
 /** A request that waits for its answer. */
 export interface UnansweredRequest {
-  readonly command: Command<unknown, unknown>;
+  readonly command: Descriptor<unknown, unknown>;
   readonly purpose: RequestPurpose | undefined;
   readonly startedAt: number;
 }

@@ -7,10 +7,11 @@ import { type ErrorKind, TikvError } from "../../../src/errors.ts";
 import type { Region } from "../../../src/region/cache/region.ts";
 import type { ReadRoute } from "../../../src/region/replica/selector.ts";
 import { type RegionRequest, type RequestOptions, STALE } from "../../../src/region/send.ts";
-import { type Command, COMMANDS } from "../../../src/rpc/commands/table.ts";
+import type { Descriptor } from "../../../src/rpc/commands/descriptor.ts";
+import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { bytes, regionError, type StoreStep, type World } from "../../helpers/region_world.ts";
 
-export type Any = Command<unknown, unknown>;
+export type Any = Descriptor<unknown, unknown>;
 
 export const GET = COMMANDS.RawGet as unknown as Any;
 export const PUT = COMMANDS.RawPut as unknown as Any;

@@ -32,6 +32,11 @@ const PREFIX = Uint8Array.of(0x72, 0, 0, 7);
 const END = Uint8Array.of(0x72, 0, 0, 8);
 const FOREIGN = Uint8Array.of(0x72, 0, 0, 9, 0x61);
 const V2 = createApiCodec(v2Codec("raw", 7), "orders");
+/** The bodies here have only the fields under test. */
+function command(name: CommandName): never {
+  return COMMANDS[name] as never;
+}
+
 const NAMES = Object.keys(COMMANDS) as CommandName[];
 
 /** What each field of bytes is; `Type.field` overrules the name of the field alone. */
@@ -140,7 +145,7 @@ describe("ApiCodec of V2", () => {
         for (const pair of (body as { pairs?: { error?: unknown }[] }).pairs ?? []) delete pair.error;
       }
       const before = clone(input, user);
-      assert.deepEqual({ ...V2.encodeRequest(name, user) }, { ...cluster });
+      assert.deepEqual({ ...V2.encodeRequest(command(name), user) }, { ...cluster });
       assert.deepEqual(user, before);
     });
 
@@ -148,7 +153,7 @@ describe("ApiCodec of V2", () => {
       const { output } = messagesOf(name);
       const { user, cluster } = pairOf(output, new SeededRandom(2));
       const before = clone(output, cluster);
-      assert.deepEqual({ ...V2.decodeReply(name, cluster) }, { ...user });
+      assert.deepEqual({ ...V2.decodeReply(command(name), cluster) }, { ...user });
       assert.deepEqual(cluster, before);
     });
 
@@ -156,7 +161,7 @@ describe("ApiCodec of V2", () => {
       const { output } = messagesOf(name);
       if (!output.fields.some(({ localName }) => localName === "regionError")) return;
       const { user, cluster } = pairOf(ErrorSchema, new SeededRandom(3));
-      const decoded = V2.decodeReply(name, create(output, { regionError: cluster } as never));
+      const decoded = V2.decodeReply(command(name), create(output, { regionError: cluster } as never));
       assert.deepEqual({ ...(decoded as { regionError?: unknown }).regionError as object }, { ...user });
     });
   }
@@ -164,46 +169,59 @@ describe("ApiCodec of V2", () => {
   it("[KS-005] unbounded ranges become those of the keyspace, in either direction", () => {
     const empty = new Uint8Array(0);
     const scan = { startKey: empty, endKey: empty, limit: 1 };
-    assert.deepEqual(V2.encodeRequest("RawScan", scan), { ...scan, startKey: PREFIX, endKey: END });
+    assert.deepEqual(V2.encodeRequest(command("RawScan"), scan), { ...scan, startKey: PREFIX, endKey: END });
     const reversed = { ...scan, reverse: true };
-    assert.deepEqual(V2.encodeRequest("RawScan", reversed), { ...reversed, startKey: END, endKey: PREFIX });
-    assert.deepEqual(V2.encodeRequest("KvScan", reversed), { ...reversed, startKey: END, endKey: PREFIX });
+    assert.deepEqual(V2.encodeRequest(command("RawScan"), reversed), {
+      ...reversed,
+      startKey: END,
+      endKey: PREFIX,
+    });
+    assert.deepEqual(V2.encodeRequest(command("KvScan"), reversed), {
+      ...reversed,
+      startKey: END,
+      endKey: PREFIX,
+    });
     const batch = { ranges: [{}, { startKey: bytes("b"), endKey: bytes("a") }], reverse: true };
-    assert.deepEqual(V2.encodeRequest("RawBatchScan", batch), {
+    assert.deepEqual(V2.encodeRequest(command("RawBatchScan"), batch), {
       reverse: true,
       ranges: [
         { startKey: END, endKey: PREFIX },
         { startKey: concatBytes(PREFIX, bytes("b")), endKey: concatBytes(PREFIX, bytes("a")) },
       ],
     });
-    assert.deepEqual(V2.encodeRequest("RawDeleteRange", {}), { startKey: PREFIX, endKey: END });
-    assert.deepEqual(V2.encodeRequest("RawChecksum", { ranges: [{}] }), {
+    assert.deepEqual(V2.encodeRequest(command("RawDeleteRange"), {}), { startKey: PREFIX, endKey: END });
+    assert.deepEqual(V2.encodeRequest(command("RawChecksum"), { ranges: [{}] }), {
       ranges: [{ startKey: PREFIX, endKey: END }],
     });
   });
 
   it("[KS-007] keys that were not set stay so where that means something", () => {
     const commit = { keys: [], startVersion: 1n, commitVersion: 2n };
-    assert.deepEqual(V2.encodeRequest("KvCommit", commit), commit);
-    assert.equal("primaryKey" in V2.encodeRequest("KvFlush", { mutations: [] }), false);
-    assert.deepEqual(V2.encodeRequest("GetStoreSafeTS", {}), {});
+    assert.deepEqual(V2.encodeRequest(command("KvCommit"), commit), commit);
+    assert.equal("primaryKey" in V2.encodeRequest(command("KvFlush"), { mutations: [] }), false);
+    assert.deepEqual(V2.encodeRequest(command("GetStoreSafeTS"), {}), {});
   });
 
   it("[KS-008] trap 41: a key of another keyspace is an error in an answer about keys", () => {
-    throwsKind(() => V2.decodeReply("RawScan", { kvs: [{ key: FOREIGN, value: FOREIGN }] }), "codec");
+    throwsKind(
+      () => V2.decodeReply(command("RawScan"), { kvs: [{ key: FOREIGN, value: FOREIGN }] }),
+      "codec",
+    );
     const error = create(KeyErrorSchema, { alreadyExist: { key: FOREIGN } });
-    throwsKind(() => V2.decodeReply("KvGet", { error }), "codec");
+    throwsKind(() => V2.decodeReply(command("KvGet"), { error }), "codec");
     const lock = create(LockInfoSchema, { key: FOREIGN });
-    throwsKind(() => V2.decodeReply("KvScanLock", { locks: [lock] }), "codec");
+    throwsKind(() => V2.decodeReply(command("KvScanLock"), { locks: [lock] }), "codec");
   });
 
   it("trap 41: what a store tells of other keyspaces is left out of an answer about all of them", () => {
     const locks = [FOREIGN, concatBytes(PREFIX, bytes("k"))].map((key) => create(LockInfoSchema, { key }));
     for (const name of ["PhysicalScanLock", "CheckLockObserver"] as const) {
-      const { locks: own } = V2.decodeReply(name, { locks });
+      const { locks: own } = V2.decodeReply(command(name), { locks });
       assert.deepEqual(own.map(({ key }) => key), [bytes("k")]);
     }
-    assert.deepEqual(V2.decodeReply("GetLockWaitInfo", { entries: [{ key: FOREIGN }] }), { entries: [] });
+    assert.deepEqual(V2.decodeReply(command("GetLockWaitInfo"), { entries: [{ key: FOREIGN }] }), {
+      entries: [],
+    });
   });
 
   it("[KS-008] trap 41: regions of an epoch-not-match error are clamped to the keyspace or left out", () => {
@@ -218,7 +236,8 @@ describe("ApiCodec of V2", () => {
         ],
       },
     });
-    const decoded = V2.decodeReply("RawGet", { regionError }).regionError.epochNotMatch?.currentRegions;
+    const decoded = V2.decodeReply(command("RawGet"), { regionError }).regionError.epochNotMatch
+      ?.currentRegions;
     const range = (start: string, end: string) => ({ startKey: bytes(start), endKey: bytes(end) });
     assert.deepEqual(decoded?.map(({ id, startKey, endKey }) => ({ id, startKey, endKey })), [
       { id: 2n, ...range("", "m") },
@@ -229,12 +248,15 @@ describe("ApiCodec of V2", () => {
   it("[KS-008] borders of an epoch-not-match error that cannot be read are an error", () => {
     const currentRegions = [{ id: 1n, startKey: Uint8Array.of(1, 2, 3) }];
     const regionError = create(ErrorSchema, { epochNotMatch: { currentRegions } });
-    throwsKind(() => V2.decodeReply("RawGet", { regionError }), "codec");
+    throwsKind(() => V2.decodeReply(command("RawGet"), { regionError }), "codec");
   });
 
   it("[KS-008] a foreign key in a key-not-in-region error is shown as it is", () => {
     const regionError = create(ErrorSchema, { keyNotInRegion: { key: FOREIGN } });
-    assert.deepEqual(V2.decodeReply("RawGet", { regionError }).regionError.keyNotInRegion?.key, FOREIGN);
+    assert.deepEqual(
+      V2.decodeReply(command("RawGet"), { regionError }).regionError.keyNotInRegion?.key,
+      FOREIGN,
+    );
   });
 
   it("[KS-004] names version and keyspace in the context", () => {
@@ -247,10 +269,10 @@ describe("ApiCodec of V1", () => {
     for (const codec of [createApiCodec(v1Codec("raw")), createApiCodec(v1TtlCodec())]) {
       for (const name of NAMES) {
         const body = { key: bytes("k") };
-        assert.equal(codec.encodeRequest(name, body), body);
+        assert.equal(codec.encodeRequest(command(name), body), body);
         const reply = { kvs: [], regions: [], errors: [] };
-        if (name === "SplitRegion") assert.deepEqual(codec.decodeReply(name, reply), reply);
-        else assert.equal(codec.decodeReply(name, reply), reply);
+        if (name === "SplitRegion") assert.deepEqual(codec.decodeReply(command(name), reply), reply);
+        else assert.equal(codec.decodeReply(command(name), reply), reply);
       }
     }
   });
@@ -267,7 +289,8 @@ describe("ApiCodec of V1", () => {
       keyNotInRegion: { key: bytes("k"), startKey },
     });
     for (const mode of ["raw", "txn"] as const) {
-      const decoded = createApiCodec(v1Codec(mode)).decodeReply("KvGet", { regionError }).regionError;
+      const decoded =
+        createApiCodec(v1Codec(mode)).decodeReply(command("KvGet"), { regionError }).regionError;
       const expected = mode === "raw" ? startKey : bytes("k");
       assert.deepEqual(decoded.epochNotMatch?.currentRegions[0]?.startKey, expected);
       assert.deepEqual(decoded.keyNotInRegion?.startKey, expected);
@@ -277,7 +300,7 @@ describe("ApiCodec of V1", () => {
 
   it("borders of regions that were split are decoded as all borders are", () => {
     const regions = [{ id: 1n, startKey: encodeBytes(bytes("k")), endKey: new Uint8Array(0) }];
-    const reply = createApiCodec(v1Codec("txn")).decodeReply("SplitRegion", { regions, errors: [] });
+    const reply = createApiCodec(v1Codec("txn")).decodeReply(command("SplitRegion"), { regions, errors: [] });
     assert.deepEqual(reply.regions.map((region) => region.startKey), [bytes("k")]);
   });
 });

@@ -11,6 +11,10 @@ import { arbitraryMessage, plain } from "../../helpers/arbitrary_message.ts";
 
 const all = Object.values(COMMANDS);
 
+test("every descriptor is exported under the name of its RPC", () => {
+  assert.deepEqual(all.map(({ name }) => name), Object.keys(COMMANDS));
+});
+
 test("[RPC-028] every command is a unary method of the service, under its own name", () => {
   const methods = new Map(tikv.Tikv.methods.map((method) => [method.name, method]));
   for (const { name, path } of all) {
@@ -51,12 +55,15 @@ test("[RPC-009] what TiKV takes alone only has no tag", () => {
     "SplitRegion",
     "Compact",
   ];
-  assert.deepEqual(all.filter(({ batchTag }) => batchTag === undefined).map(({ name }) => name), alone);
+  assert.deepEqual(
+    all.filter(({ batchTag }) => batchTag === undefined).map(({ name }) => name).sort(),
+    alone.sort(),
+  );
 });
 
 test("[RPC-029] the context is field 1 of every request but those to a store as a whole", () => {
   const bare = all.filter(({ hasContext }) => !hasContext).map(({ name }) => name);
-  assert.deepEqual(bare, ["GetStoreSafeTS", "Compact", "Empty"]);
+  assert.deepEqual(bare.sort(), ["Compact", "Empty", "GetStoreSafeTS"]);
   const methods = new Map(tikv.Tikv.methods.map((method) => [method.name, method]));
   for (const { name, hasContext } of all.filter(({ name }) => name !== "Empty")) {
     assert.equal(
@@ -68,7 +75,7 @@ test("[RPC-029] the context is field 1 of every request but those to a store as 
 });
 
 test("[RPC-031] whatever changes data is a write; only what cannot be repeated says so", () => {
-  const reads: CommandName[] = all.filter(({ isWrite }) => !isWrite).map(({ name }) => name);
+  const reads = all.filter(({ isWrite }) => !isWrite).map(({ name }) => name);
   assert.deepEqual(reads.sort(), [
     "CheckLockObserver",
     "Coprocessor",
@@ -91,9 +98,9 @@ test("[RPC-031] whatever changes data is a write; only what cannot be repeated s
     "RawGetKeyTTL",
     "RawScan",
   ]);
-  assert.deepEqual(all.filter(({ isIdempotent }) => !isIdempotent).map(({ name }) => name), [
-    "RawCoprocessor",
+  assert.deepEqual(all.filter(({ isIdempotent }) => !isIdempotent).map(({ name }) => name).sort(), [
     "RawCompareAndSwap",
+    "RawCoprocessor",
   ]);
 });
 

@@ -4,10 +4,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Op, PrewriteRequest_PessimisticAction as Action } from "../../../gen/kvrpcpb_pb.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
-import type { BodyOf, CommandName } from "../../../src/rpc/commands/table.ts";
+import { type BodyOf, type CommandName, COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { RpcError } from "../../../src/rpc/grpc_status.ts";
 import type { Interceptor } from "../../../src/rpc/interceptor.ts";
-import { harmOf } from "../../../src/rpc/store/harm.ts";
 import { ScriptedStore } from "../../helpers/scripted_store.ts";
 
 const key = utf8Encode("k");
@@ -77,9 +76,13 @@ const HARMLESS: readonly Row[] = [
   }],
 ];
 
+function harmOf(name: CommandName, body: unknown): string | undefined {
+  return COMMANDS[name].guard?.(body as never, undefined);
+}
+
 test("requests that end the process of a store are told apart from those that do not", () => {
-  for (const [name, body] of HARMFUL) assert.notEqual(harmOf(name, body, {}), undefined, name);
-  for (const [name, body] of HARMLESS) assert.equal(harmOf(name, body, {}), undefined, name);
+  for (const [name, body] of HARMFUL) assert.notEqual(harmOf(name, body), undefined, name);
+  for (const [name, body] of HARMLESS) assert.equal(harmOf(name, body), undefined, name);
 });
 
 test("a request that would end a store is refused unsent, also when an interceptor made it so", async () => {

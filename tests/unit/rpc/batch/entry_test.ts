@@ -6,7 +6,7 @@ import { setImmediate } from "node:timers";
 import { Deadline } from "../../../../src/async/deadline.ts";
 import { Entry } from "../../../../src/rpc/batch/entry.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
-import type { Command } from "../../../../src/rpc/commands/types.ts";
+import type { Descriptor } from "../../../../src/rpc/commands/descriptor.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { freeHeap } from "../../../helpers/heap.ts";
 
@@ -19,7 +19,7 @@ function called(): { readonly entry: Entry; readonly caller: WeakRef<object> } {
   let parts: ConstructorParameters<typeof Entry> | undefined;
   const answer = new Promise<unknown>((resolve, reject) => {
     const request = {
-      command: COMMANDS.RawGet as Command<unknown, unknown>,
+      command: COMMANDS.RawGet as Descriptor<unknown, unknown>,
       context: NOTHING,
       body: NOTHING,
       deadline: Deadline.never(new ManualClock()),

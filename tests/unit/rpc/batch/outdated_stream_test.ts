@@ -10,7 +10,7 @@ import { BatchLanes } from "../../../../src/rpc/batch/lane.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { StreamHandlers, Transport } from "../../../../src/rpc/transport.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
-import type { Command } from "../../../../src/rpc/commands/table.ts";
+import type { Descriptor } from "../../../../src/rpc/commands/descriptor.ts";
 import { TikvError } from "../../../../src/errors.ts";
 
 interface Stream {
@@ -63,7 +63,7 @@ function setUp(): Setup {
     onUnimplemented: () => assert.fail("batches are supported"),
     onUnexplained: () => assert.fail("no stream ends without a reason"),
   });
-  const command = COMMANDS.RawGet as Command<unknown, unknown>;
+  const command = COMMANDS.RawGet as Descriptor<unknown, unknown>;
   return {
     clock,
     lanes,

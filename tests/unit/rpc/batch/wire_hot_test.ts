@@ -8,7 +8,8 @@ import * as fc from "fast-check";
 import * as kvrpc from "../../../../gen/kvrpcpb_pb.ts";
 import { concatBytes } from "../../../../src/bytes/concat.ts";
 import { Reader } from "../../../../src/bytes/reader.ts";
-import { type Command, type CommandName, COMMANDS } from "../../../../src/rpc/commands/table.ts";
+import type { Descriptor } from "../../../../src/rpc/commands/descriptor.ts";
+import { type CommandName, COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { DetailedReply } from "../../../../src/rpc/commands/bodies.ts";
 import { execDetailsOf } from "../../../../src/rpc/commands/exec_details.ts";
 import { arbitraryMessage, plain, unknownFields } from "../../../helpers/arbitrary_message.ts";
@@ -31,7 +32,7 @@ const HOT: Partial<Record<CommandName, readonly [DescMessage, DescMessage]>> = {
 };
 
 const hot = Object.entries(HOT).map(([name, [request, reply]]) => ({
-  command: COMMANDS[name as CommandName] as Command<unknown, unknown>,
+  command: COMMANDS[name as CommandName] as Descriptor<unknown, unknown>,
   request,
   reply,
 }));

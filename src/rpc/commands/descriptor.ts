@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+// What the client must know about a store RPC. `descriptors.ts` has one descriptor per RPC.
+
+import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import type { GenMessage } from "@bufbuild/protobuf/codegenv2";
+import { copyBytes } from "../../bytes/concat.ts";
+import type { Reader } from "../../bytes/reader.ts";
+import type { ApiKeyCodec, ApiVersion } from "../../codec/keyspace.ts";
+
+/** Encodes the request of an RPC and decodes its response. */
+export interface MessageCodec<I, O> {
+  /** The message without its context (field 1), which is put in front when it is sent. */
+  encode(body: I): Uint8Array;
+  /** Copies what it keeps of the bytes. */
+  decode(bytes: Uint8Array): O;
+  /** Decodes in place from `reader.pos` to `reader.end`; there for the hot commands only. */
+  readonly decodeFrom?: ((reader: Reader) => O) | undefined;
+}
+
+/** The public properties of a store RPC. */
+export interface CommandFacts<I, O> extends MessageCodec<I, O> {
+  /** Where it goes when it is sent alone; empty for what exists in batches only. */
+  readonly path: string;
+  /** Number of its field in a batch; undefined when it cannot be batched. */
+  readonly batchTag: number | undefined;
+  /** False for requests to a store as a whole, whose messages have no context. */
+  readonly hasContext: boolean;
+  /** Whose keys it carries: raw data and transactions have regions of their own. */
+  readonly keys?: "raw" | "txn" | "any" | undefined;
+  /** Whether it modifies data, so that a lost response leaves the outcome undetermined. */
+  readonly isWrite: boolean;
+  /** Whether a retry yields the same state and response. */
+  readonly isIdempotent: boolean;
+  /** Whether it processes a whole region and therefore has a longer timeout. */
+  readonly isLong?: boolean | undefined;
+  /** A read that any replica may answer from its own data. */
+  readonly mayReadReplica?: boolean | undefined;
+  /** Why stores of TiKV refuse it, where all of them do. */
+  readonly gone?: string | undefined;
+  /** The minimum TiKV version; absent if all supported versions have it. */
+  readonly since?: string | undefined;
+  /** For what is not idempotent: when it was sent again, the answer may be one that its first try has led to. */
+  meetsItself?(reply: O): boolean;
+}
+
+/** A store RPC, as the client's layers use it. */
+export interface Descriptor<I, O> extends CommandFacts<I, O>, Policies<I> {
+  /** For errors, events and interceptors. Behavior depends on the other properties, never on the name. */
+  readonly name: string;
+  /** Adds the keyspace prefix to the keys of a request. Does not modify its argument. */
+  encodeKeys(body: I, keys: ApiKeyCodec): I;
+  /** Removes it from the keys of a response, except from those of a region error. */
+  decodeKeys(reply: O, keys: ApiKeyCodec): O;
+  readonly quirks: Quirks<I>;
+}
+
+/** The declaration of a store RPC. A property that does not apply is an explicit `undefined`. */
+export interface Definition<I, O> extends Policies<I> {
+  readonly codec: MessageCodec<I, O>;
+  readonly call: {
+    readonly batchTag: number | undefined;
+    /** Any replica may serve a `replica-read`. A `write-once` is not idempotent. */
+    readonly effect: "read" | "replica-read" | "write" | "write-once";
+    readonly isLong: boolean;
+  };
+  readonly keys: {
+    readonly mode: "raw" | "txn" | "any";
+    readonly encode: (body: I, keys: ApiKeyCodec) => I;
+    readonly decode: (reply: O, keys: ApiKeyCodec) => O;
+  };
+  readonly quirks?:
+    & Quirks<I>
+    & Partial<Pick<CommandFacts<I, O>, "path" | "hasContext" | "gone" | "since" | "meetsItself">>;
+}
+
+/** What the client checks before it sends a request, and how it accounts for it. */
+export interface Policies<I> {
+  /** Returns the largest timestamp that PD must have issued already; see `store/timestamps.ts`. */
+  readonly timestamp: Callback<[body: I], bigint | undefined> | undefined;
+  /** Returns why the request would crash or hang TiKV, if it would; see `guards.ts`. */
+  readonly guard: Callback<[body: I, apiVersion: ApiVersion | undefined], string | undefined> | undefined;
+  readonly cost: {
+    /** Its keys and values count as written bytes. As in PD's client, small lock records do not. */
+    readonly writesData: boolean;
+    /** It releases or renews locks that others may wait for, so its resource group never throttles it. */
+    readonly endsLocks: boolean;
+  };
+  /**
+   * `"tidb"` for the commands with `require_request_origin_check` (TiKV at 8e964719,
+   * `components/concurrency_manager/src/lib.rs`). From any other origin, a store validates a timestamp that is
+   * newer than its own, which it refreshes every 15 s, by blocking a scheduler thread on PD for up to 5 s, and
+   * crashes if the timestamp is ahead. This client validates timestamps itself, and more strictly.
+   */
+  readonly origin: "tidb" | undefined;
+}
+
+/** Special cases, each of which applies to one or two RPCs. */
+export interface Quirks<I> {
+  /** It is sent as a unary call although it has a batch tag. */
+  readonly isUnary?: boolean;
+  /** It crashes a store that has TTL disabled; see `store/ttl_checks.ts`. */
+  readonly needsTtl?: boolean;
+  /** It goes to a whole store, which reads its bounds as transactional keys; see `client/keys.ts`. */
+  readonly destroysRange?: boolean;
+  /** Its response has region boundaries, which are encoded in API V1 too. */
+  readonly returnsRegions?: boolean;
+  /** Its response has `latestBucketsVersion`. */
+  readonly returnsBucketsVersion?: boolean;
+  /** Its error strings come from a plugin, and must not be interpreted. */
+  readonly hasOpaqueErrors?: boolean;
+  /** Concurrent requests to a region that have the same key share one RPC. */
+  collapseKey?(body: I): string | undefined;
+  /** Returns the sizes that the `rpc` event reports. */
+  entrySizes?(body: I): { readonly keyBytes: number; readonly valueBytes: number };
+}
+
+/** A generated request as its caller writes it, without the context, which is encoded apart. */
+export type Init<D extends DescMessage> = Omit<MessageInitShape<D>, "$typeName" | "$unknown" | "context">;
+
+/** The descriptor of an RPC that uses the generated messages. */
+export type Generated<I extends Message, O extends Message> = Descriptor<Init<GenMessage<I>>, O>;
+
+/** Compared like a method, so that code for any RPC can take a `Descriptor<unknown, unknown>`. */
+type Callback<A extends unknown[], R> = { call(...parameters: A): R }["call"];
+
+/** Creates a descriptor. All have the same shape, which keeps the request path monomorphic. */
+/* @__NO_SIDE_EFFECTS__ */
+export function define<I, O>(name: string, definition: NoInfer<Definition<I, O>>): Descriptor<I, O> {
+  const { codec, call: { batchTag, effect, isLong }, keys, timestamp, guard, cost, origin } = definition;
+  const { path = `/tikvpb.Tikv/${name}`, hasContext = true, gone, since, meetsItself, ...quirks } =
+    definition.quirks ?? {};
+  return {
+    name,
+    path,
+    batchTag,
+    keys: keys.mode,
+    hasContext,
+    isWrite: effect === "write" || effect === "write-once",
+    isIdempotent: effect !== "write-once",
+    isLong,
+    mayReadReplica: effect === "replica-read",
+    gone,
+    since,
+    encode: codec.encode,
+    decode: codec.decode,
+    decodeFrom: codec.decodeFrom,
+    encodeKeys: keys.encode,
+    decodeKeys: keys.decode,
+    timestamp,
+    guard,
+    cost,
+    origin,
+    quirks,
+    ...meetsItself === undefined ? {} : { meetsItself },
+  };
+}
+
+/** Creates the codec of a generated request and response. */
+/* @__NO_SIDE_EFFECTS__ */
+export function schemas<I extends Message, O extends Message>(
+  request: GenMessage<I>,
+  reply: GenMessage<O>,
+): MessageCodec<Init<GenMessage<I>>, O> {
+  return {
+    encode: (body) => toBinary(request, create(request, body as MessageInitShape<GenMessage<I>>)),
+    // The generated code keeps views of what it reads.
+    decode: (bytes) => fromBinary(reply, copyBytes(bytes)) as O,
+  };
+}

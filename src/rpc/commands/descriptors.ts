@@ -1,0 +1,646 @@
+// SPDX-License-Identifier: Apache-2.0
+// One descriptor per store RPC, exported under the RPC's name. This module must export nothing else: it is the
+// command table. Source references are to TiKV at 8e964719.
+
+import * as coprocessor from "../../../gen/coprocessor_pb.ts";
+import * as pb from "../../../gen/kvrpcpb_pb.ts";
+import * as tikv from "../../../gen/tikvpb_pb.ts";
+import { EMPTY } from "../../bytes/concat.ts";
+import type * as hot from "./bodies.ts";
+import { define, type Descriptor, type Generated, schemas } from "./descriptor.ts";
+import * as check from "./guards.ts";
+import * as field from "./keyspace_fields.ts";
+import * as raw from "./wire_raw.ts";
+import * as txn from "./wire_txn.ts";
+
+const OLD = "only old TiKV versions support this request; GC no longer uses it";
+
+export const KvGet: Descriptor<hot.GetBody, hot.GetReply> = define("KvGet", {
+  codec: txn.get,
+  call: { batchTag: 1, effect: "replica-read", isLong: false },
+  keys: { mode: "txn", encode: field.oneKey, decode: field.oneError },
+  timestamp: check.readTs,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+});
+
+export const KvBatchGet: Descriptor<hot.BatchGetBody, hot.BatchGetReply> = define("KvBatchGet", {
+  codec: txn.batchGet,
+  call: { batchTag: 7, effect: "replica-read", isLong: false },
+  keys: { mode: "txn", encode: field.manyKeys, decode: field.pairsAndError },
+  timestamp: check.readTs,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+});
+
+export const KvScan: Descriptor<hot.ScanBody, hot.ScanReply> = define("KvScan", {
+  codec: txn.scan,
+  call: { batchTag: 2, effect: "replica-read", isLong: false },
+  keys: { mode: "txn", encode: field.scanBounds, decode: field.pairsAndError },
+  timestamp: check.readTs,
+  guard: ({ limit }) => check.boundedLimit(limit),
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+});
+
+export const KvBufferBatchGet: Generated<pb.BufferBatchGetRequest, pb.BufferBatchGetResponse> = define(
+  "KvBufferBatchGet",
+  {
+    codec: schemas(pb.BufferBatchGetRequestSchema, pb.BufferBatchGetResponseSchema),
+    call: { batchTag: 38, effect: "read", isLong: false },
+    keys: { mode: "txn", encode: field.manyKeys, decode: field.pairsAndError },
+    timestamp: check.readTs,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+    quirks: { since: "8.0" },
+  },
+);
+
+export const KvPrewrite: Descriptor<hot.PrewriteBody, hot.PrewriteReply> = define("KvPrewrite", {
+  codec: txn.prewrite,
+  call: { batchTag: 3, effect: "write", isLong: false },
+  keys: { mode: "txn", encode: field.lockKeys, decode: field.manyErrors },
+  timestamp: (body) => check.largest([body.startVersion], [body.forUpdateTs, body.minCommitTs]),
+  guard: check.prewrite,
+  cost: { writesData: true, endsLocks: false },
+  origin: undefined,
+});
+
+export const KvCommit: Descriptor<hot.CommitBody, hot.CommitReply> = define("KvCommit", {
+  codec: txn.commit,
+  call: { batchTag: 4, effect: "write", isLong: false },
+  keys: {
+    mode: "txn",
+    encode: (body, keys) => field.primary(field.manyKeys(body, keys), keys),
+    decode: field.oneError,
+  },
+  timestamp: ({ startVersion, commitVersion }) => check.largest([startVersion], [commitVersion]),
+  guard: ({ keys }) => check.notEmpty(keys),
+  cost: { writesData: true, endsLocks: true },
+  origin: undefined,
+});
+
+export const KvFlush: Generated<pb.FlushRequest, pb.FlushResponse> = define("KvFlush", {
+  codec: schemas(pb.FlushRequestSchema, pb.FlushResponseSchema),
+  call: { batchTag: 37, effect: "write", isLong: false },
+  keys: {
+    mode: "txn",
+    encode: (body, keys) =>
+      field.primary({ ...body, mutations: field.encodeEach(body.mutations ?? [], keys) }, keys),
+    decode: field.manyErrors,
+  },
+  timestamp: ({ startTs }) => check.largest([startTs]),
+  guard: ({ mutations, startTs }) => check.startTs(startTs) ?? check.writes(mutations),
+  cost: { writesData: true, endsLocks: false },
+  origin: undefined,
+  quirks: { since: "8.0" },
+});
+
+export const KvCleanup: Generated<pb.CleanupRequest, pb.CleanupResponse> = define("KvCleanup", {
+  codec: schemas(pb.CleanupRequestSchema, pb.CleanupResponseSchema),
+  call: { batchTag: 6, effect: "write", isLong: false },
+  keys: { mode: "txn", encode: field.oneKey, decode: field.oneError },
+  timestamp: ({ startVersion, currentTs }) => check.largest([startVersion, currentTs]),
+  guard: ({ startVersion }) => check.startTs(startVersion),
+  cost: { writesData: false, endsLocks: true },
+  origin: "tidb",
+});
+
+export const KvBatchRollback: Generated<pb.BatchRollbackRequest, pb.BatchRollbackResponse> = define(
+  "KvBatchRollback",
+  {
+    codec: schemas(pb.BatchRollbackRequestSchema, pb.BatchRollbackResponseSchema),
+    call: { batchTag: 8, effect: "write", isLong: false },
+    keys: { mode: "txn", encode: field.manyKeys, decode: field.oneError },
+    timestamp: ({ startVersion }) => check.largest([startVersion]),
+    guard: ({ keys, startVersion }) => check.startTs(startVersion) ?? check.notEmpty(keys),
+    cost: { writesData: false, endsLocks: true },
+    origin: undefined,
+  },
+);
+
+export const KvPessimisticLock: Descriptor<hot.PessimisticLockBody, hot.PessimisticLockReply> = define(
+  "KvPessimisticLock",
+  {
+    codec: txn.pessimisticLock,
+    call: { batchTag: 23, effect: "write", isLong: false },
+    keys: { mode: "txn", encode: field.lockKeys, decode: field.manyErrors },
+    timestamp: ({ startVersion, forUpdateTs }) => check.largest([startVersion, forUpdateTs]),
+    guard: check.pessimisticLock,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+  },
+);
+
+export const KVPessimisticRollback: Generated<pb.PessimisticRollbackRequest, pb.PessimisticRollbackResponse> =
+  define("KVPessimisticRollback", {
+    codec: schemas(pb.PessimisticRollbackRequestSchema, pb.PessimisticRollbackResponseSchema),
+    call: { batchTag: 24, effect: "write", isLong: false },
+    keys: { mode: "txn", encode: field.manyKeys, decode: field.manyErrors },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: true },
+    origin: undefined,
+  });
+
+export const KvTxnHeartBeat: Generated<pb.TxnHeartBeatRequest, pb.TxnHeartBeatResponse> = define(
+  "KvTxnHeartBeat",
+  {
+    codec: schemas(pb.TxnHeartBeatRequestSchema, pb.TxnHeartBeatResponseSchema),
+    call: { batchTag: 26, effect: "write", isLong: false },
+    keys: {
+      mode: "txn",
+      encode: (body, keys) => ({ ...body, primaryLock: keys.encodeKey(body.primaryLock ?? EMPTY) }),
+      decode: field.oneError,
+    },
+    timestamp: ({ minCommitTs }) => check.largest([], [minCommitTs]),
+    guard: undefined,
+    cost: { writesData: false, endsLocks: true },
+    origin: undefined,
+  },
+);
+
+export const KvCheckTxnStatus: Generated<pb.CheckTxnStatusRequest, pb.CheckTxnStatusResponse> = define(
+  "KvCheckTxnStatus",
+  {
+    codec: schemas(pb.CheckTxnStatusRequestSchema, pb.CheckTxnStatusResponseSchema),
+    // It can roll back the transaction that it checks.
+    call: { batchTag: 25, effect: "write", isLong: false },
+    keys: {
+      mode: "txn",
+      encode: (body, keys) => ({ ...body, primaryKey: keys.encodeKey(body.primaryKey ?? EMPTY) }),
+      decode: (reply, keys) =>
+        field.optional(field.oneError(reply, keys), "lockInfo", (lock) => field.decodeLock(lock, keys)),
+    },
+    timestamp: ({ lockTs, currentTs, callerStartTs }) => check.largest([lockTs, currentTs, callerStartTs]),
+    guard: ({ lockTs }) => check.startTs(lockTs),
+    cost: { writesData: false, endsLocks: true },
+    origin: "tidb",
+  },
+);
+
+export const KvCheckSecondaryLocks: Generated<pb.CheckSecondaryLocksRequest, pb.CheckSecondaryLocksResponse> =
+  define("KvCheckSecondaryLocks", {
+    codec: schemas(pb.CheckSecondaryLocksRequestSchema, pb.CheckSecondaryLocksResponseSchema),
+    // It can roll back the transaction that it checks.
+    call: { batchTag: 33, effect: "write", isLong: false },
+    keys: { mode: "txn", encode: field.manyKeys, decode: field.locksAndError },
+    timestamp: ({ startVersion }) => check.largest([startVersion]),
+    guard: ({ keys, startVersion }) => check.startTs(startVersion) ?? check.notEmpty(keys),
+    cost: { writesData: false, endsLocks: true },
+    origin: "tidb",
+  });
+
+export const KvScanLock: Generated<pb.ScanLockRequest, pb.ScanLockResponse> = define("KvScanLock", {
+  codec: schemas(pb.ScanLockRequestSchema, pb.ScanLockResponseSchema),
+  call: { batchTag: 9, effect: "read", isLong: true },
+  keys: { mode: "txn", encode: field.bounds, decode: field.locksAndError },
+  timestamp: ({ maxVersion }) => check.largest([maxVersion]),
+  guard: ({ limit }) => check.boundedLimit(limit),
+  cost: { writesData: false, endsLocks: false },
+  origin: "tidb",
+});
+
+export const KvResolveLock: Generated<pb.ResolveLockRequest, pb.ResolveLockResponse> = define(
+  "KvResolveLock",
+  {
+    codec: schemas(pb.ResolveLockRequestSchema, pb.ResolveLockResponseSchema),
+    call: { batchTag: 10, effect: "write", isLong: false },
+    keys: { mode: "txn", encode: field.manyKeys, decode: field.oneError },
+    timestamp: ({ commitVersion, txnInfos = [] }) =>
+      check.largest([], [commitVersion, ...txnInfos.map(({ status }) => status)]),
+    // `From<ResolveLockRequest>` in `src/storage/txn/commands/mod.rs`.
+    guard: ({ keys = [], startVersion = 0n }) =>
+      keys.length > 0 && startVersion === 0n ? "with keys it must have a start timestamp" : undefined,
+    cost: { writesData: false, endsLocks: true },
+    origin: undefined,
+    quirks: {
+      // Only the form that resolves a whole region. Unlike in client-go, the commit timestamp must match.
+      collapseKey: (
+        { keys = [], txnInfos = [], startVersion = 0n, commitVersion = 0n, isAsync, isTxnFile },
+      ) =>
+        keys.length + txnInfos.length > 0
+          ? undefined
+          : [startVersion, commitVersion, isAsync === true, isTxnFile === true].join(" "),
+    },
+  },
+);
+
+export const KvGC: Generated<pb.GCRequest, pb.GCResponse> = define("KvGC", {
+  codec: schemas(pb.GCRequestSchema, pb.GCResponseSchema),
+  call: { batchTag: 11, effect: "write", isLong: true },
+  keys: { mode: "txn", encode: field.same, decode: field.oneError },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+  // A batched one is never answered (`future_gc` in `src/server/service/kv.rs`).
+  quirks: { gone: OLD, isUnary: true },
+});
+
+export const KvDeleteRange: Generated<pb.DeleteRangeRequest, pb.DeleteRangeResponse> = define(
+  "KvDeleteRange",
+  {
+    codec: schemas(pb.DeleteRangeRequestSchema, pb.DeleteRangeResponseSchema),
+    call: { batchTag: 12, effect: "write", isLong: true },
+    keys: { mode: "txn", encode: field.bounds, decode: field.same },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+  },
+);
+
+export const KvPrepareFlashbackToVersion: Generated<
+  pb.PrepareFlashbackToVersionRequest,
+  pb.PrepareFlashbackToVersionResponse
+> = define("KvPrepareFlashbackToVersion", {
+  codec: schemas(pb.PrepareFlashbackToVersionRequestSchema, pb.PrepareFlashbackToVersionResponseSchema),
+  call: { batchTag: 36, effect: "write", isLong: true },
+  keys: { mode: "txn", encode: field.bounds, decode: field.same },
+  timestamp: ({ startTs, version }) => check.largest([startTs, version]),
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+});
+
+export const KvFlashbackToVersion: Generated<pb.FlashbackToVersionRequest, pb.FlashbackToVersionResponse> =
+  define("KvFlashbackToVersion", {
+    codec: schemas(pb.FlashbackToVersionRequestSchema, pb.FlashbackToVersionResponseSchema),
+    call: { batchTag: 35, effect: "write", isLong: true },
+    keys: { mode: "txn", encode: field.bounds, decode: field.same },
+    timestamp: ({ startTs, commitTs, version }) => check.largest([startTs, commitTs, version]),
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+  });
+
+export const RawGet: Descriptor<hot.RawGetBody, hot.RawGetReply> = define("RawGet", {
+  codec: raw.rawGet,
+  call: { batchTag: 13, effect: "read", isLong: false },
+  keys: { mode: "raw", encode: field.oneKey, decode: field.same },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+});
+
+export const RawBatchGet: Descriptor<hot.RawBatchGetBody, hot.RawBatchGetReply> = define("RawBatchGet", {
+  codec: raw.rawBatchGet,
+  call: { batchTag: 14, effect: "read", isLong: false },
+  keys: { mode: "raw", encode: field.manyKeys, decode: field.pairs },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+});
+
+export const RawPut: Descriptor<hot.RawPutBody, hot.RawReply> = define("RawPut", {
+  codec: raw.rawPut,
+  call: { batchTag: 15, effect: "write", isLong: false },
+  keys: { mode: "raw", encode: field.oneKey, decode: field.same },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: true, endsLocks: false },
+  origin: undefined,
+  quirks: {
+    entrySizes: ({ key, value }) => ({ keyBytes: key?.length ?? 0, valueBytes: value?.length ?? 0 }),
+  },
+});
+
+export const RawBatchPut: Descriptor<hot.RawBatchPutBody, hot.RawReply> = define("RawBatchPut", {
+  codec: raw.rawBatchPut,
+  call: { batchTag: 16, effect: "write", isLong: false },
+  keys: {
+    mode: "raw",
+    encode: (body, keys) => ({ ...body, pairs: field.encodeEach(body.pairs, keys) }),
+    decode: field.same,
+  },
+  timestamp: undefined,
+  guard: ({ pairs, forCas }) => forCas === true ? check.notEmpty(pairs) : undefined,
+  cost: { writesData: true, endsLocks: false },
+  origin: undefined,
+});
+
+export const RawDelete: Descriptor<hot.RawDeleteBody, hot.RawReply> = define("RawDelete", {
+  codec: raw.rawDelete,
+  call: { batchTag: 17, effect: "write", isLong: false },
+  keys: { mode: "raw", encode: field.oneKey, decode: field.same },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: true, endsLocks: false },
+  origin: undefined,
+});
+
+export const RawBatchDelete: Descriptor<hot.RawBatchDeleteBody, hot.RawReply> = define("RawBatchDelete", {
+  codec: raw.rawBatchDelete,
+  call: { batchTag: 18, effect: "write", isLong: false },
+  keys: { mode: "raw", encode: field.manyKeys, decode: field.same },
+  timestamp: undefined,
+  guard: ({ keys, forCas }) => forCas === true ? check.notEmpty(keys) : undefined,
+  cost: { writesData: true, endsLocks: false },
+  origin: undefined,
+});
+
+export const RawScan: Descriptor<hot.RawScanBody, hot.RawScanReply> = define("RawScan", {
+  codec: raw.rawScan,
+  call: { batchTag: 19, effect: "read", isLong: false },
+  keys: { mode: "raw", encode: field.scanBounds, decode: field.kvs },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+});
+
+export const RawBatchScan: Generated<pb.RawBatchScanRequest, pb.RawBatchScanResponse> = define(
+  "RawBatchScan",
+  {
+    codec: schemas(pb.RawBatchScanRequestSchema, pb.RawBatchScanResponseSchema),
+    call: { batchTag: 21, effect: "read", isLong: false },
+    keys: { mode: "raw", encode: field.manyRanges, decode: field.kvs },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+  },
+);
+
+export const RawDeleteRange: Generated<pb.RawDeleteRangeRequest, pb.RawDeleteRangeResponse> = define(
+  "RawDeleteRange",
+  {
+    codec: schemas(pb.RawDeleteRangeRequestSchema, pb.RawDeleteRangeResponseSchema),
+    call: { batchTag: 20, effect: "write", isLong: true },
+    keys: { mode: "raw", encode: field.bounds, decode: field.same },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+  },
+);
+
+export const RawGetKeyTTL: Generated<pb.RawGetKeyTTLRequest, pb.RawGetKeyTTLResponse> = define(
+  "RawGetKeyTTL",
+  {
+    codec: schemas(pb.RawGetKeyTTLRequestSchema, pb.RawGetKeyTTLResponseSchema),
+    call: { batchTag: undefined, effect: "read", isLong: false },
+    keys: { mode: "raw", encode: field.oneKey, decode: field.same },
+    timestamp: undefined,
+    guard: (_, apiVersion) => check.hasTtl(apiVersion),
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+    quirks: { needsTtl: true },
+  },
+);
+
+export const RawCompareAndSwap: Generated<pb.RawCASRequest, pb.RawCASResponse> = define("RawCompareAndSwap", {
+  codec: schemas(pb.RawCASRequestSchema, pb.RawCASResponseSchema),
+  // A retry finds the value of the first attempt, and reports a mismatch.
+  call: { batchTag: undefined, effect: "write-once", isLong: false },
+  keys: { mode: "raw", encode: field.oneKey, decode: field.same },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: true, endsLocks: false },
+  origin: undefined,
+  quirks: { meetsItself: ({ succeed }) => !succeed },
+});
+
+export const RawChecksum: Generated<pb.RawChecksumRequest, pb.RawChecksumResponse> = define("RawChecksum", {
+  codec: schemas(pb.RawChecksumRequestSchema, pb.RawChecksumResponseSchema),
+  call: { batchTag: undefined, effect: "read", isLong: true },
+  keys: { mode: "raw", encode: field.manyRanges, decode: field.same },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+});
+
+export const RawCoprocessor: Generated<pb.RawCoprocessorRequest, pb.RawCoprocessorResponse> = define(
+  "RawCoprocessor",
+  {
+    codec: schemas(pb.RawCoprocessorRequestSchema, pb.RawCoprocessorResponseSchema),
+    // A plugin can do anything, and take any time.
+    call: { batchTag: 34, effect: "write-once", isLong: true },
+    keys: { mode: "raw", encode: field.manyRanges, decode: field.same },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+    quirks: { isUnary: true, hasOpaqueErrors: true },
+  },
+);
+
+export const Coprocessor: Generated<coprocessor.Request, coprocessor.Response> = define("Coprocessor", {
+  codec: schemas(coprocessor.RequestSchema, coprocessor.ResponseSchema),
+  call: { batchTag: 22, effect: "replica-read", isLong: true },
+  keys: { mode: "txn", encode: field.coprocessorRequest, decode: field.coprocessorReply },
+  // Without it, the store takes the one in `data`, which only the coprocessor can read.
+  timestamp: ({ startTs }) => check.largest([startTs]),
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+  quirks: { returnsBucketsVersion: true },
+});
+
+export const SplitRegion: Generated<pb.SplitRegionRequest, pb.SplitRegionResponse> = define("SplitRegion", {
+  codec: schemas(pb.SplitRegionRequestSchema, pb.SplitRegionResponseSchema),
+  call: { batchTag: undefined, effect: "write", isLong: true },
+  keys: { mode: "any", encode: field.splitRequest, decode: field.splitReply },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+  quirks: { returnsRegions: true },
+});
+
+export const MvccGetByKey: Generated<pb.MvccGetByKeyRequest, pb.MvccGetByKeyResponse> = define(
+  "MvccGetByKey",
+  {
+    codec: schemas(pb.MvccGetByKeyRequestSchema, pb.MvccGetByKeyResponseSchema),
+    call: { batchTag: undefined, effect: "read", isLong: false },
+    keys: { mode: "txn", encode: field.oneKey, decode: field.mvcc },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+  },
+);
+
+export const MvccGetByStartTs: Generated<pb.MvccGetByStartTsRequest, pb.MvccGetByStartTsResponse> = define(
+  "MvccGetByStartTs",
+  {
+    codec: schemas(pb.MvccGetByStartTsRequestSchema, pb.MvccGetByStartTsResponseSchema),
+    call: { batchTag: undefined, effect: "read", isLong: false },
+    keys: {
+      mode: "txn",
+      encode: field.same,
+      decode: (reply, keys) => field.withKey(field.mvcc(reply, keys), keys),
+    },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+  },
+);
+
+export const UnsafeDestroyRange: Generated<pb.UnsafeDestroyRangeRequest, pb.UnsafeDestroyRangeResponse> =
+  define("UnsafeDestroyRange", {
+    codec: schemas(pb.UnsafeDestroyRangeRequestSchema, pb.UnsafeDestroyRangeResponseSchema),
+    call: { batchTag: undefined, effect: "write", isLong: true },
+    keys: { mode: "any", encode: field.bounds, decode: field.same },
+    timestamp: undefined,
+    // `unsafe_destroy_range` in `src/server/service/kv.rs` asserts it.
+    guard: ({ startKey = EMPTY, endKey = EMPTY }) =>
+      startKey.length === 0 || endKey.length === 0 ? "its range must have a start and an end" : undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+    quirks: { destroysRange: true },
+  });
+
+export const GetStoreSafeTS: Generated<pb.StoreSafeTSRequest, pb.StoreSafeTSResponse> = define(
+  "GetStoreSafeTS",
+  {
+    codec: schemas(pb.StoreSafeTSRequestSchema, pb.StoreSafeTSResponseSchema),
+    call: { batchTag: undefined, effect: "read", isLong: false },
+    keys: {
+      mode: "any",
+      encode: (body, keys) => field.optional(body, "keyRange", (range) => field.bounds(range, keys)),
+      decode: field.same,
+    },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+    quirks: { hasContext: false },
+  },
+);
+
+export const GetLockWaitInfo: Generated<pb.GetLockWaitInfoRequest, pb.GetLockWaitInfoResponse> = define(
+  "GetLockWaitInfo",
+  {
+    codec: schemas(pb.GetLockWaitInfoRequestSchema, pb.GetLockWaitInfoResponseSchema),
+    call: { batchTag: undefined, effect: "read", isLong: false },
+    keys: { mode: "any", encode: field.same, decode: field.ownWaits },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+  },
+);
+
+export const GetHealthFeedback: Generated<pb.GetHealthFeedbackRequest, pb.GetHealthFeedbackResponse> = define(
+  "GetHealthFeedback",
+  {
+    codec: schemas(pb.GetHealthFeedbackRequestSchema, pb.GetHealthFeedbackResponseSchema),
+    call: { batchTag: 39, effect: "read", isLong: false },
+    keys: { mode: "any", encode: field.same, decode: field.same },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+  },
+);
+
+export const BroadcastTxnStatus: Generated<pb.BroadcastTxnStatusRequest, pb.BroadcastTxnStatusResponse> =
+  define("BroadcastTxnStatus", {
+    codec: schemas(pb.BroadcastTxnStatusRequestSchema, pb.BroadcastTxnStatusResponseSchema),
+    call: { batchTag: 40, effect: "write", isLong: false },
+    keys: { mode: "any", encode: field.same, decode: field.same },
+    timestamp: undefined,
+    // `update_txn_status_cache` in `src/storage/mod.rs`.
+    guard: ({ txnStatus = [] }) =>
+      txnStatus.some(({ isCompleted, rolledBack, commitTs = 0n }) =>
+          isCompleted && !rolledBack && commitTs === 0n
+        )
+        ? "a transaction that is completed must be committed or rolled back"
+        : undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+    quirks: { since: "8.4" },
+  });
+
+export const RegisterLockObserver: Generated<
+  pb.RegisterLockObserverRequest,
+  pb.RegisterLockObserverResponse
+> = define("RegisterLockObserver", {
+  codec: schemas(pb.RegisterLockObserverRequestSchema, pb.RegisterLockObserverResponseSchema),
+  call: { batchTag: undefined, effect: "write", isLong: false },
+  keys: { mode: "any", encode: field.same, decode: field.same },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+  quirks: { gone: OLD },
+});
+
+export const CheckLockObserver: Generated<pb.CheckLockObserverRequest, pb.CheckLockObserverResponse> = define(
+  "CheckLockObserver",
+  {
+    codec: schemas(pb.CheckLockObserverRequestSchema, pb.CheckLockObserverResponseSchema),
+    call: { batchTag: undefined, effect: "read", isLong: false },
+    keys: { mode: "any", encode: field.same, decode: field.ownLocks },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+    quirks: { gone: OLD },
+  },
+);
+
+export const RemoveLockObserver: Generated<pb.RemoveLockObserverRequest, pb.RemoveLockObserverResponse> =
+  define("RemoveLockObserver", {
+    codec: schemas(pb.RemoveLockObserverRequestSchema, pb.RemoveLockObserverResponseSchema),
+    call: { batchTag: undefined, effect: "write", isLong: false },
+    keys: { mode: "any", encode: field.same, decode: field.same },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+    quirks: { gone: OLD },
+  });
+
+export const PhysicalScanLock: Generated<pb.PhysicalScanLockRequest, pb.PhysicalScanLockResponse> = define(
+  "PhysicalScanLock",
+  {
+    codec: schemas(pb.PhysicalScanLockRequestSchema, pb.PhysicalScanLockResponseSchema),
+    call: { batchTag: undefined, effect: "read", isLong: false },
+    keys: {
+      mode: "any",
+      encode: (body, keys) => ({ ...body, startKey: keys.encodeKey(body.startKey ?? EMPTY) }),
+      decode: field.ownLocks,
+    },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+    quirks: { gone: OLD },
+  },
+);
+
+export const Compact: Generated<pb.CompactRequest, pb.CompactResponse> = define("Compact", {
+  codec: schemas(pb.CompactRequestSchema, pb.CompactResponseSchema),
+  call: { batchTag: undefined, effect: "write", isLong: true },
+  // Its start key comes from an earlier response, and is passed through.
+  keys: { mode: "any", encode: field.same, decode: field.same },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: false },
+  origin: undefined,
+  quirks: { gone: "only TiFlash supports this request", hasContext: false },
+});
+
+export const Empty: Generated<tikv.BatchCommandsEmptyRequest, tikv.BatchCommandsEmptyResponse> = define(
+  "Empty",
+  {
+    codec: schemas(tikv.BatchCommandsEmptyRequestSchema, tikv.BatchCommandsEmptyResponseSchema),
+    call: { batchTag: 255, effect: "read", isLong: false },
+    keys: { mode: "any", encode: field.same, decode: field.same },
+    timestamp: undefined,
+    guard: undefined,
+    cost: { writesData: false, endsLocks: false },
+    origin: undefined,
+    quirks: { path: "", hasContext: false },
+  },
+);

@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+// Checks that descriptors share. Some of TiKV's handlers panic on a request instead of rejecting it, and any panic
+// crashes the process (`set_panic_hook` in `components/tikv_util/src/lib.rs`); the retry would crash the next
+// leader. A guard returns the violated rule, or undefined. Source references are to TiKV at 8e964719.
+
+import { Op } from "../../../gen/kvrpcpb_pb.ts";
+import { compareBytes } from "../../bytes/compare.ts";
+import { EMPTY } from "../../bytes/concat.ts";
+import { KeySet } from "../../bytes/key_map.ts";
+import type { ApiVersion } from "../../codec/keyspace.ts";
+import type { MutationBody, PessimisticLockBody, PrewriteBody } from "./bodies.ts";
+
+type Mutations = readonly { readonly op?: Op | undefined }[];
+
+/** The timestamp of a read, unless it reads the latest data. */
+export function readTs({ version }: { readonly version?: bigint | undefined }): bigint | undefined {
+  return version === MAX_TS ? undefined : version;
+}
+
+/** The largest of the timestamps that come from PD and those that may come from a store. */
+export function largest(
+  fromPd: readonly (bigint | undefined)[],
+  fromStores: readonly (bigint | undefined)[] = [],
+): bigint {
+  let largest = 0n;
+  for (const ts of fromPd) if (ts !== undefined && ts > largest && ts !== MAX_TS) largest = ts;
+  for (const ts of fromStores) {
+    if (ts !== undefined && ts !== MAX_TS && ts - FROM_STORES > largest) largest = ts - FROM_STORES;
+  }
+  return largest;
+}
+
+export function prewrite(body: PrewriteBody): string | undefined {
+  const { mutations, forUpdateTs = 0n, pessimisticActions = [], tryOnePc, useAsyncCommit } = body;
+  return startTs(body.startVersion) ?? notMax("forUpdateTs", forUpdateTs) ?? writes(mutations) ??
+    // Mutations without an action are dropped, and a commit in one phase of none of them is asserted away
+    // (`From<PrewriteRequest>` in `src/storage/txn/commands/mod.rs`).
+    (forUpdateTs === 0n || pessimisticActions.length >= mutations.length
+      ? undefined
+      : "each of its mutations must have a pessimistic action") ??
+    (tryOnePc === true || useAsyncCommit === true ? uniqueKeys(mutations) : undefined);
+}
+
+export function pessimisticLock(body: PessimisticLockBody): string | undefined {
+  return startTs(body.startVersion) ?? notMax("forUpdateTs", body.forUpdateTs) ?? notEmpty(body.mutations) ??
+    allowedOps(body.mutations, LOCKS);
+}
+
+export function writes(mutations: Mutations = []): string | undefined {
+  return notEmpty(mutations) ?? allowedOps(mutations, WRITES);
+}
+
+/**
+ * A rollback leaves a record at the transaction's start. At 0 nothing can be before it, which readers of
+ * the key assert (`TimeStamp::prev` in `components/txn_types/src/timestamp.rs`), for as long as it is there.
+ */
+export function startTs(ts: bigint = 0n): string | undefined {
+  return ts === 0n ? "it must have a start timestamp" : notMax("the start timestamp", ts);
+}
+
+/** A write that has nothing to lock panics (`TaskContext::new` in `src/storage/txn/scheduler.rs`). */
+export function notEmpty(parts: readonly unknown[] | undefined): string | undefined {
+  return parts === undefined || parts.length === 0 ? "it must have at least one key" : undefined;
+}
+
+/** Memory for all that could be found is taken at once (`Scanner::scan` in `src/storage/txn/store.rs`). */
+export function boundedLimit(limit: number | undefined): string | undefined {
+  return limit !== undefined && limit > MAX_LIMIT ? `its limit must be ${MAX_LIMIT} or less` : undefined;
+}
+
+/** `RawStore::V1` of `raw_get_key_ttl` in `src/storage/raw/store.rs`. */
+export function hasTtl(apiVersion: ApiVersion | undefined): string | undefined {
+  if (apiVersion !== "v1") return undefined;
+  return "plain API version 1 does not support TTL; " +
+    'set "apiVersion" to "v1ttl" if the stores have "storage.enable-ttl", or use API version 2';
+}
+
+/** Of the largest number there is no next one (`TimeStamp::next`). */
+function notMax(name: string, ts: bigint | undefined): string | undefined {
+  return ts === MAX_TS ? `${name} must be issued by PD` : undefined;
+}
+
+/**
+ * The command locks each key in memory and then waits for itself, which takes a thread for writes away for
+ * good (`components/concurrency_manager/src/lock_table.rs`).
+ */
+function uniqueKeys(mutations: readonly MutationBody[]): string | undefined {
+  const isRising = mutations.every(({ key = EMPTY }, index) =>
+    index === 0 || compareBytes(mutations[index - 1]?.key ?? EMPTY, key) < 0
+  );
+  if (isRising || new KeySet(mutations.map(({ key = EMPTY }) => key)).size === mutations.length) {
+    return undefined;
+  }
+  return "its keys must be unique";
+}
+
+function allowedOps(mutations: Mutations, allowed: ReadonlySet<Op>): string | undefined {
+  const wrong = mutations.find(({ op = Op.Put }) => !allowed.has(op));
+  if (wrong === undefined) return undefined;
+  const [name = String(wrong.op)] = Object.entries(Op).find(([, op]) => op === wrong.op) ?? [];
+  return `it cannot have a mutation of the kind "${name}"`;
+}
+
+/** Some GiB. */
+const MAX_LIMIT = 2 ** 24;
+
+/** Stands for "the newest" and "the end of time", which every store takes. */
+const MAX_TS = 0xffff_ffff_ffff_ffffn;
+
+/**
+ * Timestamps of commits and of versions that were met come from stores as well, which are ahead of the
+ * last one that this client has got, but not of PD: within this, as the difference of two timestamps,
+ * nobody is asked about them.
+ */
+const FROM_STORES = 1_000n << 18n;
+
+/** `From<kvrpcpb::Mutation>` in `components/txn_types/src/types.rs`. */
+const WRITES: ReadonlySet<Op> = new Set([
+  Op.Put,
+  Op.Del,
+  Op.Lock,
+  Op.SharedLock,
+  Op.Insert,
+  Op.CheckNotExists,
+]);
+
+/** `From<PessimisticLockRequest>` in `src/storage/txn/commands/mod.rs`. */
+const LOCKS: ReadonlySet<Op> = new Set([Op.PessimisticLock, Op.SharedPessimisticLock]);

@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+// A descriptor that omits a property must not compile.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as pb from "../../gen/kvrpcpb_pb.ts";
+import { define, type Definition, type Generated, schemas } from "../../src/rpc/commands/descriptor.ts";
+import { manyKeys, oneError, oneKey, same } from "../../src/rpc/commands/keyspace_fields.ts";
+
+type Cleanup = Generated<pb.CleanupRequest, pb.CleanupResponse>;
+type Whole = Definition<Parameters<Cleanup["encode"]>[0], pb.CleanupResponse>;
+
+const whole: Whole = {
+  codec: schemas(pb.CleanupRequestSchema, pb.CleanupResponseSchema),
+  call: { batchTag: 6, effect: "write", isLong: false },
+  keys: { mode: "txn", encode: oneKey, decode: oneError },
+  timestamp: undefined,
+  guard: undefined,
+  cost: { writesData: false, endsLocks: true },
+  origin: undefined,
+};
+
+/** The properties of `T` that can be omitted. */
+type Omissible<T> = { [P in keyof T]-?: Omit<T, P> extends T ? P : never }[keyof T];
+
+function mustNotCompile(): Cleanup[] {
+  const { guard: _, ...unguarded } = whole;
+  return [
+    // @ts-expect-error no guard, not even `undefined`
+    define("KvCleanup", unguarded),
+    // @ts-expect-error no translation of the response's keys
+    define("KvCleanup", { ...whole, keys: { mode: "txn", encode: same } }),
+    // @ts-expect-error the request has no `keys`
+    define("KvCleanup", { ...whole, keys: { ...whole.keys, encode: manyKeys } }),
+    // @ts-expect-error the request has no `version`
+    define("KvCleanup", { ...whole, timestamp: ({ version }) => version }),
+    // @ts-expect-error the messages of another RPC
+    define("KvCleanup", { ...whole, codec: schemas(pb.GCRequestSchema, pb.GCResponseSchema) }),
+  ];
+}
+
+test("of a descriptor, only the quirks can be omitted", () => {
+  // Another optional property, at any level, would be missing from this record.
+  const omissible: Record<
+    Omissible<Whole> | Omissible<Whole["call"]> | Omissible<Whole["keys"]> | Omissible<Whole["cost"]>,
+    true
+  > = { quirks: true };
+  void mustNotCompile;
+  const cleanup: Cleanup = define("KvCleanup", whole);
+  assert.deepEqual(Object.keys(cleanup.quirks), []);
+  assert.deepEqual(Object.keys(omissible), ["quirks"]);
+});
