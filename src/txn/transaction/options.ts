@@ -275,7 +275,8 @@ function withDerived<T extends Omit<CheckedBegin, "startTs"> & Pick<BeginOptions
   const { startTs, pipelined, maxEntryBytes = client.maxEntryBytes, maxTotalBytes, maxKeys } = checked;
   if (pipelined !== undefined) assertPipelined(checked);
   const fields: ContextFields = { ...commonFields(checked), syncLog: checked.syncLog };
-  return Object.assign(checked, {
+  return {
+    ...checked,
     startTs,
     isPessimistic: checked.mode === "pessimistic",
     isCausal: checked.causalConsistency,
@@ -290,7 +291,7 @@ function withDerived<T extends Omit<CheckedBegin, "startTs"> & Pick<BeginOptions
     }),
     routes: routesOf(checked, { isStale: false, labels: client.labels }),
     limits: { maxEntryBytes, maxTotalBytes, maxKeys },
-  });
+  };
 }
 
 /** Refuses what cannot be had together with `pipelined`. */
