@@ -2,6 +2,7 @@
 // The only file of the library that touches the runtime's clock, timers and random source.
 
 import { outside } from "./outside.ts";
+import { HAS_REQUEST_SCOPES } from "./request_scope.ts";
 import { runtimeModule } from "./runtime_module.ts";
 
 /** A timer that has not fired yet. */
@@ -57,7 +58,9 @@ function realTimer<N extends keyof Timers>(name: N): Timers[N] {
 
 const setTimeout = realTimer("setTimeout");
 const clearTimeout = realTimer("clearTimeout");
-const setImmediate = realTimer("setImmediate");
+// Edge runtimes have none.
+const setImmediate: (callback: () => void) => unknown = realTimer("setImmediate") ??
+  ((callback) => setTimeout(callback, 0));
 const performance = runtimeModule<typeof globalThis>("node:perf_hooks")?.performance ??
   globalThis.performance;
 
@@ -94,8 +97,10 @@ function isUnrefable(handle: unknown): handle is { unref(): void } {
     typeof handle.unref === "function";
 }
 
-/** Shared by all clients, as the runtime's timers are: it knows nothing of them. */
-const forgotten = new FinalizationRegistry<() => void>((callback) => callback());
+/** Shared by all clients. Its callbacks belong to no request, so they cannot do I/O in Cloudflare Workers. */
+const forgotten = HAS_REQUEST_SCOPES || typeof FinalizationRegistry === "undefined"
+  ? undefined
+  : new FinalizationRegistry<() => void>((callback) => callback());
 
 /** The system clock. Fake timers affect only `wallNow()`, which follows `Date.now()`. */
 export const systemClock: Clock = {
@@ -106,8 +111,8 @@ export const systemClock: Clock = {
     setImmediate(callback);
   },
   afterLife(object, callback): Timer {
-    const timer = { cancel: () => void forgotten.unregister(timer) };
-    forgotten.register(object, callback, timer);
+    const timer = { cancel: () => void forgotten?.unregister(timer) };
+    forgotten?.register(object, callback, timer);
     return timer;
   },
 };

@@ -2,9 +2,11 @@
 
 import { TikvError } from "../errors.ts";
 import type { Clock } from "./clock.ts";
+import { requestScope } from "./request_scope.ts";
 
 /** The public calls of a client that are under way, and whether more may begin. */
 export class Running {
+  readonly #isInScope = requestScope();
   #size = 0;
   #isShut = false;
   #onNone: (() => void) | undefined;
@@ -21,16 +23,19 @@ export class Running {
 
   /** Lets nothing new begin. What runs goes on. */
   shut(): void {
+    this.#assertInScope();
     this.#isShut = true;
   }
 
   /** Throws where a new call must not begin. */
   assertOpen(name: string): void {
     if (this.#isShut) throw new TikvError("closed", `Cannot run ${name}: the client is closed`);
+    this.#assertInScope();
   }
 
   /** Counts a call until {@linkcode Running.leave}. */
   enter(): void {
+    this.#assertInScope();
     this.#size++;
   }
 
@@ -49,6 +54,15 @@ export class Running {
       await turnOf(clock);
       if (this.#size === 0) return;
     }
+  }
+
+  #assertInScope(): void {
+    if (this.#isInScope?.() !== false) return;
+    throw new TikvError(
+      "misuse",
+      "Cannot use a client of another request: in Cloudflare Workers, connect once per request or keep the " +
+        "client in a Durable Object",
+    );
   }
 
   #noneOrAborted(signal: AbortSignal): Promise<void> {

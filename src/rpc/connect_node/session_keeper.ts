@@ -5,6 +5,8 @@ import { TikvError } from "../../errors.ts";
 import type { Http2Link } from "../http2/link.ts";
 import type { ConnectionKeeper } from "../http2/transport.ts";
 
+type ManagedStream = Awaited<ReturnType<Http2SessionManager["request"]>>;
+
 /** Lets the session managers of `@connectrpc/connect-node` speak HTTP/2, one for each connection. */
 export async function loadSessionKeeper(): Promise<ConnectionKeeper> {
   const { Http2SessionManager } = await loadLibrary();
@@ -25,7 +27,7 @@ export async function loadSessionKeeper(): Promise<ConnectionKeeper> {
     return {
       session: sessionOf(manager),
       request: (headers) => manager.request("POST", String(headers[":path"]), headers, {}),
-      noteRead: (stream) => manager.notifyResponseByteRead(stream),
+      noteRead: (stream) => manager.notifyResponseByteRead(stream as ManagedStream),
       destroy: (loss) => manager.abort(loss),
     };
   };

@@ -1,20 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import http2 from "node:http2";
-import type { ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
 import { microtask } from "../../async/clock.ts";
 import { type CallFrom, here, outside } from "../../async/outside.ts";
 import { TikvError } from "../../errors.ts";
 import { encodeFrame, FRAME_HEADER_BYTES, FrameDecoder, frameHeader } from "../grpc_frame.ts";
 import { formatGrpcTimeout, metadataOfHeaders, statusOfHeaders } from "../grpc_metadata.ts";
 import { GRPC } from "../grpc_status.ts";
-import type { ConnectionId, StreamHandlers, WireOptions, WireStatus, WireStream } from "../transport.ts";
+import type {
+  ConnectionId,
+  Metadata,
+  StreamHandlers,
+  WireOptions,
+  WireStatus,
+  WireStream,
+} from "../transport.ts";
 import type { ConnectionLost } from "./connection_lost.ts";
 import { lossOfError } from "./connection_lost.ts";
+import { END_STREAM, H2_ERROR, type Http2Stream, type ResponseHeaders } from "./connector.ts";
 import type { Lane, Waiter } from "./lane.ts";
 import type { Session, SessionCall } from "./session.ts";
-
-const { NGHTTP2_CANCEL, NGHTTP2_NO_ERROR, NGHTTP2_REFUSED_STREAM } = http2.constants;
 
 /** What a call is made of. */
 export interface CallPlan {
@@ -38,13 +42,13 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   #backlog: Uint8Array[] = [];
   #backlogBytes = 0;
   #session: Session | undefined;
-  #stream: ClientHttp2Stream | undefined;
+  #stream: Http2Stream | undefined;
   #isHalfClosed = false;
   #isDrainWanted = false;
   #isDrainHeard = false;
   #hasHeaders = false;
   /** The header block that has the status: the trailers, or the headers of a trailers-only answer. */
-  #final: IncomingHttpHeaders | undefined;
+  #final: ResponseHeaders | undefined;
   #hasEnded = false;
   #isOver = false;
   /** Where its stream belongs, if not to whoever opens it. */
@@ -116,7 +120,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     return false;
   }
 
-  opened(stream: ClientHttp2Stream): void {
+  opened(stream: Http2Stream): void {
     const session = this.#session;
     if (session === undefined) return;
     this.#stream = stream;
@@ -138,7 +142,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     stream.on("error", () => {});
     stream.on("close", () => this.#closed(session, stream));
     // It was given up while the stream was opened.
-    if (this.#isOver) stream.close(NGHTTP2_CANCEL);
+    if (this.#isOver) stream.close(H2_ERROR.CANCEL);
     else this.#flushBacklog(stream);
   }
 
@@ -160,9 +164,9 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     this.#finish(loss.status(this.#session?.id, this.#isMaybeExecuted()));
   }
 
-  #headers(address: string): OutgoingHttpHeaders {
+  #headers(address: string): Metadata {
     const { deadline, metadata } = this.#options;
-    const headers: OutgoingHttpHeaders = {
+    const headers: Record<string, string> = {
       ":method": "POST",
       ":scheme": this.#plan.scheme,
       ":authority": address,
@@ -175,7 +179,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     return metadata === undefined ? headers : { ...headers, ...metadata };
   }
 
-  #flushBacklog(stream: ClientHttp2Stream): void {
+  #flushBacklog(stream: Http2Stream): void {
     const backlog = this.#backlog;
     let hasRoom = true;
     const first = backlog[0];
@@ -196,7 +200,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     else microtask(() => this.#drained());
   }
 
-  #hearDrain(stream: ClientHttp2Stream): void {
+  #hearDrain(stream: Http2Stream): void {
     if (this.#isDrainHeard) return;
     this.#isDrainHeard = true;
     stream.on("drain", () => this.#drained());
@@ -208,15 +212,12 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     this.#handlers.onDrain?.();
   }
 
-  #gotHeaders(
-    headers: IncomingHttpHeaders & { readonly ":status"?: number | undefined },
-    flags: number,
-  ): void {
+  #gotHeaders(headers: ResponseHeaders, flags: number): void {
     if (this.#stream !== undefined) this.#session?.noteRead(this.#stream);
     if (this.#isOver) return;
     if (headers["grpc-status"] !== undefined) {
       this.#final = headers;
-      if ((flags & http2.constants.NGHTTP2_FLAG_END_STREAM) !== 0) this.#finishByPeer();
+      if ((flags & END_STREAM) !== 0) this.#finishByPeer();
       return;
     }
     const status = headers[":status"];
@@ -256,7 +257,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     const stream = this.#stream;
     if (stream !== undefined && !this.#isHalfClosed) {
       // What still waits to be sent would keep the stream open as long as the peer does not read.
-      stream.close(stream.writableLength > 0 ? NGHTTP2_CANCEL : NGHTTP2_NO_ERROR);
+      stream.close(stream.writableLength > 0 ? H2_ERROR.CANCEL : H2_ERROR.NO_ERROR);
     }
     this.#finish({
       code,
@@ -269,7 +270,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   }
 
   /** The stream is gone. Whoever ended it, this is the last that is heard of it. */
-  #closed(session: Session, stream: ClientHttp2Stream): void {
+  #closed(session: Session, stream: Http2Stream): void {
     if (!this.#isOver && this.#final === undefined) {
       // The end of the connection may be known only a moment after that of its streams.
       this.#options.deadline.clock.timer(0, () => {
@@ -282,12 +283,12 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     this.#finishByPeer();
   }
 
-  #judge(session: Session, stream: ClientHttp2Stream): void {
+  #judge(session: Session, stream: Http2Stream): void {
     const { loss } = session;
     if (loss !== undefined) return this.lost(loss);
-    const code = stream.rstCode ?? NGHTTP2_NO_ERROR;
+    const code = stream.rstCode ?? H2_ERROR.NO_ERROR;
     if (!session.isIntact()) return this.lost(lossOfError("the connection broke"));
-    if (code === NGHTTP2_NO_ERROR && this.#hasHeaders) return this.#fail(GRPC.UNKNOWN, MISSING_STATUS);
+    if (code === H2_ERROR.NO_ERROR && this.#hasHeaders) return this.#fail(GRPC.UNKNOWN, MISSING_STATUS);
     this.lost(lossOfError(`the peer reset the stream with ${nameOfReset(code)}`));
   }
 
@@ -295,7 +296,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   #isMaybeExecuted(): boolean {
     const stream = this.#stream;
     if (stream === undefined) return false;
-    if (stream.rstCode === NGHTTP2_REFUSED_STREAM) return false;
+    if (stream.rstCode === H2_ERROR.REFUSED_STREAM) return false;
     return this.#session?.isBeyondGoaway(stream.id) !== true;
   }
 
@@ -339,7 +340,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
 
   #endStream(): void {
     if (this.#stream === undefined) this.#lane.leave(this);
-    else this.#stream.close(NGHTTP2_CANCEL);
+    else this.#stream.close(H2_ERROR.CANCEL);
   }
 
   /** Says the last word, once, and never while the caller is still inside a call of ours. */
@@ -353,7 +354,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
 }
 
 /** Small messages go out in one write with their header; large ones are not copied for it. */
-function writeFrame(stream: ClientHttp2Stream, message: Uint8Array): boolean {
+function writeFrame(stream: Http2Stream, message: Uint8Array): boolean {
   if (message.byteLength <= COALESCE_BYTES) return stream.write(encodeFrame(message));
   stream.cork();
   stream.write(frameHeader(message.byteLength));

@@ -7,55 +7,25 @@
 // that arrives when nobody listens ends the process (or, in Deno, spins its event loop).
 
 import type { ClientHttp2Session } from "node:http2";
-import net from "node:net";
 import type { Socket } from "node:net";
-import tls from "node:tls";
-import type { Clock } from "../../async/clock.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
+import { builtin, missingBuiltin } from "./builtin.ts";
 import { codeOf, ConnectionLost, isNetworkCode, lossOfError } from "./connection_lost.ts";
+import type { Dialing, DialListener, DialPlan } from "./connector.ts";
 import type { Http2Link, LinkMaker } from "./link.ts";
 import { sniffPeer } from "./sniff.ts";
-import type { SocketCount } from "./socket_count.ts";
-import type { PemMaterial, TlsSource } from "./tls.ts";
+import type { PemMaterial } from "./tls.ts";
 import { describeTlsFailure, describeValidity, tlsConnectOptions } from "./tls.ts";
 
-/** What there is to dial. */
-export interface DialPlan {
-  /** The advertised address, for `:authority`. */
-  readonly address: string;
-  readonly clock: Clock;
-  /** Counts what is open. */
-  readonly sockets: SocketCount;
-  readonly target: () => DialTarget | Promise<DialTarget>;
-  readonly tls: TlsSource | undefined;
+/** A dial over the runtime's sockets. */
+export interface SocketDialPlan extends DialPlan {
   /** Who speaks HTTP/2. */
   readonly link: LinkMaker;
 }
 
-/** A connection on which the peer's SETTINGS have arrived. */
-export interface Connected {
-  readonly h2: ClientHttp2Session;
-  readonly link: Http2Link;
-  readonly socket: Socket;
-}
-
-/** Is told how the dial went, and later once or more often that the connection is gone. */
-export interface DialListener {
-  connected(connected: Connected): void;
-  lost(loss: ConnectionLost): void;
-}
-
-/** A dial that is under way. */
-export interface Dialing {
-  /** Gives up: nothing is reported after that. */
-  cancel(): void;
-  /** What has not happened yet, as the beginning of a sentence. */
-  describeStage(): string;
-}
-
 /** Starts to dial. */
-export function dial(plan: DialPlan, listener: DialListener): Dialing {
+export function dial(plan: SocketDialPlan, listener: DialListener): Dialing {
   const attempt = new DialAttempt(plan, listener);
   attempt.start();
   return attempt;
@@ -63,7 +33,8 @@ export function dial(plan: DialPlan, listener: DialListener): Dialing {
 
 type Stage = "preparing" | "socket" | "handshake" | "settings" | "connected" | "over";
 
-const WAITING_FOR: Readonly<Record<Stage, string>> = {
+/** What a dial waits for in each stage. */
+export const WAITING_FOR: Readonly<Record<Stage, string>> = {
   preparing: "the address was not resolved or the TLS material not loaded",
   socket: "no TCP connection was made",
   handshake: "the TLS handshake did not complete",
@@ -73,14 +44,14 @@ const WAITING_FOR: Readonly<Record<Stage, string>> = {
 };
 
 class DialAttempt implements Dialing {
-  readonly #plan: DialPlan;
+  readonly #plan: SocketDialPlan;
   readonly #listener: DialListener;
   #stage: Stage = "preparing";
   #socket: Socket | undefined;
   #link: Http2Link | undefined;
   #stopSniff: (() => void) | undefined;
 
-  constructor(plan: DialPlan, listener: DialListener) {
+  constructor(plan: SocketDialPlan, listener: DialListener) {
     this.#plan = plan;
     this.#listener = listener;
   }
@@ -102,6 +73,8 @@ class DialAttempt implements Dialing {
   }
 
   async #prepare(): Promise<[DialTarget, PemMaterial | undefined]> {
+    // Fails before any socket is opened in a runtime without it.
+    builtin("node:http2");
     const target = await this.#plan.target();
     const material = this.#plan.tls === undefined ? undefined : await this.#plan.tls();
     return [target, material];
@@ -113,8 +86,8 @@ class DialAttempt implements Dialing {
     let socket: Socket;
     try {
       socket = material === undefined
-        ? net.connect({ host: target.host, port: target.port })
-        : tls.connect(tlsConnectOptions(target, material));
+        ? builtin("node:net").connect({ host: target.host, port: target.port })
+        : builtin("node:tls").connect(tlsConnectOptions(target, material));
     } catch (error) {
       // Material that cannot be parsed is found out here.
       this.#fail(
@@ -231,13 +204,11 @@ class DialAttempt implements Dialing {
 
 /** Cloudflare Workers have `node:http2`, but its functions are stubs that throw. */
 function lossOfLink(error: unknown): ConnectionLost {
-  if (!/not implemented/i.test(String(error))) return lossOfError(error);
-  const message =
-    "this runtime has no HTTP/2 client (node:http2), which gRPC requires: use Node, Deno or Bun";
-  return new ConnectionLost(message, { cause: new TikvError("unsupported", message, { cause: error }) });
+  return lossOfError(/not implemented/i.test(String(error)) ? missingBuiltin("node:http2", error) : error);
 }
 
-function closedByPeer(): ConnectionLost {
+/** The loss of a connection that ended without an error. */
+export function closedByPeer(): ConnectionLost {
   return new ConnectionLost("the peer closed the connection");
 }
 
@@ -246,7 +217,7 @@ function closedByPeer(): ConnectionLost {
  * begins with are 30 MB a second at most where a round trip takes 2 ms. The two have to be equal: Bun takes
  * that of the connection for that of its streams, and never makes room on a smaller one.
  */
-const WINDOW_BYTES = 4 << 20;
+export const WINDOW_BYTES: number = 4 << 20;
 
 /** Memory of a session in MB. The default of 10 resets streams with ENHANCE_YOUR_CALM under load. */
 const SESSION_MEMORY_MB = 4096;

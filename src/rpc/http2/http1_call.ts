@@ -3,8 +3,6 @@
 // way in each runtime, or not at all. Each request has a connection of its own: they are rare.
 
 import type { IncomingMessage } from "node:http";
-import http from "node:http";
-import https from "node:https";
 import type { Clock } from "../../async/clock.ts";
 import type { Deadline } from "../../async/deadline.ts";
 import { joinBytes } from "../../bytes/concat.ts";
@@ -12,7 +10,9 @@ import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC } from "../grpc_status.ts";
 import type { HttpReply, HttpRequest, Metadata } from "../transport.ts";
+import { builtin } from "./builtin.ts";
 import { codeOf, ConnectionLost, isNetworkCode, lossOfError } from "./connection_lost.ts";
+import type { Connector, ExchangePlan } from "./connector.ts";
 import type { PemMaterial, TlsSource } from "./tls.ts";
 import { describeTlsFailure, tlsConnectOptions } from "./tls.ts";
 
@@ -27,6 +27,7 @@ export interface HttpPlan {
   readonly maxBodyBytes: number;
   /** Aborted, with a loss, when the transport closes. */
   readonly closing: AbortSignal;
+  readonly connector: Connector;
 }
 
 interface Dialled {
@@ -45,8 +46,9 @@ export async function callHttp(plan: HttpPlan, request: HttpRequest, deadline: D
   try {
     over.signal.throwIfAborted();
     dialled = await end.race(prepare(plan), `call ${name}`);
-    const response = await open(plan, request, { ...dialled, signal: over.signal });
-    return { status: response.statusCode ?? 0, body: await read(response, plan.maxBodyBytes) };
+    const headers = headersOf(plan, request);
+    const { maxBodyBytes, connector } = plan;
+    return await connector.exchange({ ...dialled, headers, maxBodyBytes, signal: over.signal }, request);
   } catch (error) {
     if (deadline.isAborted) throw deadline.signal?.reason;
     if (over.signal.aborted && !closing.aborted) {
@@ -82,28 +84,31 @@ async function prepare(plan: HttpPlan): Promise<Dialled> {
   return { target: await plan.target(), material: await plan.tls?.() };
 }
 
+function headersOf({ headers, address }: HttpPlan, { body }: HttpRequest): Metadata {
+  return {
+    ...headers,
+    "host": address,
+    "connection": "close",
+    ...(body === undefined ? {} : { "content-type": "application/json", "content-length": `${body.length}` }),
+  };
+}
+
+/** Sends a request with the runtime's `node:http`. */
+export async function exchangeOverSocket(plan: ExchangePlan, request: HttpRequest): Promise<HttpReply> {
+  const response = await open(plan, request);
+  return { status: response.statusCode ?? 0, body: await read(response, plan.maxBodyBytes) };
+}
+
 function open(
-  plan: HttpPlan,
+  { target, material, headers, signal }: ExchangePlan,
   { method, target: path, body }: HttpRequest,
-  { target, material, signal }: Dialled & { readonly signal: AbortSignal },
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    const options = {
-      method,
-      path,
-      signal,
-      agent: false,
-      headers: {
-        ...plan.headers,
-        "host": plan.address,
-        "connection": "close",
-        ...(body === undefined ? {} : { "content-type": "application/json", "content-length": body.length }),
-      },
-    };
+    const options = { method, path, signal, agent: false, headers };
     const tls = material && { ...tlsConnectOptions(target, material), ALPNProtocols: ["http/1.1"] };
     const request = tls === undefined
-      ? http.request({ ...options, host: target.host, port: target.port })
-      : https.request({ ...options, ...tls });
+      ? builtin("node:http").request({ ...options, host: target.host, port: target.port })
+      : builtin("node:https").request({ ...options, ...tls });
     request.on("error", reject);
     request.on("response", resolve);
     request.end(body);
@@ -116,12 +121,17 @@ async function read(response: IncomingMessage, maxBytes: number): Promise<Uint8A
   for await (const chunk of response as AsyncIterable<Uint8Array>) {
     size += chunk.length;
     chunks.push(chunk);
-    if (size <= maxBytes) continue;
-    const message = `the response is larger than the limit of ${maxBytes} bytes`;
-    throw new ConnectionLost(message, { cause: new TikvError("too-large", `Cannot receive: ${message}`) });
+    assertBodyWithin(size, maxBytes);
   }
   if (!response.complete) throw new ConnectionLost("the peer closed the connection during the response");
   return joinBytes(chunks);
+}
+
+/** Throws if a response body exceeds its limit. */
+export function assertBodyWithin(size: number, maxBytes: number): void {
+  if (size <= maxBytes) return;
+  const message = `the response is larger than the limit of ${maxBytes} bytes`;
+  throw new ConnectionLost(message, { cause: new TikvError("too-large", `Cannot receive: ${message}`) });
 }
 
 /** What is neither an error of this library, nor of the network, nor of HTTP itself. */

@@ -1,32 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { ClientHttp2Session, ClientHttp2Stream, OutgoingHttpHeaders } from "node:http2";
-import type { Socket } from "node:net";
 import type { Clock, Timer } from "../../async/clock.ts";
-import type { ConnectionId } from "../transport.ts";
+import type { ConnectionId, Metadata } from "../transport.ts";
 import { ConnectionLost } from "./connection_lost.ts";
-import type { Connected, Dialing, DialPlan } from "./dial.ts";
-import { dial } from "./dial.ts";
-import type { Http2Link } from "./link.ts";
-
-/** Time limits of a connection. */
-export interface SessionLimits {
-  readonly connectTimeoutMs: number;
-  readonly pingIntervalMs: number;
-  readonly pingTimeoutMs: number;
-  readonly idleCloseMs: number;
-}
+import type { Connected, Dialing, DialListener, Http2Peer, Http2Stream, SessionLimits } from "./connector.ts";
 
 /** What a session is made of. */
-export interface SessionPlan extends DialPlan {
+export interface SessionPlan {
   readonly id: ConnectionId;
+  readonly clock: Clock;
   readonly limits: SessionLimits;
+  readonly dial: (listener: DialListener) => Dialing;
 }
 
 /** A call that has a stream on a session. */
 export interface SessionCall {
   /** Here is its stream, perhaps while it still asks for it. */
-  opened(stream: ClientHttp2Stream): void;
+  opened(stream: Http2Stream): void;
   /** There is none, and nothing was sent: the session was about to end. */
   notOpened(): void;
   /** The connection is gone; nothing comes from the stream any more. */
@@ -53,19 +43,13 @@ interface Connecting {
 }
 
 /** Takes streams. Ends by GOAWAY or idleness (draining), or by a loss. */
-interface Ready {
+interface Ready extends Connected {
   readonly t: "ready";
-  readonly h2: ClientHttp2Session;
-  readonly link: Http2Link;
-  readonly socket: Socket;
 }
 
 /** Takes no new streams, those that are open go on. Ends with the last of them, or by a loss. */
-interface Draining {
+interface Draining extends Connected {
   readonly t: "draining";
-  readonly h2: ClientHttp2Session;
-  readonly link: Http2Link;
-  readonly socket: Socket;
 }
 
 /** Over, for good. */
@@ -158,9 +142,9 @@ export class Session {
   }
 
   /** Opens a stream for a call after `canOpen()`; false when the session turned out to be ending. */
-  open(call: SessionCall, headers: OutgoingHttpHeaders): boolean {
+  open(call: SessionCall, headers: Metadata): boolean {
     if (this.#state.t !== "ready") return false;
-    let stream: ClientHttp2Stream | Promise<ClientHttp2Stream>;
+    let stream: Http2Stream | Promise<Http2Stream>;
     try {
       stream = this.#state.link.request(headers);
     } catch {
@@ -188,7 +172,7 @@ export class Session {
   }
 
   /** Something arrived on a stream. */
-  noteRead(stream: ClientHttp2Stream): void {
+  noteRead(stream: Http2Stream): void {
     this.#lastReadAt = this.#clock.now();
     if (this.#state.t === "ready" || this.#state.t === "draining") this.#state.link.noteRead(stream);
   }
@@ -243,7 +227,7 @@ export class Session {
 
   #connecting(): Connecting {
     const { connectTimeoutMs } = this.#plan.limits;
-    const dialing = dial(this.#plan, {
+    const dialing = this.#plan.dial({
       connected: (connected) => this.#connected(connected),
       lost: (loss) => this.close(loss),
     });
@@ -253,7 +237,7 @@ export class Session {
     return { t: "connecting", dialing, timer };
   }
 
-  #openSoon(call: SessionCall, opening: Promise<ClientHttp2Stream>): void {
+  #openSoon(call: SessionCall, opening: Promise<Http2Stream>): void {
     opening.then((stream) => call.opened(stream), () => {
       // After a loss the call has heard of it already.
       if (!this.#calls.has(call)) return;
@@ -277,7 +261,7 @@ export class Session {
     this.#wakeWithin(this.#plan.limits.idleCloseMs);
   }
 
-  #takeSettings(h2: ClientHttp2Session): void {
+  #takeSettings(h2: Http2Peer): void {
     const hadRoom = this.#calls.size < this.#maxStreams;
     this.#maxStreams = h2.remoteSettings.maxConcurrentStreams ?? Infinity;
     const before = this.#windowBytes;
@@ -325,7 +309,7 @@ export class Session {
     this.drain(`it was idle for ${idleCloseMs} ms`);
   }
 
-  #ping(h2: ClientHttp2Session): void {
+  #ping(h2: Http2Peer): void {
     if (this.#pingTimer !== undefined) return;
     const { pingTimeoutMs } = this.#plan.limits;
     const expire = (): void => {

@@ -2,10 +2,9 @@
 // What does a peer speak that does not speak HTTP/2? node:http2 only says "protocol error", so the
 // answer is found on a second connection, by reading its first bytes.
 
-import net from "node:net";
-import tls from "node:tls";
 import type { Clock } from "../../async/clock.ts";
 import type { DialTarget } from "../../config/client_options.ts";
+import { builtin } from "./builtin.ts";
 import type { SocketCount } from "./socket_count.ts";
 import type { PemMaterial } from "./tls.ts";
 import { tlsConnectOptions } from "./tls.ts";
@@ -21,8 +20,8 @@ export function sniffPeer(
   callback: (finding: string | undefined) => void,
 ): () => void {
   const socket = material === undefined
-    ? net.connect({ host: target.host, port: target.port })
-    : tls.connect(tlsConnectOptions(target, material));
+    ? builtin("node:net").connect({ host: target.host, port: target.port })
+    : builtin("node:tls").connect(tlsConnectOptions(target, material));
   plan.sockets.add(socket);
   let isDone = false;
   const stop = (): void => {
@@ -38,12 +37,13 @@ export function sniffPeer(
   const timer = plan.clock.timer(SNIFF_MS, () => report(undefined), { background: true });
   socket.on("error", () => report(undefined));
   socket.on("close", () => report(undefined));
-  socket.on("data", (bytes: Uint8Array) => report(describe(bytes)));
+  socket.on("data", (bytes: Uint8Array) => report(describePeer(bytes)));
   socket.on(material === undefined ? "connect" : "secureConnect", () => socket.write(OPENING));
   return stop;
 }
 
-function describe(bytes: Uint8Array): string | undefined {
+/** Names the protocol of a peer from its first bytes; undefined if it is HTTP/2. */
+export function describePeer(bytes: Uint8Array): string | undefined {
   let text = "";
   for (const byte of bytes.subarray(0, 64)) {
     if (byte < 0x20 || byte > 0x7e) break;

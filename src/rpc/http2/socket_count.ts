@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Socket } from "node:net";
-
 /** Counts open sockets, so that `close()` can wait for the last one and leaks can be seen. */
 export class SocketCount {
   #count = 0;
@@ -12,7 +10,7 @@ export class SocketCount {
   }
 
   /** Counts the socket until it has closed. */
-  add(socket: Socket): void {
+  add(socket: { once(event: "close", listener: () => void): unknown }): void {
     this.#count++;
     socket.once("close", () => {
       this.#count--;

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { createPrivateKey, X509Certificate } from "node:crypto";
-import net from "node:net";
+import type { X509Certificate } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
 import type { DialTarget } from "../../config/client_options.ts";
 import { checkNames } from "../../config/checks.ts";
+import { builtin } from "./builtin.ts";
 import { codeOf, ConnectionLost } from "./connection_lost.ts";
 import { readPem } from "./pem.ts";
 
@@ -75,7 +75,7 @@ function assertPair({ cert, key }: { readonly cert: string; readonly key: string
 /** Undefined where the runtime does not know this kind of key or certificate, which TLS may all the same. */
 function isPair(certificate: X509Certificate | undefined, key: string): boolean | undefined {
   try {
-    return certificate?.checkPrivateKey(createPrivateKey(key));
+    return certificate?.checkPrivateKey(builtin("node:crypto").createPrivateKey(key));
   } catch {
     return undefined;
   }
@@ -84,7 +84,7 @@ function isPair(certificate: X509Certificate | undefined, key: string): boolean 
 function certificatesOf(pem: string): (X509Certificate | undefined)[] {
   return pem.split(/(?<=-----END CERTIFICATE-----\n)/).map((one) => {
     try {
-      return new X509Certificate(one);
+      return new (builtin("node:crypto").X509Certificate)(one);
     } catch {
       return undefined;
     }
@@ -137,7 +137,7 @@ export function tlsConnectOptions(target: DialTarget, material: PemMaterial): Co
   if (material.key !== undefined) options.key = material.key;
   // RFC 6066 3: an IP address is not a server name.
   if (name !== undefined) options.servername = name;
-  else if (net.isIP(target.host) === 0) options.servername = target.host;
+  else if (builtin("node:net").isIP(target.host) === 0) options.servername = target.host;
   return options;
 }
 

@@ -26,10 +26,13 @@ import { parseAddress } from "./address.ts";
 import type { CallPlan } from "./call.ts";
 import { Http2Call } from "./call.ts";
 import { ConnectionLost } from "./connection_lost.ts";
+import type { Connector, SessionLimits } from "./connector.ts";
+import { dial } from "./dial.ts";
+import { callHttp, exchangeOverSocket } from "./http1_call.ts";
 import { Lane } from "./lane.ts";
 import type { LinkMaker } from "./link.ts";
 import { linkOfRuntime } from "./link.ts";
-import type { SessionLimits, SessionPlan, SessionState } from "./session.ts";
+import type { SessionPlan, SessionState } from "./session.ts";
 import { SocketCount } from "./socket_count.ts";
 import type { TlsOptions } from "./tls.ts";
 import { type TlsSource, tlsSourceOf } from "./tls.ts";
@@ -110,13 +113,22 @@ export function createHttp2Transport(
   options: Http2TransportOptions = {},
   keeper?: ConnectionKeeper,
 ): Http2Transport {
-  return new Transport2(options, keeper);
+  return createTransportOver({
+    dial: (plan, listener) => dial({ ...plan, link: keeper?.(plan.limits) ?? linkOfRuntime }, listener),
+    exchange: exchangeOverSocket,
+    sendsPings: keeper !== undefined,
+  }, options);
+}
+
+/** The same transport over other connections than the runtime's sockets. */
+export function createTransportOver(connector: Connector, options: Http2TransportOptions): Http2Transport {
+  return new Transport2(options, connector);
 }
 
 class Transport2 implements Http2Transport {
   readonly waitsForEnds = true;
   readonly #options: Http2TransportOptions;
-  readonly #keeper: ConnectionKeeper | undefined;
+  readonly #connector: Connector;
   readonly #environment: Environment;
   readonly #observer: Observer;
   readonly #tls: TlsSource | undefined;
@@ -129,9 +141,9 @@ class Transport2 implements Http2Transport {
   #version = 0;
   readonly #closing = new AbortController();
 
-  constructor(options: Http2TransportOptions, keeper: ConnectionKeeper | undefined) {
+  constructor(options: Http2TransportOptions, connector: Connector) {
     this.#options = options;
-    this.#keeper = keeper;
+    this.#connector = connector;
     this.#environment = options.environment ?? systemEnvironment;
     this.#observer = options.observer ?? noObserver;
     this.#tls = options.tls === undefined ? undefined : tlsSourceOf(options.tls);
@@ -190,8 +202,6 @@ class Transport2 implements Http2Transport {
   async http({ address, kind }: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpReply> {
     if (options.metadata !== undefined) assertMetadata(options.metadata);
     const { userAgent, maxMessageBytes } = this.#callDefaults;
-    // Few programs need it, and Node takes longer to load HTTP/1.1 than HTTP/2.
-    const { callHttp } = await import("./http1_call.ts");
     return await callHttp(
       {
         address,
@@ -201,6 +211,7 @@ class Transport2 implements Http2Transport {
         headers: { "user-agent": userAgent, ...options.metadata },
         maxBodyBytes: options.maxMessageBytes ?? maxMessageBytes,
         closing: this.#closing.signal,
+        connector: this.#connector,
       },
       request,
       options.deadline,
@@ -274,9 +285,17 @@ class Transport2 implements Http2Transport {
     return lanes[index] ?? this.#newLane(endpoint);
   }
 
-  #keptBy(limits: SessionLimits): Pick<SessionPlan, "limits" | "link"> {
-    if (this.#keeper === undefined) return { limits, link: linkOfRuntime };
-    return { limits: { ...limits, pingIntervalMs: Infinity }, link: this.#keeper(limits) };
+  #sessionPlan({ address, kind }: Endpoint): SessionPlan {
+    const { clock } = this.#environment;
+    const limits = kind === "pd" ? this.#pdLimits : this.#limits;
+    const target = (): DialTarget | Promise<DialTarget> => this.#targetOf(address, kind);
+    const plan = { address, clock, sockets: this.#sockets, target, tls: this.#tls, limits };
+    return {
+      id: { address, version: ++this.#version },
+      clock,
+      limits: this.#connector.sendsPings ? { ...limits, pingIntervalMs: Infinity } : limits,
+      dial: (listener) => this.#connector.dial(plan, listener),
+    };
   }
 
   #targetOf(address: string, kind: Endpoint["kind"]): DialTarget | Promise<DialTarget> {
@@ -285,7 +304,7 @@ class Transport2 implements Http2Transport {
   }
 
   #newLane(endpoint: Endpoint): Lane {
-    const { address, kind } = endpoint;
+    const { address } = endpoint;
     const { clock, random } = this.#environment;
     return new Lane({
       address,
@@ -294,15 +313,7 @@ class Transport2 implements Http2Transport {
       observer: this.#observer,
       watchDial: this.#options.watchDial,
       maxWaitingCalls: this.#options.maxWaitingCalls ?? 65_536,
-      sessionPlan: () => ({
-        address,
-        clock,
-        sockets: this.#sockets,
-        id: { address, version: ++this.#version },
-        ...this.#keptBy(kind === "pd" ? this.#pdLimits : this.#limits),
-        target: () => this.#targetOf(address, kind),
-        tls: this.#tls,
-      }),
+      sessionPlan: () => this.#sessionPlan(endpoint),
     });
   }
 }

@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+// What lanes, sessions and calls need from an HTTP/2 implementation. The types are the part of `node:http2` that
+// they use; `rpc/edge/` implements them over web streams.
+
+import type { Clock } from "../../async/clock.ts";
+import type { DialTarget } from "../../config/client_options.ts";
+import type { HeaderFields } from "../grpc_metadata.ts";
+import type { HttpReply, HttpRequest, Metadata } from "../transport.ts";
+import type { ConnectionLost } from "./connection_lost.ts";
+import type { SocketCount } from "./socket_count.ts";
+import type { PemMaterial, TlsSource } from "./tls.ts";
+
+/** Opens the connections of a transport. */
+export interface Connector {
+  /** Starts an HTTP/2 connection. The listener is never called synchronously. */
+  dial(plan: DialPlan, listener: DialListener): Dialing;
+  /** Sends one HTTP/1.1 request on a connection of its own. */
+  exchange(plan: ExchangePlan, request: HttpRequest): Promise<HttpReply>;
+  /** The connector pings its connections, so the session must not. */
+  readonly sendsPings?: boolean | undefined;
+}
+
+/** Time limits of a connection. */
+export interface SessionLimits {
+  readonly connectTimeoutMs: number;
+  readonly pingIntervalMs: number;
+  readonly pingTimeoutMs: number;
+  readonly idleCloseMs: number;
+}
+
+/** What there is to dial. */
+export interface DialPlan {
+  /** The advertised address, for `:authority`. */
+  readonly address: string;
+  readonly clock: Clock;
+  /** Counts what is open. */
+  readonly sockets: SocketCount;
+  readonly target: () => DialTarget | Promise<DialTarget>;
+  readonly tls: TlsSource | undefined;
+  readonly limits: SessionLimits;
+}
+
+/** The destination and limits of an HTTP/1.1 request. */
+export interface ExchangePlan {
+  readonly target: DialTarget;
+  readonly material: PemMaterial | undefined;
+  /** All request headers, in lower case. */
+  readonly headers: Metadata;
+  readonly maxBodyBytes: number;
+  readonly signal: AbortSignal;
+}
+
+/** Is told how the dial went, and later once or more often that the connection is gone. */
+export interface DialListener {
+  connected(connected: Connected): void;
+  lost(loss: ConnectionLost): void;
+}
+
+/** A dial that is under way. */
+export interface Dialing {
+  /** Gives up: nothing is reported after that. */
+  cancel(): void;
+  /** What has not happened yet, as the beginning of a sentence. */
+  describeStage(): string;
+}
+
+/** A connection on which the peer's SETTINGS have arrived. */
+export interface Connected {
+  readonly h2: Http2Peer;
+  readonly link: Http2Streams;
+  readonly socket: { readonly destroyed: boolean; destroy(): void };
+}
+
+/** The connection-level frames of the peer. */
+export interface Http2Peer {
+  readonly destroyed: boolean;
+  readonly remoteSettings: {
+    readonly maxConcurrentStreams?: number | undefined;
+    readonly initialWindowSize?: number | undefined;
+  };
+  on(event: "remoteSettings", listener: () => void): void;
+  on(event: "goaway", listener: (code: number, lastStreamId: number) => void): void;
+  ping(callback: (error: Error | null) => void): void;
+}
+
+/** Opens and ends the streams of a connection. */
+export interface Http2Streams {
+  /** Opens a stream. When it fails, nothing was sent. */
+  request(headers: Metadata): Http2Stream | Promise<Http2Stream>;
+  /** Something arrived on the stream. */
+  noteRead(stream: Http2Stream): void;
+  /** Ends the session and its streams. */
+  destroy(loss: ConnectionLost): void;
+}
+
+/** A received header block. */
+export type ResponseHeaders = HeaderFields & {
+  readonly ":status"?: number | undefined;
+  readonly "content-type"?: string | undefined;
+};
+
+/** One HTTP/2 stream. Its last event is always `close`. */
+export interface Http2Stream {
+  readonly id?: number | undefined;
+  /** The error code of the RST_STREAM that closed it. */
+  readonly rstCode: number | undefined;
+  /** Bytes that were written and are not sent yet. */
+  readonly writableLength: number;
+  /** Returns false if `drain` will follow. */
+  write(chunk: Uint8Array): boolean;
+  end(chunk?: Uint8Array): void;
+  cork(): void;
+  uncork(): void;
+  /** Resets the stream. */
+  close(code: number): void;
+  on(event: "response", listener: (headers: ResponseHeaders, flags: number) => void): void;
+  on(event: "trailers", listener: (trailers: ResponseHeaders) => void): void;
+  on(event: "data", listener: (chunk: Uint8Array) => void): void;
+  on(event: "end" | "error" | "close" | "drain", listener: () => void): void;
+}
+
+/** Error codes of RST_STREAM and GOAWAY (RFC 9113 7). */
+export const H2_ERROR = {
+  NO_ERROR: 0,
+  PROTOCOL_ERROR: 1,
+  FLOW_CONTROL_ERROR: 3,
+  FRAME_SIZE_ERROR: 6,
+  REFUSED_STREAM: 7,
+  CANCEL: 8,
+  COMPRESSION_ERROR: 9,
+  ENHANCE_YOUR_CALM: 11,
+} as const;
+
+/** The flag of the last DATA or HEADERS frame of a stream. */
+export const END_STREAM = 1;
