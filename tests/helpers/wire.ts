@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { systemClock } from "../../src/async/clock.ts";
 import { Deadline } from "../../src/async/deadline.ts";
 import { loadSessionKeeper } from "../../src/rpc/connect_node/session_keeper.ts";
+import { createStreamTransport } from "../../src/rpc/edge/transport.ts";
 import { GRPC, RpcError } from "../../src/rpc/grpc_status.ts";
 import type { Http2Transport, Http2TransportOptions } from "../../src/rpc/http2/transport.ts";
 import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
@@ -14,6 +15,7 @@ import { listenHttp2 } from "../../src/server/server.ts";
 import type { Listener, ServerCall, Service } from "../../src/rpc/server.ts";
 import type { Endpoint, WireOptions, WireStatus, WireStream } from "../../src/rpc/transport.ts";
 import { isOverConnectNode } from "./connect_node.ts";
+import { isOverStreams, socketDialer } from "./socket_dialer.ts";
 
 const keeper = isOverConnectNode ? await loadSessionKeeper() : undefined;
 
@@ -22,7 +24,9 @@ export async function withTransport(
   options: Http2TransportOptions,
   body: (transport: Http2Transport) => Promise<void>,
 ): Promise<void> {
-  const transport = createHttp2Transport(options, keeper);
+  const transport = isOverStreams
+    ? createStreamTransport(socketDialer, options)
+    : createHttp2Transport(options, keeper);
   try {
     await body(transport);
   } finally {

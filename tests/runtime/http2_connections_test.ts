@@ -8,6 +8,7 @@ import type { ClientEvent } from "../../src/observe/events.ts";
 import { listenHttp2 } from "../../src/server/server.ts";
 import type { ServerCall } from "../../src/rpc/server.ts";
 import { isOverConnectNode } from "../helpers/connect_node.ts";
+import { isOverStreams } from "../helpers/socket_dialer.ts";
 import { FRAME, startPeer } from "../helpers/h2_peer.ts";
 import { startTcpProxy } from "../helpers/tcp_proxy.ts";
 import { until } from "../helpers/until.ts";
@@ -412,8 +413,8 @@ test("any number of callers share one dial and hear of its failure at once", asy
       peer.connections[0]?.socket.destroy();
       const errors = await Promise.all(calls);
       for (const error of errors) assertLost(error, false);
-      // One more connection asked what the peer speaks.
-      assert.equal(peer.connections.length, 2);
+      // `node:http2` hides the peer's first bytes, so one more connection asks what it speaks.
+      assert.equal(peer.connections.length, isOverStreams ? 1 : 2);
     });
   } finally {
     await peer.close();

@@ -1,0 +1,337 @@
+// SPDX-License-Identifier: Apache-2.0
+// An HTTP/2 client connection (RFC 9113) without I/O: bytes go in through `receive()` and out through `takeOutput()`.
+
+import { joinBytes } from "../../bytes/concat.ts";
+import { H2_ERROR, type Http2Peer } from "../http2/connector.ts";
+import { WINDOW_BYTES } from "../http2/dial.ts";
+import type { Metadata } from "../transport.ts";
+import {
+  FLAG,
+  FRAME,
+  type Frame,
+  frameHead,
+  FrameReader,
+  HEAD_BYTES,
+  MAX_PAYLOAD_BYTES,
+  ProtocolViolation,
+  uint31At,
+  uint32At,
+  uint32Bytes,
+  unpadded,
+} from "./frames.ts";
+import { assertHeadersWithin, encodeHeaders, HpackDecoder, MAX_HEADER_BYTES } from "./hpack.ts";
+import { Stream, type StreamOwner } from "./stream.ts";
+
+interface Listeners {
+  remoteSettings(): void;
+  goaway(code: number, lastStreamId: number): void;
+}
+
+/** A header block that CONTINUATION frames will complete. */
+interface OpenBlock {
+  readonly first: Frame;
+  readonly parts: Uint8Array[];
+  bytes: number;
+}
+
+/** The protocol state of one connection. The session above it enforces the peer's stream limit. */
+export class Connection implements Http2Peer, StreamOwner {
+  readonly remoteSettings = { maxConcurrentStreams: Infinity, initialWindowSize: INITIAL_WINDOW_BYTES };
+  destroyed = false;
+  readonly #onOutput: () => void;
+  readonly #listeners: Partial<Listeners> = {};
+  readonly #reader = new FrameReader();
+  readonly #hpack = new HpackDecoder();
+  readonly #streams = new Map<number, Stream>();
+  /** Streams that may have DATA to send, in round-robin order. */
+  readonly #sending = new Set<Stream>();
+  /** Frames that are not flow-controlled. They precede all queued DATA. */
+  #control: Uint8Array[] = [new TextEncoder().encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")];
+  #queuedReplies = 0;
+  #block: OpenBlock | undefined;
+  #hasSettings = false;
+  #nextStreamId = 1;
+  #sendWindow = INITIAL_WINDOW_BYTES;
+  #unacknowledgedBytes = 0;
+  #onPong: ((error: null) => void) | undefined;
+
+  /** @param onOutput called whenever `takeOutput()` may have more, except for the preface */
+  constructor(onOutput: () => void) {
+    this.#onOutput = () => {};
+    const settings = [[ENABLE_PUSH, 0], [INITIAL_WINDOW_SIZE, WINDOW_BYTES], [
+      MAX_HEADER_LIST_SIZE,
+      MAX_HEADER_BYTES,
+    ]];
+    const payload = settings.flatMap(([id = 0, value = 0]) => [0, id, ...uint32Bytes(value)]);
+    this.#send({ type: FRAME.SETTINGS, flags: 0, streamId: 0, payload: Uint8Array.from(payload) });
+    this.#grant(0, WINDOW_BYTES - INITIAL_WINDOW_BYTES);
+    this.#onOutput = onOutput;
+  }
+
+  /** Sets the one listener of an event. */
+  on<E extends keyof Listeners>(event: E, listener: Listeners[E]): void {
+    this.#listeners[event] = listener;
+  }
+
+  /** Opens a stream. Throws if the connection has ended or is out of stream IDs. */
+  request(headers: Metadata): Stream {
+    const streamId = this.#nextStreamId;
+    if (this.destroyed || streamId > MAX_31_BITS) throw new Error("The connection accepts no more streams");
+    this.#nextStreamId += 2;
+    const block = encodeHeaders(headers);
+    for (let at = 0; at < block.length; at += MAX_PAYLOAD_BYTES) {
+      const end = at + MAX_PAYLOAD_BYTES;
+      const type = at === 0 ? FRAME.HEADERS : FRAME.CONTINUATION;
+      const flags = end >= block.length ? FLAG.END_HEADERS : 0;
+      this.#send({ type, flags, streamId, payload: block.subarray(at, end) });
+    }
+    const stream = new Stream(this, { id: streamId, sendWindow: this.remoteSettings.initialWindowSize });
+    this.#streams.set(streamId, stream);
+    return stream;
+  }
+
+  /** Sends a PING. Only one may be outstanding. */
+  ping(callback: (error: null) => void): void {
+    this.#onPong = callback;
+    this.#send({ type: FRAME.PING, flags: 0, streamId: 0, payload: new Uint8Array(8) });
+  }
+
+  /** Closes all streams and queues a GOAWAY. */
+  destroy(code: number): void {
+    if (this.destroyed) return;
+    this.destroyed = true;
+    for (const stream of this.#streams.values()) stream.abort(H2_ERROR.CANCEL);
+    this.#send({
+      type: FRAME.GOAWAY,
+      flags: 0,
+      streamId: 0,
+      payload: Uint8Array.of(0, 0, 0, 0, 0, 0, 0, code),
+    });
+  }
+
+  wake(stream: Stream): void {
+    this.#sending.add(stream);
+    this.#onOutput();
+  }
+
+  remove(stream: Stream, resetCode: number | undefined): void {
+    this.#streams.delete(stream.id);
+    this.#sending.delete(stream);
+    if (resetCode === undefined) return;
+    this.#send({ type: FRAME.RST_STREAM, flags: 0, streamId: stream.id, payload: uint32Bytes(resetCode) });
+  }
+
+  /** Returns the next bytes to write, if any. DATA stays queued in its stream until it is taken here. */
+  takeOutput(): Uint8Array | undefined {
+    const out = this.#control;
+    this.#control = [];
+    this.#queuedReplies = 0;
+    let budget = WRITE_BYTES;
+    // A stream that is added again is visited again, after the others.
+    for (const stream of this.#sending) {
+      if (budget <= 0) break;
+      this.#sending.delete(stream);
+      const size = stream.takeFrame(out, this.#sendWindow);
+      if (size === undefined) continue;
+      this.#sendWindow -= size;
+      budget -= HEAD_BYTES + size;
+      if (stream.writableLength > 0) this.#sending.add(stream);
+    }
+    return out.length === 0 ? undefined : joinBytes(out);
+  }
+
+  /** Processes received bytes. If it throws, the connection must be destroyed. */
+  receive(chunk: Uint8Array): void {
+    for (const frame of this.#reader.read(chunk)) {
+      if (this.destroyed) return;
+      this.#check(frame);
+      this.#dispatch(frame);
+    }
+  }
+
+  #check({ type, flags, streamId, payload: { length } }: Frame): void {
+    if (!this.#hasSettings && (type !== FRAME.SETTINGS || (flags & FLAG.ACK) !== 0)) {
+      throw new ProtocolViolation("its first frame is not SETTINGS");
+    }
+    if (this.#block?.first.streamId !== (type === FRAME.CONTINUATION ? streamId : undefined)) {
+      throw new ProtocolViolation("a header block is interleaved with other frames");
+    }
+    if (type === FRAME.PUSH_PROMISE) throw new ProtocolViolation("it pushed a stream");
+    const rule = RULES[type];
+    // Frames of unknown types and PRIORITY are ignored.
+    if (rule === undefined) return;
+    const isOpened = streamId % 2 === 1 && streamId < this.#nextStreamId;
+    if (streamId === 0 ? rule.on === "stream" : rule.on === "connection" || !isOpened) {
+      throw new ProtocolViolation(`a frame of type ${type} is on stream ${streamId}`);
+    }
+    if (rule.fits?.(length, flags) === false) {
+      throw new ProtocolViolation(`a frame of type ${type} has ${length} bytes`, H2_ERROR.FRAME_SIZE_ERROR);
+    }
+  }
+
+  #dispatch(frame: Frame): void {
+    const { type, flags, streamId, payload } = frame;
+    const isAck = (flags & FLAG.ACK) !== 0;
+    switch (type) {
+      case FRAME.DATA:
+        return this.#gotData(frame);
+      case FRAME.HEADERS:
+      case FRAME.CONTINUATION:
+        return this.#gotHeaders(frame);
+      case FRAME.RST_STREAM:
+        return this.#streams.get(streamId)?.abort(uint32At(payload, 0));
+      case FRAME.SETTINGS:
+        return isAck ? undefined : this.#gotSettings(payload);
+      case FRAME.PING:
+        if (!isAck) return this.#reply({ ...frame, flags: FLAG.ACK, payload: payload.slice() });
+        return this.#onPong?.(null);
+      case FRAME.GOAWAY:
+        return this.#gotGoaway(uint32At(payload, 4), uint31At(payload, 0));
+      case FRAME.WINDOW_UPDATE:
+        return this.#gotWindowUpdate(streamId, uint31At(payload, 0));
+    }
+  }
+
+  /** Calls consume DATA synchronously, so the windows are replenished as it arrives. Padding counts. */
+  #gotData(frame: Frame): void {
+    const { streamId, flags, payload: { length } } = frame;
+    const data = unpadded(frame);
+    this.#unacknowledgedBytes = this.#replenish(0, this.#unacknowledgedBytes + length);
+    const stream = this.#streams.get(streamId);
+    if (stream === undefined) return;
+    stream.unacknowledgedBytes = this.#replenish(streamId, stream.unacknowledgedBytes + length);
+    stream.receiveData(data, flags);
+  }
+
+  #replenish(streamId: number, bytes: number): number {
+    if (bytes < WINDOW_BYTES / 4) return bytes;
+    this.#grant(streamId, bytes);
+    return 0;
+  }
+
+  #grant(streamId: number, bytes: number): void {
+    this.#reply({ type: FRAME.WINDOW_UPDATE, flags: 0, streamId, payload: uint32Bytes(bytes) });
+  }
+
+  #gotHeaders(frame: Frame): void {
+    let part = frame.payload;
+    if (frame.type === FRAME.HEADERS) {
+      const skipped = (frame.flags & FLAG.PRIORITY) === 0 ? 0 : 5;
+      part = unpadded(frame);
+      if (part.length < skipped) {
+        throw new ProtocolViolation("HEADERS is truncated", H2_ERROR.FRAME_SIZE_ERROR);
+      }
+      part = part.subarray(skipped);
+    }
+    const block = this.#block ??= { first: frame, parts: [], bytes: 0 };
+    // Heads count too, which bounds a run of empty frames.
+    assertHeadersWithin(block.bytes += HEAD_BYTES + part.length);
+    block.parts.push(part.slice());
+    if ((frame.flags & FLAG.END_HEADERS) === 0) return;
+    this.#block = undefined;
+    // A block for a closed stream still updates the dynamic table.
+    const fields = this.#hpack.decode(joinBytes(block.parts));
+    this.#streams.get(frame.streamId)?.receiveHeaders(fields, block.first.flags);
+  }
+
+  #gotSettings(payload: Uint8Array): void {
+    const settings = this.remoteSettings;
+    let window = settings.initialWindowSize;
+    for (let at = 0; at < payload.length; at += 6) {
+      const id = uint32At(payload, at) >>> 16;
+      const value = uint32At(payload, at + 2);
+      const [min = 0, max = Infinity] = SETTING_RANGES[id] ?? [];
+      if (value < min || value > max) throw new ProtocolViolation(`its setting ${id} is ${value}`);
+      if (id === MAX_CONCURRENT_STREAMS) settings.maxConcurrentStreams = value;
+      if (id === INITIAL_WINDOW_SIZE) window = value;
+    }
+    const change = window - settings.initialWindowSize;
+    settings.initialWindowSize = window;
+    if (change !== 0) { for (const stream of this.#streams.values()) this.#moveWindow(stream, change); }
+    this.#hasSettings = true;
+    this.#reply({ type: FRAME.SETTINGS, flags: FLAG.ACK, streamId: 0, payload: new Uint8Array(0) });
+    this.#listeners.remoteSettings?.();
+  }
+
+  #gotWindowUpdate(streamId: number, bytes: number): void {
+    if (bytes === 0) throw new ProtocolViolation("a WINDOW_UPDATE has no increment");
+    const stream = this.#streams.get(streamId);
+    if (stream !== undefined) return this.#moveWindow(stream, bytes);
+    if (streamId !== 0) return;
+    const wasBlocked = this.#sendWindow === 0;
+    this.#sendWindow = checkedWindow(this.#sendWindow + bytes);
+    if (wasBlocked) { for (const one of this.#streams.values()) this.wake(one); }
+  }
+
+  #moveWindow(stream: Stream, bytes: number): void {
+    stream.sendWindow = checkedWindow(stream.sendWindow + bytes);
+    this.wake(stream);
+  }
+
+  #gotGoaway(code: number, lastStreamId: number): void {
+    this.#listeners.goaway?.(code, lastStreamId);
+    for (const stream of this.#streams.values()) {
+      if (stream.id > lastStreamId) stream.abort(H2_ERROR.REFUSED_STREAM);
+    }
+    if (code !== H2_ERROR.NO_ERROR) throw new Error(`the peer sent GOAWAY with code ${code}`);
+  }
+
+  /** Queues a frame that the peer caused, which a peer that does not read could do without end. */
+  #reply(frame: Frame): void {
+    if (++this.#queuedReplies > MAX_QUEUED_REPLIES) {
+      throw new ProtocolViolation(
+        "it does not read the acknowledgements it requests",
+        H2_ERROR.ENHANCE_YOUR_CALM,
+      );
+    }
+    this.#send(frame);
+  }
+
+  #send(frame: Frame): void {
+    this.#control.push(frameHead(frame, frame.payload.length), frame.payload);
+    this.#onOutput();
+  }
+}
+
+function checkedWindow(bytes: number): number {
+  if (bytes <= MAX_31_BITS) return bytes;
+  throw new ProtocolViolation("a flow-control window overflows", H2_ERROR.FLOW_CONTROL_ERROR);
+}
+
+interface Rule {
+  readonly on: "connection" | "stream" | "both";
+  readonly fits?: (length: number, flags: number) => boolean;
+}
+
+/** Where a frame of each type may occur, and its valid lengths. */
+const RULES: Readonly<Record<number, Rule>> = {
+  [FRAME.DATA]: { on: "stream" },
+  [FRAME.HEADERS]: { on: "stream" },
+  [FRAME.CONTINUATION]: { on: "stream" },
+  [FRAME.RST_STREAM]: { on: "stream", fits: (length) => length === 4 },
+  [FRAME.SETTINGS]: {
+    on: "connection",
+    fits: (length, flags) => (flags & FLAG.ACK ? length : length % 6) === 0,
+  },
+  [FRAME.PING]: { on: "connection", fits: (length) => length === 8 },
+  [FRAME.GOAWAY]: { on: "connection", fits: (length) => length >= 8 },
+  [FRAME.WINDOW_UPDATE]: { on: "both", fits: (length) => length === 4 },
+};
+
+const MAX_31_BITS = 0x7fff_ffff;
+const INITIAL_WINDOW_BYTES = 65_535;
+const MAX_QUEUED_REPLIES = 10_000;
+/** The DATA of one write. It is well below the 1 MiB to which platforms limit a WebSocket message. */
+const WRITE_BYTES = 256 * 1024;
+
+// RFC 9113 6.5.2.
+const ENABLE_PUSH = 2;
+const MAX_CONCURRENT_STREAMS = 3;
+const INITIAL_WINDOW_SIZE = 4;
+const MAX_FRAME_SIZE = 5;
+const MAX_HEADER_LIST_SIZE = 6;
+const SETTING_RANGES: Readonly<Record<number, readonly [number, number]>> = {
+  [ENABLE_PUSH]: [0, 1],
+  [INITIAL_WINDOW_SIZE]: [0, MAX_31_BITS],
+  [MAX_FRAME_SIZE]: [MAX_PAYLOAD_BYTES, 0xff_ffff],
+};

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { DialTarget } from "../../config/client_options.ts";
+import { TikvError } from "../../errors.ts";
+import { lossOfError } from "../http2/connection_lost.ts";
+import type { PemMaterial } from "../http2/tls.ts";
+
+/** A byte stream in both directions, such as a TCP socket. */
+export interface Duplex {
+  /** Bytes from the server. The transport keeps the chunks, so they must not be reused. */
+  readonly readable: ReadableStream<Uint8Array>;
+  /** Bytes to the server. The transport waits for each write before the next. */
+  readonly writable: WritableStream<Uint8Array>;
+  /** Releases the connection. Without it, the transport cancels both streams. */
+  close?(): void | Promise<void>;
+}
+
+/** The details of a connection that a {@linkcode Dialer} opens. */
+export interface DialOptions {
+  /** The host of the address, without the brackets of IPv6. */
+  readonly host: string;
+  /** The port of the address. */
+  readonly port: number;
+  /** The protocol that will run on it, for ALPN. Only PD's HTTP API uses `"http/1.1"`. */
+  readonly protocol: "h2" | "http/1.1";
+  /** Present if the cluster uses TLS, which the dialer must then provide: the client's `tls` option, as PEM. */
+  readonly tls: DialTls | undefined;
+  /** Aborted when the connection is no longer needed, whether it was established or not. */
+  readonly signal: AbortSignal;
+}
+
+/** The client's TLS settings for one connection. All fields are absent if it has only `https://` addresses. */
+export interface DialTls {
+  /** Trusted certificates. */
+  readonly ca?: string | undefined;
+  /** The client's certificate chain. */
+  readonly cert?: string | undefined;
+  /** The client's private key. */
+  readonly key?: string | undefined;
+  /** The name that the server's certificate must have, instead of the host. */
+  readonly serverName?: string | undefined;
+  /** The server's certificate must not be verified. */
+  readonly dangerouslyDisableVerification?: boolean | undefined;
+}
+
+/** Opens a connection to `host:port`, after `addressMap` and `resolveAddress` were applied. */
+export type Dialer = (address: string, options: DialOptions) => Duplex | Promise<Duplex>;
+
+/** What {@linkcode openChannel} connects to. */
+export interface ChannelPlan extends Pick<DialOptions, "protocol" | "signal"> {
+  readonly target: DialTarget;
+  readonly material: PemMaterial | undefined;
+}
+
+/** A dialled connection, which closes when the signal of its plan aborts. */
+export interface Channel {
+  /** Resolves with undefined at the end. */
+  read(): Promise<Uint8Array | undefined>;
+  write(chunk: Uint8Array): Promise<void>;
+}
+
+/** Dials. Every failure, also of reads and writes, is a `ConnectionLost`. */
+export async function openChannel(dial: Dialer, plan: ChannelPlan): Promise<Channel> {
+  const { target: { host, port, serverName }, material, protocol, signal } = plan;
+  const tls = material && { ...material, serverName: material.serverName ?? serverName };
+  const address = `${host.includes(":") ? `[${host}]` : host}:${port}`;
+  try {
+    signal.throwIfAborted();
+    const duplex = await dial(address, { host, port, protocol, tls, signal });
+    if (
+      typeof duplex?.readable?.getReader !== "function" || typeof duplex.writable?.getWriter !== "function"
+    ) {
+      throw new TikvError(
+        "unsupported",
+        '"dial" must return an object with the web streams "readable" and "writable"',
+      );
+    }
+    const reader = duplex.readable.getReader();
+    const writer = duplex.writable.getWriter();
+    const release = async (): Promise<unknown> =>
+      duplex.close === undefined
+        ? await Promise.all([reader.cancel(), writer.abort()])
+        : await duplex.close();
+    // Releasing a broken connection repeats the error that a read or write has reported.
+    const close = (): void => void release().catch(() => {});
+    if (signal.aborted) close();
+    signal.throwIfAborted();
+    signal.addEventListener("abort", close, { once: true });
+    return {
+      // A plain view, because slice() of a Node Buffer does not copy.
+      read: () => reader.read().then(({ value }) => value && plain(value), rethrow),
+      write: (chunk) => writer.write(chunk).catch(rethrow),
+    };
+  } catch (error) {
+    rethrow(error);
+  }
+}
+
+function plain({ buffer, byteOffset, byteLength }: Uint8Array): Uint8Array {
+  return new Uint8Array(buffer, byteOffset, byteLength);
+}
+
+function rethrow(error: unknown): never {
+  throw lossOfError(error);
+}

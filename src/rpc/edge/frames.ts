@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+// HTTP/2 framing (RFC 9113 4.1).
+
+import { H2_ERROR } from "../http2/connector.ts";
+
+/** One received frame. */
+export interface Frame {
+  readonly type: number;
+  readonly flags: number;
+  readonly streamId: number;
+  /** May be a view on the received chunk. */
+  readonly payload: Uint8Array;
+}
+
+/** Frame types (RFC 9113 6). */
+export const FRAME = {
+  DATA: 0,
+  HEADERS: 1,
+  RST_STREAM: 3,
+  SETTINGS: 4,
+  PUSH_PROMISE: 5,
+  PING: 6,
+  GOAWAY: 7,
+  WINDOW_UPDATE: 8,
+  CONTINUATION: 9,
+} as const;
+
+/** Frame flags other than END_STREAM. */
+export const FLAG = { ACK: 1, END_HEADERS: 4, PADDED: 8, PRIORITY: 32 } as const;
+
+/** Bytes in front of each payload. */
+export const HEAD_BYTES = 9;
+
+/** The initial SETTINGS_MAX_FRAME_SIZE. Every peer accepts it, and the client neither sends nor allows more. */
+export const MAX_PAYLOAD_BYTES = 16_384;
+
+/** A connection error (RFC 9113 5.4.1). */
+export class ProtocolViolation extends Error {
+  /** The error code of the GOAWAY. */
+  readonly errorCode: number;
+
+  constructor(what: string, errorCode: number = H2_ERROR.PROTOCOL_ERROR) {
+    super(`the peer violated HTTP/2: ${what}`);
+    this.name = "ProtocolViolation";
+    this.errorCode = errorCode;
+  }
+}
+
+/** Splits bytes into frames. It buffers at most one frame. */
+export class FrameReader {
+  /** The frame that the last chunk ended in: first its head alone, then room for all of it. */
+  #partial: Uint8Array | undefined;
+  #filled = 0;
+
+  /** Yields the frames that the chunk completes. Throws a {@linkcode ProtocolViolation} for an oversized one. */
+  *read(chunk: Uint8Array): Generator<Frame> {
+    let rest = chunk;
+    while (rest.length > 0) {
+      const size = this.#partial === undefined && rest.length >= HEAD_BYTES ? sizeOf(rest) : Infinity;
+      if (size <= rest.length) {
+        yield frameOf(rest.subarray(0, size));
+        rest = rest.subarray(size);
+        continue;
+      }
+      const partial = this.#partial ??= new Uint8Array(HEAD_BYTES);
+      const taken = rest.subarray(0, partial.length - this.#filled);
+      partial.set(taken, this.#filled);
+      this.#filled += taken.length;
+      rest = rest.subarray(taken.length);
+      if (this.#filled < partial.length) return;
+      if (sizeOf(partial) > partial.length) {
+        this.#partial = new Uint8Array(sizeOf(partial));
+        this.#partial.set(partial);
+        continue;
+      }
+      this.#partial = undefined;
+      this.#filled = 0;
+      yield frameOf(partial);
+    }
+  }
+}
+
+/** Encodes the head of a frame whose payload has `length` bytes. */
+export function frameHead({ type, flags, streamId }: Omit<Frame, "payload">, length: number): Uint8Array {
+  return Uint8Array.of(length >>> 16, length >>> 8, length, type, flags, ...uint32Bytes(streamId));
+}
+
+/** Returns a payload without its padding (RFC 9113 6.1). */
+export function unpadded({ flags, payload }: Frame): Uint8Array {
+  if ((flags & FLAG.PADDED) === 0) return payload;
+  const padding = payload[0] ?? 0;
+  if (padding >= payload.length) throw new ProtocolViolation("the padding exceeds its frame");
+  return payload.subarray(1, payload.length - padding);
+}
+
+/** Reads a big-endian 32-bit integer. */
+export function uint32At(bytes: Uint8Array, at: number): number {
+  return ((bytes[at] ?? 0) << 24 | (bytes[at + 1] ?? 0) << 16 | (bytes[at + 2] ?? 0) << 8 |
+    (bytes[at + 3] ?? 0)) >>> 0;
+}
+
+/** Reads a stream ID or window increment, ignoring the reserved bit. */
+export function uint31At(bytes: Uint8Array, at: number): number {
+  return uint32At(bytes, at) & 0x7fff_ffff;
+}
+
+/** Encodes a big-endian 32-bit integer. */
+export function uint32Bytes(value: number): Uint8Array {
+  return Uint8Array.of(value >>> 24, value >>> 16, value >>> 8, value);
+}
+
+function sizeOf(head: Uint8Array): number {
+  const length = uint32At(head, 0) >>> 8;
+  if (length <= MAX_PAYLOAD_BYTES) return HEAD_BYTES + length;
+  throw new ProtocolViolation(`a frame has ${length} bytes`, H2_ERROR.FRAME_SIZE_ERROR);
+}
+
+function frameOf(bytes: Uint8Array): Frame {
+  const payload = bytes.subarray(HEAD_BYTES);
+  return { type: bytes[3] ?? 0, flags: bytes[4] ?? 0, streamId: uint31At(bytes, 5), payload };
+}

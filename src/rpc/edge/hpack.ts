@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+// HPACK (RFC 7541). The decoder is complete. The encoder writes only literals: nearly all requests travel on a few
+// long-lived streams, so compressing their headers would save little.
+
+import { H2_ERROR } from "../http2/connector.ts";
+import type { Metadata } from "../transport.ts";
+import { ProtocolViolation } from "./frames.ts";
+import { decodeHuffman } from "./huffman.ts";
+
+/** A header name and its value, with one character per byte. */
+export type Field = readonly [name: string, value: string];
+
+/** The limit of a header list, both encoded and decoded. */
+export const MAX_HEADER_BYTES: number = 256 * 1024;
+
+/** Encodes a header block. */
+export function encodeHeaders(headers: Metadata): Uint8Array {
+  // A table size of 0 satisfies any SETTINGS_HEADER_TABLE_SIZE that the peer may send (4.2).
+  const block = [0x20];
+  const encoder = new TextEncoder();
+  const entries = Object.entries(headers);
+  // Pseudo-headers must come first, and an object lists numeric names before all others.
+  entries.sort(([a], [b]) => Number(b.startsWith(":")) - Number(a.startsWith(":")));
+  for (const field of entries) {
+    block.push(0);
+    for (const text of field) {
+      const bytes = encoder.encode(text);
+      block.push(Math.min(bytes.length, 127));
+      for (let rest = bytes.length - 127; rest >= 0; rest = rest < 128 ? -1 : rest >>> 7) {
+        block.push(rest < 128 ? rest : rest & 127 | 128);
+      }
+      for (const byte of bytes) block.push(byte);
+    }
+  }
+  return Uint8Array.from(block);
+}
+
+/** Decodes the header blocks of one connection, in order. */
+export class HpackDecoder {
+  /** The dynamic table, newest first. */
+  readonly #table: Field[] = [];
+  #tableBytes = 0;
+  #maxTableBytes = TABLE_BYTES;
+  #block: Uint8Array = new Uint8Array(0);
+  #at = 0;
+
+  /** Throws a {@linkcode ProtocolViolation}, after which the decoder is unusable. */
+  decode(block: Uint8Array): Field[] {
+    this.#block = block;
+    this.#at = 0;
+    const fields: Field[] = [];
+    let listBytes = 0;
+    while (this.#at < block.length) {
+      const first = block[this.#at] ?? 0;
+      if (first >> 5 === 1) {
+        this.#maxTableBytes = this.#integer(5);
+        if (fields.length > 0 || this.#maxTableBytes > TABLE_BYTES) throw invalid("table size update");
+        this.#evict();
+        continue;
+      }
+      const field = first >= 0x80 ? this.#entry(this.#integer(7)) : this.#literal(first >= 0x40 ? 6 : 4);
+      if (first >> 6 === 1) {
+        this.#table.unshift(field);
+        this.#tableBytes += sizeOf(field);
+        this.#evict();
+      }
+      // One byte can repeat a large table entry, so the size of the block is no bound.
+      listBytes += sizeOf(field);
+      assertHeadersWithin(listBytes);
+      fields.push(field);
+    }
+    return fields;
+  }
+
+  #literal(indexBits: number): Field {
+    const index = this.#integer(indexBits);
+    return [index === 0 ? this.#string() : this.#entry(index)[0], this.#string()];
+  }
+
+  #entry(index: number): Field {
+    const field = STATIC_TABLE[index - 1] ?? this.#table[index - 1 - STATIC_TABLE.length];
+    if (field === undefined) throw invalid("index");
+    return field;
+  }
+
+  #evict(): void {
+    while (this.#tableBytes > this.#maxTableBytes) this.#tableBytes -= sizeOf(this.#table.pop() ?? ["", ""]);
+  }
+
+  #string(): string {
+    const isHuffman = (this.#block[this.#at] ?? 0) >= 0x80;
+    const length = this.#integer(7);
+    const bytes = this.#block.subarray(this.#at, this.#at += length);
+    const text = isHuffman
+      ? decodeHuffman(bytes)
+      : bytes.reduce((all, byte) => all + String.fromCharCode(byte), "");
+    if (text === undefined || bytes.length < length) throw invalid("string");
+    return text;
+  }
+
+  #integer(prefixBits: number): number {
+    const full = (1 << prefixBits) - 1;
+    let value = this.#byte() & full;
+    if (value < full) return value;
+    for (let shift = 0; shift < 28; shift += 7) {
+      const byte = this.#byte();
+      value += (byte & 127) << shift;
+      if (byte < 128) return value;
+    }
+    throw invalid("integer");
+  }
+
+  #byte(): number {
+    const byte = this.#block[this.#at++];
+    if (byte === undefined) throw invalid("end");
+    return byte;
+  }
+}
+
+/** Throws a {@linkcode ProtocolViolation} above {@linkcode MAX_HEADER_BYTES}. */
+export function assertHeadersWithin(bytes: number): void {
+  if (bytes <= MAX_HEADER_BYTES) return;
+  throw new ProtocolViolation(`its headers exceed ${MAX_HEADER_BYTES} bytes`, H2_ERROR.ENHANCE_YOUR_CALM);
+}
+
+function sizeOf([name, value]: Field): number {
+  return name.length + value.length + 32;
+}
+
+function invalid(what: string): ProtocolViolation {
+  return new ProtocolViolation(`a header block has an invalid ${what}`, H2_ERROR.COMPRESSION_ERROR);
+}
+
+/** The initial SETTINGS_HEADER_TABLE_SIZE, which the client keeps. */
+const TABLE_BYTES = 4096;
+
+/** RFC 7541 Appendix A. */
+const STATIC_TABLE: readonly Field[] = /* @__PURE__ */ parseTable(
+  ":authority|:method=GET|:method=POST|:path=/|:path=/index.html|:scheme=http|:scheme=https|:status=200|" +
+    ":status=204|:status=206|:status=304|:status=400|:status=404|:status=500|accept-charset|" +
+    "accept-encoding=gzip, deflate|accept-language|accept-ranges|accept|access-control-allow-origin|age|allow|" +
+    "authorization|cache-control|content-disposition|content-encoding|content-language|content-length|" +
+    "content-location|content-range|content-type|cookie|date|etag|expect|expires|from|host|if-match|" +
+    "if-modified-since|if-none-match|if-range|if-unmodified-since|last-modified|link|location|max-forwards|" +
+    "proxy-authenticate|proxy-authorization|range|referer|refresh|retry-after|server|set-cookie|" +
+    "strict-transport-security|transfer-encoding|user-agent|vary|via|www-authenticate",
+);
+
+function parseTable(text: string): Field[] {
+  return text.split("|").map((entry) => {
+    const [name = "", value = ""] = entry.split("=");
+    return [name, value];
+  });
+}

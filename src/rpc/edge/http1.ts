@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+// One HTTP/1.1 request on a dialer's streams (RFC 9112), for PD's HTTP API.
+
+import { concatBytes, joinBytes } from "../../bytes/concat.ts";
+import { ConnectionLost } from "../http2/connection_lost.ts";
+import type { ExchangePlan } from "../http2/connector.ts";
+import { assertBodyWithin } from "../http2/http1_call.ts";
+import type { HttpReply, HttpRequest } from "../transport.ts";
+import { type Channel, type Dialer, openChannel } from "./dialer.ts";
+
+/** Sends a request on a new connection and reads the whole response. */
+export async function exchangeOverStreams(
+  dial: Dialer,
+  { plan, request }: { readonly plan: ExchangePlan; readonly request: HttpRequest },
+): Promise<HttpReply> {
+  const { method, target, body = new Uint8Array(0) } = request;
+  const lines = [
+    `${method} ${target} HTTP/1.1`,
+    ...Object.entries(plan.headers).map((field) => field.join(": ")),
+  ];
+  if (/[^!-~]/.test(method + target) || /[\r\n]/.test(lines.join(""))) {
+    throw new ConnectionLost("the request line or a header contains an invalid character");
+  }
+  const done = new AbortController();
+  const aborted = Promise.withResolvers<never>();
+  const onAbort = (): void => aborted.reject(plan.signal.reason);
+  const exchange = async (): Promise<HttpReply> => {
+    const channel = await openChannel(dial, { ...plan, protocol: "http/1.1", signal: done.signal });
+    await channel.write(concatBytes(new TextEncoder().encode(`${lines.join("\r\n")}\r\n\r\n`), body));
+    return await new ResponseReader(channel, plan.maxBodyBytes).read();
+  };
+  plan.signal.throwIfAborted();
+  plan.signal.addEventListener("abort", onAbort);
+  try {
+    return await Promise.race([exchange(), aborted.promise]);
+  } finally {
+    plan.signal.removeEventListener("abort", onAbort);
+    done.abort();
+  }
+}
+
+class ResponseReader {
+  readonly #channel: Channel;
+  readonly #maxBodyBytes: number;
+  readonly #body: Uint8Array[] = [];
+  #bodyBytes = 0;
+  #unread: Uint8Array = new Uint8Array(0);
+
+  constructor(channel: Channel, maxBodyBytes: number) {
+    this.#channel = channel;
+    this.#maxBodyBytes = maxBodyBytes;
+  }
+
+  async read(): Promise<HttpReply> {
+    const status = Number(await this.#lineOf(/^HTTP\/1\.[01] (\d{3})\b/));
+    let head = "";
+    for (let line; (line = await this.#line()) !== "";) {
+      head += `${line}\n`;
+      if (head.length > MAX_HEAD_BYTES) throw invalid();
+    }
+    if (status < 200) return await this.read();
+    if (/^transfer-encoding:.*chunked/im.test(head)) {
+      for (let size; (size = parseInt(await this.#lineOf(/^([0-9a-f]+)/i), 16)) > 0;) {
+        await this.#take(size);
+        await this.#lineOf(/^()$/);
+      }
+    } else if (status !== 204 && status !== 304) {
+      await this.#take(Number(/^content-length:\s*(\d+)/im.exec(head)?.[1] ?? Infinity));
+    }
+    return { status, body: joinBytes(this.#body) };
+  }
+
+  /** Moves bytes to the body; `Infinity` takes all until the connection closes. */
+  async #take(size: number): Promise<void> {
+    for (let left = size; left > 0;) {
+      const chunk = this.#unread.length > 0 ? this.#unread : await this.#channel.read();
+      if (chunk === undefined && size === Infinity) return;
+      if (chunk === undefined) throw truncated();
+      const part = chunk.subarray(0, left);
+      this.#unread = chunk.subarray(part.length);
+      assertBodyWithin(this.#bodyBytes += part.length, this.#maxBodyBytes);
+      this.#body.push(part);
+      left -= part.length;
+    }
+  }
+
+  async #lineOf(pattern: RegExp): Promise<string> {
+    const found = pattern.exec(await this.#line())?.[1];
+    if (found === undefined) throw invalid();
+    return found;
+  }
+
+  async #line(): Promise<string> {
+    let end: number;
+    while ((end = this.#unread.indexOf(0x0a)) < 0) {
+      if (this.#unread.length > MAX_HEAD_BYTES) throw invalid();
+      const chunk = await this.#channel.read();
+      if (chunk === undefined) throw truncated();
+      this.#unread = concatBytes(this.#unread, chunk);
+    }
+    const line = new TextDecoder().decode(this.#unread.subarray(0, end));
+    this.#unread = this.#unread.subarray(end + 1);
+    return line.trimEnd();
+  }
+}
+
+function invalid(): ConnectionLost {
+  return new ConnectionLost("the response is not valid HTTP/1.1");
+}
+
+function truncated(): ConnectionLost {
+  return new ConnectionLost("the peer closed the connection during the response");
+}
+
+const MAX_HEAD_BYTES = 64 * 1024;

@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+// What `webSocketDialer()` and `tikv relay` agree on.
+//
+// One WebSocket carries one TCP connection as binary messages, whose boundaries mean nothing. The query has
+// `address` and `protocol`. The token is a subprotocol, because the WebSocket API cannot set headers and URLs are
+// logged. A refusal is a close frame after the upgrade, because that API hides the HTTP status.
+
+/** The subprotocol that the relay selects. */
+export const RELAY_PROTOCOL = "tikv-relay.v1";
+
+/** The prefix of the subprotocol that carries the token. */
+export const TOKEN_PREFIX = "token.";
+
+/** Close codes of the relay. */
+export const RELAY_CLOSE = {
+  /** The server closed its connection. */
+  ended: 1000,
+  /** The token is wrong or the address is not allowed. */
+  forbidden: 4001,
+  /** Nothing listens at the address. */
+  absent: 4002,
+  /** The relay's TLS handshake with the server failed. */
+  tls: 4003,
+  /** Any other failure; a retry may succeed. */
+  failed: 4004,
+} as const;
+
+/** Describes a valid token. */
+export const RELAY_TOKEN_FORM = '16 to 512 characters of A-Z, a-z, 0-9, ".", "_", "~" and "-"';
+
+/** Whether a value can be the token. */
+export function isRelayToken(value: unknown): value is string {
+  return typeof value === "string" && /^[\w.~-]{16,512}$/.test(value);
+}

@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { microtask } from "../../async/clock.ts";
+import { END_STREAM, H2_ERROR, type Http2Stream, type ResponseHeaders } from "../http2/connector.ts";
+import { FRAME, frameHead, MAX_PAYLOAD_BYTES } from "./frames.ts";
+import type { Field } from "./hpack.ts";
+
+/** What a stream needs from its connection. */
+export interface StreamOwner {
+  /** The stream may have something to send. */
+  wake(stream: Stream): void;
+  /** The stream has closed. A `resetCode` must be sent to the peer. */
+  remove(stream: Stream, resetCode: number | undefined): void;
+}
+
+interface Listeners {
+  response(headers: ResponseHeaders, flags: number): void;
+  trailers(trailers: ResponseHeaders): void;
+  data(chunk: Uint8Array): void;
+  end(): void;
+  error(): void;
+  close(): void;
+  drain(): void;
+}
+
+/** One HTTP/2 stream: its send queue, its flow-control windows and the order of the response's parts. */
+export class Stream implements Http2Stream {
+  readonly id: number;
+  rstCode: number | undefined;
+  writableLength = 0;
+  /** Negative after the peer has lowered its initial window. */
+  sendWindow: number;
+  /** Received bytes for which no WINDOW_UPDATE was sent yet. */
+  unacknowledgedBytes = 0;
+  readonly #owner: StreamOwner;
+  readonly #listeners: Partial<Listeners> = {};
+  #queue: Uint8Array[] = [];
+  #queueStart = 0;
+  #sending: "open" | "ending" | "ended" = "open";
+  #hasResponse = false;
+  #isClosed = false;
+
+  constructor(owner: StreamOwner, { id, sendWindow }: { readonly id: number; readonly sendWindow: number }) {
+    this.#owner = owner;
+    this.id = id;
+    this.sendWindow = sendWindow;
+  }
+
+  /** Sets the one listener of an event. */
+  on<E extends keyof Listeners>(event: E, listener: Listeners[E]): void {
+    this.#listeners[event] = listener;
+  }
+
+  /** Always returns false: `drain` follows whenever the queue empties. */
+  write(chunk: Uint8Array): boolean {
+    if (this.#isClosed || this.#sending !== "open") return false;
+    this.#queue.push(chunk);
+    this.writableLength += chunk.length;
+    this.#owner.wake(this);
+    return false;
+  }
+
+  end(chunk?: Uint8Array): void {
+    if (chunk !== undefined) this.write(chunk);
+    if (this.#isClosed || this.#sending !== "open") return;
+    this.#sending = "ending";
+    this.#owner.wake(this);
+  }
+
+  // The connection coalesces writes anyway.
+  cork(): void {}
+  uncork(): void {}
+
+  close(code: number): void {
+    this.#finish(code, code);
+  }
+
+  /** Closes the stream without sending RST_STREAM. */
+  abort(code: number): void {
+    this.#finish(code, undefined);
+  }
+
+  /** Appends one DATA frame to `out` and returns its payload size; undefined if nothing can be sent. */
+  takeFrame(out: Uint8Array[], connectionWindow: number): number | undefined {
+    const size = Math.max(
+      0,
+      Math.min(this.writableLength, this.sendWindow, connectionWindow, MAX_PAYLOAD_BYTES),
+    );
+    const isLast = this.#sending === "ending" && size === this.writableLength;
+    if (size === 0 && !isLast) return undefined;
+    out.push(frameHead({ type: FRAME.DATA, flags: isLast ? END_STREAM : 0, streamId: this.id }, size));
+    for (let left = size; left > 0;) {
+      const chunk = this.#queue[this.#queueStart] ?? new Uint8Array(0);
+      out.push(chunk.subarray(0, left));
+      if (chunk.length > left) this.#queue[this.#queueStart] = chunk.subarray(left);
+      else this.#queueStart++;
+      left -= chunk.length;
+    }
+    if (this.#queueStart * 2 >= this.#queue.length) {
+      this.#queue = this.#queue.slice(this.#queueStart);
+      this.#queueStart = 0;
+    }
+    this.writableLength -= size;
+    this.sendWindow -= size;
+    if (isLast) this.#sending = "ended";
+    else if (this.writableLength === 0 && this.#listeners.drain) microtask(this.#listeners.drain);
+    return size;
+  }
+
+  receiveHeaders(fields: readonly Field[], flags: number): void {
+    const isLast = (flags & END_STREAM) !== 0;
+    const all: Record<string, string> = Object.create(null);
+    for (const [name, value] of fields) all[name] = name in all ? `${all[name]}, ${value}` : value;
+    const status = all[":status"];
+    if (this.#hasResponse) {
+      if (!isLast || status !== undefined) return this.close(H2_ERROR.PROTOCOL_ERROR);
+      this.#listeners.trailers?.(all);
+    } else if (!/^[1-9]\d\d$/.test(status ?? "")) {
+      return this.close(H2_ERROR.PROTOCOL_ERROR);
+    } else if (Number(status) >= 200) {
+      this.#hasResponse = true;
+      this.#listeners.response?.({ ...all, ":status": Number(status) }, flags);
+    }
+    if (isLast) this.#peerEnded();
+  }
+
+  receiveData(chunk: Uint8Array, flags: number): void {
+    if (!this.#hasResponse) return this.close(H2_ERROR.PROTOCOL_ERROR);
+    this.#listeners.data?.(chunk);
+    if ((flags & END_STREAM) !== 0) this.#peerEnded();
+  }
+
+  /** The response is complete, so in gRPC the rest of the request no longer matters. */
+  #peerEnded(): void {
+    if (this.#isClosed) return;
+    this.#listeners.end?.();
+    this.#finish(H2_ERROR.NO_ERROR, this.#sending === "ended" ? undefined : H2_ERROR.CANCEL);
+  }
+
+  #finish(code: number, resetCode: number | undefined): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.rstCode = code;
+    this.#queue = [];
+    this.#owner.remove(this, resetCode);
+    microtask(() => this.#listeners.close?.());
+  }
+}

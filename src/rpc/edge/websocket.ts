@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { systemClock } from "../../async/clock.ts";
+import { checkNames, namesOf } from "../../config/checks.ts";
+import { TikvError } from "../../errors.ts";
+import { ConnectionLost } from "../http2/connection_lost.ts";
+import type { Dialer, Duplex } from "./dialer.ts";
+import {
+  isRelayToken,
+  RELAY_CLOSE,
+  RELAY_PROTOCOL,
+  RELAY_TOKEN_FORM,
+  TOKEN_PREFIX,
+} from "./relay_protocol.ts";
+
+/** Options of {@linkcode webSocketDialer}. */
+export interface WebSocketDialerOptions {
+  /** The relay's `TIKV_RELAY_TOKEN`. It grants full access to the cluster. */
+  readonly token: string;
+}
+
+/**
+ * Returns a dialer that reaches the cluster through `tikv relay`, with the runtime's `WebSocket`.
+ *
+ * If the cluster uses TLS, give `connect()` its `https://` addresses and the relay the certificates. A client with
+ * certificates of its own fails with `unsupported`.
+ *
+ * @param url the relay's `ws://` or `wss://` URL
+ */
+export function webSocketDialer(url: string | URL, options: WebSocketDialerOptions): Dialer {
+  checkNames("the options of the dialer", options, NAMES);
+  const { token } = options;
+  if (!isRelayToken(token)) throw new TypeError(`Cannot use "token": expected ${RELAY_TOKEN_FORM}`);
+  if (!/^wss?:\/\//i.test(String(url)) || !URL.canParse(url)) {
+    throw new TypeError('Cannot use the URL of the relay: expected "ws://host:port" or "wss://host"');
+  }
+  return (address, { protocol, tls = {}, signal }) => {
+    if (Object.values(tls).some((value) => value !== undefined)) {
+      throw new TikvError(
+        "unsupported",
+        'the relay makes the TLS connections: give it the certificates and omit "tls"',
+      );
+    }
+    const target = new URL(url);
+    target.searchParams.set("address", address);
+    target.searchParams.set("protocol", protocol);
+    const socket = new WebSocket(target.href, [RELAY_PROTOCOL, TOKEN_PREFIX + token]);
+    return streamsOf(socket, { relay: target.host, signal });
+  };
+}
+
+/** Resolves when the socket is open, and closes it when the signal aborts. */
+function streamsOf(
+  socket: WebSocket,
+  { relay, signal }: { readonly relay: string; readonly signal: AbortSignal },
+): Promise<Duplex> {
+  const { promise, resolve, reject } = Promise.withResolvers<Duplex>();
+  let isOpen = false;
+  let isOver = false;
+  socket.binaryType = "arraybuffer";
+  // A WebSocket cannot pause its input. HTTP/2 flow control bounds it instead.
+  const readable = new ReadableStream<Uint8Array>({
+    start(controller): void {
+      const end = (loss: ConnectionLost | undefined): void => {
+        if (isOver) return;
+        isOver = true;
+        reject(loss ?? new ConnectionLost(`the connection to the relay at ${relay} was closed`));
+        if (loss === undefined) controller.close();
+        else controller.error(loss);
+        if (socket.readyState <= OPEN) socket.close(RELAY_CLOSE.ended);
+      };
+      socket.addEventListener("message", ({ data }) => {
+        if (typeof data === "string") end(new ConnectionLost(`${relay} is not a TiKV relay: it sent text`));
+        else if (!isOver) controller.enqueue(new Uint8Array(data));
+      });
+      socket.addEventListener("close", (event) => end(lossOfClose(relay, event)));
+      socket.addEventListener("error", (event) => {
+        const detail = "message" in event && event.message ? `: ${event.message}` : "";
+        const what = isOpen ? "the connection broke to" : "cannot open a WebSocket to";
+        end(new ConnectionLost(`${what} the relay at ${relay}${detail}`, { isAbsent: !isOpen }));
+      });
+      signal.addEventListener("abort", () => end(undefined));
+    },
+  });
+  const writable = new WritableStream<Uint8Array>({
+    async write(chunk): Promise<void> {
+      // The readable side reports why a socket has closed.
+      if (socket.readyState === OPEN) socket.send(chunk as Uint8Array<ArrayBuffer>);
+      // There is no drain event.
+      while (!isOver && socket.bufferedAmount > MAX_BUFFERED_BYTES) {
+        await new Promise<void>((resume) => systemClock.timer(POLL_MS, resume));
+      }
+    },
+  });
+  socket.addEventListener("open", () => {
+    isOpen = true;
+    resolve({ readable, writable, close: () => {} });
+  });
+  return promise;
+}
+
+function lossOfClose(
+  relay: string,
+  { code, reason }: { readonly code: number; readonly reason: string },
+): ConnectionLost | undefined {
+  if (code === RELAY_CLOSE.ended) return undefined;
+  return new ConnectionLost(`the relay at ${relay} closed the connection: ${reason || `code ${code}`}`, {
+    isAbsent: code === RELAY_CLOSE.forbidden || code === RELAY_CLOSE.absent,
+    isTlsFailure: code === RELAY_CLOSE.tls,
+  });
+}
+
+const NAMES: ReadonlySet<string> = /* @__PURE__ */ namesOf<WebSocketDialerOptions>({ token: true });
+const OPEN = 1;
+const MAX_BUFFERED_BYTES = 1024 * 1024;
+const POLL_MS = 5;

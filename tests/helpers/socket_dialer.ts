@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+// The edge transport over the runtime's TCP and TLS sockets.
+
+import { once } from "node:events";
+import net from "node:net";
+import process from "node:process";
+import tls from "node:tls";
+import type { Dialer } from "../../src/rpc/edge/mod.ts";
+import { tlsConnectOptions } from "../../src/rpc/http2/tls.ts";
+
+/** Tests of the HTTP/2 transport, and the contract on a cluster, run over `@tikv/client/edge`. */
+export const isOverStreams: boolean = process.env["TIKV_TRANSPORT"] === "edge";
+
+/** Dials with `node:net` or `node:tls`. */
+export const socketDialer: Dialer = async (_address, { host, port, protocol, tls: material, signal }) => {
+  const socket = material === undefined ? net.connect({ host, port }) : tls.connect({
+    ...tlsConnectOptions({ host, port }, material as Parameters<typeof tlsConnectOptions>[1]),
+    ALPNProtocols: [protocol],
+  });
+  signal.addEventListener("abort", () => socket.destroy());
+  // Reads report it.
+  socket.on("error", () => {});
+  await once(socket, material === undefined ? "connect" : "secureConnect");
+  socket.setNoDelay(true);
+  const chunks = socket[Symbol.asyncIterator]();
+  return {
+    readable: new ReadableStream({
+      async pull(controller): Promise<void> {
+        const { done, value } = await chunks.next();
+        if (done) controller.close();
+        else controller.enqueue(value);
+      },
+    }),
+    writable: new WritableStream({
+      write: (chunk) => new Promise((resolve) => void socket.write(chunk, () => resolve())),
+    }),
+    close: () => void socket.destroy(),
+  };
+};
