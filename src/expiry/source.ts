@@ -3,7 +3,8 @@
 import { type Clock, systemClock } from "../async/clock.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { KeyMap } from "../bytes/key_map.ts";
-import { type CheckedScan, checkScanOptions, type ScanOptions } from "../plan/scan_options.ts";
+import { Schema } from "../config/schema.ts";
+import { type CheckedScan, limitFrom, SCAN_OPTIONS, type ScanOptions } from "../plan/scan_options.ts";
 import type { ScanRequest } from "../plan/scan_request.ts";
 import {
   type ByteSource,
@@ -22,6 +23,7 @@ export class ExpiringSource implements ByteSource {
   readonly names: ReadNames = NAMES;
   // Without `turn`, results are decoded in one slice: a reader does not expose its client's clock.
   readonly clock: Clock = UNPACED;
+  readonly scanOptions = EXPIRING_SCAN;
   readonly #entries: Reader;
   readonly #ts: Timestamp;
 
@@ -59,12 +61,6 @@ export class ExpiringSource implements ByteSource {
       if (found.expiresAtMs > nowMs) live.set(key, found);
     }
     return live;
-  }
-
-  checkScan(options: ScanOptions<unknown> | undefined): CheckedScan {
-    // Unlike other scans, these accept a limit of 0.
-    if (options?.limit !== 0) return checkScanOptions(options);
-    return { ...checkScanOptions({ ...options, limit: 1 }), limit: 0 };
   }
 
   scan(scan: ScanRequest): ScanPass {
@@ -105,4 +101,9 @@ export class ExpiringSource implements ByteSource {
 }
 
 const NAMES = readNamesOf("expiry");
+// Unlike other scans, these accept a limit of 0.
+const EXPIRING_SCAN = new Schema<ScanOptions<unknown>, CheckedScan>({
+  ...SCAN_OPTIONS.fields,
+  limit: limitFrom(0),
+});
 const UNPACED: Clock = { now: systemClock.now, wallNow: systemClock.wallNow, timer: systemClock.timer };

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkBoolean, checkCallEnd, checkNames, checkNumber, namesOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import type { CallOptions } from "../types.ts";
 
 /** Options of a scan; `K` is the input type of keys. */
@@ -38,41 +38,40 @@ export interface ScanOptions<K = never> extends CallOptions {
   readonly batchSize?: number | undefined;
 }
 
-/** {@linkcode ScanOptions} with their defaults. */
-export type CheckedScan = ScanOptions<unknown> & { readonly limit: number; readonly reverse: boolean };
+/** {@linkcode ScanOptions} checked and completed. */
+export type CheckedScan = schema.Checked<ScanOptions<unknown>, ScanDefaults>;
 
-/** Checks options of a scan, at once and not first when it is read. */
-export function checkScanOptions(
-  options: ScanOptions<unknown> | undefined,
-  names: ReadonlySet<string> = SCAN_NAMES,
-): CheckedScan {
-  if (options !== undefined) {
-    checkNames("the options of the scan", options, names);
-    checkCallEnd(options);
-  }
-  const { signal, timeoutMs, limit = Infinity, reverse = false, batchSize, after, cursor } = options ?? {};
-  return {
-    signal,
-    timeoutMs,
-    after,
-    cursor,
-    limit: limit === Infinity ? limit : checkNumber("limit", limit, COUNT_RULE),
-    reverse: checkBoolean("reverse", reverse),
-    batchSize: batchSize === undefined ? undefined : checkNumber("batchSize", batchSize, PAGE_RULE),
-  } satisfies Record<keyof ScanOptions, unknown>;
+/** The numeric options that have no default. */
+export type ScanDefaults = schema.Call & { batchSize: number | undefined };
+
+/** The largest number of entries in one request: the protobuf field has 32 bits. */
+export const MAX_PAGE_LIMIT = 0xffff_ffff;
+
+/** A `limit` of at least `min`, or `Infinity`. */
+export function limitFrom(min: number): schema.Field<number, number, number> {
+  const finite = schema.integer(min);
+  return schema.custom((name, value: number) => value === Infinity ? value : finite.check(name, value))
+    .default(Infinity);
 }
 
 /** The options that every scan has. */
-export const SCAN_NAMES: ReadonlySet<string> = namesOf<ScanOptions>({
-  signal: true,
-  timeoutMs: true,
-  limit: true,
-  reverse: true,
-  batchSize: true,
-  after: true,
-  cursor: true,
+export const SCAN_OPTIONS: schema.Schema<ScanOptions<unknown>, CheckedScan> = schema.object<
+  ScanOptions<unknown>,
+  ScanDefaults
+>({
+  ...schema.CALL,
+  limit: limitFrom(1),
+  reverse: schema.boolean.default(false),
+  batchSize: schema.integer(1, MAX_PAGE_LIMIT),
+  // `remainingRange()` checks these two against the view's codec and the range.
+  after: schema.custom((_, key) => key),
+  cursor: schema.custom((_, cursor) => cursor),
 });
 
-const COUNT_RULE = { min: 1, max: Number.MAX_SAFE_INTEGER, isWhole: true };
-/** How many entries a request may ask for: the wire has 32 bits for it. */
-export const PAGE_RULE = { min: 1, max: 0xffff_ffff, isWhole: true } as const;
+/** Checks the options of a scan when it is created, not when it is read. */
+export function checkScanOptions(
+  options: ScanOptions<unknown> = {},
+  allowed: Pick<typeof SCAN_OPTIONS, "read"> = SCAN_OPTIONS,
+): CheckedScan {
+  return allowed.read("the options of the scan", options);
+}

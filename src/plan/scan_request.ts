@@ -22,7 +22,7 @@ export interface ScanRequest extends CheckedScan {
 export function remainingRange<K extends KeyCodec<unknown>>(
   coding: Coding<K, Codec<unknown>>,
   range: RawRange<K>,
-  { after, cursor, reverse }: Pick<CheckedScan, "after" | "cursor" | "reverse">,
+  { after, cursor, reverse }: Partial<Pick<CheckedScan, "after" | "cursor">> & Pick<CheckedScan, "reverse">,
 ): { readonly rest: KeyRange; readonly scope: CursorScope } {
   const scope = { range: coding.encodeRange(range), isReverse: reverse };
   const hasCursor = cursor !== undefined && cursor !== null;

@@ -14,7 +14,7 @@ import {
 } from "../codec/coding.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import { encodeCursor } from "./cursor.ts";
-import type { CheckedScan, ScanOptions } from "./scan_options.ts";
+import { checkScanOptions, type SCAN_OPTIONS, type ScanOptions } from "./scan_options.ts";
 import { remainingRange, type ScanRequest } from "./scan_request.ts";
 import { mapEach, type PageTiming, ScanResult } from "./scan_result.ts";
 
@@ -32,11 +32,13 @@ export type ReadNames = Readonly<Record<"get" | "has" | "batchGet" | "scan" | "s
 
 /**
  * Reads bytes for a {@linkcode TypedReader}. A source checks the options of its reads, so it can accept more than
- * the common ones; `S` is what its scans have. Its methods may throw synchronously.
+ * the common ones. Its methods may throw synchronously.
  */
-export interface ByteSource<S extends CheckedScan = CheckedScan> {
+export interface ByteSource {
   readonly names: ReadNames;
   readonly clock: Clock;
+  /** The schema of its scans, if not `SCAN_OPTIONS`. Every option in it arrives in the request. */
+  readonly scanOptions?: Pick<typeof SCAN_OPTIONS, "read">;
   get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<Found | undefined>;
   /** The result is in the order of the keys. The source decides whether they are encoded in time slices. */
   batchGet<T>(
@@ -44,9 +46,8 @@ export interface ByteSource<S extends CheckedScan = CheckedScan> {
     encode: (key: T) => Uint8Array,
     options: CallOptions | undefined,
   ): Promise<KeyMap<Found | undefined>>;
-  checkScan(options: ScanOptions<unknown> | undefined): S;
   /** Called when the scan is created. Sends nothing. */
-  scan(request: ScanRequest & S): ScanPass;
+  scan(request: ScanRequest): ScanPass;
   /** Wraps each call that the user awaits, including its encoding and decoding. */
   track?<T>(name: string, work: () => Promise<T>): Promise<T>;
 }
@@ -121,7 +122,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   ): ScanResult<T> {
     const source = this.#source;
     const name = isKeysOnly ? source.names.scanKeys : source.names.scan;
-    const checked = source.checkScan(options);
+    const checked = checkScanOptions(options, source.scanOptions);
     const { rest, scope } = remainingRange(this.#coding, range, checked);
     const pass = source.scan({ ...checked, name, range: rest, isKeysOnly });
     const { limit } = checked;

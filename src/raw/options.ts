@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { CALL_NAMES, checkCallOptions, checkNames, checkNumber } from "../config/checks.ts";
-import { type CheckedScan, checkScanOptions, PAGE_RULE } from "../plan/scan_options.ts";
+import { CALL_NAMES, checkCallOptions, checkNumber } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
+import { type CheckedScan, checkScanOptions, MAX_PAGE_LIMIT } from "../plan/scan_options.ts";
 import type { CallOptions } from "../types.ts";
 
 /** Options of a call that writes values. */
@@ -43,12 +44,15 @@ export function checkPutOptions(options: PutOptions | undefined, ofView: bigint)
 
 /** The options of a scan of several ranges, checked and completed. */
 export function checkBatchScanOptions(options: BatchScanOptions): CheckedScan {
-  checkNames("the options of the scan", options, BATCH_SCAN_NAMES);
-  const limit = checkNumber("eachLimit", options.eachLimit, PAGE_RULE);
-  return checkScanOptions({ limit, reverse: options.reverse ?? false });
+  const { eachLimit: limit, ...others } = BATCH_SCAN.read("the options of the scan", options);
+  return checkScanOptions({ ...others, limit });
 }
 
 const TTL_RULE = { min: 0, max: Number.MAX_SAFE_INTEGER, isWhole: true };
 
 const PUT_NAMES: ReadonlySet<string> = new Set([...CALL_NAMES, "ttlSeconds"]);
-const BATCH_SCAN_NAMES: ReadonlySet<string> = new Set([...CALL_NAMES, "eachLimit", "reverse"]);
+const BATCH_SCAN = schema.object<BatchScanOptions, schema.Call>({
+  ...schema.CALL,
+  eachLimit: schema.integer(1, MAX_PAGE_LIMIT).required(),
+  reverse: schema.boolean.default(false).orNull(),
+});

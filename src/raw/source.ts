@@ -16,7 +16,6 @@ import {
   requestBounds,
   scanPages,
 } from "../plan/scan.ts";
-import { checkScanOptions } from "../plan/scan_options.ts";
 import type { ScanRequest } from "../plan/scan_request.ts";
 import { type ByteSource, type ReadNames, readNamesOf, type ScanPass } from "../plan/typed_reader.ts";
 import { STALE } from "../region/send.ts";
@@ -30,7 +29,6 @@ import { assertNoPairError } from "./server_error.ts";
 /** The reads of one raw view. */
 export class RawSource implements ByteSource {
   readonly names: ReadNames = NAMES;
-  readonly checkScan = checkScanOptions;
   readonly clock: Clock;
   readonly #scope: RawScope;
 

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../../bytes/utf8.ts";
-import { assertOfCluster, checkNumber } from "../../config/checks.ts";
+import { assertOfCluster } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
-import { type CheckedScan, checkScanOptions, PAGE_RULE, SCAN_NAMES } from "../../plan/scan_options.ts";
+import { MAX_PAGE_LIMIT, SCAN_OPTIONS, type ScanDefaults } from "../../plan/scan_options.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import {
@@ -178,19 +178,8 @@ export function checkReadTs(ts: Timestamp | "latest" | undefined): Timestamp | u
   return ts;
 }
 
-/** Checks options of a scan. */
-export function checkSnapshotScan(
-  options: SnapshotScanOptions<unknown> | undefined,
-): CheckedScan & { readonly sampleStep: number } {
-  const { sampleStep = 0 } = options ?? {};
-  return {
-    ...checkScanOptions(options, SNAPSHOT_SCAN_NAMES),
-    sampleStep: checkNumber("sampleStep", sampleStep, { ...PAGE_RULE, min: 0 }),
-  };
-}
-
-// `kvrpcpb.IsolationLevel`.
-const ISOLATION_LEVELS = {
+/** `kvrpcpb.IsolationLevel`. */
+export const ISOLATION_LEVELS = {
   "snapshot": 0,
   "read-committed": 1,
   "read-committed-check-ts": 2,
@@ -198,7 +187,14 @@ const ISOLATION_LEVELS = {
 
 const DEFAULT_CACHE_BYTES = 16 * 1024 * 1024;
 
-const SNAPSHOT_SCAN_NAMES: ReadonlySet<string> = new Set([...SCAN_NAMES, "sampleStep"]);
+/** The options of a snapshot's scans. */
+export const SNAPSHOT_SCAN: schema.Of<SnapshotScanOptions<unknown>, ScanDefaults> = schema.object<
+  SnapshotScanOptions<unknown>,
+  ScanDefaults
+>({
+  ...SCAN_OPTIONS.fields,
+  sampleStep: schema.integer(0, MAX_PAGE_LIMIT).default(0),
+});
 
 interface Converted extends schema.Call, CheckedRoute, CheckedContext {
   ts: Timestamp | undefined;

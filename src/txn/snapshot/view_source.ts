@@ -9,14 +9,14 @@ import { pageCallsOf } from "../../plan/scan.ts";
 import { runOperation } from "../../plan/session.ts";
 import { type ByteSource, type ReadNames, readNamesOf, type ScanPass } from "../../plan/typed_reader.ts";
 import type { CallOptions } from "../../types.ts";
-import { checkSnapshotScan } from "./snapshot_options.ts";
+import { SNAPSHOT_SCAN } from "./snapshot_options.ts";
 import type { ReadFacts, SnapshotReads, Versioned } from "./snapshot_reads.ts";
 import type { SnapshotScan } from "./snapshot_scan.ts";
 
 /** Runs the reads of a snapshot as public calls, with the defaults of one view. */
 export class SnapshotViewSource implements ByteSource {
   readonly names: ReadNames = NAMES;
-  readonly checkScan = checkSnapshotScan;
+  readonly scanOptions = SNAPSHOT_SCAN;
   readonly reads: SnapshotReads;
   readonly defaults: CallOptions;
 

@@ -7,7 +7,6 @@ import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import { type Coding, subCoding, type ViewCodecs } from "../../codec/coding.ts";
 import { checkCallOptions } from "../../config/checks.ts";
 import { assertKeySize } from "../../plan/key_size.ts";
-import { checkScanOptions } from "../../plan/scan_options.ts";
 import type { ScanRequest } from "../../plan/scan_request.ts";
 import {
   type ByteSource,
@@ -25,7 +24,6 @@ import { scanTransaction } from "./scan.ts";
 /** The reads of a transaction in bytes, with its writes as they are now, or as a statement has found them. */
 export class TransactionSource implements ByteSource {
   readonly names: ReadNames = NAMES;
-  readonly checkScan = checkScanOptions;
   readonly #core: TransactionCore;
   readonly #writes: BufferView;
 
