@@ -6,8 +6,8 @@ import { withJsonWithin } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../config/checks.ts";
-import type { PdMetaCall, PdOperator } from "../pd/meta.ts";
-import type { PdOperationCall } from "../pd/pd_link.ts";
+import type { PdOperator } from "../pd/meta.ts";
+import { pdStep } from "../pd/pd_step.ts";
 import { runShares } from "../plan/range_task.ts";
 import { runOperation, sessionOfBegun, startOfLongCall } from "../plan/session.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
@@ -105,7 +105,7 @@ export async function scatterRange(
     let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
     while (rest !== undefined) {
       const of: KeyRange = rest;
-      const page = await askPd(operation, (call) => meta.scanRegions(of, PAGE, call));
+      const page = await pdStep(operation, STEP_MS, (call) => meta.scanRegions(of, PAGE, call));
       failedRegionIds.push(...await scatterRegions(context, page.map(({ id }) => id), operation));
       regions += page.length;
       const end = page.length < PAGE ? undefined : page.at(-1)?.end;
@@ -176,31 +176,19 @@ async function scatterRegions(
   const failed = new Set<RegionId>();
   for (let at = 0; at < ids.length; at += PAGE) {
     const some = ids.slice(at, at + PAGE);
-    const { failedRegionIds } = await askPd(
+    const { failedRegionIds } = await pdStep(
       operation,
+      STEP_MS,
       (call) => context.parts.meta.scatterRegions(some, call),
     );
     for (const id of failedRegionIds) failed.add(id as RegionId);
   }
   const operatorOf = (id: RegionId): Promise<PdOperator | undefined> =>
-    askPd(operation, (call) => context.parts.meta.operator(id, call));
+    pdStep(operation, STEP_MS, (call) => context.parts.meta.operator(id, call));
   for (const id of ids) {
     if (!failed.has(id)) await untilScattered(operatorOf, id, operation);
   }
   return [...failed];
-}
-
-/** One question, which is asked again when its answer is lost: it does no harm to ask for the same twice. */
-async function askPd<T>(
-  operation: Operation,
-  ask: (call: PdMetaCall & PdOperationCall) => Promise<T>,
-): Promise<T> {
-  const step = operation.fork({ deadline: operation.deadline.within(STEP_MS) });
-  try {
-    return await ask({ operation: step, deadline: step.deadline });
-  } finally {
-    operation.join(step);
-  }
 }
 
 /** Refuses a size that is meant in another unit, before anything is cut. */

@@ -4,8 +4,10 @@ import { Background } from "../async/background.ts";
 import type { Deadline } from "../async/deadline.ts";
 import type { Running } from "../async/running.ts";
 import type { Turnstile } from "../async/turnstile.ts";
+import type { GcSteps } from "../pd/gc_calls.ts";
 import type { PdMeta } from "../pd/meta.ts";
-import type { Pd } from "../pd/pd_client.ts";
+import { createPd } from "../pd/pd_client.ts";
+import type { PdService } from "../pd/pd_service.ts";
 import type { Routing } from "../plan/dispatch.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import type { StoreTargets } from "../plan/plan.ts";
@@ -32,6 +34,7 @@ export interface TxnLayers extends SnapshotParts {
   readonly meta: PdMeta;
   readonly regions: RegionCache;
   readonly clock: LockClock;
+  readonly gc: GcSteps;
   readonly barriers: GcBarriers;
   readonly gcSafePoint: SafePointQuery;
   /** Resolves locks whose keys are those of another way to the regions. */
@@ -44,7 +47,7 @@ export interface TxnLayers extends SnapshotParts {
 export function createTxnLayers(
   { settings, pd, hasOwnGc, routing, stores, targets, closing, running, turnstile, onUse }: {
     readonly settings: Settings;
-    readonly pd: Pd;
+    readonly pd: PdService;
     readonly hasOwnGc: boolean;
     readonly routing: Routing & { readonly regions: RegionCache };
     readonly stores: SafeTsStores;
@@ -56,7 +59,10 @@ export function createTxnLayers(
   },
 ): TxnLayers {
   const { environment, observe } = settings;
-  const clock = new LockClock({ timestamp: (operation) => pd.timestampWithin(operation) }, observe);
+  const clock = new LockClock(
+    { timestamp: (operation) => pd.tso.timestamp(operation.deadline, operation) },
+    observe,
+  );
   const background = new Background((name, cause) => {
     observe({
       type: "warning",
@@ -64,13 +70,16 @@ export function createTxnLayers(
       cause,
     });
   });
-  const load: ConstructorParameters<typeof SafePoint>[0]["load"] = (operation) =>
-    pd.txnSafePointWithin(operation);
-  const safePoint = new SafePoint({ load, background, environment, observe });
+  const safePoint = new SafePoint({
+    load: (operation) => pd.txnSafePoint(operation),
+    background,
+    environment,
+    observe,
+  });
   const safeTs = new SafeTs({ ...stores, background, environment, observe });
   const locksOf = (to: Routing): LockResolver =>
     new LockResolver({ routing: to, settings, clock, background, safePoint });
-  const ofGc = { gc: pd.gcSteps, hasOwnGc, closing, background, environment, observe };
+  const ofGc = { gc: pd.gc, hasOwnGc, closing, background, environment, observe };
   return {
     session: {
       routing,
@@ -83,15 +92,16 @@ export function createTxnLayers(
       background,
       targets,
       latches: settings.localLatches === 0 ? undefined : new Latches(settings.localLatches),
-      splitter: createRegionSplitter({ pd, regions: routing.regions }),
+      splitter: createRegionSplitter({ pd: createPd(pd), regions: routing.regions }),
     },
-    meta: pd.meta(),
+    meta: pd.meta,
     regions: routing.regions,
     clock,
     staleTime: new StaleTime({ clock, safeTs, background, environment, observe }),
     locks: locksOf(routing),
     locksOf,
     safePoint,
+    gc: pd.gc,
     barriers: new GcBarriers(ofGc),
     gcSafePoint: createSafePointQuery(ofGc),
     finish: (deadline) => background.close(deadline),

@@ -118,9 +118,9 @@ export class ConnectedClient implements Client {
   }
 
   async gc(upTo: Timestamp | GcKeep, options?: GcOptions): Promise<GcResult> {
-    const { session, clock, barriers } = this.#parts.txn();
+    const { session, clock, barriers, gc } = this.#parts.txn();
     const { gcSpace: spaceOf } = this.#parts;
-    const context = { session, clock, defaults: this.#defaults, gc: this.pd.gcSteps, barriers, spaceOf };
+    const context = { session, clock, defaults: this.#defaults, gc, barriers, spaceOf };
     return await collectGarbage(context, upTo, options);
   }
 

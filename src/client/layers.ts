@@ -7,12 +7,14 @@ import { Operation } from "../async/operation.ts";
 import { Running } from "../async/running.ts";
 import { Turnstile } from "../async/turnstile.ts";
 import { EMPTY } from "../bytes/concat.ts";
+import { v1Codec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
 import type { PdGcState } from "../pd/gc_calls.ts";
-import { pdSettingsOf } from "../pd/options.ts";
-import type { PdMeta } from "../pd/meta.ts";
+import { PdMeta } from "../pd/meta.ts";
 import { parsePdAddresses } from "../pd/pd_address.ts";
-import { openPd, type Pd } from "../pd/pd_client.ts";
+import { createPd, type Pd } from "../pd/pd_client.ts";
+import { openPdCore, type PdCore } from "../pd/pd_core.ts";
+import { PdService } from "../pd/pd_service.ts";
 import type { ResourceBudgets } from "../pd/resource_control/resource_budgets.ts";
 import type { Routing } from "../plan/dispatch.ts";
 import type { StoreTargets } from "../plan/plan.ts";
@@ -85,13 +87,7 @@ export async function assemble(options: AssembleOptions, deadline: Deadline): Pr
   const isTls = endpoints.isTls ?? settings.tls !== undefined;
   const { transport, close } = await openTransport(settings, isTls, options.transport);
   const running = new Running();
-  const pd = await openPd({
-    endpoints,
-    running,
-    settings: pdSettingsOf(settings),
-    transport,
-    onClose: close,
-  }, deadline);
+  const pd = await openPdCore({ endpoints, running, settings, transport, onClose: close }, deadline);
   try {
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
     return layersOf(settings, { pd, running, transport, keyspace });
@@ -101,11 +97,15 @@ export async function assemble(options: AssembleOptions, deadline: Deadline): Pr
   }
 }
 
-async function lookUpKeyspace(settings: Settings, pd: Pd, deadline: Deadline): Promise<Keyspace | undefined> {
+async function lookUpKeyspace(
+  settings: Settings,
+  core: PdCore,
+  deadline: Deadline,
+): Promise<Keyspace | undefined> {
   if (settings.keyspace === undefined) return undefined;
   deadline.throwIfOver("look up the keyspace");
   const options = { timeoutMs: deadline.remainingMs(), signal: deadline.signal };
-  return await pd.keyspaces.getEnabled(settings.keyspace, options);
+  return await createPd(new PdService(core, v1Codec("raw"))).keyspaces.getEnabled(settings.keyspace, options);
 }
 
 /** What differs between raw data and transactions. */
@@ -128,18 +128,18 @@ interface StoreLayers {
 interface Foundation {
   readonly settings: Settings;
   /** With the keys of raw data. */
-  readonly pd: Pd;
-  readonly meta: PdMeta;
+  readonly pd: PdService;
   readonly transport: Transport;
   /** Of resource groups, where the client keeps to them. */
   readonly budgets: ResourceBudgets | undefined;
 }
 
 function storeLayersOf(
-  { settings, pd, meta, transport }: Foundation,
+  { settings, pd, transport }: Foundation,
   apiOf: ApiOf,
 ): StoreLayers {
   const { environment, observe } = settings;
+  const { meta } = pd;
   const client = new StoreClient({
     transport,
     environment,
@@ -147,7 +147,7 @@ function storeLayersOf(
     observer: observe,
     dials: settings.dials,
     interceptors: settings.interceptors,
-    time: pd.time,
+    time: pd.tso,
     // Answers come later than `stores`, which is made of the client.
     onHealthFeedback: (_, { storeId, slowScore }) => stores.onSlowScore(storeId, slowScore),
   });
@@ -202,7 +202,7 @@ function routingOf(
 }
 
 /** How transactions ask stores up to which timestamp they have everything. */
-function safeTsStoresOf({ meta }: Foundation, { targets }: StoreLayers): SafeTsStores {
+function safeTsStoresOf({ pd: { meta } }: Foundation, { targets }: StoreLayers): SafeTsStores {
   return {
     stores: async ({ deadline }) => {
       const all = await meta.stores({ deadline });
@@ -217,8 +217,8 @@ function safeTsStoresOf({ meta }: Foundation, { targets }: StoreLayers): SafeTsS
 
 function layersOf(
   settings: Settings,
-  { pd: pdOfAll, running, transport, keyspace }: {
-    readonly pd: Pd;
+  { pd: core, running, transport, keyspace }: {
+    readonly pd: PdCore;
     readonly running: Running;
     readonly transport: Transport;
     readonly keyspace: Keyspace | undefined;
@@ -226,10 +226,9 @@ function layersOf(
 ): ClientParts {
   const keys = keysOf(settings, keyspace, "raw");
   const api = createApiCodec(keys, keyspace?.name);
-  const pd = pdOfAll.with({ keys });
-  const meta = pd.meta();
+  const pd = new PdService(core, keys);
   const budgets = settings.resourceControl ? pd.createBudgets() : undefined;
-  const foundation: Foundation = { settings, pd, meta, transport, budgets };
+  const foundation: Foundation = { settings, pd, transport, budgets };
   const guard = new ModeGuard(settings.mode, keyspace !== undefined);
   const ofStores = storeLayersOf(foundation, storeApis(api, keyspace, guard));
   const { client, stores, targets: storeTargets } = ofStores;
@@ -238,25 +237,24 @@ function layersOf(
   const turnstile = new Turnstile(settings.environment.clock);
   const common = { settings, closing: closing.signal, running, turnstile };
 
-  const pdOf = (mode: DataMode, routing: OfMode["routing"]): Pd => {
-    const ofMode = keysOf(settings, keyspace, mode);
+  const pdOf = (mode: DataMode, service: PdService, routing: OfMode["routing"]): Pd => {
     const sources = (): ModeSources => ({ guard, raw: session, txn: () => (txn ??= openTxn()).layers });
-    return pdOfAll.ofClient(ofMode, {
+    return createPd(service, {
       checkMode: ({ operation }) => assertMode(sources(), mode, operation),
       splitOnStores: (at, operation) =>
-        splitOnStores({ ...routing, meta: pdOfAll.meta(ofMode), isRawKv: mode === "raw" }, at, operation),
+        splitOnStores({ ...routing, meta: service.meta, isRawKv: mode === "raw" }, at, operation),
     });
   };
-  const rawRouting = routingOf(foundation, ofStores, { api, meta });
-  const ofRaw: OfMode = { pd: pdOf("raw", rawRouting), routing: rawRouting };
+  const rawRouting = routingOf(foundation, ofStores, { api, meta: pd.meta });
+  const ofRaw: OfMode = { pd: pdOf("raw", pd, rawRouting), routing: rawRouting };
   const session: Session = { routing: ofRaw.routing, ...common, onUse: () => guard.use("raw") };
 
   let txn: OfMode & { readonly layers: TxnLayers } | undefined;
   const openTxn = (): NonNullable<typeof txn> => {
     const txnKeys = keysOf(settings, keyspace, "txn");
     const txnApi = createApiCodec(txnKeys, keyspace?.name);
-    const routing = routingOf(foundation, ofStores, { api: txnApi, meta: pdOfAll.meta(txnKeys) });
-    const txnPd = pdOfAll.with({ keys: txnKeys });
+    const txnPd = new PdService(core, txnKeys);
+    const routing = routingOf(foundation, ofStores, { api: txnApi, meta: txnPd.meta });
     const layers = createTxnLayers({
       ...common,
       pd: txnPd,
@@ -266,7 +264,7 @@ function layersOf(
       targets: storeTargets,
       onUse: () => guard.use("txn"),
     });
-    return { layers, routing, pd: pdOf("txn", routing) };
+    return { layers, routing, pd: pdOf("txn", txnPd, routing) };
   };
   const openStreams = async (): Promise<FeedParts["streams"]> => {
     const { FeedStreams } = await loadModule(
@@ -313,7 +311,7 @@ function layersOf(
       ofRaw.routing.regions.close();
       txn?.routing.regions.close();
       await stores.close();
-      await pd.close();
+      await core.close();
     },
   });
   return {
@@ -334,7 +332,10 @@ function layersOf(
         own: { routing, locks: layers.locks },
         open: (ofSpace) => {
           const spaceApi = createApiCodec(ofSpace);
-          const to = routingOf(foundation, ofStores, { api: spaceApi, meta: pdOfAll.meta(ofSpace) });
+          const to = routingOf(foundation, ofStores, {
+            api: spaceApi,
+            meta: new PdMeta(core.link, ofSpace, core.support),
+          });
           return { routing: to, locks: layers.locksOf(to), close: () => to.regions.close() };
         },
       }, state);

@@ -518,7 +518,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   interceptors: schema.custom(checkInterceptors).default([]),
   tracer: schema.methods("startSpan"),
   // `requestTracerOf()` checks it, as it does each result of a function.
-  requestTrace: schema.asGiven(() => undefined),
+  requestTrace: schema.any(),
   meter: schema.methods("createHistogram", "createCounter"),
   slowCallMs: schema.duration.default(Infinity),
   hungRequestMs: schema.duration.default(3_000),

@@ -106,6 +106,11 @@ export class Schema<O, S> {
     return checked as S;
   }
 
+  /** Returns some rows, for a type that picks these options. */
+  pick<N extends keyof O & keyof S>(...names: N[]): Pick<Fields<O, S>, N> {
+    return Object.fromEntries(names.map((name) => [name, this.fields[name]])) as never;
+  }
+
   /** Returns this schema as an option of another one. */
   nested(): Field<O, S> {
     return custom((name, value) => this.read(`"${name}"`, value, `${name}.`));
@@ -115,6 +120,13 @@ export class Schema<O, S> {
 /** Declares the schema of the options `O`; see {@linkcode Checked} for `Changed`. */
 export function object<O, Changed = unknown>(fields: Fields<O, Checked<O, Changed>>): Of<O, Changed> {
   return new Schema(fields);
+}
+
+/** Declares the schema of a call's options, given the rows besides `signal` and `timeoutMs`. */
+export function call<O extends CallOptions, Changed = unknown>(
+  fields: Fields<Omit<O, keyof CallOptions>, Checked<O, Call & Changed>>,
+): Of<O, Call & Changed> {
+  return new Schema({ ...CALL, ...fields } as never);
 }
 
 /** The type of an exported schema. */
@@ -131,6 +143,11 @@ export function asGiven<T>(check: (name: string, value: T) => unknown): Field<T,
     check(name, value);
     return value;
   });
+}
+
+/** An option that the code which uses it checks. */
+export function any<T>(): Field<T, T> {
+  return custom((_, value) => value);
 }
 
 /** A number from `min` to `max`. */

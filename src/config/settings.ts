@@ -31,7 +31,13 @@ export function resolveSettings(options: ClientOptions = {}): Settings {
   if (loose !== undefined) {
     throw new TypeError(`Cannot use the options: unknown option "${loose}", did you mean "tls.${loose}"`);
   }
-  const { zone, logger, meter, tracer, requestTrace, ...checked } = CLIENT.read("the options", options);
+  return settingsOf(CLIENT.read("the options", options));
+}
+
+/** Combines options that are already checked. */
+export function settingsOf(
+  { zone, logger, meter, tracer, requestTrace, ...checked }: CheckedClientOptions,
+): Settings {
   const { clock } = checked.environment;
   const dials = checked.slowCallMs === Infinity ? undefined : new DialTimes(clock);
   const observe = observerOf({ ...checked, logger, meter, dials });

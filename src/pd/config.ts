@@ -2,11 +2,12 @@
 
 import { prefixEnd } from "../bytes/key_range.ts";
 import { nameOf, utf8Encode } from "../bytes/utf8.ts";
-import { checkCallOptions, checkNames, namesOf } from "../config/checks.ts";
+import { checkNames, namesOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import type { CallOptions } from "../types.ts";
 import type { ClusterState, PdConfigChange, PdConfigItem } from "./cluster_state.ts";
 import type { PdRun } from "./pd_link.ts";
-import { checkWatch, type StorageWatcher } from "./storage.ts";
+import { type StorageWatcher, WATCH } from "./storage.ts";
 import type { PdStorageRevision } from "./storage_calls.ts";
 
 /** Options of {@linkcode PdConfig.load}. */
@@ -56,7 +57,12 @@ export class PdConfig {
     path: string,
     options: PdConfigLoadOptions = {},
   ): Promise<{ readonly items: readonly PdConfigItem[]; readonly revision: bigint }> {
-    return this.#run("pd.config.load", options, (call) => this.#state.loadConfig(options.names, path, call));
+    return this.#run(
+      "pd.config.load",
+      options,
+      (call) => this.#state.loadConfig(options.names, path, call),
+      LOAD,
+    );
   }
 
   /** Atomically changes entries under a path. */
@@ -94,14 +100,14 @@ export class PdConfig {
    * ```
    */
   watch(path: string, options: PdConfigWatchOptions = {}): AsyncIterable<PdConfigRevision> {
-    checkCallOptions(options, WATCH_NAMES);
+    const checked = CONFIG_WATCH.read("the options of the call", options);
     const prefix = utf8Encode(`${checkPath(path).replace(/\/+$/, "")}/`);
     // Not by PD's call for this, which tells a revision of the storage with each answer: PD may have reached
     // that with changes that are still to come, and who went on from there would miss them.
     const revisions = this.#watch({
       name: "pd.config.watch",
       range: { key: prefix, rangeEnd: prefixEnd(prefix) },
-      ...checkWatch(options),
+      ...checked,
       withPrevious: false,
     });
     return namedChanges(revisions, prefix.length);
@@ -128,4 +134,5 @@ function checkPath(path: string): string {
 }
 
 const CHANGE_NAMES = namesOf<PdConfigChange>({ name: true, value: true });
-const WATCH_NAMES = namesOf<PdConfigWatchOptions>({ signal: true, afterRevision: true });
+const LOAD = schema.call<PdConfigLoadOptions>({ names: schema.any() });
+const CONFIG_WATCH = schema.object<PdConfigWatchOptions>(WATCH.pick("signal", "afterRevision"));

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { nameOf } from "../bytes/utf8.ts";
-import { checkBoolean, checkNames, namesOf } from "../config/checks.ts";
+import { checkTimeout } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import {
   checkBarrierName,
@@ -54,17 +54,13 @@ export class PdGc {
    * `client.holdHistory()` also renews the barrier.
    */
   setBarrier(barrier: PdGcBarrier, options: PdGcBarrierOptions = {}): Promise<PdGcBarrier> {
-    return this.#run("pd.gc.setBarrier", options, (call) => {
-      checkNames("the barrier", barrier, BARRIER_FIELDS);
-      const { name, ts, ttlMs } = barrier;
-      checkBarrierName(name);
-      checkGcTs("ts", ts);
-      if (typeof ttlMs !== "number") {
-        throw new TypeError(`Cannot use ${nameOf(ttlMs)} as "ttlMs": expected a number of milliseconds`);
-      }
-      if (!(ttlMs > 0)) throw new RangeError(`Cannot use ${ttlMs} as "ttlMs": expected a positive number`);
-      return this.#calls.setBarrier({ name, ts, ttlMs }, this.#scope(options), call);
-    });
+    return this.#run(
+      "pd.gc.setBarrier",
+      options,
+      (call, { isGlobal }) =>
+        this.#calls.setBarrier(BARRIER.read("the barrier", barrier), this.#scope(isGlobal), call),
+      BARRIER_OPTIONS,
+    );
   }
 
   /** Deletes a barrier and returns it, if it existed. */
@@ -72,7 +68,8 @@ export class PdGc {
     return this.#run(
       "pd.gc.deleteBarrier",
       options,
-      (call) => this.#calls.deleteBarrier(checkBarrierName(name), this.#scope(options), call),
+      (call, { isGlobal }) => this.#calls.deleteBarrier(checkBarrierName(name), this.#scope(isGlobal), call),
+      BARRIER_OPTIONS,
     );
   }
 
@@ -100,15 +97,14 @@ export class PdGc {
     );
   }
 
-  #scope({ isGlobal }: PdGcBarrierOptions = {}): { keyspaceId: number; isGlobal: boolean } {
-    return { keyspaceId: this.#keyspaceId, isGlobal: checkBoolean("isGlobal", isGlobal ?? false) };
+  #scope(isGlobal = false): { keyspaceId: number; isGlobal: boolean } {
+    return { keyspaceId: this.#keyspaceId, isGlobal };
   }
 }
 
-const BARRIER_FIELDS = namesOf<PdGcBarrier>({ name: true, ts: true, ttlMs: true });
-/** The options of {@linkcode PdGc.setBarrier} and {@linkcode PdGc.deleteBarrier}. */
-export const BARRIER_NAMES: ReadonlySet<string> = namesOf<PdGcBarrierOptions>({
-  signal: true,
-  timeoutMs: true,
-  isGlobal: true,
+const BARRIER = schema.object<PdGcBarrier>({
+  name: schema.asGiven<string>((_, name) => checkBarrierName(name)).required(),
+  ts: schema.asGiven<Timestamp>(checkGcTs).required(),
+  ttlMs: schema.asGiven<number>((name, ttlMs) => ttlMs === Infinity || checkTimeout(name, ttlMs)).required(),
 });
+const BARRIER_OPTIONS = schema.call<PdGcBarrierOptions>({ isGlobal: schema.boolean.default(false).orNull() });

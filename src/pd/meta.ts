@@ -7,7 +7,6 @@ import { Router } from "../../gen/routerpb_pb.ts";
 import { isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { isPdText, isUnimplemented, PdError } from "./pd_error.ts";
-import { checkBoolean, checkNumber } from "../config/checks.ts";
 import type { CallOptions } from "../types.ts";
 import type { PdCall, PdLink } from "./pd_link.ts";
 import type { ServiceNodes } from "./services/service_nodes.ts";
@@ -257,8 +256,6 @@ export class PdMeta {
     call: PdMetaCall & Omit<PdScatterOptions, keyof CallOptions>,
   ): Promise<PdScatter> {
     const { group = "", retryLimit = Number(PD_RETRIES), skipStoreLimit = false } = call;
-    checkNumber("retryLimit", retryLimit, RETRY_RULE);
-    checkBoolean("skipStoreLimit", skipStoreLimit);
     if (ids.length === 0) return { finishedPercentage: 100, failedRegionIds: [] };
     const reply = await this.#link.call(PD.method.scatterRegion, {
       header: this.#link.header,
@@ -363,6 +360,3 @@ const STATUS: Readonly<Record<number, PdOperator["status"]>> = {
   3: "replace",
   4: "running",
 };
-
-/** What is above, PD takes for its own limit (`maxRetryLimit` in `pkg/schedule/scatter/region_scatterer.go`). */
-const RETRY_RULE = { min: 0, max: Number.MAX_SAFE_INTEGER, isWhole: true };

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { ClientOptions } from "../config/client_options.ts";
+import { type CheckedClientOptions, CLIENT, type ClientOptions } from "../config/client_options.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
-import { checkBoolean, checkMethods, checkNames, checkNumber, checkSignal } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import { checkTransport } from "../rpc/http2/settings_transport.ts";
 import type { TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
-import { resolveSettings, type Settings } from "../config/settings.ts";
+import { type Settings, settingsOf } from "../config/settings.ts";
 import type { ControlTransport } from "./pd_channel.ts";
 
 /** How the connections of a PD client are made; the same names as for a whole client. */
@@ -74,72 +74,43 @@ export interface PdOptions extends PdConnectionOptions {
 
 /** {@linkcode PdOptions} checked and completed. */
 export interface PdSettings extends Settings {
-  readonly pd: {
-    readonly allowFollowers: boolean;
-    readonly allowForwarding: boolean;
-    readonly tsoBatchWaitMs: number;
-    readonly controlTransport: ControlTransport | undefined;
-  };
+  readonly allowFollowers?: boolean | undefined;
+  readonly tsoBatchWaitMs?: number | undefined;
 }
 
 /** Checks the options of a PD client and fills in the defaults. */
 export function resolvePdSettings(options: PdOptions): PdSettings {
-  checkNames("the options", options, NAMES);
-  checkSignal(options.signal);
-  checkTransport(options.transport);
-  checkMethods("keys", options.keys, ["encodeRegionKey", "decodeRegionRange"]);
-  const shared = Object.fromEntries(SHARED_NAMES.map((name) => [name, options[name]]));
-  return pdSettingsOf(resolveSettings(shared), options);
+  const checked = PD.read("the options", options);
+  return { ...checked, ...settingsOf({ ...CLIENT.read("the options", {}), ...checked }) };
 }
 
-/** Adds the defaults of what only PD clients have to the settings of a client. */
-export function pdSettingsOf(settings: Settings, options: PdOptions = {}): PdSettings {
-  const { controlTransport = settings.controlTransport } = options;
-  if (typeof controlTransport !== "function") {
-    checkMethods("controlTransport", controlTransport, ["unary", "stream"]);
-  }
-  const { allowFollowers = false, allowForwarding = settings.allowForwarding, tsoBatchWaitMs = 0 } = options;
-  return Object.freeze({
-    ...settings,
-    pd: {
-      allowFollowers: checkBoolean("allowFollowers", allowFollowers),
-      allowForwarding: checkBoolean("allowForwarding", allowForwarding),
-      // PD-003.
-      tsoBatchWaitMs: checkNumber("tsoBatchWaitMs", tsoBatchWaitMs, { min: 0, max: 10 }),
-      controlTransport,
-    },
-  });
-}
-
-const SHARED_NAMES = [
-  "timeoutMs",
-  "connectTimeoutMs",
-  "waitForPd",
-  "pdTimeoutMs",
-  "pdCircuitBreaker",
-  "parallelTimestampRequests",
-  "timestampsThroughFollowers",
-  "tls",
-  "addressMap",
-  "resolveAddress",
-  "keepAliveMs",
-  "keepAliveTimeoutMs",
-  "idleCloseMs",
-  "maxResponseBytes",
-  "observe",
-  "logger",
-  "tracer",
-  "expectClusterId",
-  "environment",
-] as const satisfies readonly (keyof PdConnectionOptions)[];
-
-const NAMES: ReadonlySet<string> = new Set([
-  ...SHARED_NAMES,
-  "signal",
-  "keys",
-  "allowFollowers",
-  "allowForwarding",
-  "tsoBatchWaitMs",
-  "controlTransport",
-  "transport",
-]);
+const PD = schema.object<PdOptions, Pick<CheckedClientOptions, keyof PdOptions & keyof ClientOptions>>({
+  ...CLIENT.pick(
+    "timeoutMs",
+    "connectTimeoutMs",
+    "waitForPd",
+    "pdTimeoutMs",
+    "pdCircuitBreaker",
+    "parallelTimestampRequests",
+    "timestampsThroughFollowers",
+    "tls",
+    "addressMap",
+    "resolveAddress",
+    "keepAliveMs",
+    "keepAliveTimeoutMs",
+    "idleCloseMs",
+    "maxResponseBytes",
+    "observe",
+    "logger",
+    "tracer",
+    "expectClusterId",
+    "environment",
+    "allowForwarding",
+    "controlTransport",
+  ),
+  signal: schema.signal,
+  keys: schema.methods("encodeRegionKey", "decodeRegionRange"),
+  allowFollowers: schema.boolean.default(false),
+  tsoBatchWaitMs: schema.number(0, 10).default(0),
+  transport: schema.asGiven((_, transport) => checkTransport(transport)),
+});

@@ -10,42 +10,35 @@ import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
 import { type KeyInput, nameOf } from "../bytes/utf8.ts";
 import { type ApiKeyCodec, v1Codec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
-import {
-  checkBoolean,
-  checkCallEnd,
-  checkCallOptions,
-  checkNames,
-  checkNumber,
-  checkOneOf,
-  namesOf,
-} from "../config/checks.ts";
+import { checkOneOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import { openTransport } from "../rpc/http2/settings_transport.ts";
 import type { ClusterTime } from "../rpc/store/timestamps.ts";
 import type { CallOptions, RegionId, StoreId, Timestamp } from "../types.ts";
 import type { SnapshotBound } from "./cluster_state.ts";
-import { PdConfig, type PdConfigLoadOptions } from "./config.ts";
-import { BARRIER_NAMES, PdGc } from "./gc.ts";
+import { PdConfig } from "./config.ts";
+import { PdGc } from "./gc.ts";
 import type { GcSteps } from "./gc_calls.ts";
 import { HttpCalls, type PdHotRegion } from "./http_calls.ts";
 import { assertRawCluster, hasTransactionalKeys, type KeyModeCheck } from "./key_mode.ts";
 import { PdKeyspaces } from "./keyspaces.ts";
 import { PdLabels } from "./labels.ts";
 import type { PdMember } from "./members.ts";
-import { PdMeta, type PdOperator, type PdScatter, type PdScatterOptions, type PdSplit } from "./meta.ts";
+import { type PdMeta, type PdOperator, type PdScatter, type PdScatterOptions, type PdSplit } from "./meta.ts";
 import { type PdOptions, resolvePdSettings } from "./options.ts";
-import { openPdCore, type PdCore, type PdParts } from "./pd_core.ts";
+import { openPdCore, type PdCore } from "./pd_core.ts";
 import { parsePdAddresses } from "./pd_address.ts";
 import type { PdOperationCall } from "./pd_link.ts";
+import { PdService } from "./pd_service.ts";
 import { PdPlacement } from "./placement.ts";
 import type { PdRegion, PdStore } from "./region.ts";
-import { ResourceBudgets } from "./resource_control/resource_budgets.ts";
-import { GROUP_NAMES, PdResourceGroups } from "./resource_groups.ts";
+import type { ResourceBudgets } from "./resource_control/resource_budgets.ts";
+import { PdResourceGroups } from "./resource_groups.ts";
 import { askClusterInfo, type PdClusterInfo } from "./services/cluster_info.ts";
 import { splitAtKeys, type StoreSplit } from "./split.ts";
-import { PdStorage, STORAGE_NAMES } from "./storage.ts";
+import { PdStorage } from "./storage.ts";
 import type { PdStorageRevision } from "./storage_calls.ts";
 import { type StorageWatch, watchStorage } from "./storage_watch.ts";
-import type { Tso } from "./tso.ts";
 
 /** Options of {@linkcode Pd.region}. */
 export interface PdRegionOptions extends CallOptions {
@@ -92,8 +85,8 @@ interface PdHooks {
   readonly splitOnStores?: StoreSplit | undefined;
 }
 
-/** Makes a client of connected parts; for the code that assembles a whole client. */
-export let openPd: (parts: PdParts, deadline: Deadline) => Promise<Pd>;
+/** Wraps a service in the public API. */
+export let createPd: (service: PdService, hooks?: PdHooks) => Pd;
 
 /**
  * A client for the Placement Driver (PD): timestamps, regions, stores and keyspaces.
@@ -106,9 +99,8 @@ export let openPd: (parts: PdParts, deadline: Deadline) => Promise<Pd>;
  */
 export class Pd {
   readonly #core: PdCore;
-  readonly #keys: ApiKeyCodec;
+  readonly #service: PdService;
   readonly #hooks: PdHooks;
-  readonly #tso: Tso;
   readonly #meta: PdMeta;
   readonly #http: HttpCalls;
   /** The keyspaces of the cluster. */
@@ -127,21 +119,15 @@ export class Pd {
   readonly storage: PdStorage;
 
   static {
-    openPd = async (parts, deadline) => {
-      const core = await openPdCore(parts, deadline);
-      if (parts.keys !== undefined) return new Pd(core, parts.keys);
-      const checkMode: KeyModeCheck = (call) => assertRawCluster(core.link, pd.#meta, call);
-      const pd: Pd = new Pd(core, v1Codec("raw"), { checkMode });
-      return pd;
-    };
+    createPd = (service, hooks) => new Pd(service, hooks);
   }
 
-  private constructor(core: PdCore, keys: ApiKeyCodec, hooks: PdHooks = {}) {
+  private constructor(service: PdService, hooks: PdHooks = {}) {
+    const { core, keys } = service;
+    this.#service = service;
     this.#hooks = hooks;
     this.#core = core;
-    this.#keys = keys;
-    this.#tso = core.timestampsOf(keys.keyspaceId);
-    this.#meta = new PdMeta(core.link, keys, core.support);
+    this.#meta = service.meta;
     const run = this.#run.bind(this);
     this.keyspaces = new PdKeyspaces(core.keyspaces, run);
     const watch = this.#watch.bind(this);
@@ -177,15 +163,15 @@ export class Pd {
     const parsed = parsePdAddresses(endpoints);
     const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, options.signal);
     const { transport, close } = await openTransport(settings, parsed.isTls === true, options.transport);
-    return await openPd(
-      { endpoints: parsed, settings, transport, keys: options.keys, onClose: close },
-      deadline,
-    );
+    const core = await openPdCore({ endpoints: parsed, settings, transport, onClose: close }, deadline);
+    const service = new PdService(core, options.keys ?? v1Codec("raw"));
+    if (options.keys !== undefined) return new Pd(service);
+    return new Pd(service, { checkMode: (call) => assertRawCluster(core.link, service.meta, call) });
   }
 
   /** Identifies the cluster; the same for its whole life. */
   get clusterId(): bigint {
-    return this.#core.link.members.current.clusterId;
+    return this.#service.clusterId;
   }
 
   /** Whether {@linkcode Pd.close} was called. */
@@ -195,17 +181,7 @@ export class Pd {
 
   /** Returns a view with another key encoding. Closing one closes both. */
   with(view: { readonly keys: ApiKeyCodec }): Pd {
-    checkNames("the view", view, VIEW_NAMES);
-    return new Pd(this.#core, view.keys);
-  }
-
-  /**
-   * The view that a whole client exposes.
-   *
-   * @internal
-   */
-  ofClient(keys: ApiKeyCodec, hooks: PdHooks): Pd {
-    return new Pd(this.#core, keys, hooks);
+    return new Pd(new PdService(this.#core, VIEW.read("the view", view).keys));
   }
 
   /**
@@ -216,15 +192,6 @@ export class Pd {
   hasTransactionalKeys(region: PdRegion): Promise<boolean | undefined> {
     const via = { link: this.#core.link, meta: this.#meta };
     return this.#run("pd.hasTransactionalKeys", {}, (call) => hasTransactionalKeys(via, region, call));
-  }
-
-  /**
-   * Regions and stores for the layers above, seen through `keys`.
-   *
-   * @internal
-   */
-  meta(keys: ApiKeyCodec = this.#keys): PdMeta {
-    return new PdMeta(this.#core.link, keys, this.#core.support);
   }
 
   /**
@@ -246,60 +213,17 @@ export class Pd {
     return this.#run(
       "pd.timestamp",
       options,
-      ({ deadline, operation }) => this.#tso.timestamp(deadline, operation),
+      ({ deadline, operation }) => this.#service.tso.timestamp(deadline, operation),
     );
-  }
-
-  /**
-   * A timestamp as a step of an operation: its deadline, its waits, its error.
-   *
-   * @internal
-   */
-  timestampWithin(operation: Operation): Promise<Timestamp> {
-    return this.#tso.timestamp(operation.deadline, operation);
-  }
-
-  /**
-   * What requests to stores are held against: the largest timestamp so far, and the next one.
-   *
-   * @internal
-   */
-  get time(): ClusterTime {
-    return this.#tso;
-  }
-
-  /**
-   * The safe point of snapshots of this client's keyspace, as a step of an operation.
-   *
-   * @internal
-   */
-  txnSafePointWithin(operation: Operation): Promise<SnapshotBound> {
-    const { deadline } = operation;
-    return this.#core.state.txnSafePoint(this.#keys.keyspaceId, { deadline, operation });
-  }
-
-  /**
-   * The request units of this client's resource groups, to be closed before the client.
-   *
-   * @internal
-   */
-  createBudgets(): ResourceBudgets {
-    const { link, resourceGroups: calls, resourceManagers: managers } = this.#core;
-    return new ResourceBudgets({ link, calls, managers, keyspaceId: this.#keys.keyspaceId });
-  }
-
-  /**
-   * Garbage collection of this client's keyspace, as steps of an operation.
-   *
-   * @internal
-   */
-  get gcSteps(): GcSteps {
-    return { calls: this.#core.gc, scope: { keyspaceId: this.#keys.keyspaceId } };
   }
 
   /** Returns the minimum timestamp across the cluster's TSO services. */
   minTimestamp(options: CallOptions = {}): Promise<Timestamp> {
-    return this.#run("pd.minTimestamp", options, (call) => this.#core.state.minTimestamp(this.#tso, call));
+    return this.#run(
+      "pd.minTimestamp",
+      options,
+      (call) => this.#core.state.minTimestamp(this.#service.tso, call),
+    );
   }
 
   /** Returns the timestamp set by an external coordinator, or 0. */
@@ -330,7 +254,7 @@ export class Pd {
     return this.#run("pd.region", options, (call) => {
       const members = options.members === undefined ? undefined : this.#addressesOf(options.members);
       return this.#meta.regionByKey(toOwnBytes(key), { ...call, members });
-    });
+    }, REGION);
   }
 
   /** Looks up the region before the one that has the key; undefined when there is none. */
@@ -366,10 +290,7 @@ export class Pd {
    * ```
    */
   regions(range: RangeInput, options: PdRegionsOptions = {}): AsyncIterable<PdRegion> {
-    checkCallOptions(options, REGIONS_NAMES);
-    const { pageSize = DEFAULT_PAGE, ...page } = options;
-    checkCallEnd(page);
-    checkNumber("pageSize", pageSize, { min: 1, max: 0x7fff_ffff, isWhole: true });
+    const { pageSize, ...page } = REGIONS.read(CALL_OPTIONS, options);
     return this.#pages(toRange(range), pageSize, page);
   }
 
@@ -404,29 +325,26 @@ export class Pd {
    * ```
    */
   split(keys: readonly KeyInput[], options: PdSplitOptions = {}): Promise<PdSplit> {
-    return this.#run("pd.split", options, async (call) => {
-      const { scatter, group } = options;
-      checkBoolean("scatter", scatter ?? false);
+    return this.#run("pd.split", options, async (call, { scatter, group }) => {
       const bytes = keys.map((key) => toOwnBytes(key));
       if (bytes.length === 0) return { finishedPercentage: 100, regionIds: [] };
       const { checkMode, splitOnStores } = this.#hooks;
       await checkMode?.(call);
       const split = await splitAtKeys({ meta: this.#meta, splitOnStores }, bytes, call);
       // Two calls, because PD's one for both is an error when no region had to be split.
-      if (scatter === true && split.regionIds.length > 0) {
+      if (scatter && split.regionIds.length > 0) {
         await this.#meta.scatterRegions(split.regionIds, { ...call, isWrite: true, group });
       }
       return split;
-    });
+    }, SPLIT);
   }
 
   /** Scatters regions, so that their leaders are spread across stores. */
   scatter(ids: readonly RegionId[], options: PdScatterOptions = {}): Promise<PdScatter> {
-    return this.#run("pd.scatter", options, (call) => {
-      const { group, retryLimit, skipStoreLimit } = options;
+    return this.#run("pd.scatter", options, (call, { group, retryLimit, skipStoreLimit }) => {
       for (const id of ids) checkId("id", id);
       return this.#meta.scatterRegions(ids, { ...call, isWrite: true, group, retryLimit, skipStoreLimit });
-    });
+    }, SCATTER);
   }
 
   /** Returns PD's current or most recent operator on a region, if any. */
@@ -512,7 +430,7 @@ export class Pd {
         );
       }
       return this.#http.send(method, path, call, options.body);
-    });
+    }, HTTP);
   }
 
   /** Fails running calls with `closed` and releases streams and timers. Idempotent. */
@@ -523,6 +441,38 @@ export class Pd {
   /** As {@linkcode Pd.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  // Aliases of `PdService` members that were released on this class. The client itself does not use them.
+
+  /** @internal */
+  meta(keys: ApiKeyCodec = this.#service.keys): PdMeta {
+    return new PdService(this.#core, keys).meta;
+  }
+
+  /** @internal */
+  timestampWithin(operation: Operation): Promise<Timestamp> {
+    return this.#service.tso.timestamp(operation.deadline, operation);
+  }
+
+  /** @internal */
+  get time(): ClusterTime {
+    return this.#service.tso;
+  }
+
+  /** @internal */
+  txnSafePointWithin(operation: Operation): Promise<SnapshotBound> {
+    return this.#service.txnSafePoint(operation);
+  }
+
+  /** @internal */
+  createBudgets(): ResourceBudgets {
+    return this.#service.createBudgets();
+  }
+
+  /** @internal */
+  get gcSteps(): GcSteps {
+    return this.#service.gc;
   }
 
   #addressesOf(members: string | readonly string[]): readonly string[] {
@@ -563,9 +513,14 @@ export class Pd {
     yield* watchStorage(link, storage, watch);
   }
 
-  async #run<T>(name: string, options: CallOptions, work: (call: PdOperationCall) => Promise<T>): Promise<T> {
-    checkCallOptions(options, OWN_NAMES[name]);
-    checkCallEnd(options);
+  async #run<T, O extends CallOptions, S extends CallOptions = CallOptions>(
+    name: string,
+    options: O,
+    work: (call: PdOperationCall, checked: S) => Promise<T>,
+    own?: schema.Schema<O, S>,
+  ): Promise<T> {
+    // Without a schema of its own, `S` is `CallOptions`.
+    const checked = (own ?? PLAIN).read(CALL_OPTIONS, options) as S;
     const { settings, link, running } = this.#core;
     running?.assertOpen(name);
     const { environment } = settings;
@@ -579,7 +534,7 @@ export class Pd {
     running?.enter();
     try {
       link.scope.throwIfClosed();
-      const call = () => work({ deadline, operation });
+      const call = () => work({ deadline, operation }, checked);
       const attributes = { "db.system.name": "tikv", "db.operation.name": name };
       return withJsonWithin(
         await (tracer?.ofParts === undefined
@@ -607,20 +562,22 @@ function checkId<T extends bigint>(name: string, value: T): T {
 const HTTP_METHODS = { GET: true, POST: true, PUT: true, PATCH: true, DELETE: true };
 /** What may stand in the first line of a request. */
 const PATH = /^\/[!-~]*$/;
-const DEFAULT_PAGE = 256;
-const CALL = { signal: true, timeoutMs: true } as const;
-const VIEW_NAMES = namesOf<Parameters<Pd["with"]>[0]>({ keys: true });
-const REGIONS_NAMES = namesOf<PdRegionsOptions>({ ...CALL, pageSize: true });
-/** The options of calls that have more of them than others. */
-const OWN_NAMES: Readonly<Record<string, ReadonlySet<string>>> = {
-  "pd.region": namesOf<PdRegionOptions>({ ...CALL, members: true }),
-  "pd.split": namesOf<PdSplitOptions>({ ...CALL, scatter: true, group: true }),
-  "pd.scatter": namesOf<PdScatterOptions>({ ...CALL, group: true, retryLimit: true, skipStoreLimit: true }),
-  "pd.http": namesOf<PdHttpOptions>({ ...CALL, body: true }),
-  "pd.gc.setBarrier": BARRIER_NAMES,
-  "pd.gc.deleteBarrier": BARRIER_NAMES,
-  "pd.resourceGroups.list": GROUP_NAMES,
-  "pd.resourceGroups.get": GROUP_NAMES,
-  ...STORAGE_NAMES,
-  "pd.config.load": namesOf<PdConfigLoadOptions>({ ...CALL, names: true }),
-};
+const CALL_OPTIONS = "the options of the call";
+const PLAIN = schema.call<CallOptions>({});
+const VIEW = schema.object<Parameters<Pd["with"]>[0]>({
+  keys: schema.methods<ApiKeyCodec>("encodeRegionKey", "decodeRegionRange").required(),
+});
+// `parsePdAddresses()` checks the members.
+const REGION = schema.call<PdRegionOptions>({ members: schema.any() });
+const REGIONS = schema.call<PdRegionsOptions>({ pageSize: schema.integer(1, 0x7fff_ffff).default(256) });
+const SPLIT = schema.call<PdSplitOptions>({
+  scatter: schema.boolean.default(false).orNull(),
+  group: schema.text.orNull(),
+});
+const SCATTER = schema.call<PdScatterOptions, { retryLimit: number | undefined }>({
+  group: schema.text.orNull(),
+  // PD replaces a larger value with its own limit (`maxRetryLimit` in `pkg/schedule/scatter/region_scatterer.go`).
+  retryLimit: schema.integer(0),
+  skipStoreLimit: schema.boolean.default(false),
+});
+const HTTP = schema.call<PdHttpOptions>({ body: schema.any() });

@@ -3,7 +3,6 @@
 import { withCallerFrames } from "../async/caller_frames.ts";
 import type { Deadline } from "../async/deadline.ts";
 import type { Running } from "../async/running.ts";
-import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { ClusterState } from "./cluster_state.ts";
 import { discover } from "./discovery.ts";
@@ -25,7 +24,6 @@ export interface PdParts {
   readonly endpoints: PdAddresses;
   readonly settings: PdSettings;
   readonly transport: Transport;
-  readonly keys?: ApiKeyCodec | undefined;
   /** Counts the public calls, for whoever waits for them; they are refused when it lets nothing begin. */
   readonly running?: Running | undefined;
   /** Runs last when the client closes, and when it cannot be opened. */
@@ -63,7 +61,7 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
     endpoints,
     isTls,
     transport,
-    controlTransport: settings.pd.controlTransport,
+    controlTransport: settings.controlTransport,
     environment: settings.environment,
     observe: settings.observe,
     tracing: settings.tracer?.ofParts,
@@ -71,8 +69,8 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
     pdTimeoutMs: settings.pdTimeoutMs,
     timestampsThroughFollowers: settings.timestampsThroughFollowers,
     circuitBreaker: settings.pdCircuitBreaker,
-    allowFollowers: settings.pd.allowFollowers,
-    allowForwarding: settings.pd.allowForwarding,
+    allowFollowers: settings.allowFollowers ?? false,
+    allowForwarding: settings.allowForwarding,
   });
   const operation = link.operation("connect", deadline);
   try {
@@ -89,7 +87,7 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
   const timestamps = new Map<number, Tso>();
   const timestampsOf = (keyspaceId: number): Tso => {
     const tso = timestamps.get(keyspaceId) ?? new Tso(link, new TsoSource(link, mode, keyspaceId), {
-      batchWaitMs: settings.pd.tsoBatchWaitMs,
+      batchWaitMs: settings.tsoBatchWaitMs ?? 0,
       parallelRequests: settings.parallelTimestampRequests,
     });
     timestamps.set(keyspaceId, tso);

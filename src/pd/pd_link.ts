@@ -12,6 +12,7 @@ import { CircuitBreaker, type CircuitBreakerSettings } from "../async/circuit_br
 import type { Environment, Timer } from "../async/clock.ts";
 import { Deadline } from "../async/deadline.ts";
 import { Operation } from "../async/operation.ts";
+import type { Schema } from "../config/schema.ts";
 import { TikvError } from "../errors.ts";
 import type { CallOptions } from "../types.ts";
 import type { Observer } from "../observe/events.ts";
@@ -56,11 +57,12 @@ export interface PdCall {
   readonly isOnce?: boolean | undefined;
 }
 
-/** Runs one public call: checks its options, and gives its deadline and its errors their context. */
-export type PdRun = <T>(
+/** Runs one public call: checks its options with `schema`, and gives its deadline and its errors their context. */
+export type PdRun = <T, O extends CallOptions, S extends CallOptions = CallOptions>(
   name: string,
-  options: CallOptions,
-  work: (call: PdOperationCall) => Promise<T>,
+  options: O,
+  work: (call: PdOperationCall, checked: S) => Promise<T>,
+  schema?: Schema<O, S>,
 ) => Promise<T>;
 
 /** A call that a public one makes. */

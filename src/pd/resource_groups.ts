@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf, utf8Encode } from "../bytes/utf8.ts";
-import { checkBoolean, checkNames, checkNumber, checkOneOf, namesOf } from "../config/checks.ts";
+import { checkNames, checkNumber, checkOneOf, namesOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import type { CallOptions } from "../types.ts";
 import type { PdRun } from "./pd_link.ts";
 import type {
@@ -42,7 +43,8 @@ export class PdResourceGroups {
     return this.#run(
       "pd.resourceGroups.list",
       options,
-      (call) => this.#calls.list(this.#scope(options), call),
+      (call, { consumption }) => this.#calls.list(this.#scope(consumption), call),
+      GROUP_OPTIONS,
     );
   }
 
@@ -51,7 +53,8 @@ export class PdResourceGroups {
     return this.#run(
       "pd.resourceGroups.get",
       options,
-      (call) => this.#calls.get(checkGroupName(name), this.#scope(options), call),
+      (call, { consumption }) => this.#calls.get(checkGroupName(name), this.#scope(consumption), call),
+      GROUP_OPTIONS,
     );
   }
 
@@ -135,11 +138,8 @@ export class PdResourceGroups {
     );
   }
 
-  #scope({ consumption = false }: PdResourceGroupOptions = {}): {
-    readonly keyspaceId: number;
-    readonly withRuStats: boolean;
-  } {
-    return { keyspaceId: this.#keyspaceId, withRuStats: checkBoolean("consumption", consumption) };
+  #scope(withRuStats = false): { readonly keyspaceId: number; readonly withRuStats: boolean } {
+    return { keyspaceId: this.#keyspaceId, withRuStats };
   }
 }
 
@@ -198,9 +198,4 @@ const USED = namesOf<PdConsumption>({
   otherZoneBytes: true,
   version2Units: true,
 });
-/** The options of the calls that read. */
-export const GROUP_NAMES: ReadonlySet<string> = namesOf<PdResourceGroupOptions>({
-  signal: true,
-  timeoutMs: true,
-  consumption: true,
-});
+const GROUP_OPTIONS = schema.call<PdResourceGroupOptions>({ consumption: schema.boolean.default(false) });

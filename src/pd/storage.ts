@@ -2,8 +2,8 @@
 
 import { isEmptyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { toOwnBytes } from "../bytes/ownership.ts";
-import { type KeyInput, nameOf } from "../bytes/utf8.ts";
-import { checkBoolean, checkCallOptions, checkNumber, checkSignal, namesOf } from "../config/checks.ts";
+import type { KeyInput } from "../bytes/utf8.ts";
+import * as schema from "../config/schema.ts";
 import type { CallOptions } from "../types.ts";
 import type { PdRun } from "./pd_link.ts";
 import {
@@ -116,38 +116,41 @@ export class PdStorage {
 
   /** Reads a key; undefined when it is not there. */
   get(key: KeyInput, options: PdStorageGetOptions = {}): Promise<Uint8Array | undefined> {
-    return this.#run("pd.storage.get", options, async (call) => {
+    return this.#run("pd.storage.get", options, async (call, { revision = 0n }) => {
       const range = { key: storageKey(key), rangeEnd: new Uint8Array(0) };
-      const revision = checkRevision("revision", options.revision) ?? 0n;
       return (await this.#calls.load(range, { limit: 0, revision }, call)).entries[0]?.value;
-    });
+    }, GET);
   }
 
   /** Reads a range at one revision. */
   list(range: RangeInput, options: PdStorageListOptions = {}): Promise<PdStorageEntries> {
-    return this.#run("pd.storage.list", options, (call) => {
-      const { limit } = options;
-      if (limit !== undefined) checkNumber("limit", limit, LIMIT_RULE);
-      const revision = checkRevision("revision", options.revision) ?? 0n;
-      return this.#calls.load(storageRange(range), { limit: limit ?? 0, revision }, call);
-    });
+    return this.#run(
+      "pd.storage.list",
+      options,
+      (call, { limit, revision = 0n }) => this.#calls.load(storageRange(range), { limit, revision }, call),
+      LIST,
+    );
   }
 
   /** Writes a key. */
   put(key: KeyInput, value: KeyInput, options: PdStoragePutOptions = {}): Promise<PdStorageWrite> {
-    return this.#run("pd.storage.put", options, (call) => {
-      const leaseId = checkRevision("leaseId", options.leaseId) ?? 0n;
-      const withPrevious = checkBoolean("withPrevious", options.withPrevious ?? false);
-      return this.#calls.put(storageKey(key), { value: toOwnBytes(value), leaseId, withPrevious }, call);
-    });
+    return this.#run(
+      "pd.storage.put",
+      options,
+      (call, { leaseId = 0n, withPrevious }) =>
+        this.#calls.put(storageKey(key), { value: toOwnBytes(value), leaseId, withPrevious }, call),
+      PUT,
+    );
   }
 
   /** Deletes a key. PD has no call that deletes a range. */
   delete(key: KeyInput, options: PdStorageWriteOptions = {}): Promise<PdStorageWrite> {
-    return this.#run("pd.storage.delete", options, (call) => {
-      const withPrevious = checkBoolean("withPrevious", options.withPrevious ?? false);
-      return this.#calls.delete(storageKey(key), withPrevious, call);
-    });
+    return this.#run(
+      "pd.storage.delete",
+      options,
+      (call, { withPrevious }) => this.#calls.delete(storageKey(key), withPrevious, call),
+      WRITE,
+    );
   }
 
   /**
@@ -157,45 +160,28 @@ export class PdStorage {
    * an hour; a reader further behind gets a {@linkcode PdCompactedError} and must `list()` again.
    */
   watch(range: RangeInput, options: PdStorageWatchOptions = {}): AsyncIterable<PdStorageRevision> {
-    checkCallOptions(options, WATCH_NAMES);
+    const checked = WATCH.read("the options of the call", options);
     if (isEmptyRange(toRange(range))) {
       throw new RangeError("Cannot watch an empty range: it contains no keys");
     }
-    return this.#watch({
-      name: "pd.storage.watch",
-      range: storageRange(range),
-      ...checkWatch(options),
-      withPrevious: checkBoolean("withPrevious", options.withPrevious ?? false),
-    });
+    return this.#watch({ name: "pd.storage.watch", range: storageRange(range), ...checked });
   }
 }
 
-/** Checks what all watches take. */
-export function checkWatch(
-  { signal, afterRevision }: Pick<PdStorageWatchOptions, "signal" | "afterRevision">,
-): Pick<StorageWatch, "signal" | "afterRevision"> {
-  checkSignal(signal);
-  return { signal, afterRevision: checkRevision("afterRevision", afterRevision) };
-}
-
-function checkRevision(name: string, value: bigint | undefined): bigint | undefined {
-  if (value === undefined) return undefined;
-  if (typeof value !== "bigint") {
-    throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a bigint`);
-  }
-  if (value >= 0n && value < LAST_REVISION) return value;
+const revision = schema.bigint().map((value, name) => {
+  if (value >= 0n && value < 0x7fff_ffff_ffff_ffffn) return value;
   throw new RangeError(`Cannot use ${value} as "${name}": expected 0 or more, below 2^63 - 1`);
-}
+});
+const withPrevious = schema.boolean.default(false).orNull();
 
-/** etcd counts in signed numbers. */
-const LAST_REVISION = 0x7fff_ffff_ffff_ffffn;
-const LIMIT_RULE = { min: 1, max: Number.MAX_SAFE_INTEGER, isWhole: true };
-const CALL = { signal: true, timeoutMs: true } as const;
-const WATCH_NAMES = namesOf<PdStorageWatchOptions>({ signal: true, afterRevision: true, withPrevious: true });
-/** The options of calls that have more of them than others. */
-export const STORAGE_NAMES: Readonly<Record<string, ReadonlySet<string>>> = {
-  "pd.storage.get": namesOf<PdStorageGetOptions>({ ...CALL, revision: true }),
-  "pd.storage.list": namesOf<PdStorageListOptions>({ ...CALL, revision: true, limit: true }),
-  "pd.storage.put": namesOf<PdStoragePutOptions>({ ...CALL, leaseId: true, withPrevious: true }),
-  "pd.storage.delete": namesOf<PdStorageWriteOptions>({ ...CALL, withPrevious: true }),
-};
+const GET = schema.call<PdStorageGetOptions>({ revision });
+const LIST = schema.call<PdStorageListOptions>({ revision, limit: schema.integer(1).default(0) });
+const PUT = schema.call<PdStoragePutOptions>({ leaseId: revision, withPrevious });
+const WRITE = schema.call<PdStorageWriteOptions>({ withPrevious });
+
+/** The schema of {@linkcode PdStorageWatchOptions}. */
+export const WATCH: schema.Of<PdStorageWatchOptions> = schema.object<PdStorageWatchOptions>({
+  signal: schema.signal,
+  afterRevision: revision,
+  withPrevious,
+});

@@ -4,6 +4,8 @@ import assert from "node:assert/strict";
 import test from "node:test";
 import { ConnectError } from "@connectrpc/connect";
 import { connect } from "../../mod.ts";
+import { Deadline } from "../../src/async/deadline.ts";
+import { Operation } from "../../src/async/operation.ts";
 import { fault, ManualClock, Playground } from "../../src/playground/mod.ts";
 import { createConnectTransport } from "../../src/rpc/connect_transport.ts";
 import { GRPC } from "../../src/rpc/grpc_status.ts";
@@ -366,4 +368,19 @@ test("[PD-019] [REG-019] with pdCircuitBreaker an overloaded PD is left alone fo
   assert.equal((await clock.run(waiting)).filter((region) => region !== undefined).length, 4);
   await clock.run(client.close());
   await cluster.close();
+});
+
+test("the internal members that were released on Pd keep working", async () => {
+  await using cluster = await Playground.start();
+  await using client = await connect(cluster, { mode: "txn" });
+  const { pd } = client;
+  const { environment } = cluster.connectOptions();
+  const operation = new Operation("test", { deadline: Deadline.never(environment.clock), environment });
+  const call = { operation, deadline: operation.deadline };
+  const ts = await pd.timestampWithin(operation);
+  assert.equal(pd.time.last, ts);
+  await pd.gcSteps.calls.advanceTxnSafePoint(ts, pd.gcSteps.scope, call);
+  assert.equal((await pd.txnSafePointWithin(operation)).ts, ts);
+  assert.deepEqual(await pd.meta().stores(call), await pd.stores());
+  pd.createBudgets().close(new Error("closed"));
 });

@@ -2,7 +2,6 @@
 // Garbage collection: PD grants a safe point, all transactions from before it are ended, then stores may remove
 // what only snapshots from before it see.
 
-import type { Operation } from "../../async/operation.ts";
 import { withJsonWithin } from "../../bytes/json_form.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { nameOf } from "../../bytes/utf8.ts";
@@ -16,6 +15,7 @@ import {
 } from "../../config/checks.ts";
 import { assertNotBehind, type GcSteps, type PdGcState } from "../../pd/gc_calls.ts";
 import type { PdOperationCall } from "../../pd/pd_link.ts";
+import { pdStep } from "../../pd/pd_step.ts";
 import { runShares } from "../../plan/range_task.ts";
 import { runOperation, startOfLongCall } from "../../plan/session.ts";
 import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
@@ -115,7 +115,7 @@ export async function collectGarbage(
   return await runOperation(session, start, async (operation) => {
     const { deadline } = operation;
     const ask = <T>(work: (call: PdOperationCall) => Promise<T>): Promise<T> =>
-      callPd(operation, session.settings.timeoutMs, work);
+      pdStep(operation, session.settings.timeoutMs, work);
     // PD takes what it is told: one of the future would end all transactions to come.
     if (typeof upTo === "bigint") await clock.assertPast(upTo, operation, WHAT);
     const state = await ask((call) => calls.state(scope, call));
@@ -208,23 +208,6 @@ function before(now: Timestamp, ms: number): Timestamp {
 /** History that is shorter already cannot grow again by being collected. */
 function laterOf(a: Timestamp, b: Timestamp): Timestamp {
   return a > b ? a : b;
-}
-
-/** One step at PD. A doubt about it ends with its answer: PD's safe points only move on. */
-async function callPd<T>(
-  operation: Operation,
-  timeoutMs: number,
-  work: (call: PdOperationCall) => Promise<T>,
-): Promise<T> {
-  const step = operation.fork({ deadline: operation.deadline.within(timeoutMs), keepsDoubt: true });
-  try {
-    return await work({ operation: step, deadline: step.deadline });
-  } catch (error) {
-    if (step.doubt !== undefined) operation.noteDoubt(step.doubt);
-    throw error;
-  } finally {
-    operation.join(step);
-  }
 }
 
 const WHAT = "collect garbage up to";

@@ -1,0 +1,24 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { Operation } from "../async/operation.ts";
+import type { PdOperationCall } from "./pd_link.ts";
+
+/**
+ * Runs one PD call of a long operation with its own timeout. The call must be idempotent: a lost response
+ * leaves the operation undetermined only if no retry succeeds.
+ */
+export async function pdStep<T>(
+  operation: Operation,
+  timeoutMs: number,
+  work: (call: PdOperationCall) => Promise<T>,
+): Promise<T> {
+  const step = operation.fork({ deadline: operation.deadline.within(timeoutMs), keepsDoubt: true });
+  try {
+    return await work({ operation: step, deadline: step.deadline });
+  } catch (error) {
+    if (step.doubt !== undefined) operation.noteDoubt(step.doubt);
+    throw error;
+  } finally {
+    operation.join(step);
+  }
+}
