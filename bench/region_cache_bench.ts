@@ -56,7 +56,6 @@ function filledCache(): RegionCache {
       regionByKey: nothing,
       regionsByKeys: nothing,
       previousRegion: nothing,
-      regionById: nothing,
       batchScanRegions: nothing,
       store: nothing,
       stores: nothing,

@@ -55,51 +55,8 @@ export const NULL_KEYSPACE_ID = 0xffff_ffff;
 /** The keyspace that exists in every cluster of API version 2. */
 export const DEFAULT_KEYSPACE_ID = 0;
 
-/** The name of {@linkcode DEFAULT_KEYSPACE_ID}. */
-export const DEFAULT_KEYSPACE_NAME = "DEFAULT";
-
 /** The largest id that fits the key prefix. */
 export const MAX_KEYSPACE_ID = 0xff_ffff;
-
-/** The name of the keyspace that an empty name stands for. */
-export function keyspaceNameOf(name: string): string {
-  return name === "" ? DEFAULT_KEYSPACE_NAME : name;
-}
-
-/** The first bytes of all keys of API version 2, in order. */
-export function v2Prefixes(): Uint8Array[] {
-  return [Uint8Array.of(MODE_BYTE.raw), Uint8Array.of(MODE_BYTE.txn)];
-}
-
-/**
- * The first bytes that no key of API version 1 has where both versions share a cluster. The
- * same list as {@linkcode v2Prefixes}, but what it is asked for may change apart.
- */
-export function v1ExcludedPrefixes(): Uint8Array[] {
-  return v2Prefixes();
-}
-
-/** The keyspace of a key of API version 2; any other key is a `codec` error. */
-export function parseKeyspaceId(encoded: Uint8Array): number {
-  const [mode, high, middle, low] = encoded;
-  if (low === undefined || (mode !== MODE_BYTE.raw && mode !== MODE_BYTE.txn)) {
-    throw new TikvError(
-      "codec",
-      `Cannot read the keyspace of key ${shortKey(encoded, false)}: it is not an API V2 key`,
-    );
-  }
-  return ((high ?? 0) << 16) | ((middle ?? 0) << 8) | low;
-}
-
-/** A stored key in its two parts; the prefix is empty in API version 1. */
-export function splitKey(
-  encoded: Uint8Array,
-  apiVersion: ApiVersion,
-): { prefix: Uint8Array; key: Uint8Array } {
-  if (apiVersion !== "v2") return { prefix: EMPTY, key: encoded };
-  parseKeyspaceId(encoded);
-  return { prefix: encoded.subarray(0, PREFIX_BYTES), key: encoded.subarray(PREFIX_BYTES) };
-}
 
 /** The codec of API version 1: keys are stored as they are. */
 export function v1Codec(mode: KeyMode): ApiKeyCodec {

@@ -115,10 +115,6 @@ export class FakeMeta implements MetaSource {
     });
   }
 
-  regionById(id: bigint, o: MetaOptions): Promise<RegionMeta | undefined> {
-    return this.#answer("regionById", o, () => this.regions.find((region) => region.id === id));
-  }
-
   batchScanRegions(
     ranges: readonly KeyRange[],
     { limit = 0 }: { readonly limit?: number | undefined },

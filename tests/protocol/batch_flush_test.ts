@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
 import { RawGetRequestSchema } from "../../gen/kvrpcpb_pb.ts";
-import { encodeContext } from "../../src/rpc/commands/context.ts";
+import { encodeRegionContext } from "../../src/rpc/commands/context.ts";
 import { ScriptedStore } from "../helpers/scripted_store.ts";
 
 const range = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
@@ -55,7 +55,7 @@ test("[RPC-014] answers find their commands in any order and over any messages",
 test("[RPC-029] the context is in front of each command's body", async () => {
   const store = new ScriptedStore({ answers: true });
   const peer = { id: 3n, storeId: 4n, role: "voter" } as const;
-  const context = encodeContext({ regionId: 9n, confVer: 1n, version: 2n, peer, apiVersion: 2 });
+  const context = encodeRegionContext({ regionId: 9n, confVer: 1n, version: 2n, peer, apiVersion: 2 });
   await store.get(1, { context });
   const cmd = store.stream(0).batches[0]?.[0]?.cmd;
   assert.ok(cmd?.case === "RawGet");
@@ -140,7 +140,7 @@ test("[RPC-009] commands that cannot be batched are called alone, and all of the
   assert.deepEqual(batching.singles.map(({ call }) => call.path), ["/tikvpb.Tikv/RawCompareAndSwap"]);
   const single = new ScriptedStore({ settings: { maxBatchSize: 0 } });
   const peer = { id: 3n, storeId: 4n, role: "voter" } as const;
-  const context = encodeContext({ regionId: 9n, confVer: 1n, version: 2n, peer, apiVersion: 0 });
+  const context = encodeRegionContext({ regionId: 9n, confVer: 1n, version: 2n, peer, apiVersion: 0 });
   await single.send("RawGet", { key: new Uint8Array([7]) }, { context, forwardedHost: "store-9:20160" });
   assert.equal(single.streams.length, 0);
   const [{ call, message } = assert.fail("nothing was called")] = single.singles;

@@ -90,7 +90,7 @@ test("[PD-054] region() asks the members that are named, in order, and no others
   await client.close();
 });
 
-test("[PD-050] a region that PD does not have is undefined, and so is a leader that it does not know", async () => {
+test("[PD-050] [REG-010] a region that PD does not have is undefined, and so is a leader that it does not know", async () => {
   const { clock, cluster, pd } = await pdSetup();
   for (const ask of [() => pd.region("b"), () => pd.previousRegion("b"), () => pd.regionById(3n)]) {
     assert.equal(await clock.run(ask()), undefined);

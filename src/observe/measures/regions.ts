@@ -132,6 +132,5 @@ const LOADS: Readonly<Record<string, string>> = {
   "key": "get_region_when_miss",
   "keys": "get_region_when_miss",
   "end key": "get_region_when_miss",
-  "id": "get_region_by_id",
   "ranges": "batch_scan_regions",
 };

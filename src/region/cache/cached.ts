@@ -71,12 +71,6 @@ export class CachedRegions {
     return region !== undefined && this.#use(region) ? region : undefined;
   }
 
-  /** The region with an id, if it may be used. */
-  peekById(id: bigint): Region | undefined {
-    const region = this.#index.byId(id);
-    return region !== undefined && this.#use(region) ? region : undefined;
-  }
-
   /** Around a key without a usable region: where the part that has to be loaded starts. */
   gapStart(key: Uint8Array): Uint8Array {
     return this.#index.gapAt(key).start;
@@ -101,11 +95,6 @@ export class CachedRegions {
   /** The region in which a range ends, whether it may be used or not. */
   knownByEnd(key: Uint8Array): Region | undefined {
     return this.#index.findByEnd(key);
-  }
-
-  /** The latest state of a region, whether it may be used or not. */
-  knownById(id: bigint): Region | undefined {
-    return this.#index.byId(id);
   }
 
   /** The parts of a range that are not cached, from its start, `limit` of them at most. */

@@ -67,12 +67,6 @@ export class RegionLoader {
     return await this.build(meta, this.#metaOptions(options).deadline);
   }
 
-  /** The region with an id, from the leader of PD; `undefined` if there is none. */
-  async byId(id: bigint, options: LoadOptions): Promise<Region | undefined> {
-    const meta = await this.#timed("id", options, (o) => this.#options.meta.regionById(id, o));
-    return meta === undefined ? undefined : await this.build(meta, this.#metaOptions(options).deadline);
-  }
-
   /**
    * The regions of many keys, each once, as far as one request brings them: none where PD has no such request, and
    * none when it fails.

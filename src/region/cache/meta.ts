@@ -12,7 +12,6 @@ export type MetaSource = Pick<
   | "regionByKey"
   | "regionsByKeys"
   | "previousRegion"
-  | "regionById"
   | "batchScanRegions"
   | "store"
   | "stores"

@@ -89,27 +89,6 @@ export class RegionCache {
     }, operation);
   }
 
-  /** The region with an id. One that does not exist is a `region-unavailable` error at once. */
-  async locateById(id: bigint, operation: Operation): Promise<Region> {
-    const peek = (): Region | undefined => this.#cached.peekById(id);
-    let isMissing = false;
-    return peek() ?? await this.#miss({
-      part: () => `id:${id}`,
-      known: this.#cached.knownById(id),
-      peek,
-      has: (region) => region.id === id,
-      isFinal: () => isMissing,
-      load: async (options) => {
-        const region = await this.#loader.byId(id, { ...options, leaderOnly: true });
-        if (region !== undefined) return region;
-        isMissing = true;
-        throw new TikvError("region-unavailable", `Cannot find region ${id}: PD has no such region`, {
-          context: { regionId: id },
-        });
-      },
-    }, operation);
-  }
-
   /** The regions of a range in order, without gaps: all of them, or the first `limit`. */
   async locateRange(
     range: KeyRange,
@@ -237,7 +216,7 @@ export class RegionCache {
       } catch (error) {
         if (operation.deadline.isOver()) throw error;
         if (fallback !== undefined) return fallback;
-        if (isFinalMetaError(error) || lookup.isFinal?.() === true) throw error;
+        if (isFinalMetaError(error)) throw error;
         await operation.backoffs.wait("pdRPC", error);
         leaderOnly = true;
       }
@@ -334,8 +313,6 @@ interface Lookup {
   load(options: LoadOptions): Promise<Region>;
   /** For look-ups by key. */
   readonly key?: Uint8Array | undefined;
-  /** Tells after a failed load that another one cannot help. */
-  isFinal?(): boolean;
 }
 
 /** Why a region has to be loaded although it may be known. */

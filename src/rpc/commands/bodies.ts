@@ -28,6 +28,14 @@ export interface KvPairReply {
   commitTs: bigint;
 }
 
+/** A key with its value, or with the error that there was instead. */
+export interface ScannedEntry {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  /** Absent when the store sent none. */
+  readonly error?: KeyError | undefined;
+}
+
 /** What every reply of a region can carry instead of its response. */
 export interface RegionReply {
   regionError: RegionError | undefined;
@@ -99,8 +107,8 @@ export interface RawScanBody {
   readonly endKey?: Uint8Array | undefined;
 }
 
-export interface RawScanReply extends RegionReply {
-  kvs: KvPairReply[];
+export interface RawScanReply<P = KvPairReply> extends RegionReply {
+  kvs: P[];
 }
 
 export interface GetBody {
@@ -137,8 +145,8 @@ export interface ScanBody {
   readonly sampleStep?: number | undefined;
 }
 
-export interface ScanReply extends RegionReply {
-  pairs: KvPairReply[];
+export interface ScanReply<P = KvPairReply> extends RegionReply {
+  pairs: P[];
   error: KeyError | undefined;
 }
 

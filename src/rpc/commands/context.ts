@@ -2,7 +2,7 @@
 // The context that goes with every request to a region, in two parts: what is fixed for a peer of a
 // region is encoded once and kept by the caller, what differs between attempts is put behind it.
 
-import { concatBytes, EMPTY } from "../../bytes/concat.ts";
+import { EMPTY } from "../../bytes/concat.ts";
 import { Writer } from "../../bytes/writer.ts";
 import {
   BYTES,
@@ -111,14 +111,6 @@ export function encodeRegionContext(region: RegionContext): Uint8Array {
   if (region.keyspaceId !== undefined) writer.tag(32, VARINT).varint(region.keyspaceId);
   writeUint64(writer, 35 << 3 | VARINT, region.clusterId);
   return writer.finish();
-}
-
-/** The context of one request: the kept part, and behind it what this request adds. */
-export function encodeContext(region: RegionContext | Uint8Array, fields?: ContextFields): Uint8Array {
-  const kept = region instanceof Uint8Array ? region : encodeRegionContext(region);
-  if (fields === undefined) return kept;
-  const added = encodeFields(fields);
-  return added.length === 0 ? kept : concatBytes(kept, added);
 }
 
 /** Encodes the fields that differ between requests; equal fields give equal bytes. */

@@ -11,11 +11,23 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { decodeBytes } from "../../bytes/memcomparable.ts";
 import { Reader } from "../../bytes/reader.ts";
 import { varintSize, Writer } from "../../bytes/writer.ts";
-import type { KvPairBody, KvPairReply, MutationBody } from "./bodies.ts";
+import type {
+  KvPairBody,
+  KvPairReply,
+  MutationBody,
+  RawScanReply,
+  ScannedEntry,
+  ScanReply,
+} from "./bodies.ts";
 import type { MessageCodec } from "./descriptor.ts";
 
 export const VARINT = 0;
 export const BYTES = 2;
+
+interface PairShapes {
+  pair: KvPairReply;
+  entry: ScannedEntry;
+}
 
 // Memory that bodies are cut from. Nothing is read back from it, so clients can share it.
 const BODIES = new Writer(64 * 1024);
@@ -107,9 +119,9 @@ export function writeMutations(writer: Writer, tag: number, mutations: readonly 
 
 /**
  * A `KvPair`: error 1, key 2, value 3, commit_ts 4. After `reader.startSharing()`: the pairs of one
- * reply share blocks of memory.
+ * reply share blocks of memory. An `"entry"` has only the fields that a scan returns to its caller.
  */
-export function readPair(reader: Reader): KvPairReply {
+export function readPair<S extends keyof PairShapes>(reader: Reader, shape: S): PairShapes[S] {
   const outer = reader.enter();
   let error: KeyError | undefined;
   let key = EMPTY;
@@ -124,7 +136,30 @@ export function readPair(reader: Reader): KvPairReply {
     else reader.skip(tag);
   }
   reader.leave(outer);
-  return { error, key, value, commitTs };
+  if (shape === "pair") return { error, key, value, commitTs };
+  return (error === undefined ? { key, value } : { key, value, error }) as PairShapes[S];
+}
+
+/** A scan or a raw batch get: region_error 1, pairs 2, and in `ScanResponse` error 3. */
+export function readPairs<S extends keyof PairShapes>(reader: Reader, shape: S): ScanReply<PairShapes[S]> {
+  let regionError: RegionError | undefined;
+  let error: KeyError | undefined;
+  const pairs: PairShapes[S][] = [];
+  reader.startSharing();
+  while (reader.pos < reader.end) {
+    const tag = reader.tag();
+    if (tag === (2 << 3 | BYTES)) pairs.push(readPair(reader, shape));
+    else if (tag === (1 << 3 | BYTES)) regionError = readRegionError(reader);
+    else if (tag === (3 << 3 | BYTES)) error = readKeyError(reader);
+    else reader.skip(tag);
+  }
+  return { regionError, pairs, error };
+}
+
+/** As {@linkcode readPairs}, under the field name of `RawScanResponse`. */
+export function readKvs<S extends keyof PairShapes>(reader: Reader, shape: S): RawScanReply<PairShapes[S]> {
+  const { regionError, pairs } = readPairs(reader, shape);
+  return { regionError, kvs: pairs };
 }
 
 // Errors are rare: the generated code reads them.

@@ -9,7 +9,8 @@ import type { MessageCodec } from "./descriptor.ts";
 import {
   BYTES,
   handCodec,
-  readPair,
+  readKvs,
+  readPairs,
   readRegionError,
   VARINT,
   writeBytes,
@@ -47,7 +48,7 @@ export const rawBatchGet: MessageCodec<hot.RawBatchGetBody, hot.RawBatchGetReply
     writeText(writer, 3 << 3 | BYTES, body.cf);
   },
   (reader) => {
-    const { regionError, pairs } = readPairsReply(reader);
+    const { regionError, pairs } = readPairs(reader, "pair");
     return { regionError, pairs };
   },
 );
@@ -76,10 +77,7 @@ export const rawScan: MessageCodec<hot.RawScanBody, hot.RawScanReply> = handCode
   writeText(writer, 5 << 3 | BYTES, body.cf);
   writeFlag(writer, 6 << 3 | VARINT, body.reverse);
   writeBytes(writer, 7 << 3 | BYTES, body.endKey);
-}, (reader) => {
-  const { regionError, pairs } = readPairsReply(reader);
-  return { regionError, kvs: pairs };
-});
+}, (reader) => readKvs(reader, "pair"));
 
 /** region_error 1, error 2, value 3, not_found 4. */
 function readRawGet(reader: Reader): hot.RawGetReply {
@@ -109,18 +107,4 @@ function readRawReply(reader: Reader): hot.RawReply {
     else reader.skip(tag);
   }
   return { regionError, error };
-}
-
-/** region_error 1, pairs 2. */
-function readPairsReply(reader: Reader): hot.RawBatchGetReply {
-  let regionError: RegionError | undefined;
-  const pairs: hot.KvPairReply[] = [];
-  reader.startSharing();
-  while (reader.pos < reader.end) {
-    const tag = reader.tag();
-    if (tag === (2 << 3 | BYTES)) pairs.push(readPair(reader));
-    else if (tag === (1 << 3 | BYTES)) regionError = readRegionError(reader);
-    else reader.skip(tag);
-  }
-  return { regionError, pairs };
 }

@@ -14,6 +14,7 @@ import {
   handCodec,
   readKeyError,
   readPair,
+  readPairs,
   readRegionError,
   VARINT,
   writeBytes,
@@ -47,7 +48,7 @@ export const scan: MessageCodec<hot.ScanBody, hot.ScanReply> = handCodec((writer
   writeFlag(writer, 6 << 3 | VARINT, body.reverse);
   writeBytes(writer, 7 << 3 | BYTES, body.endKey);
   writeUint32(writer, 8 << 3 | VARINT, body.sampleStep);
-}, readScan);
+}, (reader) => readPairs(reader, "pair"));
 
 export const prewrite: MessageCodec<hot.PrewriteBody, hot.PrewriteReply> = handCodec(
   writePrewrite,
@@ -146,29 +147,13 @@ function readBatchGet(reader: Reader): hot.BatchGetReply {
   reader.startSharing();
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === (2 << 3 | BYTES)) pairs.push(readPair(reader));
+    if (tag === (2 << 3 | BYTES)) pairs.push(readPair(reader, "pair"));
     else if (tag === (4 << 3 | BYTES)) execDetailsV2Bytes = reader.ownBytes();
     else if (tag === (1 << 3 | BYTES)) regionError = readRegionError(reader);
     else if (tag === (5 << 3 | BYTES)) error = readKeyError(reader);
     else reader.skip(tag);
   }
   return { regionError, pairs, execDetailsV2Bytes, error };
-}
-
-/** region_error 1, pairs 2, error 3. */
-function readScan(reader: Reader): hot.ScanReply {
-  let regionError: RegionError | undefined;
-  let error: KeyError | undefined;
-  const pairs: hot.KvPairReply[] = [];
-  reader.startSharing();
-  while (reader.pos < reader.end) {
-    const tag = reader.tag();
-    if (tag === (2 << 3 | BYTES)) pairs.push(readPair(reader));
-    else if (tag === (1 << 3 | BYTES)) regionError = readRegionError(reader);
-    else if (tag === (3 << 3 | BYTES)) error = readKeyError(reader);
-    else reader.skip(tag);
-  }
-  return { regionError, pairs, error };
 }
 
 /** region_error 1, errors 2, min_commit_ts 3, one_pc_commit_ts 4, exec_details_v2 5. */

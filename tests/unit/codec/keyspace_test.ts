@@ -11,15 +11,10 @@ import { decodeBytes, encodeBytes } from "../../../src/bytes/memcomparable.ts";
 import {
   type ApiKeyCodec,
   DEFAULT_KEYSPACE_ID,
-  keyspaceNameOf,
   NULL_KEYSPACE_ID,
-  parseKeyspaceId,
-  splitKey,
   v1Codec,
-  v1ExcludedPrefixes,
   v1TtlCodec,
   v2Codec,
-  v2Prefixes,
 } from "../../../src/codec/keyspace.ts";
 import { keys } from "../../helpers/arbitrary_keys.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
@@ -131,9 +126,7 @@ test("[KS-003] a keyspace id that does not fit 24 bits is a RangeError", () => {
   }
 });
 
-test("[KS-003] an empty keyspace name is the default keyspace", () => {
-  assert.equal(keyspaceNameOf(""), "DEFAULT");
-  assert.equal(keyspaceNameOf("orders"), "orders");
+test("[KS-003] the default keyspace has ID 0", () => {
   assert.equal(DEFAULT_KEYSPACE_ID, 0);
 });
 
@@ -256,34 +249,6 @@ test("[KS-010] V1 decodes each bucket border as a region key", () => {
   assert.deepEqual(v1Codec("txn").decodeBucketKeys(encoded), borders);
   assert.deepEqual(v1Codec("raw").decodeBucketKeys(borders), borders);
   throwsKind(() => v1Codec("txn").decodeBucketKeys([b("61")]), "codec");
-});
-
-test("[KS-011] parseKeyspaceId() reads the keyspace of a V2 key", () => {
-  assert.equal(parseKeyspaceId(b("7801020361")), 0x010203);
-  assert.equal(parseKeyspaceId(b("72ffffff")), 0xffffff);
-  assert.equal(parseKeyspaceId(b("72000000")), 0);
-  for (const bad of ["", "72", "720000", "73000000", "00000000", "6d000000"]) {
-    throwsKind(() => parseKeyspaceId(b(bad)), "codec");
-  }
-});
-
-test("[KS-011] the prefixes of V2 are the mode bytes in order, and V1 must not use them", () => {
-  assert.deepEqual(v2Prefixes().map(hex), ["72", "78"]);
-  assert.deepEqual(v1ExcludedPrefixes().map(hex), ["72", "78"]);
-  v2Prefixes()[0]?.fill(0);
-  assert.deepEqual(v2Prefixes().map(hex), ["72", "78"]);
-});
-
-test("[KS-011] splitKey() parts prefix and key by API version", () => {
-  const parts = (digits: string, version: ApiKeyCodec["apiVersion"]) => {
-    const { prefix, key } = splitKey(b(digits), version);
-    return [hex(prefix), hex(key)];
-  };
-  assert.deepEqual(parts("7801020361", "v2"), ["78010203", "61"]);
-  assert.deepEqual(parts("78010203", "v2"), ["78010203", ""]);
-  assert.deepEqual(parts("7801020361", "v1"), ["", "7801020361"]);
-  assert.deepEqual(parts("7801020361", "v1ttl"), ["", "7801020361"]);
-  throwsKind(() => splitKey(b("616263"), "v2"), "codec");
 });
 
 test("[KS-015] region borders are what memcomparable makes of stored keys", () => {

@@ -333,31 +333,6 @@ describe("RegionCache.locateByEnd()", () => {
   );
 });
 
-describe("RegionCache.locateById()", () => {
-  it(
-    "[REG-010] finds by id at the leader of PD, then in the cache",
-    inWorld(async (world) => {
-      split(world);
-      const locate = (id: bigint) => world.clock.run(world.regions.locateById(id, world.operation()));
-      const found = await locate(3n);
-      assert.equal(found.id, 3n);
-      assert.equal(await locate(3n), found);
-      assert.deepEqual(world.meta.calls.filter(({ method }) => method === "regionById"), [
-        { method: "regionById", leaderOnly: true },
-      ]);
-    }),
-  );
-
-  it(
-    "[REG-010] an id that does not exist is not tried again",
-    inWorld(async (world) => {
-      const call = world.regions.locateById(77n, world.operation());
-      await assert.rejects(world.clock.run(call), kind("region-unavailable"));
-      assert.deepEqual(world.retries, []);
-    }),
-  );
-});
-
 describe("RegionCache.locateRange()", () => {
   const ids = async (world: World, start: string, end: string, limit?: number) => {
     const range = { start: bytes(start), end: bytes(end) };

@@ -5,12 +5,8 @@ import { test } from "node:test";
 import { create, fromBinary } from "@bufbuild/protobuf";
 import * as fc from "fast-check";
 import { type Context, ContextSchema, ResourceControlContextSchema } from "../../../gen/kvrpcpb_pb.ts";
-import {
-  type ContextFields,
-  encodeContext,
-  encodeFields,
-  encodeRegionContext,
-} from "../../../src/rpc/commands/context.ts";
+import { concatBytes } from "../../../src/bytes/concat.ts";
+import { type ContextFields, encodeFields, encodeRegionContext } from "../../../src/rpc/commands/context.ts";
 import { arbitraryMessage, plain } from "../../helpers/arbitrary_message.ts";
 
 // Fields of the message that no caller of this client sets.
@@ -101,7 +97,7 @@ test("[RPC-029] every field that a request can add is read back by the generated
 test("what a request adds is put behind the part that is kept, which stays as it is", () => {
   const kept = encodeRegionContext(REGION);
   const before = kept.slice();
-  const bytes = encodeContext(kept, { isRetryRequest: true, maxExecutionDurationMs: 5000 });
+  const bytes = concatBytes(kept, encodeFields({ isRetryRequest: true, maxExecutionDurationMs: 5000 }));
   const context = fromBinary(ContextSchema, bytes);
   assert.deepEqual([context.regionId, context.isRetryRequest, context.maxExecutionDurationMs], [
     2n ** 60n,
@@ -109,23 +105,8 @@ test("what a request adds is put behind the part that is kept, which stays as it
     5000n,
   ]);
   assert.deepEqual(kept, before);
-  assert.deepEqual(encodeContext(REGION, { isRetryRequest: true, maxExecutionDurationMs: 5000 }), bytes);
 });
 
-test("a request that adds nothing uses the kept part itself", () => {
-  const kept = encodeRegionContext(REGION);
-  assert.equal(encodeContext(kept), kept);
-  assert.equal(encodeContext(kept, { isRetryRequest: false, requestSource: "" }), kept);
-});
-
-test("encodeFields() gives bytes that later ones do not change", () => {
-  const first = encodeFields({ requestSource: "a" });
-  for (let index = 0; index < 5000; index++) encodeFields({ requestSource: "bb" });
-  assert.equal(fromBinary(ContextSchema, first).requestSource, "a");
-});
-
-test("fields that are refused leave nothing behind in the next request", () => {
-  const refused = { maxExecutionDurationMs: 5000, taskId: "no number" } as unknown as ContextFields;
-  assert.throws(() => encodeFields(refused));
-  assert.equal(encodeFields({}).length, 0);
+test("fields with their defaults add no bytes", () => {
+  assert.equal(encodeFields({ isRetryRequest: false, requestSource: "" }).length, 0);
 });
