@@ -194,11 +194,18 @@ export interface ClientOptions {
   readonly allowForwarding?: boolean | undefined;
   /**
    * Maximum concurrent TSO requests, up to 10. Above 1, a new transaction need not wait for the request in
-   * flight, but PD receives more and smaller batches. Always 1 with `timestampsThroughFollowers`.
+   * flight, but PD receives more and smaller batches. Always 1 with `timestampsThroughFollowers` or
+   * `tsoBatchWaitMs`.
    *
    * @default {1} as client-go (`TSOClientRPCConcurrency`)
    */
   readonly parallelTimestampRequests?: number | undefined;
+  /**
+   * How long a TSO request waits to batch more callers, up to 10 ms. It trades latency for less load on PD.
+   *
+   * @default {0} callers are still batched per event loop turn and while a request is in flight
+   */
+  readonly tsoBatchWaitMs?: number | undefined;
   /**
    * Sends TSO requests through any PD member (TSO follower proxy). Followers batch their clients' requests,
    * which reduces load on the leader at the cost of one extra hop.
@@ -486,6 +493,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   waitForPd: schema.boolean.default(false),
   allowForwarding: schema.boolean.default(false),
   parallelTimestampRequests: schema.integer(1, 10).default(1),
+  tsoBatchWaitMs: schema.number(0, 10).default(0),
   timestampsThroughFollowers: schema.boolean.default(false),
   pdTimeoutMs: schema.duration.default(3_000),
   pdCircuitBreaker: BREAKER.nested(),

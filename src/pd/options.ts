@@ -18,6 +18,7 @@ export type PdConnectionOptions = Pick<
   | "pdTimeoutMs"
   | "pdCircuitBreaker"
   | "parallelTimestampRequests"
+  | "tsoBatchWaitMs"
   | "timestampsThroughFollowers"
   | "tls"
   | "addressMap"
@@ -55,12 +56,6 @@ export interface PdOptions extends PdConnectionOptions {
    * @default {false}
    */
   readonly allowForwarding?: boolean | undefined;
-  /**
-   * How long a TSO request waits to batch more callers, up to 10 ms.
-   *
-   * @default {0} callers are still batched per event loop turn and while a request is in flight
-   */
-  readonly tsoBatchWaitMs?: number | undefined;
   /** Carries the calls to PD, for example gRPC-web through a proxy: one transport, or one for each address. */
   readonly controlTransport?: ControlTransport | undefined;
   /**
@@ -75,7 +70,6 @@ export interface PdOptions extends PdConnectionOptions {
 /** {@linkcode PdOptions} checked and completed. */
 export interface PdSettings extends Settings {
   readonly allowFollowers?: boolean | undefined;
-  readonly tsoBatchWaitMs?: number | undefined;
 }
 
 /** Checks the options of a PD client and fills in the defaults. */
@@ -92,6 +86,7 @@ const PD = schema.object<PdOptions, Pick<CheckedClientOptions, keyof PdOptions &
     "pdTimeoutMs",
     "pdCircuitBreaker",
     "parallelTimestampRequests",
+    "tsoBatchWaitMs",
     "timestampsThroughFollowers",
     "tls",
     "addressMap",
@@ -111,6 +106,5 @@ const PD = schema.object<PdOptions, Pick<CheckedClientOptions, keyof PdOptions &
   signal: schema.signal,
   keys: schema.methods("encodeRegionKey", "decodeRegionRange"),
   allowFollowers: schema.boolean.default(false),
-  tsoBatchWaitMs: schema.number(0, 10).default(0),
   transport: schema.asGiven((_, transport) => checkTransport(transport)),
 });

@@ -29,6 +29,7 @@ test("[CFG-001] [CFG-002] [CFG-009] [CFG-012] [CFG-014] [CFG-017] [CFG-022] [CFG
     regionCacheTtlMs: 600_000,
     storeLivenessTimeoutMs: 1_000,
     parallelTimestampRequests: 1,
+    tsoBatchWaitMs: 0,
     regionsRefreshMs: 0,
     storesRefreshMs: 60_000,
     keepAliveMs: 10_000,
