@@ -18,7 +18,7 @@
 
 export { Pd } from "./pd_client.ts";
 export type { PdHttpOptions, PdRegionOptions, PdRegionsOptions, PdSplitOptions } from "./pd_client.ts";
-export type { PdConnectionOptions, PdOptions } from "./options.ts";
+export type { PdConnectionOptions, PdDynamicOptions, PdOptions } from "./options.ts";
 export type { PdCircuitBreakerOptions } from "../config/client_options.ts";
 export type { ControlTransport } from "./pd_channel.ts";
 export type { PdConfigChange, PdConfigItem } from "./cluster_state.ts";

@@ -67,6 +67,12 @@ export interface PdOptions extends PdConnectionOptions {
   readonly transport?: Transport | TransportMaker | undefined;
 }
 
+/** The options that {@linkcode Pd.updateOptions} can change. */
+export type PdDynamicOptions = Pick<
+  PdOptions,
+  "tsoBatchWaitMs" | "parallelTimestampRequests" | "timestampsThroughFollowers" | "allowFollowers"
+>;
+
 /** {@linkcode PdOptions} checked and completed. */
 export interface PdSettings extends Settings {
   readonly allowFollowers?: boolean | undefined;
@@ -76,6 +82,14 @@ export interface PdSettings extends Settings {
 export function resolvePdSettings(options: PdOptions): PdSettings {
   const checked = PD.read("the options", options);
   return { ...checked, ...settingsOf({ ...CLIENT.read("the options", {}), ...checked }) };
+}
+
+/** Checks changes of options, and returns those that are given. */
+export function checkUpdate(options: PdDynamicOptions): Partial<schema.Checked<PdDynamicOptions>> {
+  const checked = Object.entries(DYNAMIC.read("the options to update", options));
+  return Object.fromEntries(
+    checked.filter(([name]) => options[name as keyof PdDynamicOptions] !== undefined),
+  );
 }
 
 const PD = schema.object<PdOptions, Pick<CheckedClientOptions, keyof PdOptions & keyof ClientOptions>>({
@@ -108,3 +122,7 @@ const PD = schema.object<PdOptions, Pick<CheckedClientOptions, keyof PdOptions &
   allowFollowers: schema.boolean.default(false),
   transport: schema.asGiven((_, transport) => checkTransport(transport)),
 });
+
+const DYNAMIC = schema.object<PdDynamicOptions>(
+  PD.pick("tsoBatchWaitMs", "parallelTimestampRequests", "timestampsThroughFollowers", "allowFollowers"),
+);

@@ -25,7 +25,7 @@ import { PdKeyspaces } from "./keyspaces.ts";
 import { PdLabels } from "./labels.ts";
 import type { PdMember } from "./members.ts";
 import { type PdMeta, type PdOperator, type PdScatter, type PdScatterOptions, type PdSplit } from "./meta.ts";
-import { type PdOptions, resolvePdSettings } from "./options.ts";
+import { checkUpdate, type PdDynamicOptions, type PdOptions, resolvePdSettings } from "./options.ts";
 import { openPdCore, type PdCore } from "./pd_core.ts";
 import { parsePdAddresses } from "./pd_address.ts";
 import type { PdOperationCall } from "./pd_link.ts";
@@ -182,6 +182,27 @@ export class Pd {
   /** Returns a view with another key encoding. Closing one closes both. */
   with(view: { readonly keys: ApiKeyCodec }): Pd {
     return new Pd(new PdService(this.#core, VIEW.read("the view", view).keys));
+  }
+
+  /**
+   * Changes options while the client runs, for all its views and transactions. Options that are not given keep
+   * their values, and requests in flight finish as they began. If a value is invalid, nothing changes.
+   *
+   * @example Relieve the PD leader
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379");
+   * const before = await client.pd.timestamp();
+   * client.pd.updateOptions({ tsoBatchWaitMs: 2, timestampsThroughFollowers: true, allowFollowers: true });
+   * assert.ok(await client.pd.timestamp() > before);
+   * await client.close();
+   * ```
+   */
+  updateOptions(options: PdDynamicOptions): void {
+    const { link } = this.#core;
+    link.options = { ...link.options, ...checkUpdate(options) };
   }
 
   /**

@@ -68,6 +68,8 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
     maxResponseBytes: settings.maxResponseBytes,
     pdTimeoutMs: settings.pdTimeoutMs,
     timestampsThroughFollowers: settings.timestampsThroughFollowers,
+    tsoBatchWaitMs: settings.tsoBatchWaitMs,
+    parallelTimestampRequests: settings.parallelTimestampRequests,
     circuitBreaker: settings.pdCircuitBreaker,
     allowFollowers: settings.allowFollowers ?? false,
     allowForwarding: settings.allowForwarding,
@@ -86,10 +88,7 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
   const resourceManagers = new ServiceNodes(link, { mode, storage, kind: RESOURCE_MANAGERS });
   const timestamps = new Map<number, Tso>();
   const timestampsOf = (keyspaceId: number): Tso => {
-    const tso = timestamps.get(keyspaceId) ?? new Tso(link, new TsoSource(link, mode, keyspaceId), {
-      batchWaitMs: settings.tsoBatchWaitMs ?? 0,
-      parallelRequests: settings.parallelTimestampRequests,
-    });
+    const tso = timestamps.get(keyspaceId) ?? new Tso(link, new TsoSource(link, mode, keyspaceId));
     timestamps.set(keyspaceId, tso);
     return tso;
   };

@@ -38,6 +38,10 @@ export interface PdLinkOptions extends PdChannelOptions {
   readonly allowForwarding: boolean;
   /** Gets timestamps through any member. */
   readonly timestampsThroughFollowers: boolean;
+  /** How long the first caller waits for others; 0 batches those of one event loop turn. */
+  readonly tsoBatchWaitMs: number;
+  /** Maximum TSO requests in flight. */
+  readonly parallelTimestampRequests: number;
 }
 
 /** Options of one call to PD, with all its attempts. */
@@ -92,6 +96,8 @@ export interface PdRoute {
   readonly leader: string;
   readonly metadata?: Metadata | undefined;
   readonly isFollower: boolean;
+  /** The member was chosen at random, for `timestampsThroughFollowers`. */
+  readonly isRandom?: boolean | undefined;
 }
 
 /** The fields of each request's header. */
@@ -110,7 +116,8 @@ export class PdLink {
   readonly scope: CallScope = new CallScope();
   readonly environment: Environment;
   readonly observe: Observer;
-  readonly options: PdLinkOptions;
+  /** Replaced by `Pd.updateOptions()`, so read it for each request. */
+  options: PdLinkOptions;
   /** For questions about regions. */
   readonly regionBreaker: CircuitBreaker | undefined;
   /** Until when followers are passed over, by address. */
@@ -273,7 +280,10 @@ export class PdLink {
     const { leader } = this.members.current;
     const followers = this.#usableFollowers();
     const chosen = followers[Math.floor(this.environment.random.next() * (followers.length + 1))];
-    return chosen === undefined ? this.leaderRoute() : forwardedRoute(chosen.address, leader);
+    return {
+      ...chosen === undefined ? this.leaderRoute() : forwardedRoute(chosen.address, leader),
+      isRandom: true,
+    };
   }
 
   /** Notes that an attempt on this route failed, so that the next one takes another if there is one. */

@@ -51,8 +51,6 @@ interface OpenStream {
 export class Tso {
   readonly #link: PdLink;
   readonly #source: TsoSource;
-  readonly #batchWaitMs: number;
-  readonly #maxBatches: number;
   readonly #stopListening: () => void;
   readonly #times: TimestampTimes;
   readonly #deadlines: SharedDeadlines;
@@ -71,23 +69,11 @@ export class Tso {
   #lastSource = "";
   #isClosed = false;
 
-  /**
-   * @param options.batchWaitMs how long the first caller waits for others; 0 takes those of the same turn
-   * @param options.parallelRequests how many may be under way. One where requests are to be few: with a wait for
-   * others, or through members that join them (`checkTSORPCConcurrency` of PD's own client)
-   */
-  constructor(
-    link: PdLink,
-    source: TsoSource,
-    options: { readonly batchWaitMs: number; readonly parallelRequests: number },
-  ) {
+  constructor(link: PdLink, source: TsoSource) {
     this.#link = link;
     this.#source = source;
     this.#times = new TimestampTimes(link.observe, link.environment.clock);
     this.#deadlines = new SharedDeadlines(link.environment.clock, WHAT);
-    this.#batchWaitMs = options.batchWaitMs;
-    const wantsFew = options.batchWaitMs > 0 || link.options.timestampsThroughFollowers;
-    this.#maxBatches = wantsFew ? 1 : options.parallelRequests;
     this.#stopListening = link.members.onLeader((leader) => this.#follow(leader.address));
   }
 
@@ -154,11 +140,16 @@ export class Tso {
   #schedule(): void {
     // A stream that is to be left gets its answers first.
     const isLeaving = this.#stream !== undefined && this.#source.isOutdated(this.#stream.route);
-    if (this.#batches.length >= (isLeaving ? 1 : this.#maxBatches) || this.#flush !== undefined) return;
+    const { tsoBatchWaitMs, timestampsThroughFollowers, parallelTimestampRequests } = this.#link.options;
+    // Both options aim at fewer requests (`checkTSORPCConcurrency` of PD's own client).
+    const isSerial = isLeaving || tsoBatchWaitMs > 0 || timestampsThroughFollowers;
+    if (this.#batches.length >= (isSerial ? 1 : parallelTimestampRequests) || this.#flush !== undefined) {
+      return;
+    }
     if (this.#isRecovering || this.#isClosed) return;
     if (this.#waiting.size === 0) return;
-    if (this.#batchWaitMs > 0) {
-      this.#flush = this.#link.environment.clock.timer(this.#batchWaitMs, () => this.#send());
+    if (tsoBatchWaitMs > 0) {
+      this.#flush = this.#link.environment.clock.timer(tsoBatchWaitMs, () => this.#send());
     } else {
       this.#flush = "microtask";
       microtask(() => this.#send());

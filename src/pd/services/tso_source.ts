@@ -65,11 +65,11 @@ export class TsoSource {
   }
 
   /** Tells whether others than the one of this route are to be asked by now. */
-  isOutdated({ service, address, isFollower }: TsoRoute): boolean {
+  isOutdated({ service, address, isFollower, isRandom = false }: TsoRoute): boolean {
     const group = this.#usableGroup();
     if (group !== undefined) return service?.groupId !== group.id || address !== group.primary;
     const { isForwarding, options: { timestampsThroughFollowers } } = this.#link;
-    return service !== undefined || (isFollower && !isForwarding && !timestampsThroughFollowers);
+    return service !== undefined || (!isForwarding && (timestampsThroughFollowers ? !isRandom : isFollower));
   }
 
   /** Notes an answer of the service, which tells the group that the keyspace is in by now. */
