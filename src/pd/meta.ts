@@ -218,11 +218,12 @@ export class PdMeta {
     }
   }
 
-  /** All stores that were not removed. */
-  async stores(call: PdMetaCall): Promise<PdStore[]> {
-    const request = { header: this.#link.header, excludeTombstoneStores: true };
+  /** All stores; tombstones only with `includeRemoved`. */
+  async stores(call: PdMetaCall & { readonly includeRemoved?: boolean }): Promise<PdStore[]> {
+    const { includeRemoved = false } = call;
+    const request = { header: this.#link.header, excludeTombstoneStores: !includeRemoved };
     const reply = await this.#link.call(PD.method.getAllStores, request, call);
-    return reply.stores.map(readStore).filter(({ state }) => state !== "tombstone");
+    return reply.stores.map(readStore).filter(({ state }) => includeRemoved || state !== "tombstone");
   }
 
   /** Splits regions at keys, and tells PD to move the new ones apart when `scatter` is set. */

@@ -17,7 +17,13 @@
  */
 
 export { Pd } from "./pd_client.ts";
-export type { PdHttpOptions, PdRegionOptions, PdRegionsOptions, PdSplitOptions } from "./pd_client.ts";
+export type {
+  PdHttpOptions,
+  PdRegionOptions,
+  PdRegionsOptions,
+  PdSplitOptions,
+  PdStoresOptions,
+} from "./pd_client.ts";
 export type { PdConnectionOptions, PdDynamicOptions, PdOptions } from "./options.ts";
 export type { PdCircuitBreakerOptions } from "../config/client_options.ts";
 export type { ControlTransport } from "./pd_channel.ts";

@@ -61,6 +61,16 @@ export interface PdRegionsOptions extends CallOptions {
   readonly pageSize?: number | undefined;
 }
 
+/** Options of {@linkcode Pd.stores}. */
+export interface PdStoresOptions extends CallOptions {
+  /**
+   * Includes removed stores, whose `state` is `"tombstone"`, until PD purges their records.
+   *
+   * @default {false}
+   */
+  readonly includeRemoved?: boolean | undefined;
+}
+
 /** Options of {@linkcode Pd.split}. */
 export interface PdSplitOptions extends CallOptions {
   /**
@@ -320,9 +330,14 @@ export class Pd {
     return this.#run("pd.store", options, (call) => this.#meta.store(checkId("id", id), call));
   }
 
-  /** Lists all stores that were not removed. */
-  stores(options: CallOptions = {}): Promise<PdStore[]> {
-    return this.#run("pd.stores", options, (call) => this.#meta.stores(call));
+  /** Lists the stores. */
+  stores(options: PdStoresOptions = {}): Promise<PdStore[]> {
+    return this.#run(
+      "pd.stores",
+      options,
+      (call, { includeRemoved }) => this.#meta.stores({ ...call, includeRemoved }),
+      STORES,
+    );
   }
 
   /**
@@ -591,6 +606,7 @@ const VIEW = schema.object<Parameters<Pd["with"]>[0]>({
 // `parsePdAddresses()` checks the members.
 const REGION = schema.call<PdRegionOptions>({ members: schema.any() });
 const REGIONS = schema.call<PdRegionsOptions>({ pageSize: schema.integer(1, 0x7fff_ffff).default(256) });
+const STORES = schema.call<PdStoresOptions>({ includeRemoved: schema.boolean.default(false) });
 const SPLIT = schema.call<PdSplitOptions>({
   scatter: schema.boolean.default(false).orNull(),
   group: schema.text.orNull(),

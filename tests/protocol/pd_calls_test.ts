@@ -384,3 +384,14 @@ test("the internal members that were released on Pd keep working", async () => {
   assert.deepEqual(await pd.meta().stores(call), await pd.stores());
   pd.createBudgets().close(new Error("closed"));
 });
+
+test("[PD-055] stores() lists tombstones only with includeRemoved", async () => {
+  await using cluster = await Playground.start({ stores: 4 });
+  await using client = await connect(cluster);
+  const ids = (await client.pd.stores()).map(({ id }) => id);
+  await cluster.removeStore(ids[3] ?? 0n);
+  assert.deepEqual((await client.pd.stores()).map(({ id }) => id), ids.slice(0, 3));
+  const all = await client.pd.stores({ includeRemoved: true });
+  assert.deepEqual(all.map(({ id }) => id), ids);
+  assert.deepEqual(all.map(({ state }) => state), ["up", "up", "up", "tombstone"]);
+});
