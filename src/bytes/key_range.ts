@@ -180,3 +180,18 @@ export function covers(outer: KeyRange, inner: KeyRange): boolean {
   if (isEmptyRange(inner)) return true;
   return compareBytes(outer.start, inner.start) <= 0 && compareEnds(inner.end, outer.end) <= 0;
 }
+
+/** Returns sorted, disjoint, non-empty ranges with the same keys. */
+export function mergeRanges(ranges: readonly KeyRange[]): KeyRange[] {
+  const sorted = ranges.filter((range) => !isEmptyRange(range)).sort((a, b) =>
+    compareBytes(a.start, b.start)
+  );
+  const merged: KeyRange[] = [];
+  for (const { start, end } of sorted) {
+    const last = merged.at(-1);
+    if (last === undefined || (last.end.length > 0 && compareBytes(last.end, start) < 0)) {
+      merged.push({ start, end });
+    } else if (compareEnds(end, last.end) > 0) merged[merged.length - 1] = { start: last.start, end };
+  }
+  return merged;
+}

@@ -318,14 +318,15 @@ export class PdMeta {
   async #scanOneByOne(ranges: readonly KeyRange[], limit: number, call: PdMetaCall): Promise<PdRegion[]> {
     const regions: PdRegion[] = [];
     for (const range of ranges) {
-      const left = limit === 0 ? 0 : limit - regions.length;
-      if (limit > 0 && left <= 0) break;
+      if (limit > 0 && regions.length >= limit) break;
+      // One more than is missing, because the first may be a repeat: a short page would skip regions.
+      const left = limit === 0 ? 0 : limit - regions.length + Math.min(regions.length, 1);
       for (const region of await this.scanRegions(range, left, call)) {
         // A region that two ranges share comes at the end of one answer and the start of the next.
         if (regions.at(-1)?.id !== region.id) regions.push(region);
       }
     }
-    return regions;
+    return limit === 0 ? regions : regions.slice(0, limit);
   }
 }
 

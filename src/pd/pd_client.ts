@@ -4,8 +4,9 @@ import { withCallerFrames } from "../async/caller_frames.ts";
 import { Deadline } from "../async/deadline.ts";
 import { Operation } from "../async/operation.ts";
 import { compareBytes } from "../bytes/compare.ts";
+import { EMPTY } from "../bytes/concat.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
-import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
+import { intersect, type KeyRange, mergeRanges, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
 import { type KeyInput, nameOf } from "../bytes/utf8.ts";
 import { type ApiKeyCodec, v1Codec } from "../codec/keyspace.ts";
@@ -303,8 +304,9 @@ export class Pd {
   }
 
   /**
-   * Lists the regions that overlap a range, in key order. During splits and merges there may be gaps or
-   * repeats. `timeoutMs` applies per page.
+   * Lists the regions that overlap a range or any of several, in key order. The ranges may be unsorted and
+   * overlap; from PD 8.5 on, one request covers many. During splits and merges there may be gaps or repeats.
+   * `timeoutMs` applies per page.
    *
    * @example
    * ```ts
@@ -320,9 +322,12 @@ export class Pd {
    * await client.close();
    * ```
    */
-  regions(range: RangeInput, options: PdRegionsOptions = {}): AsyncIterable<PdRegion> {
+  regions(
+    range: RangeInput | readonly RangeInput[],
+    options: PdRegionsOptions = {},
+  ): AsyncIterable<PdRegion> {
     const { pageSize, ...page } = REGIONS.read(CALL_OPTIONS, options);
-    return this.#pages(toRange(range), pageSize, page);
+    return this.#pages(mergeRanges([range].flat().map((one) => toRange(one))), pageSize, page);
   }
 
   /** Looks up a store; undefined when it was removed or never existed. */
@@ -519,26 +524,33 @@ export class Pd {
     throw new TypeError(`Cannot use PD members at ${members}: this client is configured for ${scheme}`);
   }
 
-  async *#pages(range: KeyRange, pageSize: number, options: CallOptions): AsyncGenerator<PdRegion, void> {
-    let { start } = range;
-    for (;;) {
+  async *#pages(ranges: KeyRange[], limit: number, options: CallOptions): AsyncGenerator<PdRegion, void> {
+    for (let first = ranges[0]; first !== undefined; first = ranges[0]) {
+      const [only, some] = [first, ranges.slice(0, MAX_RANGES)];
       const regions = await this.#run(
         "pd.regions",
         options,
-        (call) => this.#meta.scanRegions({ start, end: range.end }, pageSize, call),
+        (call) =>
+          some.length === 1
+            ? this.#meta.scanRegions(only, limit, call)
+            : this.#meta.batchScanRegions(some, { limit }, call),
       );
       const last = copyTree(regions.at(-1));
       yield* regions;
+      if (last === undefined) {
+        ranges.splice(0, some.length);
+        continue;
+      }
       // A short page is not the end: PD may not know the regions of a part of the range.
-      if (last === undefined || last.end.length === 0) return;
-      if (range.end.length > 0 && compareBytes(last.end, range.end) >= 0) return;
-      if (compareBytes(last.end, start) <= 0) {
+      if (last.end.length === 0) return;
+      if (compareBytes(last.end, first.start) <= 0) {
         throw new TikvError(
           "protocol",
           `Cannot list regions: region ${last.id} ends before where the page starts`,
         );
       }
-      start = last.end;
+      const rest = { start: last.end, end: EMPTY };
+      ranges = ranges.flatMap((range) => intersect(range, rest) ?? []);
     }
   }
 
@@ -598,6 +610,8 @@ function checkId<T extends bigint>(name: string, value: T): T {
 const HTTP_METHODS = { GET: true, POST: true, PUT: true, PATCH: true, DELETE: true };
 /** What may stand in the first line of a request. */
 const PATH = /^\/[!-~]*$/;
+/** Ranges per request, which keeps it below the 4 MiB that PD accepts even with the longest keys. */
+const MAX_RANGES = 200;
 const CALL_OPTIONS = "the options of the call";
 const PLAIN = schema.call<CallOptions>({});
 const VIEW = schema.object<Parameters<Pd["with"]>[0]>({

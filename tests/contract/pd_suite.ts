@@ -20,6 +20,30 @@ export function pdSuite(backend: Backend): void {
     }
   });
 
+  contract(backend, "[PD-053] regions() lists the regions of several ranges once, in order", {
+    needs: ["split"],
+  }, async (scene) => {
+    const { pd } = await scene.connect({ mode: backend.mode });
+    const key = (name: string): string => scene.prefix + name;
+    for (const name of "abcdef") await scene.control.split(key(name));
+    const range = (start: string, end: string) => ({ start: key(start), end: key(end) });
+    const ranges = [
+      range("e", "e5"),
+      range("a1", "a2"),
+      range("a3", "b5"),
+      range("b", "c1"),
+      range("d", "d"),
+    ];
+    for (const pageSize of [1, 2, 3, 256]) {
+      const starts: string[] = [];
+      for await (const { start } of pd.regions(ranges, { pageSize })) {
+        starts.push(new TextDecoder().decode(start));
+      }
+      assert.deepEqual(starts, [..."abce"].map(key), `pages of ${pageSize}`);
+    }
+    for await (const region of pd.regions([])) assert.fail(`region ${region.id} of no range`);
+  });
+
   contract(backend, "[PD-081] labels of regions are for the keys of the client", {}, async (scene) => {
     const { labels } = (await scene.connect({ mode: backend.mode })).pd;
     const id = `contract/${scene.prefix}`;

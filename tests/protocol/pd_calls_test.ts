@@ -395,3 +395,17 @@ test("[PD-055] stores() lists tombstones only with includeRemoved", async () => 
   assert.deepEqual(all.map(({ id }) => id), ids);
   assert.deepEqual(all.map(({ state }) => state), ["up", "up", "up", "tombstone"]);
 });
+
+test("[PD-053] regions() asks once for many ranges, and bounds the size of a request", async () => {
+  await using cluster = await Playground.start();
+  await using client = await connect(cluster, { mode: "txn" });
+  await client.pd.split(["1100", "1300"]);
+  const requestsFor = async (length: number): Promise<[regions: number, requests: number]> => {
+    const ranges = Array.from({ length }, (_, i) => ({ prefix: `${1000 + i}/` }));
+    cluster.calls.clear();
+    const regions = await Array.fromAsync(client.pd.regions(ranges));
+    return [regions.length, cluster.calls.get("BatchScanRegions")];
+  };
+  assert.deepEqual(await requestsFor(150), [2, 1]);
+  assert.deepEqual(await requestsFor(600), [3, 2]);
+});

@@ -221,7 +221,7 @@ test("[PD-053] batchScanRegions() asks range by range where PD has no such call,
   });
   const ranges = [{ start: key("a"), end: key("c") }, { start: key("cc"), end: EMPTY }];
   const call = { deadline: Deadline.never(clock) };
-  for (const [limit, ids] of [[0, [10n, 20n, 30n]], [2, [10n, 20n]], [3, [10n, 20n]]] as const) {
+  for (const [limit, ids] of [[0, [10n, 20n, 30n]], [2, [10n, 20n]], [3, [10n, 20n, 30n]]] as const) {
     const found = await clock.run(pd.meta().batchScanRegions(ranges, { limit }, call));
     assert.deepEqual(found.map(({ id }) => id), ids);
   }
