@@ -92,6 +92,7 @@ export function createTxnLayers(
       background,
       targets,
       latches: settings.localLatches === 0 ? undefined : new Latches(settings.localLatches),
+      limits: { batchBytes: settings.commitBatchBytes },
       splitter: createRegionSplitter({ pd: createPd(pd), regions: routing.regions }),
     },
     meta: pd.meta,

@@ -327,6 +327,14 @@ export interface ClientOptions {
    */
   readonly maxEntryBytes?: number | undefined;
   /**
+   * Target size of a request that locks, writes or commits a transaction's keys, up to 1 MiB. One-phase commit
+   * needs all writes in one request, so a larger value extends it to larger transactions. A store fails a request
+   * whose locks exceed its `raft-entry-max-size`, and each lock repeats the primary key.
+   *
+   * @default {16384} `TxnCommitBatchSize` of client-go
+   */
+  readonly commitBatchBytes?: number | undefined;
+  /**
    * Target size of a scan page in bytes; the number of keys per request adapts to it.
    *
    * @default {1048576} 1 MiB
@@ -517,6 +525,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   maxResponseBytes: schema.integer(1, 0xffff_ffff).default(64 * 1024 * 1024),
   maxKeyBytes: schema.integer(1).default(8 * 1024),
   maxEntryBytes: schema.integer(1).default(8 * 1024 * 1024),
+  commitBatchBytes: schema.integer(1, 1024 * 1024).default(16 * 1024),
   scanPageBytes: schema.integer(1).default(1024 * 1024),
   zone: schema.text.map(notEmpty("its name, or none")),
   labels: schema.custom(checkLabels).default(new Map()),

@@ -29,6 +29,7 @@ import { txnGcSuite } from "./txn_gc_suite.ts";
 import { txnGarbageSuite, txnReadsSuite } from "./txn_reads_suite.ts";
 import { txnRangesSuite } from "./txn_ranges_suite.ts";
 import { txnReplicasSuite } from "./txn_replicas_suite.ts";
+import { txnSettingsSuite } from "./txn_settings_suite.ts";
 import { txnStatementsSuite } from "./txn_statements_suite.ts";
 import { txnSuite } from "./txn_suite.ts";
 import { txnTroubleSuite } from "./txn_trouble_suite.ts";
@@ -67,6 +68,7 @@ const TXN_SUITES: readonly ((backend: Backend) => void)[] = [
   expirySuite,
   kvSuite,
   txnOptionsSuite,
+  txnSettingsSuite,
   txnStatementsSuite,
   txnPipelinedSuite,
   txnTroubleSuite,

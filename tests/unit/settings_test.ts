@@ -38,6 +38,7 @@ test("[CFG-001] [CFG-002] [CFG-009] [CFG-012] [CFG-014] [CFG-017] [CFG-022] [CFG
     maxResponseBytes: 67_108_864,
     maxKeyBytes: 8_192,
     maxEntryBytes: 8_388_608,
+    commitBatchBytes: 16_384,
     scanPageBytes: 1_048_576,
     slowCallMs: Infinity,
     hungRequestMs: 3_000,
