@@ -92,7 +92,12 @@ export function createTxnLayers(
       background,
       targets,
       latches: settings.localLatches === 0 ? undefined : new Latches(settings.localLatches),
-      limits: { batchBytes: settings.commitBatchBytes },
+      limits: {
+        batchBytes: settings.commitBatchBytes,
+        asyncMaxKeys: settings.asyncCommitMaxKeys,
+        asyncMaxKeyBytes: settings.asyncCommitMaxKeyBytes,
+        safeWindowMs: settings.asyncCommitWindowMs,
+      },
       splitter: createRegionSplitter({ pd: createPd(pd), regions: routing.regions }),
     },
     meta: pd.meta,

@@ -335,6 +335,27 @@ export interface ClientOptions {
    */
   readonly commitBatchBytes?: number | undefined;
   /**
+   * Maximum number of keys of an async commit. The primary lock lists them all, and recovering an abandoned
+   * transaction checks each.
+   *
+   * @default {256} `async-commit.keys-limit`
+   */
+  readonly asyncCommitMaxKeys?: number | undefined;
+  /**
+   * Maximum total size of the keys of an async commit, up to 1 MiB.
+   *
+   * @default {4096} `async-commit.total-key-size-limit`
+   */
+  readonly asyncCommitMaxKeyBytes?: number | undefined;
+  /**
+   * How far past the start of an async or one-phase commit a store may place its commit timestamp, up to a
+   * minute. A slower commit falls back to two phases. The locks of a pessimistic async commit live at least
+   * this long, so a larger value delays the recovery from a crashed client.
+   *
+   * @default {2000} `async-commit.safe-window`
+   */
+  readonly asyncCommitWindowMs?: number | undefined;
+  /**
    * Target size of a scan page in bytes; the number of keys per request adapts to it.
    *
    * @default {1048576} 1 MiB
@@ -526,6 +547,9 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   maxKeyBytes: schema.integer(1).default(8 * 1024),
   maxEntryBytes: schema.integer(1).default(8 * 1024 * 1024),
   commitBatchBytes: schema.integer(1, 1024 * 1024).default(16 * 1024),
+  asyncCommitMaxKeys: schema.integer(0).default(256),
+  asyncCommitMaxKeyBytes: schema.integer(0, 1024 * 1024).default(4 * 1024),
+  asyncCommitWindowMs: schema.integer(1, 60_000).default(2_000),
   scanPageBytes: schema.integer(1).default(1024 * 1024),
   zone: schema.text.map(notEmpty("its name, or none")),
   labels: schema.custom(checkLabels).default(new Map()),

@@ -2,9 +2,17 @@
 // The client options that tune commits and lock resolution, on any cluster.
 
 import assert from "node:assert/strict";
-import type { BeginOptions, Client, CommitResult, ConnectOptions } from "../../mod.ts";
+import {
+  type BeginOptions,
+  type Client,
+  type CommitResult,
+  type ConnectOptions,
+  type Interceptor,
+  physicalMsOf,
+} from "../../mod.ts";
+import { until } from "../helpers/until.ts";
 import { type Backend, contract, type Scene } from "./backend.ts";
-import { allOf, namesOf, untilUnlocked } from "./txn_scene.ts";
+import { allOf, namesOf, now, untilUnlocked } from "./txn_scene.ts";
 
 /** Registers the tests of these options. */
 export function txnSettingsSuite(backend: Backend): void {
@@ -16,10 +24,54 @@ export function txnSettingsSuite(backend: Backend): void {
       const entries = Object.fromEntries(namesOf(40).map((key) => [key, key.repeat(300)]));
       const rows = [[undefined, 3, "async"], [64 * 1024, 1, "1pc"], [1, 40, "async"]] as const;
       for (const [commitBatchBytes, prewrites, path] of rows) {
-        const { client, sent } = await recording(scene, { commitBatchBytes });
+        const { client, sent } = await recording(scene, { commitBatchBytes, asyncCommitWindowMs: 60_000 });
         const result = await commit({ ...scene, client }, entries);
         assert.deepEqual([sent("KvPrewrite").length, result.path], [prewrites, path]);
         assert.deepEqual(await allOf(scene), entries);
+      }
+    },
+  );
+
+  contract(
+    backend,
+    "[CFG-007] asyncCommitMaxKeys and asyncCommitMaxKeyBytes decide on async commit",
+    {},
+    async (scene) => {
+      const keyBytes = scene.prefix.length + 4;
+      const large = { asyncCommitMaxKeys: 300, asyncCommitMaxKeyBytes: 300 * keyBytes };
+      const rows = [
+        [{}, "2pc"],
+        [large, "async"],
+        [{ ...large, asyncCommitMaxKeys: 299 }, "2pc"],
+        [{ ...large, asyncCommitMaxKeyBytes: 300 * keyBytes - 1 }, "2pc"],
+      ] as const;
+      for (const [index, [options, path]] of rows.entries()) {
+        const client = await scene.connect({ ...options, asyncCommitWindowMs: 60_000 });
+        const entries = Object.fromEntries(namesOf(300).map((key) => [key, `${index}`]));
+        assert.equal((await commit({ ...scene, client }, entries, { commit: "async" })).path, path);
+        assert.deepEqual(await allOf(scene), entries);
+      }
+    },
+  );
+
+  contract(
+    backend,
+    "[CFG-007] a commit that misses asyncCommitWindowMs falls back to two phases",
+    {},
+    async (scene) => {
+      for (const [asyncCommitWindowMs, path] of [[60_000, "1pc"], [1, "2pc"]] as const) {
+        // Before the prewrite arrives, somebody reads the key at least 50 ms later.
+        const readLater: Interceptor = async (call, next) => {
+          if (call.method !== "KvPrewrite") return await next(call);
+          const nowMs = async (): Promise<number> => physicalMsOf(await scene.client.pd.timestamp());
+          const sentAtMs = await nowMs();
+          await until(async () => await nowMs() > sentAtMs + 50, "the cluster's time has advanced");
+          await (await now(scene)).get("k");
+          return await next(call);
+        };
+        const client = await scene.connect({ asyncCommitWindowMs, interceptors: [readLater] });
+        assert.equal((await commit({ ...scene, client }, { k: path })).path, path);
+        assert.deepEqual(await allOf(scene), { k: path });
       }
     },
   );
