@@ -356,6 +356,13 @@ export interface ClientOptions {
    */
   readonly asyncCommitWindowMs?: number | undefined;
   /**
+   * Age up to which heartbeats keep a transaction's locks alive, at most a day. After that, other transactions
+   * can roll it back, and its next lock call fails with `txn-aborted`. Pipelined transactions always have a day.
+   *
+   * @default {3600000} `MaxTxnTTL` of client-go
+   */
+  readonly maxTransactionTtlMs?: number | undefined;
+  /**
    * Target size of a scan page in bytes; the number of keys per request adapts to it.
    *
    * @default {1048576} 1 MiB
@@ -550,6 +557,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   asyncCommitMaxKeys: schema.integer(0).default(256),
   asyncCommitMaxKeyBytes: schema.integer(0, 1024 * 1024).default(4 * 1024),
   asyncCommitWindowMs: schema.integer(1, 60_000).default(2_000),
+  maxTransactionTtlMs: schema.integer(1, 24 * 3_600_000).default(3_600_000),
   scanPageBytes: schema.integer(1).default(1024 * 1024),
   zone: schema.text.map(notEmpty("its name, or none")),
   labels: schema.custom(checkLabels).default(new Map()),

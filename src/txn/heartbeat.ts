@@ -35,7 +35,7 @@ export interface HeartbeatOptions {
   /**
    * How old it may become, in milliseconds.
    *
-   * @default {3600000} client-go's `MaxTxnTTL`
+   * @default `maxTransactionTtlMs` of the client
    */
   readonly maxAgeMs?: number | undefined;
   /**
@@ -121,7 +121,7 @@ class Beat {
 
   constructor(
     txn: TxnIdentity,
-    { primary, ttlMs = MANAGED_LOCK_TTL_MS, isHeldUp = () => false, maxAgeMs = MAX_AGE_MS, onAlive }:
+    { primary, ttlMs = MANAGED_LOCK_TTL_MS, isHeldUp = () => false, maxAgeMs, onAlive }:
       & AliveOptions
       & HeartbeatOptions
       & { readonly primary: Uint8Array },
@@ -130,7 +130,7 @@ class Beat {
     this.primary = primary;
     this.#ttlMs = ttlMs;
     this.#isHeldUp = isHeldUp;
-    this.#maxAgeMs = maxAgeMs;
+    this.#maxAgeMs = maxAgeMs ?? txn.session.settings.maxTransactionTtlMs;
     this.#onAlive = onAlive;
     this.#txn = txn;
     this.#onLost = onLost;
@@ -234,6 +234,4 @@ const BEAT = 1 / 2;
 const SEND = 1 / 4;
 const AGAIN = 1 / 20;
 const GIVE_UP = 10 * BEAT;
-/** client-go's `MaxTxnTTL`. */
-const MAX_AGE_MS = 3_600_000;
 const STOPPED = new DOMException("The transaction needs no more heartbeats", "AbortError");
