@@ -80,6 +80,8 @@ export interface BackoffsOptions {
   readonly random: Random;
   /** Time that may be spent waiting; only the deadline bounds it when absent. 0 means no retry. */
   readonly budgetMs?: number | undefined;
+  /** Replaces the first wait of `txnLockFast`. */
+  readonly lockBackoffMs?: number | undefined;
   readonly onWait?: ((wait: BackoffWait) => void) | undefined;
   /** Ends every wait with its reason when aborted. */
   readonly closing?: AbortSignal | undefined;
@@ -127,11 +129,13 @@ export class Backoffs {
    * budget is left, and with the signal's own reason when the operation is aborted.
    */
   async wait(name: BackoffName, cause: unknown, options: WaitOptions = {}): Promise<void> {
-    const { deadline, random, onWait } = this.#options;
+    const { deadline, random, onWait, lockBackoffMs } = this.#options;
     if (deadline.isAborted) throw deadline.signal?.reason;
     const attempts = this.#curves.get(name) ?? 0;
     const lastMs = this.#tallies.get(name)?.lastWaitMs ?? 0;
-    const curveMs = nextWaitMs(BACKOFF_KINDS[name], { attempts, lastMs, random });
+    const usual = BACKOFF_KINDS[name];
+    const curve = name === "txnLockFast" ? { ...usual, baseMs: lockBackoffMs ?? usual.baseMs } : usual;
+    const curveMs = nextWaitMs(curve, { attempts, lastMs, random });
     const waitMs = fittingWaitMs(Math.min(curveMs, options.maxMs ?? Infinity), deadline.remainingMs());
     if (waitMs === undefined || this.#totalWaitMs + waitMs > this.#budgetMs) {
       throw this.#exhausted(name, cause);

@@ -25,6 +25,8 @@ export interface OperationOptions {
   readonly observer?: ((event: RetryEvent) => void) | undefined;
   /** Time that may be spent in waits between attempts; only the deadline bounds it when absent. */
   readonly budgetMs?: number | undefined;
+  /** Base of the backoff after meeting a lock. */
+  readonly lockBackoffMs?: number | undefined;
   /** Aborted when the client is closed: waits between attempts then end with its reason. */
   readonly closing?: AbortSignal | undefined;
   /** Where it notes what takes how long, if somebody wants to know. */
@@ -136,6 +138,7 @@ export class Operation {
       deadline: this.deadline,
       random: this.environment.random,
       budgetMs: this.#options.budgetMs,
+      lockBackoffMs: this.#options.lockBackoffMs,
       closing: this.#options.closing,
       tracing: this.#options.tracing,
       onWait: (wait) => this.#options.observer?.({ type: "retry", operation: this.name, ...wait }),
