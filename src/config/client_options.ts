@@ -363,6 +363,13 @@ export interface ClientOptions {
    */
   readonly maxTransactionTtlMs?: number | undefined;
   /**
+   * Base of the exponential backoff of a read that is blocked by a lock, and of a contended lock call, from 2 ms
+   * to the cap of 3 s. Raise it if transactions hold their locks for long.
+   *
+   * @default {10} `BackoffLockFast` of client-go
+   */
+  readonly lockBackoffMs?: number | undefined;
+  /**
    * Target size of a scan page in bytes; the number of keys per request adapts to it.
    *
    * @default {1048576} 1 MiB
@@ -558,6 +565,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   asyncCommitMaxKeyBytes: schema.integer(0, 1024 * 1024).default(4 * 1024),
   asyncCommitWindowMs: schema.integer(1, 60_000).default(2_000),
   maxTransactionTtlMs: schema.integer(1, 24 * 3_600_000).default(3_600_000),
+  lockBackoffMs: schema.integer(2, 3_000).default(10),
   scanPageBytes: schema.integer(1).default(1024 * 1024),
   zone: schema.text.map(notEmpty("its name, or none")),
   labels: schema.custom(checkLabels).default(new Map()),

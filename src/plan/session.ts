@@ -84,10 +84,18 @@ function begin(session: Session, { name, options, defaults }: OperationStart): O
     }
   }
   if (signal?.aborted) throw signal.reason;
-  const { environment, observe: observer, tracer } = settings;
+  const { environment, observe: observer, tracer, lockBackoffMs } = settings;
   const deadline = Deadline.after(environment.clock, timeoutMs, signal);
   const tracing = tracer?.ofParts;
-  return new Operation(name, { deadline, environment, observer, closing, times: session.times, tracing });
+  return new Operation(name, {
+    deadline,
+    environment,
+    observer,
+    closing,
+    times: session.times,
+    tracing,
+    lockBackoffMs,
+  });
 }
 
 /** Does the work of a public call as one operation, in a span if there is a tracer. */
