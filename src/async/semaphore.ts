@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Deadline } from "./deadline.ts";
+import { WaitingLine } from "./waiting_line.ts";
 
 /** The right to be one of those inside. Give it back once; later calls do nothing. */
 export interface Permit {
@@ -9,6 +10,7 @@ export interface Permit {
 }
 
 interface Waiter {
+  isDone: boolean;
   resolve(permit: Permit): void;
   reject(reason: unknown): void;
   stop(): void;
@@ -17,7 +19,7 @@ interface Waiter {
 /** Lets a limited number in; the others wait in the order in which they came. */
 export class Semaphore {
   #free: number;
-  #waiting: Waiter[] = [];
+  readonly #waiting = new WaitingLine<Waiter>();
   #closedBy: { readonly reason: unknown } | undefined;
 
   constructor(permits: number) {
@@ -34,7 +36,7 @@ export class Semaphore {
 
   /** How many wait for a permit. */
   get waiting(): number {
-    return this.#waiting.length;
+    return this.#waiting.size;
   }
 
   /** A permit if one is free at this moment. */
@@ -51,10 +53,11 @@ export class Semaphore {
       if (deadline.isAborted) return reject(deadline.signal?.reason);
       const permit = this.tryAcquire();
       if (permit !== undefined) return resolve(permit);
-      const waiter: Waiter = { resolve, reject, stop: () => {} };
-      this.#waiting.push(waiter);
+      const waiter: Waiter = { isDone: false, resolve, reject, stop: () => {} };
+      this.#waiting.add(waiter);
       waiter.stop = deadline.onOver(what, (reason) => {
-        this.#waiting = this.#waiting.filter((other) => other !== waiter);
+        waiter.isDone = true;
+        this.#waiting.noteDone();
         reject(reason);
       });
     });
@@ -63,9 +66,7 @@ export class Semaphore {
   /** Rejects everybody who waits and whoever comes later; permits out there stay good. */
   close(reason: unknown): void {
     this.#closedBy ??= { reason };
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const waiter of waiting) {
+    for (const waiter of this.#waiting.take(Infinity)) {
       waiter.stop();
       waiter.reject(reason);
     }
@@ -76,7 +77,7 @@ export class Semaphore {
     const release = (): void => {
       if (!isHeld) return;
       isHeld = false;
-      const next = this.#waiting.shift();
+      const [next] = this.#waiting.take(1);
       if (next === undefined) {
         this.#free++;
         return;
