@@ -27,8 +27,11 @@ const LICENSE_LINE = "// SPDX-License-Identifier: Apache-2.0\n";
 /** Makes the descriptors in gen/; written by hand, and no part of what is generated. */
 const LAZY = "lazy.ts";
 
+/** Internal to the KV Connect server, and not part of the `./proto` entry point. */
+const KV_CONNECT = "denokv/datapath.proto";
+
 /** Written by hand: not part of the Go module, so extraction neither writes nor removes them. */
-const HAND_WRITTEN: readonly string[] = ["README.md", "grpc/health/v1/health.proto"];
+const HAND_WRITTEN: readonly string[] = ["README.md", "grpc/health/v1/health.proto", KV_CONNECT];
 
 type Files = ReadonlyMap<string, string>;
 
@@ -108,7 +111,8 @@ async function generateModules(definitions: Files): Promise<Files> {
     const set = fromBinary(FileDescriptorSetSchema, await run("go", ["run", ".", "compile", folder]));
     const modules = await runPlugin(set.file);
     modules.set(LAZY, await readFile(join(ROOT, "gen", LAZY), "utf8"));
-    modules.set("mod.ts", entryModule(set.file.map(({ name }) => name), definitions.get("PIN") ?? ""));
+    const exported = set.file.map(({ name }) => name).filter((name) => name !== KV_CONNECT);
+    modules.set("mod.ts", entryModule(exported, definitions.get("PIN") ?? ""));
     return modules;
   } finally {
     await rm(folder, { recursive: true });

@@ -69,6 +69,7 @@ export function layerViolation(file: string, imported: string): string | undefin
   const beside = BESIDE[fromFolder];
   if (imported.startsWith("gen/")) {
     if (beside !== undefined) return undefined;
+    if (fromFolder === "kv_connect" && imported.startsWith("gen/denokv/")) return undefined;
     const layer = LAYER_OF[fromFolder];
     if (layer === undefined || layer < GEN_LAYERS.lowest || layer > GEN_LAYERS.highest) {
       return `"${from}" must not import generated code: layers ${GEN_LAYERS.lowest} to ${GEN_LAYERS.highest} may`;
