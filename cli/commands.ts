@@ -17,6 +17,7 @@ import { importFrom } from "./import.ts";
 import { importKv } from "./import_kv.ts";
 import { load } from "./load.ts";
 import { locks } from "./locks.ts";
+import { relay } from "./relay.ts";
 import { serveKvCommand } from "./serve_kv.ts";
 import { scatter, split } from "./split.ts";
 import { top } from "./top.ts";
@@ -278,6 +279,20 @@ const DECLARED = {
     examples: ["serve-kv --port 4512"],
     isWrite: true,
     run: prepared(serveKvCommand, "txn"),
+  },
+  "relay": {
+    summary: "Relay WebSocket connections from edge runtimes to the cluster",
+    details: "Reads the token from TIKV_RELAY_TOKEN. The token grants full access to the cluster.",
+    options: {
+      "port PORT": "Port (default: 4513)",
+      "host ADDRESS": "Address to bind (default: 127.0.0.1)",
+      "max-connections N": "Maximum number of relayed connections (default: 1024)",
+      "idle-ms MS": "Close a connection without traffic after this time (default: 300000)",
+      "drain-ms MS": "Time for clients to disconnect after SIGTERM (default: 10000)",
+    },
+    examples: ["relay --port 4513"],
+    isWrite: true,
+    run: relay,
   },
   "import-kv": {
     summary: "Import a Deno KV database from a file or server",

@@ -61,6 +61,21 @@ export async function runtimeBinary(name: RuntimeName): Promise<string> {
   return path;
 }
 
+/** The pinned tools of the edge tests. */
+const TOOLS = { workerd: "1.20261211.1", esbuild: "0.28.2" } as const;
+
+/** Returns the path of a tool's executable, installing its package for this platform when it is missing. */
+export async function toolBinary(name: keyof typeof TOOLS): Promise<string> {
+  const { os, arch } = Deno.build;
+  const packageName = name === "workerd"
+    ? `@cloudflare/workerd-${os}-${arch === "x86_64" ? "64" : "arm64"}`
+    : `@esbuild/${os}-${arch === "x86_64" ? "x64" : "arm64"}`;
+  const folder = join(CACHE_DIR, "runtimes", `${name}-${TOOLS[name]}`);
+  const path = join(folder, "node_modules", packageName, "bin", name);
+  if (!existsSync(path)) await installPackages(folder, { [packageName]: TOOLS[name] });
+  return path;
+}
+
 /** Installs packages at these versions to the `node_modules` of a folder, without running their scripts. */
 export async function installPackages(
   folder: string,

@@ -5,13 +5,15 @@
 // PEM files), TIKV_SERVER_PROFILE (a name of server_profiles.ts) and TIKV_LACKS (more capabilities that
 // it does not have, separated by commas), TIKV_HAS (what tests may
 // do to it although it is not theirs: keyspaces, leaders, gc). TIKV_CLUSTER_DIR, which `deno task cluster up`
-// prints, also lets them kill stores and merge regions.
+// prints, also lets them kill stores and merge regions. TIKV_TRANSPORT=edge selects the edge transport.
 
 import { readFileSync } from "node:fs";
 import process from "node:process";
 import { test } from "node:test";
 import type { ApiVersion, ConnectOptions } from "../../mod.ts";
+import { streamTransport } from "../../src/rpc/edge/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
+import { isOverStreams, socketDialer } from "../helpers/socket_dialer.ts";
 import {
   type Backend,
   CAPABILITIES,
@@ -82,6 +84,7 @@ function clusterBackend(target: string): Backend {
     keyspace,
     mode: mode === "txn" ? mode : undefined,
     tls: tlsOf(),
+    transport: isOverStreams ? streamTransport(socketDialer) : undefined,
     // It may be busy, and far away.
     timeoutMs: 60_000,
     logger: undefined,

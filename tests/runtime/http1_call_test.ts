@@ -10,6 +10,7 @@ import { Playground } from "../../src/playground/mod.ts";
 import type { RpcError } from "../../src/rpc/grpc_status.ts";
 import type { TlsOptions } from "../../src/rpc/http2/tls.ts";
 import { createAuthority } from "../helpers/certificates.ts";
+import { isOverStreams } from "../helpers/socket_dialer.ts";
 import { failureOf, within, withTransport } from "../helpers/wire.ts";
 
 const GET = { method: "GET", target: "/pd/api/v1/members?key=secret" };
@@ -72,7 +73,8 @@ test("[KV-002] [PD-080] http() uses the certificates of the client", async () =>
   const address = url.slice("https://".length);
   for (const wrong of [{ ca: authority.cert }, { ...tls, ca: createAuthority("Another CA").cert }]) {
     const { kind, isMaybeExecuted } = await failureAt(address, { tls: wrong });
-    assert.deepEqual([kind, isMaybeExecuted], ["tls", false]);
+    // A dialer's errors are opaque to the edge transport.
+    assert.deepEqual([kind, isMaybeExecuted], isOverStreams ? ["connection", true] : ["tls", false]);
   }
 });
 

@@ -109,7 +109,13 @@ function buildGo(): Step {
 function goServerSteps(): Step[] {
   return CONFIGURATIONS.map(([apiVersion, mode], turn) => {
     const name = `Go servers, ${apiVersion} ${mode}`;
-    const suites = RUNTIMES.map((runtime, index) => contractSuite(mode, runtime, shardOf(turn + index)));
+    const suites = RUNTIMES.map((runtime, index) => {
+      const suite = contractSuite(mode, runtime, shardOf(turn + index));
+      // One runtime per configuration uses the edge transport, each time with another shard.
+      return index === turn % RUNTIMES.length
+        ? { ...suite, env: { ...suite.env, TIKV_TRANSPORT: "edge" } }
+        : suite;
+    });
     if (apiVersion === "v2" && mode === "txn") suites.push(adapterSuite());
     if (apiVersion === "v1ttl") {
       suites.push({ name: "client-go", runtime: "deno", files: testFiles("interop/differential_test.ts") });
@@ -202,6 +208,16 @@ export const ALL_STEPS: readonly Step[] = [
     env: { TIKV_TRANSPORT: "connect-node" },
     load: 2 * WAITING,
   }),
+  suite("edge transport", "bun", {
+    files: testFiles(
+      ...HTTP2.filter((file) => !file.includes("tls")),
+      "runtime/http1_call_test.ts",
+      "contract/edge_test.ts",
+    ),
+    env: { TIKV_TRANSPORT: "edge", TIKV_SHARD: shardOf(0) },
+    load: 2 * WAITING,
+  }),
+  suite("workerd", "deno", { files: testFiles("edge") }),
   command("known bugs", ["task", "known-bugs", "--jobs", "1"]),
   suite("package", "deno", {
     files: testFiles("pack"),

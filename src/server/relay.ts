@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+// The server of `tikv relay`: accepts WebSockets, checks their token and address, and limits their number.
+
+import { createHash, timingSafeEqual } from "node:crypto";
+import net, { type AddressInfo, type Socket } from "node:net";
+import { type Clock, systemClock } from "../async/clock.ts";
+import type { DialTarget } from "../config/client_options.ts";
+import { RELAY_CLOSE, RELAY_PROTOCOL, TOKEN_PREFIX } from "../rpc/edge/relay_protocol.ts";
+import { lossOfError } from "../rpc/http2/connection_lost.ts";
+import type { TlsSource } from "../rpc/http2/tls.ts";
+import { Tunnel } from "./relay_tunnel.ts";
+import { addressOf, bind } from "./server.ts";
+import { parseUpgrade, type Upgrade } from "./websocket.ts";
+
+/** Options of {@linkcode listenRelay}. */
+export interface RelayOptions {
+  readonly token: string;
+  /** Returns what to dial for a requested address; undefined refuses it. */
+  readonly route: (address: string) => Promise<DialTarget | undefined>;
+  /** Encrypts the connections to the cluster. */
+  readonly tls?: TlsSource | undefined;
+  /** @default {"127.0.0.1"} */
+  readonly host?: string | undefined;
+  readonly port?: number | undefined;
+  /** The limit of tunnels, and separately of connections that have not authenticated. @default {1024} */
+  readonly maxConnections?: number | undefined;
+  /** Above the 3 minutes after which a client closes an idle connection itself. @default {300000} */
+  readonly idleMs?: number | undefined;
+  readonly clock?: Clock | undefined;
+  /** Receives each failure of an authenticated connection. The text includes the client's input. */
+  readonly warn?: ((message: string) => void) | undefined;
+}
+
+/** A running relay. */
+export interface Relay {
+  /** `host:port` as bound. */
+  readonly address: string;
+  /** The number of authenticated connections. */
+  readonly connections: number;
+  /** Stops listening, waits for the clients to disconnect, and closes what is left after the timeout. */
+  close(timeoutMs: number): Promise<void>;
+}
+
+/** Starts a relay; resolves when the port is bound. */
+export async function listenRelay(options: RelayOptions): Promise<Relay> {
+  const { route, tls, warn, maxConnections = 1024, idleMs = 300_000, clock = systemClock } = options;
+  const expected = digestOf(TOKEN_PREFIX + options.token);
+  const strangers = new Set<Socket>();
+  const tunnels = new Set<Tunnel>();
+
+  const admit = (socket: Socket, { query, subprotocols }: Upgrade): void => {
+    const offered = subprotocols.find((name) => name.startsWith(TOKEN_PREFIX)) ?? "";
+    const isAuthentic = timingSafeEqual(digestOf(offered), expected);
+    const address = query.get("address") ?? "";
+    const protocol = query.get("protocol") === "http/1.1" ? "http/1.1" : "h2";
+    const onFailure = (reason: string): void => void (isAuthentic && warn?.(`${address}: ${reason}`));
+    const tunnel = new Tunnel(socket, { clock, idleMs, onFailure });
+    if (!isAuthentic) return tunnel.close(RELAY_CLOSE.forbidden, "the token is wrong");
+    if (tunnels.size >= maxConnections) {
+      return tunnel.close(RELAY_CLOSE.failed, `it has reached its limit of ${maxConnections} connections`);
+    }
+    strangers.delete(socket);
+    tunnels.add(tunnel);
+    socket.once("close", () => tunnels.delete(tunnel));
+    route(address).then(async (target) => {
+      if (target === undefined) tunnel.close(RELAY_CLOSE.forbidden, "PD does not list this address");
+      else tunnel.open({ target, material: await tls?.(), protocol });
+    }).catch((error) => tunnel.close(RELAY_CLOSE.failed, lossOfError(error).message));
+  };
+
+  const server = net.createServer((socket) => {
+    // Its close event follows.
+    socket.on("error", () => {});
+    socket.setNoDelay(true);
+    // The oldest gives way, so that silent connections cannot lock clients out.
+    for (const oldest of strangers) {
+      if (strangers.size < maxConnections) break;
+      strangers.delete(oldest);
+      oldest.destroy();
+    }
+    strangers.add(socket);
+    socket.once("close", () => strangers.delete(socket));
+    readUpgrade(socket, { clock, onUpgrade: (upgrade) => admit(socket, upgrade) });
+  });
+  await bind(server, options.host ?? "127.0.0.1", options.port ?? 0);
+
+  const drain = async (timeoutMs: number): Promise<void> => {
+    const closed = new Promise<void>((resolve) => void server.close(() => resolve()));
+    const timer = clock.timer(timeoutMs, () => {
+      for (const socket of strangers) socket.destroy();
+      for (const tunnel of tunnels) tunnel.close(RELAY_CLOSE.failed, "it is shutting down");
+    });
+    await closed;
+    timer.cancel();
+  };
+  let closing: Promise<void> | undefined;
+  return {
+    address: addressOf(server.address() as AddressInfo),
+    get connections(): number {
+      return tunnels.size;
+    },
+    close: (timeoutMs) => closing ??= drain(timeoutMs),
+  };
+}
+
+/** Completes the handshake and calls back with the socket paused, or ends the connection. */
+function readUpgrade(
+  socket: Socket,
+  { clock, onUpgrade }: { readonly clock: Clock; readonly onUpgrade: (upgrade: Upgrade) => void },
+): void {
+  const timer = clock.timer(HANDSHAKE_MS, () => socket.destroy());
+  socket.once("close", () => timer.cancel());
+  const decoder = new TextDecoder();
+  let head = "";
+  const onData = (chunk: Uint8Array): void => {
+    head += decoder.decode(chunk);
+    const end = head.indexOf("\r\n\r\n");
+    if (end < 0 && head.length <= MAX_HEAD_BYTES) return;
+    socket.off("data", onData);
+    // A client must not send frames before it has the response (RFC 6455 4.1).
+    const upgrade = end === head.length - 4 && end <= MAX_HEAD_BYTES ? parseUpgrade(head) : undefined;
+    if (upgrade?.subprotocols.includes(RELAY_PROTOCOL) !== true) return void socket.resume().end(REFUSAL);
+    timer.cancel();
+    socket.pause().write(upgrade.accept(RELAY_PROTOCOL));
+    onUpgrade(upgrade);
+  };
+  socket.on("data", onData);
+}
+
+function digestOf(text: string): Uint8Array {
+  return createHash("sha256").update(text).digest();
+}
+
+const HANDSHAKE_MS = 10_000;
+const MAX_HEAD_BYTES = 16_384;
+const REFUSAL = "HTTP/1.1 426 Upgrade Required\r\nUpgrade: websocket\r\nConnection: close\r\n\r\n" +
+  'This is a TiKV relay. Connect with webSocketDialer() from "@tikv/client/edge".\n';

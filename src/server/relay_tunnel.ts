@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import net, { type Socket } from "node:net";
+import tls from "node:tls";
+import type { Clock, Timer } from "../async/clock.ts";
+import type { DialTarget } from "../config/client_options.ts";
+import { RELAY_CLOSE } from "../rpc/edge/relay_protocol.ts";
+import { codeOf, isNetworkCode, lossOfError } from "../rpc/http2/connection_lost.ts";
+import { describeTlsFailure, type PemMaterial, tlsConnectOptions } from "../rpc/http2/tls.ts";
+import { encodeClose, encodeFrame, OPCODE, WebSocketReader } from "./websocket.ts";
+
+/** Options of a new {@linkcode Tunnel}. */
+export interface TunnelOptions {
+  readonly clock: Clock;
+  readonly idleMs: number;
+  /** Called once if the relay ends the tunnel for any reason but the server's orderly close. */
+  readonly onFailure: (reason: string) => void;
+}
+
+/** The server of a tunnel. */
+export interface Upstream {
+  readonly target: DialTarget;
+  readonly material: PemMaterial | undefined;
+  readonly protocol: string;
+}
+
+/** Copies bytes between an accepted WebSocket and one server. Each side pauses while the other is full. */
+export class Tunnel {
+  readonly #client: Socket;
+  readonly #options: TunnelOptions;
+  #server: Socket | undefined;
+  #timer: Timer;
+  #activeAt: number;
+  #isClosed = false;
+
+  /** @param client paused; it is not read until the server has accepted the connection */
+  constructor(client: Socket, options: TunnelOptions) {
+    this.#client = client;
+    this.#options = options;
+    this.#activeAt = options.clock.now();
+    this.#timer = options.clock.timer(
+      CONNECT_MS,
+      () => this.close(RELAY_CLOSE.failed, "connecting timed out"),
+    );
+    client.once("close", () => this.#release());
+  }
+
+  /** Connects to the server. */
+  open({ target, material, protocol }: Upstream): void {
+    if (this.#isClosed) return;
+    const client = this.#client;
+    const { clock } = this.#options;
+    const server = this.#server = material === undefined
+      ? net.connect({ host: target.host, port: target.port })
+      : tls.connect({ ...tlsConnectOptions(target, material), ALPNProtocols: [protocol] });
+    let hasAnswered = false;
+    server.on("error", (error) => {
+      // A server rejects a client certificate only after the handshake.
+      if (material !== undefined && !hasAnswered && !isNetworkCode(codeOf(error))) {
+        const { message } = describeTlsFailure(error, target, { material, wallMs: clock.wallNow() });
+        return this.close(RELAY_CLOSE.tls, message);
+      }
+      const { isAbsent, message } = lossOfError(error);
+      this.close(isAbsent ? RELAY_CLOSE.absent : RELAY_CLOSE.failed, message);
+    });
+    server.on("close", () => this.close(RELAY_CLOSE.ended, ""));
+    server.on("data", (chunk: Uint8Array) => {
+      if (this.#isClosed) return;
+      hasAnswered = true;
+      this.#activeAt = clock.now();
+      if (!client.write(encodeFrame(OPCODE.BINARY, chunk))) server.pause();
+    });
+    client.on("drain", () => server.resume());
+    server.on("drain", () => client.resume());
+    server.once(material === undefined ? "connect" : "secureConnect", () => {
+      if (this.#isClosed) return;
+      server.setNoDelay(true);
+      this.#timer.cancel();
+      this.#activeAt = clock.now();
+      this.#watchIdle();
+      const reader = new WebSocketReader();
+      client.on("data", (chunk: Uint8Array) => this.#forward(reader, { chunk, server }));
+      client.resume();
+    });
+  }
+
+  /** Sends a close frame and gives the client a moment to read it. */
+  close(code: number, reason: string): void {
+    if (this.#isClosed) return;
+    this.#release();
+    if (code !== RELAY_CLOSE.ended) this.#options.onFailure(reason);
+    // Closing with unread input would reset the connection, and the client could lose the reason.
+    this.#client.resume().end(encodeClose(code, reason));
+    this.#timer = this.#options.clock.timer(LINGER_MS, () => this.#client.destroy());
+  }
+
+  #forward(reader: WebSocketReader, { chunk, server }: { chunk: Uint8Array; server: Socket }): void {
+    if (this.#isClosed) return;
+    try {
+      for (const { opcode, payload } of reader.read(chunk)) {
+        if (opcode === OPCODE.CLOSE) return this.close(RELAY_CLOSE.ended, "");
+        if (opcode === OPCODE.BINARY && payload.length > 0) {
+          this.#activeAt = this.#options.clock.now();
+          if (!server.write(payload)) this.#client.pause();
+        } else if (opcode === OPCODE.PING && !this.#client.writableNeedDrain) {
+          this.#client.write(encodeFrame(OPCODE.PONG, payload));
+        }
+      }
+    } catch (error) {
+      this.close(RELAY_CLOSE.failed, lossOfError(error).message);
+    }
+  }
+
+  #watchIdle(): void {
+    const { clock, idleMs } = this.#options;
+    const leftMs = this.#activeAt + idleMs - clock.now();
+    if (leftMs > 0) this.#timer = clock.timer(leftMs, () => this.#watchIdle());
+    else this.close(RELAY_CLOSE.failed, `it was idle for ${idleMs} ms`);
+  }
+
+  #release(): void {
+    this.#isClosed = true;
+    this.#timer.cancel();
+    this.#server?.destroy();
+  }
+}
+
+const CONNECT_MS = 10_000;
+const LINGER_MS = 2_000;

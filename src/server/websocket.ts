@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+// The server side of WebSocket (RFC 6455) for a stream of bytes. Message boundaries are ignored, so nothing but a
+// control frame is ever buffered. It runs on plain sockets, which behave alike in all runtimes.
+
+import { createHash } from "node:crypto";
+import { concatBytes } from "../bytes/concat.ts";
+
+/** Frame opcodes (RFC 6455 5.2). */
+export const OPCODE = { CONTINUATION: 0, BINARY: 2, CLOSE: 8, PING: 9, PONG: 10 } as const;
+
+/** A client's opening handshake. */
+export interface Upgrade {
+  readonly query: URLSearchParams;
+  readonly subprotocols: readonly string[];
+  /** Returns the response that accepts it. */
+  accept(subprotocol: string): string;
+}
+
+/** Parses the head of a request; undefined if it is not a WebSocket handshake. */
+export function parseUpgrade(head: string): Upgrade | undefined {
+  const [requestLine = "", ...lines] = head.split("\r\n");
+  const valuesOf = (name: string): string[] =>
+    lines.filter((line) => line.toLowerCase().startsWith(`${name}:`))
+      .flatMap((line) => line.slice(name.length + 1).split(",")).map((value) => value.trim());
+  const target = /^GET [^ ?]+(\?[^ ]*)? HTTP\/1\.1$/.exec(requestLine);
+  const [key] = valuesOf("sec-websocket-key");
+  const isWebSocket = valuesOf("upgrade")[0]?.toLowerCase() === "websocket" &&
+    valuesOf("sec-websocket-version")[0] === "13";
+  if (target === null || key === undefined || !isWebSocket) return undefined;
+  return {
+    query: new URLSearchParams(target[1]),
+    subprotocols: valuesOf("sec-websocket-protocol"),
+    accept: (subprotocol) =>
+      "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n" +
+      `Sec-WebSocket-Accept: ${createHash("sha1").update(key + GUID).digest("base64")}\r\n` +
+      `Sec-WebSocket-Protocol: ${subprotocol}\r\n\r\n`,
+  };
+}
+
+/** Encodes one unmasked frame. */
+export function encodeFrame(opcode: number, payload: Uint8Array): Uint8Array {
+  const { length } = payload;
+  const size = length < 126
+    ? [length]
+    : length < 65_536
+    ? [126, length >>> 8, length]
+    : [127, 0, 0, 0, 0, length >>> 24, length >>> 16, length >>> 8, length];
+  return concatBytes(Uint8Array.of(0x80 | opcode, ...size), payload);
+}
+
+/** Encodes a close frame. The reason is reduced to the 123 bytes that fit, in printable ASCII. */
+export function encodeClose(code: number, reason: string): Uint8Array {
+  const text = new TextEncoder().encode(reason.replace(/[^ -~]/g, "?").slice(0, 123));
+  return encodeFrame(OPCODE.CLOSE, Uint8Array.of(code >>> 8, code, ...text));
+}
+
+/** Part of a binary message, or a whole control frame. */
+export interface Piece {
+  readonly opcode: number;
+  readonly payload: Uint8Array;
+}
+
+/** Decodes the frames of a client. */
+export class WebSocketReader {
+  /** The start of a frame head or of a control frame. */
+  #pending: Uint8Array = new Uint8Array(0);
+  #mask: Uint8Array = new Uint8Array(4);
+  #offset = 0;
+  #left = 0;
+  #isFragmented = false;
+
+  /** Throws for text, unmasked or malformed frames. */
+  *read(chunk: Uint8Array): Generator<Piece> {
+    let rest = this.#pending.length === 0 ? chunk : concatBytes(this.#pending, chunk);
+    while (rest.length > 0) {
+      let opcode: number = OPCODE.BINARY;
+      if (this.#left === 0) {
+        const headBytes = this.#readHead(rest);
+        if (headBytes === undefined) break;
+        opcode = (rest[0] ?? 0) & 15 || OPCODE.BINARY;
+        rest = rest.subarray(headBytes);
+      }
+      const payload = new Uint8Array(rest.subarray(0, this.#left));
+      for (let i = 0; i < payload.length; i++) {
+        payload[i] = (payload[i] ?? 0) ^ (this.#mask[this.#offset + i & 3] ?? 0);
+      }
+      this.#offset = this.#offset + payload.length & 3;
+      this.#left -= payload.length;
+      rest = rest.subarray(payload.length);
+      yield { opcode, payload };
+    }
+    this.#pending = new Uint8Array(rest);
+  }
+
+  /** Returns the size of the head; undefined until it is complete, and for a control frame its payload too. */
+  #readHead(bytes: Uint8Array): number | undefined {
+    const [first = 0, second] = bytes;
+    if (second === undefined) return undefined;
+    const opcode = first & 0x7f;
+    const isFinal = first >= 0x80;
+    const short = second & 0x7f;
+    const isControl = opcode >= OPCODE.CLOSE && opcode <= OPCODE.PONG;
+    const isValid = isControl
+      ? isFinal && short < 126
+      : opcode === (this.#isFragmented ? OPCODE.CONTINUATION : OPCODE.BINARY);
+    if (!isValid || second < 0x80) throw new Error("expected masked binary WebSocket frames");
+    const maskAt = short < 126 ? 2 : short === 126 ? 4 : 10;
+    if (bytes.length < maskAt + 4 + (isControl ? short : 0)) return undefined;
+    this.#left = short < 126 ? short : bytes.subarray(2, maskAt).reduce((size, byte) => size * 256 + byte, 0);
+    this.#mask = new Uint8Array(bytes.subarray(maskAt, maskAt + 4));
+    this.#offset = 0;
+    if (!isControl) this.#isFragmented = !isFinal;
+    return maskAt + 4;
+  }
+}
+
+/** RFC 6455 1.3. */
+const GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";

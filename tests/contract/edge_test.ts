@@ -1,0 +1,14 @@
+// SPDX-License-Identifier: Apache-2.0
+// The suites over the HTTP/2 client of `@tikv/client/edge`.
+
+import { streamTransport } from "../../src/rpc/edge/mod.ts";
+import { socketDialer } from "../helpers/socket_dialer.ts";
+import { playgroundBackend } from "./playground_backend.ts";
+import { runSuites } from "./suites.ts";
+
+const over = { name: "the edge transport", transport: streamTransport(socketDialer) };
+
+runSuites(playgroundBackend({ apiVersion: "v1ttl", hasPorts: true, over }));
+runSuites(
+  playgroundBackend({ apiVersion: 2, mode: "txn", hasPorts: true, hasTls: true, hasServices: true, over }),
+);

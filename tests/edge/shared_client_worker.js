@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+// A Worker that makes the mistake of keeping a client, and what it returned, in globals.
+
+import { connect as connectSocket } from "cloudflare:sockets";
+import { connect } from "@tikv/client";
+import { cloudflareDialer, streamTransport } from "@tikv/client/edge";
+import { Pd } from "@tikv/client/pd";
+
+const transport = streamTransport(cloudflareDialer(connectSocket));
+let shared;
+
+async function open(address) {
+  const client = await connect(address, { transport, mode: "txn" });
+  const pd = await Pd.connect(address, { transport });
+  return { client, pd, snapshot: await client.snapshot(), txn: await client.begin() };
+}
+
+// deno-lint-ignore style/explicit-exports -- the platform requires a default export
+export default {
+  async fetch(request, { PD_ADDRESS }) {
+    const key = new URL(request.url).pathname;
+    const outcomeOf = (call) => call().then(() => "ok", ({ kind, message }) => `${kind}: ${message}`);
+    if (key === "/default") return Response.json([await outcomeOf(() => connect(PD_ADDRESS))]);
+    const { client, pd, snapshot, txn } = await (shared ??= open(PD_ADDRESS));
+    const outcomes = [];
+    for (
+      const call of [
+        () => client.transaction((own) => own.put(key, "written")),
+        () => client.pd.timestamp(),
+        () => pd.timestamp(),
+        () => snapshot.get(key),
+        () => Array.fromAsync(snapshot.scan({ prefix: key })),
+        () => txn.get(key),
+      ]
+    ) outcomes.push(await outcomeOf(call));
+    return Response.json(outcomes);
+  },
+};

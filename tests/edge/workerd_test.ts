@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+// The Worker example in workerd. It runs on the playground, or with TIKV_CLUSTER_DIR and TIKV_PD_ADDRS on a
+// three-store API V1 cluster from `deno task cluster up`.
+
+import assert from "node:assert/strict";
+import process from "node:process";
+import { test } from "node:test";
+import { connect } from "../../mod.ts";
+import { Playground } from "../../src/playground/mod.ts";
+import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
+import { processControl } from "../contract/process_control.ts";
+import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
+import { until } from "../helpers/until.ts";
+import { bundle, type RunningWorker, startWorker } from "./workerd.ts";
+
+const CONCURRENCY = 50;
+/** Without Node.js compatibility: no `process`, no `setImmediate`. */
+const BARE = "2025-06-01";
+/** With it, by default. */
+const CURRENT = "2026-12-01";
+
+interface Cluster extends AsyncDisposable {
+  readonly address: string;
+  stopStore(id: bigint): unknown;
+  startStore(id: bigint): unknown;
+}
+
+async function openCluster(): Promise<Cluster> {
+  const { TIKV_CLUSTER_DIR: folder, TIKV_PD_ADDRS: address } = process.env;
+  if (folder && address) {
+    const { stopStore, startStore } = await processControl(new LocalCluster(folder), { mode: "txn" });
+    assert.ok(stopStore && startStore);
+    return { address, stopStore, startStore, [Symbol.asyncDispose]: () => Promise.resolve() };
+  }
+  const cluster = await Playground.start({ stores: 3, apiVersion: "v1", mode: "txn", ports: {} });
+  return {
+    address: cluster.pdAddresses.join(),
+    stopStore: (id) => cluster.stopStore(id),
+    startStore: (id) => cluster.startStore(id),
+    [Symbol.asyncDispose]: () => cluster.close(),
+  };
+}
+
+async function call<T>(worker: RunningWorker, path: string, method: string = "GET"): Promise<T> {
+  const response = await fetch(worker.url + path, { method });
+  const text = await response.text();
+  assert.match(text, /^[[{]/, `${response.status} ${text}\n${worker.log()}`);
+  return JSON.parse(text);
+}
+
+for (const [way, compatibilityDate] of [["directly", BARE], ["through the relay", CURRENT]] as const) {
+  test(`the Worker example counts ${way} with ${CONCURRENCY} concurrent requests and a store restart`, async () => {
+    await using cluster = await openCluster();
+    await using relay = way === "directly"
+      ? undefined
+      : await startRelay("--pd", cluster.address, "--drain-ms", "0");
+    await using worker = await startWorker(await bundle("examples/cloudflare-worker/worker.ts"), {
+      variables: { PD_ADDRESS: cluster.address, RELAY_URL: relay?.url ?? "", RELAY_TOKEN },
+      compatibilityDate,
+      durableObject: "Counters",
+    });
+    await using client = await connect(cluster.address, { mode: "txn" });
+    const leader = (await client.pd.region("counter/"))?.leader?.storeId ?? assert.fail("no leader");
+
+    const run = crypto.randomUUID();
+    const callers = Array.from({ length: CONCURRENCY }, (_, index) => ({
+      name: `${run}-${index}`,
+      route: index % 2 === 0 ? "/" : "/durable/",
+      acknowledged: 0,
+      undetermined: 0,
+    }));
+    let isDone = false;
+    const load = Promise.all(callers.map(async (caller) => {
+      while (!isDone) {
+        const { error } = await call<{ error?: string }>(worker, caller.route + caller.name, "POST");
+        if (error === undefined) caller.acknowledged++;
+        else if (error === "undetermined") caller.undetermined++;
+        else assert.fail(`${caller.route}: ${error}\n${worker.log()}`);
+      }
+    }));
+    const allAdvance = (when: string): Promise<unknown> => {
+      const before = callers.map(({ acknowledged }) => acknowledged);
+      const have = (): boolean =>
+        isDone || callers.every(({ acknowledged }, i) => acknowledged > (before[i] ?? 0));
+      return Promise.race([load, until(have, `every caller commits ${when}`, 120_000)]);
+    };
+    try {
+      await allAdvance("before the restart");
+      await cluster.stopStore(leader);
+      await allAdvance("while the leader's store is down");
+      await cluster.startStore(leader);
+      await allAdvance("after the restart");
+    } finally {
+      isDone = true;
+    }
+    await load;
+
+    const snapshot = await client.snapshot();
+    for (const { name, acknowledged, undetermined } of callers) {
+      const value = Number(new TextDecoder().decode(await snapshot.get(`counter/${name}`)));
+      assert.ok(
+        value >= acknowledged && value <= acknowledged + undetermined,
+        `${name}: ${value}, ${acknowledged}`,
+      );
+    }
+    assert.doesNotMatch(worker.log(), /uncaught|different request|hung/i);
+    const sum = (field: "acknowledged" | "undetermined"): number =>
+      callers.reduce((all, one) => all + one[field], 0);
+    console.log(`workerd ${way}: ${sum("acknowledged")} commits, ${sum("undetermined")} undetermined`);
+  });
+}
+
+for (const compatibilityDate of [BARE, CURRENT]) {
+  test(`a client that Worker requests share fails before it sends anything (${compatibilityDate})`, async () => {
+    await using cluster = await Playground.start({ mode: "txn", ports: {} });
+    const variables = { PD_ADDRESS: cluster.pdAddresses.join() };
+    await using worker = await startWorker(await bundle("tests/edge/shared_client_worker.js"), {
+      variables,
+      compatibilityDate,
+    });
+    const paths = Array.from({ length: 8 }, (_, index) => `/${index}`);
+    const outcomes = await Promise.all(paths.map((path) => call<string[]>(worker, path)));
+    outcomes.push(await call(worker, "/later"));
+    const owner = outcomes.findIndex((calls) => calls.every((outcome) => outcome === "ok"));
+    assert.ok(owner >= 0, JSON.stringify(outcomes));
+    for (const outcome of outcomes.toSpliced(owner, 1).flat()) {
+      assert.match(outcome, /^misuse: Cannot use a client of another request/);
+    }
+    await using client = await connect(cluster);
+    const written = await Array.fromAsync((await client.snapshot()).scan({ prefix: "/" }));
+    assert.deepEqual(written.map(({ key }) => new TextDecoder().decode(key)), [paths[owner]]);
+
+    const [withoutTransport = ""] = await call<string[]>(worker, "/default");
+    assert.match(withoutTransport, /^unsupported: .*no HTTP\/2 client.*"@tikv\/client\/edge"/);
+  });
+}

@@ -1,0 +1,258 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv relay` and `webSocketDialer()`. Every address here belongs to a server that the test has started.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { writeFile } from "node:fs/promises";
+import net, { type AddressInfo, type Socket } from "node:net";
+import { test } from "node:test";
+import { RelayRoutes } from "../../cli/relay_routes.ts";
+import { connect, type ConnectOptions } from "../../mod.ts";
+import { nextTurn } from "../../src/async/clock.ts";
+import { concatBytes } from "../../src/bytes/concat.ts";
+import { Pd } from "../../src/pd/mod.ts";
+import { ManualClock, Playground } from "../../src/playground/mod.ts";
+import { type Duplex, streamTransport, webSocketDialer } from "../../src/rpc/edge/mod.ts";
+import { parseAddress } from "../../src/rpc/http2/address.ts";
+import { listenRelay, type Relay, type RelayOptions } from "../../src/server/relay.ts";
+import { OPCODE, type Piece, WebSocketReader } from "../../src/server/websocket.ts";
+import { createAuthority } from "../helpers/certificates.ts";
+import { temporaryFiles, tikv } from "../helpers/command_line.ts";
+import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
+import { until } from "../helpers/until.ts";
+
+function through(url: string, token: string = RELAY_TOKEN): ConnectOptions {
+  return { transport: streamTransport(webSocketDialer(url, { token })) };
+}
+
+/** A TCP server that echoes, or hands its sockets to `serve`. */
+async function startServer(
+  serve: (socket: Socket) => void = (socket) => void socket.pipe(socket),
+): Promise<{ readonly address: string; readonly sockets: Socket[] } & AsyncDisposable> {
+  const sockets: Socket[] = [];
+  const server = net.createServer((socket) => {
+    sockets.push(socket.on("error", () => {}));
+    serve(socket);
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return {
+    address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
+    sockets,
+    async [Symbol.asyncDispose](): Promise<void> {
+      for (const socket of sockets) socket.destroy();
+      await once(server.close(), "close");
+    },
+  };
+}
+
+/** A relay that allows one address. */
+async function relayTo(
+  address: string,
+  options: Partial<RelayOptions> = {},
+): Promise<Relay & AsyncDisposable> {
+  const route: RelayOptions["route"] = (asked) =>
+    Promise.resolve(asked === address ? parseAddress(asked) : undefined);
+  const relay = await listenRelay({ token: RELAY_TOKEN, route, ...options });
+  return Object.assign(relay, { [Symbol.asyncDispose]: () => relay.close(0) });
+}
+
+interface Tunnel extends Disposable {
+  /** Resolves if the byte comes back. */
+  echo(): Promise<void>;
+  read(): Promise<unknown>;
+}
+
+async function dial(url: string, address: string): Promise<Tunnel> {
+  const ending = new AbortController();
+  const options = {
+    ...parseAddress(address),
+    protocol: "h2",
+    tls: undefined,
+    signal: ending.signal,
+  } as const;
+  const { readable, writable }: Duplex = await webSocketDialer(url, { token: RELAY_TOKEN })(address, options);
+  const [reader, writer] = [readable.getReader(), writable.getWriter()];
+  return {
+    async echo(): Promise<void> {
+      await writer.write(Uint8Array.of(7));
+      assert.deepEqual((await reader.read()).value, Uint8Array.of(7));
+    },
+    read: () => reader.read(),
+    [Symbol.dispose]: () => ending.abort(),
+  };
+}
+
+/** Opens a WebSocket by hand, so that the test controls when it is read. */
+async function rawDial(relay: Relay, address: string): Promise<Socket> {
+  const socket = net.connect(parseAddress(relay.address)).on("error", () => {});
+  socket.write(
+    `GET /?address=${address} HTTP/1.1\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n` +
+      `Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: tikv-relay.v1, token.${RELAY_TOKEN}\r\n\r\n`,
+  );
+  const [response] = await once(socket, "data");
+  // The example of RFC 6455 1.3.
+  assert.match(String(response), /Accept: s3pPLMBiTxaQ9kYGzzhZRbK\+xOo=\r\n/);
+  return socket.pause();
+}
+
+test("a client without certificates reaches a cluster with mTLS and microservices through the relay", async () => {
+  const authority = createAuthority();
+  const tls = { ca: authority.cert, ...authority.issue({ ips: ["127.0.0.1"] }) };
+  await using cluster = await Playground.start({ stores: 3, mode: "txn", services: {}, ports: { tls } });
+  await using file = await temporaryFiles();
+  const files = Object.entries({ ca: authority.cert, ...authority.issue() });
+  for (const [name, pem] of files) await writeFile(file(name), pem);
+  const address = `https://${cluster.pdAddresses[0]?.replace(/.*\/\//, "")}`;
+  await using relay = await startRelay(
+    "--pd",
+    address,
+    ...files.flatMap(([name]) => [`--tls-${name}`, file(name)]),
+  );
+  await using client = await connect(address, { ...through(relay.url), mode: "txn" });
+  const value = Uint8Array.from({ length: 1 << 20 }, (_, index) => index % 251);
+  await client.transaction((txn) => txn.put("large", value));
+  assert.deepEqual(await (await client.snapshot()).get("large"), value);
+  assert.equal((await client.pd.hotRegions("read")).length, 1, "the HTTP API of PD");
+
+  await assert.rejects(connect(address, { ...through(relay.url), tls: { ca: authority.cert } }), {
+    kind: "unsupported",
+    message: /give it the certificates/,
+  });
+});
+
+test("the relay refuses a wrong token and an address that PD does not list, without dialling", async () => {
+  await using cluster = await Playground.start({ ports: {} });
+  await using other = await startServer();
+  await using relay = await startRelay("--pd", cluster.pdAddresses.join());
+  await assert.rejects(connect(cluster.pdAddresses, through(relay.url, "not-the-token-of-the-relay")), {
+    kind: "connection",
+    message: /the token is wrong/,
+  });
+  await assert.rejects(connect(other.address, through(relay.url)), {
+    message: /PD does not list this address/,
+  });
+  assert.equal(other.sockets.length, 0);
+});
+
+test("the allow-list follows a store to its new address, and leads an unlisted seed to the PD leader", async () => {
+  await using cluster = await Playground.start({ ports: {} });
+  await using pd = await Pd.connect(cluster.pdAddresses);
+  await using balancer = await startServer();
+  const options = { seeds: [balancer.address], isTls: false, addressMap: new Map(), warn: assert.fail };
+  const routes = new RelayRoutes(pd, options);
+  const [before = assert.fail()] = await pd.stores();
+  assert.deepEqual(await routes.route(before.address), parseAddress(before.address));
+  await cluster.readdressStore(before.id);
+  const after = await pd.store(before.id) ?? assert.fail();
+  assert.deepEqual(await routes.route(after.address), parseAddress(after.address));
+  assert.equal(await routes.route(before.address), undefined);
+  const leader = (await pd.members()).find(({ isLeader }) => isLeader)?.clientUrls[0] ?? "";
+  assert.deepEqual(await routes.route(balancer.address), parseAddress(new URL(leader).host));
+});
+
+test("on SIGTERM the relay refuses new connections, serves the open ones, and exits after the last", async () => {
+  await using cluster = await Playground.start({ ports: {} });
+  const relay = await startRelay("--pd", cluster.pdAddresses.join(), "--drain-ms", "600000");
+  const client = await connect(cluster.pdAddresses, through(relay.url));
+  await client.raw.put("k", "before");
+  const exited = relay.terminate();
+  await nextTurn();
+  await assert.rejects(connect(cluster.pdAddresses, through(relay.url)), { message: /relay at 127/ });
+  await client.raw.put("k", "during");
+  await client.close();
+  assert.equal(await exited, 0);
+});
+
+test("the relay limits its connections, and closes idle ones and those left after the drain", async () => {
+  const clock = new ManualClock();
+  await using server = await startServer();
+  const relay = await relayTo(server.address, { clock, maxConnections: 2, idleMs: 1_000 });
+  const url = `ws://${relay.address}`;
+  using idle = await dial(url, server.address);
+  using busy = await dial(url, server.address);
+  await Promise.all([idle.echo(), busy.echo()]);
+  await assert.rejects(async () => await (await dial(url, server.address)).read(), /limit of 2 connections/);
+  await clock.advance(600);
+  await busy.echo();
+  await clock.advance(600);
+  await assert.rejects(idle.read(), /idle for 1000 ms/);
+  await busy.echo();
+  const closed = relay.close(100);
+  await clock.advance(100);
+  await assert.rejects(busy.read(), /shutting down/);
+  await closed;
+  await until(() => server.sockets.every((socket) => socket.destroyed), "the server's connections close");
+});
+
+test("connections that send no handshake do not lock clients out, and plain HTTP gets an explanation", async () => {
+  await using server = await startServer();
+  await using relay = await relayTo(server.address, { maxConnections: 1 });
+  const silent = net.connect(parseAddress(relay.address)).on("error", () => {}).resume();
+  const dropped = once(silent, "close");
+  await once(silent, "connect");
+  using tunnel = await dial(`ws://${relay.address}`, server.address);
+  await Promise.all([tunnel.echo(), dropped]);
+  const response = await fetch(`http://${relay.address}/`);
+  assert.deepEqual([response.status, (await response.text()).includes("webSocketDialer")], [426, true]);
+});
+
+for (const stalled of ["client", "server"] as const) {
+  test(`the relay stops reading while the ${stalled} does not read`, async () => {
+    await using server = await startServer((socket) => socket.pause());
+    await using relay = await relayTo(server.address);
+    const client = await rawDial(relay, server.address);
+    await until(() => server.sockets.length > 0, "the relay dials");
+    const [upstream = assert.fail()] = server.sockets;
+    const [from, to] = stalled === "client" ? [upstream, client] : [client, upstream];
+    // One frame of 4 GiB with a zero mask.
+    if (from === client) from.write(Uint8Array.of(0x82, 0xff, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0));
+    const chunk = new Uint8Array(1 << 20);
+    let sent = 0;
+    for (let turns = 0; turns < 300; turns++) {
+      if (!from.writableNeedDrain) {
+        from.write(chunk);
+        sent += chunk.length;
+        turns = 0;
+      }
+      assert.ok(sent < 128 << 20, "more was taken than socket buffers hold");
+      await nextTurn();
+    }
+    let received = 0;
+    to.on("data", ({ length }: Uint8Array) => received += length).resume();
+    await until(() => received >= sent, "everything arrives");
+    client.destroy();
+  });
+}
+
+test("WebSocket frames are unmasked at any chunk size, and text or unmasked frames are refused", () => {
+  const mask = [1, 2, 4, 8];
+  const masked = (head: number[], payload: number[]): Uint8Array =>
+    Uint8Array.of(...head, ...mask, ...payload.map((byte, index) => byte ^ (mask[index % 4] ?? 0)));
+  const long = Array.from({ length: 130 }, (_, index) => index);
+  const bytes = concatBytes(
+    masked([0x02, 0x83], [1, 2, 3]),
+    masked([0x89, 0x82], [9, 9]),
+    masked([0x80, 0xfe, 0, 130], long),
+  );
+  for (let size = 1; size <= bytes.length; size++) {
+    const reader = new WebSocketReader();
+    const pieces: Piece[] = [];
+    for (let at = 0; at < bytes.length; at += size) {
+      pieces.push(...reader.read(bytes.subarray(at, at + size)));
+    }
+    const of = (opcode: number): number[][] =>
+      pieces.filter((one) => one.opcode === opcode).map((one) => [...one.payload]);
+    assert.deepEqual([of(OPCODE.BINARY).flat(), of(OPCODE.PING)], [[1, 2, 3, ...long], [[9, 9]]]);
+  }
+  for (const head of [[0x81, 0x80], [0x82, 0x00], [0x80, 0x80], [0xc2, 0x80], [0x09, 0x80], [0x89, 0xfe]]) {
+    assert.throws(() => [...new WebSocketReader().read(Uint8Array.from(head))], /masked binary/);
+  }
+});
+
+test("the relay needs a token, and the dialer a valid token and URL", async () => {
+  await using cluster = await Playground.start({ ports: {} });
+  const { code, err } = await tikv("relay", "--pd", cluster.pdAddresses.join(), "--port", "0");
+  assert.deepEqual([code, /needs TIKV_RELAY_TOKEN/.test(err)], [2, true]);
+  assert.throws(() => webSocketDialer("ws://127.0.0.1:4513", { token: "short" }), /16 to 512 characters/);
+  assert.throws(() => webSocketDialer("127.0.0.1:4513", { token: RELAY_TOKEN }), /expected "ws:/);
+});
