@@ -2,6 +2,7 @@
 
 import { withCallerFrames } from "../async/caller_frames.ts";
 import { Deadline } from "../async/deadline.ts";
+import { Running } from "../async/running.ts";
 import { Operation } from "../async/operation.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { EMPTY } from "../bytes/concat.ts";
@@ -174,7 +175,8 @@ export class Pd {
     const parsed = parsePdAddresses(endpoints);
     const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, options.signal);
     const { transport, close } = await openTransport(settings, parsed.isTls === true, options.transport);
-    const core = await openPdCore({ endpoints: parsed, settings, transport, onClose: close }, deadline);
+    const parts = { endpoints: parsed, settings, transport, running: new Running(), onClose: close };
+    const core = await openPdCore(parts, deadline);
     const service = new PdService(core, options.keys ?? v1Codec("raw"));
     if (options.keys !== undefined) return new Pd(service);
     return new Pd(service, { checkMode: (call) => assertRawCluster(core.link, service.meta, call) });
