@@ -336,9 +336,11 @@ const DECLARED = {
     run: runDoctor,
   },
   "playground": {
-    summary: "Start an in-memory TiKV emulator",
-    details: "Any TiKV client can connect to it. All data is lost when the process exits.",
+    summary: "Start a TiKV emulator for development",
+    details:
+      "Any TiKV client can connect to it. Without --data-dir, all data is lost when the process exits.",
     options: {
+      "data-dir DIR": "Keep the cluster in this directory across restarts",
       "stores N": "Number of stores (default: 1)",
       "pd-members 1|3": "Number of PD members (default: 1)",
       "services": "Run PD in microservice mode",
@@ -350,13 +352,17 @@ const DECLARED = {
       "mode raw|txn": "Encoding of region boundaries on API V1 (default: by first use)",
       "keyspace NAME…": "Create a keyspace besides DEFAULT (API V2)",
       "split KEY…": "Start a region at this key",
-      "cluster-id N": "Cluster ID (default: the same for all playgrounds)",
+      "cluster-id N": "Cluster ID (default: fixed, or random for a new --data-dir)",
       "seed N": "RNG seed",
       "tls-cert FILE": "Server certificate (PEM)",
       "tls-key FILE": "Server private key (PEM)",
       "tls-ca FILE": "Require client certificates issued by this CA (PEM)",
     },
-    examples: ["playground --stores 3", "playground --api-version v2 --keyspace shop"],
+    examples: [
+      "playground --stores 3",
+      "playground --data-dir .tikv",
+      "playground --api-version v2 --keyspace shop",
+    ],
     isLocal: true,
     run: runPlayground,
   },

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv playground`: a cluster in memory on real ports, for any TiKV client.
+// `tikv playground`: an emulated cluster on real ports, for any TiKV client.
 
 import { readFile } from "node:fs/promises";
 import type { ApiVersion, PlaygroundOptions, PlaygroundTls } from "../src/playground/mod.ts";
@@ -79,6 +79,7 @@ async function optionsOf(values: Values): Promise<PlaygroundOptions> {
     throw new UsageError(`--pd-members is ${members}, expected 1 or 3`);
   }
   return {
+    dataDir: values["data-dir"],
     stores: whole(values, "stores"),
     pdMembers: members,
     services: values.services === true ? {} : undefined,
@@ -105,14 +106,17 @@ async function optionsOf(values: Values): Promise<PlaygroundOptions> {
   };
 }
 
-function describe(cluster: Playground, isTls: boolean): string {
+function describe(cluster: Playground, { dataDir, ports }: PlaygroundOptions): string {
+  const isTls = ports?.tls !== undefined;
   const pd = cluster.pdAddresses;
   const [first = ""] = pd;
   const url = `${isTls ? "https" : "http"}://${first}`;
   const version = { v1: "", v1ttl: 'apiVersion: "v1ttl"', v2: "apiVersion: 2" }[cluster.apiVersion];
   const connectOptions = [version, isTls ? "tls: { ca, cert, key }" : ""].filter((part) => part !== "");
   const lines = [
-    `TiKV playground: ${cluster.stores().length} store(s), API ${cluster.apiVersion}, in memory only`,
+    `TiKV playground: ${cluster.stores().length} store(s), API ${cluster.apiVersion}, ${
+      dataDir === undefined ? "in memory only" : `data in ${JSON.stringify(dataDir)}`
+    }`,
     "",
     ...pd.map((address, index) => `  pd-${index + 1}     ${address}`),
     ...cluster.services.servers().map(({ name, address }) => `  ${name}  ${address}`),
@@ -128,7 +132,9 @@ function describe(cluster: Playground, isTls: boolean): string {
     "Command line:",
     `  npx @tikv/client ${commandOptions(cluster, isTls)} doctor`,
     "",
-    "All data is gone when this process ends. Ctrl-C stops it.",
+    dataDir === undefined
+      ? "All data is gone when this process ends. Ctrl-C stops it."
+      : "For development only: data survives a restart, but is not replicated. Ctrl-C stops it.",
   ];
   return lines.join("\n");
 }
@@ -165,9 +171,10 @@ function goLines(cluster: Playground, isTls: boolean): string[] {
 export async function playground(line: CommandLine): Promise<number> {
   const options = await optionsOf(line.values as Values);
   const stopped = stopSignal();
+  const failure = Promise.withResolvers<undefined>();
   let cluster: Playground;
   try {
-    cluster = await Playground.start(options);
+    cluster = await Playground.start({ ...options, onStorageError: () => failure.resolve(undefined) });
   } catch (error) {
     if (error instanceof RangeError) throw new UsageError(error.message);
     console.error(error instanceof Error ? error.message : String(error));
@@ -177,9 +184,14 @@ export async function playground(line: CommandLine): Promise<number> {
     }
     return 1;
   }
-  console.log(describe(cluster, options.ports?.tls !== undefined));
-  const signal = await stopped;
-  console.log(`${signal}: stopping`);
-  await cluster.close();
+  console.log(describe(cluster, options));
+  const signal = await Promise.race([stopped, failure.promise]);
+  if (signal !== undefined) console.log(`${signal}: stopping`);
+  try {
+    await cluster.close();
+  } catch (error) {
+    console.error(error instanceof Error ? error.message : String(error));
+    return 1;
+  }
   return 0;
 }

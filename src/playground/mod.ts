@@ -2,7 +2,7 @@
 
 /**
  * An in-process TiKV emulator for tests and experiments: PD, stores, regions and fault injection, using the
- * real protocol in memory and on TCP ports. Data is not persisted.
+ * real protocol in memory and on TCP ports. Data is kept in memory, or for development in a `dataDir`.
  *
  * @example Start a cluster of three stores and split it
  * ```ts

@@ -13,6 +13,8 @@ export interface Sites {
   readonly ports: PlaygroundPorts | undefined;
   /** Let others have the ports of nodes, also of those that left. */
   readonly givesBack: (() => void)[];
+  /** Wraps the service of each node. */
+  readonly guard: (service: Service) => Service;
 }
 
 /** What else than gRPC a node speaks on ports. */
@@ -34,7 +36,7 @@ export class Node {
 
   constructor(sites: Sites, service: Service, options: NodeOptions = {}) {
     this.#sites = sites;
-    this.#service = service;
+    this.#service = sites.guard(service);
     this.#options = options;
   }
 

@@ -3,7 +3,14 @@
 import type { Clock, Environment } from "../async/clock.ts";
 import { systemEnvironment } from "../async/clock.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
-import { checkApiVersion, checkBoolean, checkNames, checkText, namesOf } from "../config/checks.ts";
+import {
+  checkApiVersion,
+  checkBoolean,
+  checkFunction,
+  checkNames,
+  checkText,
+  namesOf,
+} from "../config/checks.ts";
 import type { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { SeededRandom } from "../testing/seeded_random.ts";
@@ -75,6 +82,19 @@ export interface PlaygroundServices {
 /** Options of `Playground.start()`. */
 export interface PlaygroundOptions {
   /**
+   * Keeps the cluster in this directory, which is created if necessary. Acknowledged writes survive a restart
+   * or a killed process, but not a power loss: this is for development. The directory remembers `apiVersion`,
+   * `stores`, `replicas` and `clusterId`; a different value is a `RangeError`.
+   *
+   * @default data is kept in memory only
+   */
+  readonly dataDir?: string | undefined;
+  /**
+   * Called once if `dataDir` cannot be written, for example because the disk is full. From then on every
+   * request fails, and `close()` rejects with the same error.
+   */
+  readonly onStorageError?: ((error: Error) => void) | undefined;
+  /**
    * Number of stores.
    *
    * @default {1}
@@ -113,7 +133,7 @@ export interface PlaygroundOptions {
   readonly mode?: ClusterMode | undefined;
   /** Keyspaces besides `DEFAULT`; API V2 only. */
   readonly keyspaces?: readonly string[] | undefined;
-  /** Initial region boundaries (a million is feasible); in V2, in the default keyspace. */
+  /** Initial region boundaries (a million is feasible); in V2, in the default keyspace. An existing `dataDir` keeps its own. */
   readonly splitKeys?: readonly KeyInput[] | undefined;
   /**
    * Distributes the initial regions across stores round-robin.
@@ -133,7 +153,7 @@ export interface PlaygroundOptions {
   readonly ports?: PlaygroundPorts | undefined;
   /** Store size limits. Omitted ones use TiKV's defaults. */
   readonly limits?: Partial<ClusterLimits> | undefined;
-  /** The id of the cluster. */
+  /** The ID of the cluster. By default it is fixed, or random for a new `dataDir`. */
   readonly clusterId?: bigint | undefined;
   /**
    * What a store does when a request crashes it (see `Playground.crashes`): stay down until `startStore()`,
@@ -198,6 +218,8 @@ const MAX_STORES = 1_000;
 
 /** Options with every default filled in. */
 export interface PlaygroundPlan {
+  readonly dataDir: string | undefined;
+  readonly onStorageError: ((error: Error) => void) | undefined;
   readonly stores: number;
   readonly replicas: number;
   readonly pdMembers: 1 | 3;
@@ -245,7 +267,12 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
       ? 0
       : whole(`services.${name}`, services[name] ?? usual, { min: 0, max: MAX_SERVERS });
   const base = options.environment ?? systemEnvironment;
+  const dataDir = checkText("dataDir", options.dataDir);
+  if (dataDir === "") throw new RangeError("Cannot start a playground: dataDir is empty, expected a path");
+  checkFunction("onStorageError", options.onStorageError);
   return {
+    dataDir,
+    onStorageError: options.onStorageError,
     stores,
     replicas,
     pdMembers,
@@ -293,6 +320,8 @@ function oneOf<T extends string>(name: string, value: T, known: readonly T[]): T
 export const KEY_OPTION_NAMES: ReadonlySet<string> = namesOf<KeyOptions>({ isEncoded: true, keyspace: true });
 
 const OPTION_NAMES = namesOf<PlaygroundOptions>({
+  dataDir: true,
+  onStorageError: true,
   stores: true,
   replicas: true,
   pdMembers: true,

@@ -1,13 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { loadModule } from "../async/clock.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import { toBytes } from "../bytes/utf8.ts";
 import { checkNames, namesOf } from "../config/checks.ts";
 import { MemoryNetwork } from "../rpc/memory/transport.ts";
+import type { Service } from "../rpc/server.ts";
 import type { ApiVersion } from "./state/api_version.ts";
 import type { CallCounts, MemberState, StoreState } from "./state/cluster.ts";
 import { Cluster } from "./state/cluster.ts";
+import type { Persistence } from "./disk/persistence.ts";
+import type { StoredStore } from "./disk/rows.ts";
 import type { Faults } from "./faults.ts";
 import type { FeedTrouble } from "./feed/trouble.ts";
 import { checkTrouble } from "./feed/trouble.ts";
@@ -23,30 +27,45 @@ import { isTiFlash } from "./service/tiflash.ts";
 import { noteSafeTs, setLag } from "./state/replicas.ts";
 
 /**
- * An in-process emulator of PD and TiKV stores, reachable in memory and on TCP ports. Data is not persisted.
- * Tests can control regions, leaders, stores and faults.
+ * An in-process emulator of PD and TiKV stores, reachable in memory and on TCP ports. Data is persisted
+ * only with `dataDir`. Tests can control regions, leaders, stores and faults.
  */
 export class Playground implements AsyncDisposable {
   readonly #plan: PlaygroundPlan;
   readonly #cluster: Cluster;
   readonly #network: MemoryNetwork;
   readonly #nodes: Nodes;
+  readonly #persistence: Persistence | undefined;
   /** The PD microservices enabled by the `services` option. */
   readonly services: ServiceControl;
   #closing: Promise<void> | undefined;
 
-  private constructor(plan: PlaygroundPlan) {
+  private constructor(plan: PlaygroundPlan, persistence: Persistence | undefined) {
+    this.#persistence = persistence;
     this.#plan = plan;
     this.#cluster = new Cluster(plan);
     this.#network = plan.network ?? new MemoryNetwork(plan.environment);
-    const sites = { network: this.#network, clock: plan.environment.clock, ports: plan.ports, givesBack: [] };
+    const sites = {
+      network: this.#network,
+      clock: plan.environment.clock,
+      ports: plan.ports,
+      givesBack: [],
+      guard: (service: Service) => persistence?.guard(service) ?? service,
+    };
     this.#nodes = new Nodes(this.#cluster, sites);
     this.services = new ServiceControl(this.#cluster, this.#nodes);
   }
 
   /** Starts a cluster and resolves when it serves. */
   static async start(options: PlaygroundOptions = {}): Promise<Playground> {
-    const playground = new Playground(planOf(options));
+    const plan = planOf(options);
+    const { dataDir, environment } = plan;
+    // Loaded only here, so that a playground in memory needs no file system.
+    const persistence = dataDir === undefined ? undefined : await loadModule(
+      environment.clock,
+      import("./disk/persistence.ts").then(({ Persistence }) => Persistence.open(dataDir, options)),
+    );
+    const playground = new Playground(persistence?.plan ?? plan, persistence);
     try {
       await playground.#boot();
     } catch (error) {
@@ -137,22 +156,22 @@ export class Playground implements AsyncDisposable {
 
   /** Splits a region so that one begins at the key. Does nothing where one already does. */
   split(key: KeyInput, options: KeyOptions = {}): Promise<void> {
-    return settled(() => this.#cluster.splitAt(this.#bound(key, options)));
+    return this.#settled(() => this.#cluster.splitAt(this.#bound(key, options)));
   }
 
   /** Merges the region that begins at the key into the one before it. */
   merge(key: KeyInput, options: KeyOptions = {}): Promise<void> {
-    return settled(() => this.#cluster.mergeAt(this.#bound(key, options)));
+    return this.#settled(() => this.#cluster.mergeAt(this.#bound(key, options)));
   }
 
   /** Transfers leadership of a region, given by key or ID, to the given store or the next running one. */
   moveLeader(region: KeyInput | bigint, storeId?: bigint, options: KeyOptions = {}): Promise<void> {
-    return settled(() => this.#cluster.moveLeader(this.#regionId(region, options), storeId));
+    return this.#settled(() => this.#cluster.moveLeader(this.#regionId(region, options), storeId));
   }
 
   /** Leaves a region without a leader until `moveLeader()`. */
   dropLeader(region: KeyInput | bigint, options: KeyOptions = {}): Promise<void> {
-    return settled(() => {
+    return this.#settled(() => {
       const id = this.#regionId(region, options);
       const leaderId = this.#cluster.regions.byId(id)?.leader?.storeId;
       if (leaderId !== undefined) noteSafeTs(this.#cluster, leaderId);
@@ -162,17 +181,17 @@ export class Playground implements AsyncDisposable {
 
   /** Adds a peer of the region on a store, or changes the role of the one it has. */
   addPeer(region: KeyInput | bigint, storeId: bigint, role: PeerRole = "voter"): Promise<void> {
-    return settled(() => this.#cluster.regions.addPeer(this.#regionId(region, {}), storeId, role));
+    return this.#settled(() => this.#cluster.regions.addPeer(this.#regionId(region, {}), storeId, role));
   }
 
   /** Removes the region's peer from a store. */
   removePeer(region: KeyInput | bigint, storeId: bigint): Promise<void> {
-    return settled(() => this.#cluster.removePeer(this.#regionId(region, {}), storeId));
+    return this.#settled(() => this.#cluster.removePeer(this.#regionId(region, {}), storeId));
   }
 
   /** Divides a region into buckets at the given keys; PD then reports them. */
   cutBuckets(region: KeyInput | bigint, keys: readonly KeyInput[], options: KeyOptions = {}): Promise<void> {
-    return settled(() => {
+    return this.#settled(() => {
       const id = this.#regionId(region, options);
       const version = (this.#cluster.buckets.get(id)?.version ?? 0n) + 1n;
       this.#cluster.buckets.set(id, { version, keys: keys.map((key) => this.#bound(key, options)) });
@@ -225,17 +244,21 @@ export class Playground implements AsyncDisposable {
     checkNames("the options of the store", options, STORE_NAMES);
     const id = this.#cluster.allocateId();
     await this.#nodes.startStore(id);
-    if (options.labels !== undefined) this.labelStore(id, options.labels);
+    if (options.labels !== undefined) {
+      this.#cluster.storeOf(id).labels = new Map(Object.entries(options.labels));
+    }
     if (options.isEmpty !== true) {
       const role = isTiFlash(this.#cluster.storeOf(id).labels) ? "learner" : "voter";
       for (const region of this.#cluster.regions.all()) this.#cluster.regions.addPeer(region.id, id, role);
     }
+    this.#save();
     return id;
   }
 
   /** Starts decommissioning a store. It keeps serving and leading until `removeStore()`. */
   retireStore(id: bigint): void {
     this.#cluster.storeOf(id).nodeState = "removing";
+    this.#save();
   }
 
   /** Removes a store for good: its peers go, it stops, and PD shows it as a tombstone. */
@@ -244,6 +267,7 @@ export class Playground implements AsyncDisposable {
     this.#cluster.evacuate(id);
     store.nodeState = "removed";
     store.isRunning = false;
+    this.#save();
     await this.#nodes.dropStore(id);
   }
 
@@ -265,6 +289,7 @@ export class Playground implements AsyncDisposable {
     const found = this.#cluster.regions.byId(this.#regionId(region, options));
     if (found === undefined) throw new RangeError(`Cannot find region ${region}`);
     this.#cluster.mvcc.losePessimisticLocks(found);
+    this.#save();
   }
 
   /** Injects change feed faults; `{}` clears them. */
@@ -293,6 +318,7 @@ export class Playground implements AsyncDisposable {
   /** Sets a store's labels, such as `{ zone: "a" }`. The `engine` label determines the store type. */
   labelStore(id: bigint, labels: Readonly<Record<string, string>>): void {
     this.#cluster.storeOf(id).labels = new Map(Object.entries(labels));
+    this.#save();
   }
 
   /**
@@ -332,6 +358,7 @@ export class Playground implements AsyncDisposable {
   /** Compacts old revisions of PD's storage, as PD does after an hour. */
   compactPdStorage(): void {
     this.#cluster.meta.compact();
+    this.#save();
   }
 
   /** Stalls TSO responses for this long. */
@@ -353,10 +380,12 @@ export class Playground implements AsyncDisposable {
     if (this.apiVersion !== "v2") {
       throw new RangeError(`Cannot create keyspace "${name}": it needs API version "v2"`);
     }
-    return this.#cluster.addKeyspace(name, options);
+    const keyspace = this.#cluster.addKeyspace(name, options);
+    this.#save();
+    return keyspace;
   }
 
-  /** Stops everything. Idempotent. */
+  /** Stops everything and releases `dataDir`. Idempotent. Rejects if `dataDir` could not be written. */
   close(): Promise<void> {
     this.#closing ??= this.#stopAll();
     return this.#closing;
@@ -368,12 +397,35 @@ export class Playground implements AsyncDisposable {
   }
 
   async #boot(): Promise<void> {
-    const { pdMembers, services, stores, apiVersion, keyspaces, splitKeys, spreadsRegions } = this.#plan;
+    const { pdMembers, services } = this.#plan;
+    const stored = this.#persistence?.load(this.#cluster);
     for (let i = 1; i <= pdMembers; i++) await this.#nodes.startMember(`pd-${i}`);
     for (const kind of ["tso", "resource_manager", "router"] as const) {
       for (let i = 0; i < services[kind]; i++) await this.#nodes.startService(kind);
     }
-    for (let i = 1; i <= stores; i++) await this.#nodes.startStore(BigInt(i));
+    if (stored === undefined) {
+      for (let i = 1; i <= this.#plan.stores; i++) await this.#nodes.startStore(BigInt(i));
+      this.#createRegions();
+    } else await this.#resume(stored);
+    this.#persistence?.start();
+  }
+
+  /** Starts the stores of an existing data directory, and adds the keyspaces that it lacks. */
+  async #resume(stores: ReadonlyMap<bigint, StoredStore>): Promise<void> {
+    for (const [id, stored] of stores) {
+      const isRunning = stored.nodeState !== "removed";
+      if (isRunning) await this.#nodes.startStore(id);
+      else this.#cluster.addStore(id, { address: "", statusAddress: "" });
+      Object.assign(this.#cluster.storeOf(id), stored, { isRunning });
+    }
+    this.#cluster.electMissingLeaders();
+    for (const name of this.#plan.keyspaces) {
+      if (this.#cluster.keyspaces.byName(name) === undefined) this.createKeyspace(name);
+    }
+  }
+
+  #createRegions(): void {
+    const { apiVersion, keyspaces, splitKeys, spreadsRegions } = this.#plan;
     if (apiVersion === "v2") {
       this.#cluster.splitKeyspace(0);
       for (const name of keyspaces) this.createKeyspace(name);
@@ -390,6 +442,26 @@ export class Playground implements AsyncDisposable {
     this.#cluster.faults.clear();
     this.#cluster.stopTimers();
     await this.#nodes.stopAll();
+    if (this.#persistence !== undefined) {
+      const closed = this.#persistence.close();
+      await (this.#plan.environment.clock.pauseFor?.(closed) ?? closed);
+    }
+  }
+
+  /** Does something at once, and reports a mistake as the promise of an action does. */
+  #settled(action: () => unknown): Promise<void> {
+    try {
+      action();
+      this.#save();
+      return Promise.resolve();
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /** Makes a change that no request caused survive a restart. */
+  #save(): void {
+    this.#persistence?.save();
   }
 
   #bound(key: KeyInput, options: KeyOptions): Uint8Array {
@@ -413,16 +485,6 @@ export class Playground implements AsyncDisposable {
     const index = this.#cluster.members.findIndex((member) => member.name === name);
     if (index < 0) throw new RangeError(`Cannot find member "${name}" of PD`);
     return index;
-  }
-}
-
-/** Does something at once, and reports a mistake as the promise of an action does. */
-function settled(action: () => unknown): Promise<void> {
-  try {
-    action();
-    return Promise.resolve();
-  } catch (error) {
-    return Promise.reject(error);
   }
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { compareBytes } from "../bytes/compare.ts";
+import type { ChangeListener } from "./watched_map.ts";
 
 /** A key with what is stored under it. */
 export interface SortedEntry<V> {
@@ -25,6 +26,8 @@ const MAX_CHUNK = 512;
  * It is a list of sorted chunks: a B-tree of two levels, which is enough for the data of a test.
  */
 export class SortedMap<V> {
+  /** Called for each change, except by `clear()`. */
+  onChange: ChangeListener<Uint8Array, V> | undefined;
   #chunks: SortedEntry<V>[][] = [[]];
   #size = 0;
 
@@ -49,6 +52,7 @@ export class SortedMap<V> {
   }
 
   set(key: Uint8Array, value: V): void {
+    this.onChange?.(key, value);
     const chunkIndex = this.#chunkIndexOf(key);
     const chunk = this.#chunks[chunkIndex] ?? [];
     const index = lowerBound(chunk, key);
@@ -68,6 +72,7 @@ export class SortedMap<V> {
     const index = lowerBound(chunk, key);
     const entry = chunk[index];
     if (entry === undefined || compareBytes(entry.key, key) !== 0) return false;
+    this.onChange?.(key, undefined);
     chunk.splice(index, 1);
     this.#size--;
     if (chunk.length === 0 && this.#chunks.length > 1) this.#chunks.splice(chunkIndex, 1);

@@ -2,6 +2,7 @@
 
 import type { Clock } from "../../async/clock.ts";
 import type { SortedRange } from "../sorted_map.ts";
+import { WatchedMap } from "../watched_map.ts";
 import { collectGarbage } from "./gc.ts";
 import { LockWaits } from "./lock_waits.ts";
 import type { CheckMaxTs, MaxTsUpdate } from "./max_timestamp.ts";
@@ -46,7 +47,7 @@ export class MvccEngine {
   readonly tables: Tables = new Tables();
   readonly waits: LockWaits;
   /** Regions that are being flashed back, with the start timestamp of that. */
-  readonly flashbacks: Map<bigint, bigint> = new Map();
+  readonly flashbacks: WatchedMap<bigint, bigint> = new WatchedMap();
   readonly #clock: Clock;
   readonly #nextTs: () => bigint;
   readonly #checkMaxTs: CheckMaxTs;

@@ -2,6 +2,7 @@
 
 import type { SortedRange } from "../sorted_map.ts";
 import { SortedMap } from "../sorted_map.ts";
+import type { ChangeListener } from "../watched_map.ts";
 import type { LockRecord, Version, Write } from "./records.ts";
 
 /** One change of one column; undefined takes the record away. */
@@ -20,6 +21,12 @@ export type Change =
     readonly value: Uint8Array | undefined;
   };
 
+/** A key with its commit timestamp in the write column, or its start timestamp in the default column. */
+export interface VersionKey {
+  readonly key: Uint8Array;
+  readonly ts: bigint;
+}
+
 const NO_VERSIONS: readonly Version[] = [];
 
 /**
@@ -32,6 +39,9 @@ export class Tables {
   readonly #versions = new SortedMap<Version[]>();
   /** Long values of each key by start timestamp. */
   readonly #values = new SortedMap<Map<bigint, Uint8Array>>();
+  /** Called for each change of the write column and the default column. */
+  onWrite: ChangeListener<VersionKey, Write> | undefined;
+  onValue: ChangeListener<VersionKey, Uint8Array> | undefined;
 
   lock(key: Uint8Array): LockRecord | undefined {
     return this.locks.get(key);
@@ -67,6 +77,20 @@ export class Tables {
     return this.versionedKeys(range).next().done !== true;
   }
 
+  /** The records of the write column in a range. */
+  *writesIn(range: SortedRange): Generator<readonly [VersionKey, Write], void> {
+    for (const { key, value: versions } of this.#versions.ascending(range)) {
+      for (const { commitTs, write } of versions) yield [{ key, ts: commitTs }, write];
+    }
+  }
+
+  /** The records of the default column in a range. */
+  *valuesIn(range: SortedRange): Generator<readonly [VersionKey, Uint8Array], void> {
+    for (const { key, value: values } of this.#values.ascending(range)) {
+      for (const [ts, value] of values) yield [{ key, ts }, value];
+    }
+  }
+
   apply(changes: readonly Change[]): void {
     for (const change of changes) {
       if (change.column === "lock") this.#setLock(change.key, change.lock);
@@ -77,6 +101,16 @@ export class Tables {
 
   /** Takes everything in the range away, whatever its version. */
   deleteRange(range: SortedRange): void {
+    if (this.onWrite !== undefined) {
+      for (const [key] of this.writesIn(range)) {
+        this.onWrite(key, undefined);
+      }
+    }
+    if (this.onValue !== undefined) {
+      for (const [key] of this.valuesIn(range)) {
+        this.onValue(key, undefined);
+      }
+    }
     this.locks.deleteRange(range);
     this.#versions.deleteRange(range);
     this.#values.deleteRange(range);
@@ -88,6 +122,7 @@ export class Tables {
   }
 
   #setWrite(key: Uint8Array, commitTs: bigint, write: Write | undefined): void {
+    this.onWrite?.({ key, ts: commitTs }, write);
     const versions = this.#versions.get(key) ?? [];
     const index = countUpTo(versions, commitTs);
     const isThere = versions[index - 1]?.commitTs === commitTs;
@@ -101,6 +136,7 @@ export class Tables {
   }
 
   #setValue(key: Uint8Array, startTs: bigint, value: Uint8Array | undefined): void {
+    this.onValue?.({ key, ts: startTs }, value);
     const values = this.#values.get(key);
     if (value !== undefined) {
       if (values === undefined) this.#values.set(key, new Map([[startTs, value]]));

@@ -31,6 +31,7 @@ import { Scheduling } from "./scheduling.ts";
 import { Services } from "./services.ts";
 import { SortedMap, type SortedRange } from "../sorted_map.ts";
 import { StoreReports } from "./store_reports.ts";
+import { WatchedMap } from "../watched_map.ts";
 
 /** How region bounds are encoded in V1: plain for raw data, memcomparable for transactions. */
 export type ClusterMode = "raw" | "txn";
@@ -177,7 +178,7 @@ export class Cluster {
   /** The traffic of regions. */
   readonly flows: Flows;
   /** Keys that cut regions into pieces, by region. */
-  readonly buckets: Map<bigint, Buckets> = new Map();
+  readonly buckets: WatchedMap<bigint, Buckets> = new WatchedMap();
   /** When raw data was changed, in API version 2. */
   readonly rawLog: RawLog = new RawLog();
   /** Who is told of writes. */
@@ -191,8 +192,10 @@ export class Cluster {
   leaderIndex: number | undefined = 0;
   /** The value that {@linkcode externalTimestamp} was last set to. */
   externalTimestamp = 0n;
-  readonly #mode: ClusterMode | undefined;
+  #mode: ClusterMode | undefined;
   #nextId = 0n;
+  /** After a restart, the last causal timestamp: a store does not keep its old stock. */
+  #causalFloor: bigint | undefined;
   #frozenRegions: readonly Region[] | undefined;
   readonly #timers = new Set<Timer>();
 
@@ -241,7 +244,27 @@ export class Cluster {
    */
   causalTs(): bigint {
     const ageMs = this.rules.version === "v2" ? 3 * this.feedIntervalMs : 0;
-    return this.mvcc.nextTs() - (BigInt(ageMs) << 18n);
+    const ts = this.mvcc.nextTs() - (BigInt(ageMs) << 18n);
+    return this.#causalFloor === undefined || ts > this.#causalFloor ? ts : ++this.#causalFloor;
+  }
+
+  /** Continues with the counters stored in a data directory. */
+  resume(stored: {
+    readonly physicalMs: bigint;
+    readonly lastId: bigint;
+    readonly mode: ClusterMode | undefined;
+    readonly externalTimestamp: bigint;
+  }): void {
+    this.#nextId = stored.lastId;
+    this.#mode ??= stored.mode;
+    this.externalTimestamp = stored.externalTimestamp;
+    this.oracle.resume(stored.physicalMs);
+    this.#causalFloor = this.mvcc.nextTs();
+  }
+
+  /** The last ID that was allocated. */
+  get lastId(): bigint {
+    return this.#nextId;
   }
 
   /** Stores, regions, peers and keyspaces share one sequence, as with PD. */
@@ -252,7 +275,12 @@ export class Cluster {
 
   /** What the cluster is used for, as far as that is known. */
   get mode(): ClusterMode {
-    return this.#mode ?? this.rules.firstMode ?? "txn";
+    return this.knownMode ?? "txn";
+  }
+
+  /** The configured mode, or else that of the first command. */
+  get knownMode(): ClusterMode | undefined {
+    return this.#mode ?? this.rules.firstMode;
   }
 
   /** The keys with data in a range, in the form of region bounds. */
@@ -374,8 +402,8 @@ export class Cluster {
   }
 
   /** The bytes in front of the keys of a keyspace, by the mode of this cluster. */
-  keyspacePrefix(id: number): Uint8Array {
-    return keyspacePrefix(this.mode, id);
+  keyspacePrefix(id: number, mode: ClusterMode = this.mode): Uint8Array {
+    return keyspacePrefix(mode, id);
   }
 
   /**

@@ -49,7 +49,8 @@ const MAX_ETCD_TXN_OPS = 128;
 /** All states of garbage collection. */
 export class GcStates {
   readonly #clock: Clock;
-  readonly #states = new Map<number, GcState>();
+  /** By keyspace ID. */
+  readonly states: Map<number, GcState> = new Map();
   readonly #globalBarriers = new Map<string, GcBarrier>();
   /** Told when a transaction safe point was set, also to what it was. */
   onTxnSafePoint: (keyspaceId: number, safePoint: bigint) => void = () => {};
@@ -62,10 +63,10 @@ export class GcStates {
 
   /** The state of a keyspace. It has expired barriers as well until somebody advances, as PD lists them. */
   of(keyspaceId: number): GcState {
-    let state = this.#states.get(keyspaceId);
+    let state = this.states.get(keyspaceId);
     if (state === undefined) {
       state = { txnSafePoint: 0n, gcSafePoint: 0n, barriers: new Map() };
-      this.#states.set(keyspaceId, state);
+      this.states.set(keyspaceId, state);
     }
     return state;
   }
@@ -144,13 +145,13 @@ export class GcStates {
     }
     const expiresAt = ttlSeconds >= FOREVER_SECONDS ? undefined : this.#now() + ttlSeconds;
     const barrier: GcBarrier = { id, ts, expiresAt };
-    this.#barriersOf(keyspaceId).set(id, barrier);
+    this.barriersOf(keyspaceId).set(id, barrier);
     return barrier;
   }
 
   deleteBarrier(keyspaceId: number | "global", id: string): GcBarrier | undefined {
     checkBarrierId(id, keyspaceId);
-    const barriers = this.#barriersOf(keyspaceId);
+    const barriers = this.barriersOf(keyspaceId);
     const barrier = barriers.get(id);
     barriers.delete(id);
     return barrier;
@@ -158,7 +159,7 @@ export class GcStates {
 
   /** A barrier for everybody must not be behind any keyspace. */
   #assertAhead(ts: bigint): void {
-    for (const [id, { txnSafePoint }] of this.#states) {
+    for (const [id, { txnSafePoint }] of this.states) {
       if (ts >= txnSafePoint) continue;
       const name = id === NULL_KEYSPACE ? "<null_keyspace>" : `{ id: ${id} }`;
       throw gcRefusal(
@@ -169,7 +170,7 @@ export class GcStates {
     }
   }
 
-  #barriersOf(keyspaceId: number | "global"): Map<string, GcBarrier> {
+  barriersOf(keyspaceId: number | "global"): Map<string, GcBarrier> {
     return keyspaceId === "global" ? this.#globalBarriers : this.of(keyspaceId).barriers;
   }
 

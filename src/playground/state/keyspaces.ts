@@ -2,6 +2,7 @@
 
 import { KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
 import type { Clock } from "../../async/clock.ts";
+import { WatchedMap } from "../watched_map.ts";
 
 /** A keyspace as PD keeps it. */
 export interface Keyspace {
@@ -36,7 +37,8 @@ const TRANSITIONS: Readonly<Record<KeyspaceState, readonly KeyspaceState[]>> = {
 /** Keyspaces by name and id. */
 export class Keyspaces {
   readonly #clock: Clock;
-  readonly #byId = new Map<number, Keyspace>();
+  /** By ID. */
+  readonly all: WatchedMap<number, Keyspace> = new WatchedMap();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -52,36 +54,36 @@ export class Keyspaces {
     } = {},
   ): Keyspace {
     if (this.byName(name) !== undefined) throw new RangeError(`Cannot create keyspace "${name}": it exists`);
-    const id = options.id ?? Math.max(...this.#byId.keys()) + 1;
-    if (!Number.isInteger(id) || id < 0 || id > MAX_KEYSPACE_ID || this.#byId.has(id)) {
+    const id = options.id ?? Math.max(...this.all.keys()) + 1;
+    if (!Number.isInteger(id) || id < 0 || id > MAX_KEYSPACE_ID || this.all.has(id)) {
       throw new RangeError(`Cannot create keyspace "${name}": id ${id} is taken or not a number of 24 bits`);
     }
     return this.#add(id, name, options.config ?? {});
   }
 
   byName(name: string): Keyspace | undefined {
-    for (const keyspace of this.#byId.values()) if (keyspace.name === name) return keyspace;
+    for (const keyspace of this.all.values()) if (keyspace.name === name) return keyspace;
     return undefined;
   }
 
   byId(id: number): Keyspace | undefined {
-    return this.#byId.get(id);
+    return this.all.get(id);
   }
 
   /** Keyspaces from this id on, in the order of their ids; all of them when `limit` is 0. */
   list(startId: number, limit: number): readonly Keyspace[] {
-    const found = [...this.#byId.values()].filter(({ id }) => id >= startId).sort((a, b) => a.id - b.id);
+    const found = [...this.all.values()].filter(({ id }) => id >= startId).sort((a, b) => a.id - b.id);
     return limit > 0 ? found.slice(0, limit) : found;
   }
 
   /** Moves a keyspace to another state; undefined when that is not allowed. */
   setState(id: number, state: KeyspaceState): Keyspace | undefined {
-    const keyspace = this.#byId.get(id);
+    const keyspace = this.all.get(id);
     if (keyspace === undefined || id === 0) return undefined;
     if (TRANSITIONS[keyspace.state]?.includes(state) !== true) return undefined;
     if (keyspace.state === state) return keyspace;
     const changed: Keyspace = { ...keyspace, state, stateChangedAt: this.#now() };
-    this.#byId.set(id, changed);
+    this.all.set(id, changed);
     return changed;
   }
 
@@ -95,7 +97,7 @@ export class Keyspaces {
       stateChangedAt: now,
       config,
     };
-    this.#byId.set(id, keyspace);
+    this.all.set(id, keyspace);
     return keyspace;
   }
 

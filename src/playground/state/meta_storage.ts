@@ -5,6 +5,7 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { contains, keyAfter } from "../../bytes/key_range.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import { SortedMap } from "../sorted_map.ts";
+import { WatchedMap } from "../watched_map.ts";
 
 /** A key as the store has it. */
 export interface MetaEntry {
@@ -33,9 +34,10 @@ type Watcher = (events: readonly MetaEvent[]) => void;
 
 /** Keys with revisions. */
 export class MetaStorage {
-  readonly #entries = new SortedMap<MetaEntry>();
+  readonly entries: SortedMap<MetaEntry> = new SortedMap();
   readonly #watchers = new Map<Watcher, SortedRange>();
-  #history: MetaEvent[] = [];
+  /** The events since the last compaction, numbered from 0. */
+  readonly history: WatchedMap<number, MetaEvent> = new WatchedMap();
   #revision = 1n;
   #oldest = 0n;
 
@@ -50,12 +52,12 @@ export class MetaStorage {
 
   /** The entries of a range in key order, as they are or as they were. */
   range(range: SortedRange, revision: bigint = this.#revision): readonly MetaEntry[] {
-    const entries = revision < this.#revision ? this.#entriesAt(revision) : this.#entries;
+    const entries = revision < this.#revision ? this.#entriesAt(revision) : this.entries;
     return [...entries.ascending(range)].map(({ value }) => value);
   }
 
   get(key: Uint8Array): MetaEntry | undefined {
-    return this.#entries.get(key);
+    return this.entries.get(key);
   }
 
   /** Changes keys, all in one revision. What is deleted without being there is no change. */
@@ -63,10 +65,10 @@ export class MetaStorage {
     const revision = this.#revision + 1n;
     const events: MetaEvent[] = [];
     for (const { key, value } of writes) {
-      const previous = this.#entries.get(key);
+      const previous = this.entries.get(key);
       if (value === undefined) {
         if (previous === undefined) continue;
-        this.#entries.delete(key);
+        this.entries.delete(key);
         events.push({ key: previous.key, revision, entry: undefined, previous });
       } else {
         const entry: MetaEntry = {
@@ -76,13 +78,13 @@ export class MetaStorage {
           modRevision: revision,
           version: (previous?.version ?? 0n) + 1n,
         };
-        this.#entries.set(entry.key, entry);
+        this.entries.set(entry.key, entry);
         events.push({ key: entry.key, revision, entry, previous });
       }
     }
     if (events.length === 0) return events;
     this.#revision = revision;
-    this.#history.push(...events);
+    for (const event of events) this.history.set(this.history.size, event);
     for (const [watcher, range] of [...this.#watchers]) {
       const seen = events.filter(({ key }) => contains(range, key));
       if (seen.length > 0) watcher(seen);
@@ -98,7 +100,9 @@ export class MetaStorage {
   watch(range: SortedRange, fromRevision: bigint, watcher: Watcher): () => void {
     const missed = fromRevision === 0n
       ? []
-      : this.#history.filter(({ key, revision }) => revision >= fromRevision && contains(range, key));
+      : [...this.history.values()].filter(({ key, revision }) =>
+        revision >= fromRevision && contains(range, key)
+      );
     if (missed.length > 0) watcher(missed);
     this.#watchers.set(watcher, range);
     return () => {
@@ -109,15 +113,21 @@ export class MetaStorage {
   /** Forgets what was before the present revision. */
   compact(): void {
     this.#oldest = this.#revision;
-    this.#history = [];
+    this.history.clear();
+  }
+
+  /** Continues with the revisions stored in a data directory. */
+  resume(revision: bigint, oldestRevision: bigint): void {
+    this.#revision = revision;
+    this.#oldest = oldestRevision;
   }
 
   #entriesAt(revision: bigint): SortedMap<MetaEntry> {
     const entries = new SortedMap<MetaEntry>();
-    for (const { key, value } of this.#entries.ascending({ start: EMPTY, end: EMPTY })) {
+    for (const { key, value } of this.entries.ascending({ start: EMPTY, end: EMPTY })) {
       entries.set(key, value);
     }
-    for (const { key, previous, revision: at } of this.#history.toReversed()) {
+    for (const { key, previous, revision: at } of [...this.history.values()].reverse()) {
       if (at <= revision) break;
       if (previous === undefined) entries.delete(key);
       else entries.set(key, previous);

@@ -50,6 +50,16 @@ export class Oracle {
     this.#logical = 0n;
   }
 
+  /**
+   * Continues after the last millisecond of an earlier run. If the clock is behind it, the TSO stays ahead by
+   * the difference: were it to wait for the clock, no lock would expire in the meantime.
+   */
+  resume(physicalMs: bigint): void {
+    const aheadMs = physicalMs - BigInt(this.#clock.wallNow());
+    if (aheadMs > 0n) this.#offsetMs = aheadMs;
+    this.passBy(physicalMs << 18n);
+  }
+
   /** The largest timestamp that was ever handed out, also before a jump back. */
   get highest(): bigint {
     return this.#highest;

@@ -39,7 +39,8 @@ export interface SwapResult {
   readonly hasSwapped: boolean;
 }
 
-interface Stored {
+/** The value of a stored pair. */
+export interface StoredRaw {
   readonly value: Uint8Array;
   /** Second since 1970 in which the pair stops to exist; undefined for never. */
   readonly expiresAt: bigint | undefined;
@@ -50,7 +51,7 @@ const MAX_U64 = 0xffff_ffff_ffff_ffffn;
 /** The raw data of the cluster, shared by all stores: replicas never lag. */
 export class RawEngine {
   readonly #clock: Clock;
-  readonly #families: Readonly<Record<ColumnFamily, SortedMap<Stored>>> = {
+  readonly families: Readonly<Record<ColumnFamily, SortedMap<StoredRaw>>> = {
     default: new SortedMap(),
     lock: new SortedMap(),
     write: new SortedMap(),
@@ -62,7 +63,7 @@ export class RawEngine {
 
   /** Stored pairs, expired ones included. */
   get size(): number {
-    return this.#families.default.size + this.#families.lock.size + this.#families.write.size;
+    return this.families.default.size + this.families.lock.size + this.families.write.size;
   }
 
   get(family: ColumnFamily, key: Uint8Array): Uint8Array | undefined {
@@ -79,25 +80,25 @@ export class RawEngine {
   /** @param ttlSeconds 0 for a pair that never expires */
   put(family: ColumnFamily, pair: RawPair, ttlSeconds: bigint): void {
     // Requests are decoded as views on network buffers, which are not ours to keep.
-    this.#families[family].set(pair.key.slice(), {
+    this.families[family].set(pair.key.slice(), {
       value: pair.value.slice(),
-      expiresAt: this.#expiryOf(ttlSeconds),
+      expiresAt: this.expiryOf(ttlSeconds),
     });
   }
 
   delete(family: ColumnFamily, key: Uint8Array): void {
-    this.#families[family].delete(key);
+    this.families[family].delete(key);
   }
 
   deleteRange(family: ColumnFamily, range: SortedRange): void {
-    this.#families[family].deleteRange(range);
+    this.families[family].deleteRange(range);
   }
 
   scan(family: ColumnFamily, scan: RawScan): RawPair[] {
     const found: RawPair[] = [];
     if (scan.limit <= 0) return found;
     const now = this.#nowSeconds();
-    const map = this.#families[family];
+    const map = this.families[family];
     for (const { key, value } of scan.isReverse ? map.descending(scan.range) : map.ascending(scan.range)) {
       if (isExpired(value, now)) continue;
       found.push({ key, value: scan.keysOnly ? EMPTY : value.value });
@@ -136,7 +137,7 @@ export class RawEngine {
     let pairs = 0n;
     let bytes = 0;
     const now = this.#nowSeconds();
-    for (const { key, value } of this.#families.default.ascending(range)) {
+    for (const { key, value } of this.families.default.ascending(range)) {
       if (isExpired(value, now)) continue;
       const both = concatBytes(decodeKey(key), value.value);
       checksum ^= crc64(both);
@@ -149,13 +150,13 @@ export class RawEngine {
   /** The keys that have a value, in order. */
   *keysIn(range: SortedRange): Generator<Uint8Array, void> {
     const now = this.#nowSeconds();
-    for (const { key, value } of this.#families.default.ascending(range)) {
+    for (const { key, value } of this.families.default.ascending(range)) {
       if (!isExpired(value, now)) yield key;
     }
   }
 
-  #live(family: ColumnFamily, key: Uint8Array): Stored | undefined {
-    const stored = this.#families[family].get(key);
+  #live(family: ColumnFamily, key: Uint8Array): StoredRaw | undefined {
+    const stored = this.families[family].get(key);
     return stored === undefined || isExpired(stored, this.#nowSeconds()) ? undefined : stored;
   }
 
@@ -164,13 +165,13 @@ export class RawEngine {
   }
 
   /** TiKV adds with saturation (`ttl_to_expire_ts`), so the largest TTLs never pass. */
-  #expiryOf(ttlSeconds: bigint): bigint | undefined {
+  expiryOf(ttlSeconds: bigint): bigint | undefined {
     if (ttlSeconds === 0n) return undefined;
     const at = this.#nowSeconds() + ttlSeconds;
     return at > MAX_U64 ? MAX_U64 : at;
   }
 }
 
-function isExpired(stored: Stored, nowSeconds: bigint): boolean {
+function isExpired(stored: StoredRaw, nowSeconds: bigint): boolean {
   return stored.expiresAt !== undefined && stored.expiresAt <= nowSeconds;
 }

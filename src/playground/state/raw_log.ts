@@ -17,19 +17,19 @@ export interface RawChange {
 
 /** The last change of each key, of those that were deleted too: what change feeds begin with. */
 export class RawLog {
-  readonly #latest = new SortedMap<RawChange>();
+  readonly latest: SortedMap<RawChange> = new SortedMap();
 
   add(changes: readonly RawChange[]): void {
-    for (const change of changes) this.#latest.set(change.key, change);
+    for (const change of changes) this.latest.set(change.key, change);
   }
 
   /** A range deletion removes every version and leaves no tombstone. */
   deleteRange(range: SortedRange): void {
-    this.#latest.deleteRange(range);
+    this.latest.deleteRange(range);
   }
 
   /** The last changes of the keys of a range, where they are later than a timestamp. */
   after(range: SortedRange, ts: bigint): RawChange[] {
-    return [...this.#latest.ascending(range)].map(({ value }) => value).filter((change) => change.ts > ts);
+    return [...this.latest.ascending(range)].map(({ value }) => value).filter((change) => change.ts > ts);
   }
 }

@@ -64,7 +64,7 @@ export class RegionMap {
   readonly watchers: Set<(change: RegionChange) => void> = new Set();
   readonly #allocate: () => bigint;
   /** By the keys at which they begin. */
-  readonly #byStart = new SortedMap<Region>();
+  readonly byStart: SortedMap<Region> = new SortedMap();
   readonly #byId: Map<bigint, Region> = new Map();
   /** All in key order, once somebody has asked for them, until there is a change. */
   #all: readonly Region[] | undefined;
@@ -96,7 +96,7 @@ export class RegionMap {
 
   /** Every region in key order. The list is a snapshot. */
   all(): readonly Region[] {
-    return this.#all ??= Array.from(this.#byStart.ascending(ALL_KEYS), ({ value }) => value);
+    return this.#all ??= Array.from(this.byStart.ascending(ALL_KEYS), ({ value }) => value);
   }
 
   byId(id: bigint): Region | undefined {
@@ -105,7 +105,7 @@ export class RegionMap {
 
   /** The region that has the key. */
   byKey(key: Uint8Array): Region {
-    const region = this.#byStart.floor(key);
+    const region = this.byStart.floor(key);
     if (region === undefined) throw new RangeError("Cannot find a region: there is none");
     return region;
   }
@@ -239,6 +239,14 @@ export class RegionMap {
     }
   }
 
+  /** Rebuilds the indexes after `byStart` was filled from a data directory. */
+  reindex(): void {
+    this.#all = undefined;
+    this.#onStores = undefined;
+    this.#byId.clear();
+    for (const region of this.all()) this.#byId.set(region.id, region);
+  }
+
   #require(id: bigint): Region {
     const region = this.#byId.get(id);
     if (region === undefined) throw new RangeError(`Cannot find region ${id}`);
@@ -265,11 +273,11 @@ export class RegionMap {
       if (!fresh.some(({ id }) => id === region.id)) this.#byId.delete(region.id);
     }
     for (const region of fresh) {
-      this.#byStart.set(region.start, region);
+      this.byStart.set(region.start, region);
       this.#byId.set(region.id, region);
     }
     // The first of both begins at the same key; what else began in between is gone.
-    for (const { start } of old.slice(fresh.length)) this.#byStart.delete(start);
+    for (const { start } of old.slice(fresh.length)) this.byStart.delete(start);
   }
 }
 

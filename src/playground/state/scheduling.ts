@@ -58,6 +58,15 @@ export interface DoneOperator {
 /** The sections of PD's configuration that requests may change. */
 export type PdSettings = Record<string, Record<string, unknown>>;
 
+/** The state that a data directory stores, as JSON. Maps are lists of entries. */
+export interface SavedScheduling {
+  readonly rules: readonly (readonly [string, PlacementRule])[];
+  readonly groups: readonly (readonly [string, RuleGroup])[];
+  readonly labels: readonly (readonly [string, LabelRule])[];
+  readonly schedulers: readonly (readonly [string, Scheduler])[];
+  readonly settings: PdSettings;
+}
+
 /** Rules, labels, schedulers and settings. */
 export class Scheduling {
   readonly rules: Map<string, PlacementRule> = new Map();
@@ -126,6 +135,30 @@ export class Scheduling {
   isPaused(name: string): boolean {
     return (this.schedulers.get(name)?.pausedUntilMs ?? 0) > this.#clock.wallNow();
   }
+
+  saved(): SavedScheduling {
+    const { rules, groups, labels, schedulers, settings } = this;
+    return {
+      rules: [...rules],
+      groups: [...groups],
+      labels: [...labels],
+      schedulers: [...schedulers],
+      settings,
+    };
+  }
+
+  restore(saved: SavedScheduling): void {
+    refill(this.rules, saved.rules);
+    refill(this.groups, saved.groups);
+    refill(this.labels, saved.labels);
+    refill(this.schedulers, saved.schedulers);
+    Object.assign(this.settings, saved.settings);
+  }
+}
+
+function refill<V>(map: Map<string, V>, entries: readonly (readonly [string, V])[]): void {
+  map.clear();
+  for (const [key, value] of entries) map.set(key, value);
 }
 
 function keyOf(group: string, id: string): string {

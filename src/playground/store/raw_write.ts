@@ -191,15 +191,14 @@ function note(
     readonly ttl: bigint;
   }[],
 ): void {
-  const { observers, rules, rawLog, environment } = cluster;
+  const { observers, rules, rawLog, raw } = cluster;
   const isTimed = rules.version === "v2";
   if (!isTimed && observers.size === 0) return;
   const ts = isTimed ? cluster.causalTs() : 0n;
-  const nowSeconds = BigInt(Math.floor(environment.clock.wallNow() / 1000));
   const changes = pairs.map(({ key, value, ttl }) => ({
     key,
     value,
-    expiresAt: ttl === 0n ? 0n : nowSeconds + ttl,
+    expiresAt: raw.expiryOf(ttl) ?? 0n,
     ts,
   }));
   if (isTimed) rawLog.add(changes);

@@ -1,0 +1,212 @@
+// SPDX-License-Identifier: Apache-2.0
+// Changes are applied in memory and collected, and are appended to the log as one atomic record before any
+// server sends its next message. A client therefore never observes state that a crash could lose.
+
+import { Reader } from "../../bytes/reader.ts";
+import { Writer } from "../../bytes/writer.ts";
+import { GRPC } from "../../rpc/grpc_status.ts";
+import type { ServerCall, ServerStatus, Service } from "../../rpc/server.ts";
+import { DataDirectory } from "../../server/data_directory.ts";
+import type { PlaygroundOptions, PlaygroundPlan } from "../options.ts";
+import type { Cluster } from "../state/cluster.ts";
+import { IDENTITY, newPlan, resumedPlan } from "./identity.ts";
+import type { StoredStore } from "./rows.ts";
+import { StoredCluster } from "./stored_cluster.ts";
+import type { Log, Table } from "./table.ts";
+
+type Phase =
+  | { readonly kind: "starting" | "open" | "closed" }
+  /** Memory is ahead of the log, so nothing may be served any more. */
+  | { readonly kind: "failed"; readonly error: Error };
+
+/** Keeps a cluster in a data directory. */
+export class Persistence {
+  /** The options, completed by those stored in the directory. */
+  readonly plan: PlaygroundPlan;
+  readonly #directory: DataDirectory;
+  /** The records after the identity. */
+  readonly #records: Iterable<Uint8Array>;
+  readonly #pending = new Writer(PENDING_CHUNK_BYTES);
+  #tables: readonly Table[] = [];
+  #dataPolls: readonly (() => void)[] = [];
+  #allPolls: readonly (() => void)[] = [];
+  #phase: Phase = { kind: "starting" };
+
+  private constructor(directory: DataDirectory, options: PlaygroundOptions) {
+    this.#directory = directory;
+    if (directory.isNew) {
+      this.#records = [];
+      this.plan = newPlan(options);
+      return;
+    }
+    const records = this.#records = directory.wal.read();
+    const { value: first } = records.next();
+    if (first === undefined) throw new Error("the log has no records");
+    this.plan = resumedPlan(options, IDENTITY.read(new Reader(first)));
+  }
+
+  /** Locks the directory and reads its identity. */
+  static async open(dataDir: string, options: PlaygroundOptions): Promise<Persistence> {
+    let directory: DataDirectory | undefined;
+    try {
+      directory = await DataDirectory.open(dataDir);
+      return new Persistence(directory, options);
+    } catch (error) {
+      await directory?.close();
+      throw directoryError("open", dataDir, error);
+    }
+  }
+
+  /** Replays the log into a new cluster. Returns the stores to start, or undefined for a new directory. */
+  load(cluster: Cluster): ReadonlyMap<bigint, StoredStore> | undefined {
+    const stored = new StoredCluster(cluster);
+    this.#tables = [...stored.dataTables, ...stored.pdTables];
+    const { isNew } = this.#directory;
+    try {
+      this.#replay();
+      if (!isNew) stored.finishReplay();
+    } catch (error) {
+      throw directoryError("open", this.plan.dataDir, error);
+    }
+    const log: Log = (write) => this.#attempt(() => write(this.#pending));
+    const follow = (tables: readonly Table[]): (() => void)[] =>
+      tables.flatMap((one) => one.follow(log) ?? []);
+    this.#dataPolls = follow(stored.dataTables);
+    this.#allPolls = [...this.#dataPolls, ...follow(stored.pdTables)];
+    stored.expireLeases();
+    return isNew ? undefined : stored.stores;
+  }
+
+  /** Starts serving. Until now no file was modified, so a start that fails earlier leaves no trace. */
+  start(): void {
+    this.#attempt(() => {
+      this.#directory.claim();
+      if (!this.#directory.isNew) return this.#append(this.#allPolls);
+      for (const poll of this.#allPolls) poll();
+      this.#pending.reset();
+      this.#directory.wal.rewrite(this.#snapshot());
+    });
+    if (this.#phase.kind === "failed") throw this.#phase.error;
+    this.#phase = { kind: "open" };
+  }
+
+  /** Logs the changes that were made outside a request. Throws if the log cannot be written. */
+  save(): void {
+    this.#commit(this.#allPolls);
+    if (this.#phase.kind === "failed") throw this.#phase.error;
+  }
+
+  /** Makes a service log all changes before each message that it sends. */
+  guard(service: Service): Service {
+    return (call) => {
+      // Clients do not retry this code on PD, so the caller sees the cause instead of a timeout.
+      const refusal = this.#refusal(GRPC.UNKNOWN);
+      if (refusal === undefined) return service(this.#guardCall(call));
+      call.end(refusal);
+      return { onMessage: () => {} };
+    };
+  }
+
+  /** Flushes the log and releases the directory. Rejects if a write to the log has failed. */
+  async close(): Promise<void> {
+    this.#commit(this.#allPolls);
+    if (this.#phase.kind === "open") this.#attempt(() => this.#directory.wal.sync());
+    const last = this.#phase;
+    this.#phase = { kind: "closed" };
+    await this.#directory.close();
+    if (last.kind === "failed") throw last.error;
+  }
+
+  #replay(): void {
+    const byId = new Map(this.#tables.map((one) => [one.id, one]));
+    for (const record of this.#records) {
+      const reader = new Reader(record);
+      while (reader.pos < reader.end) {
+        const tag = reader.varint32();
+        const found = byId.get(tag >> 1);
+        if (found === undefined) throw new Error(`the log refers to the unknown table ${tag >> 1}`);
+        found.replay(reader, (tag & 1) === 1 ? "put" : "delete");
+      }
+    }
+  }
+
+  #guardCall(call: ServerCall): ServerCall {
+    const polls = DATA_PATH.test(call.path) ? this.#dataPolls : this.#allPolls;
+    const commit = (): ServerStatus | undefined => {
+      this.#commit(polls);
+      // The request was executed and may be in the log: this code makes a write undetermined.
+      return this.#refusal(GRPC.INTERNAL);
+    };
+    return {
+      path: call.path,
+      metadata: call.metadata,
+      localAddress: call.localAddress,
+      timeoutMs: call.timeoutMs,
+      get signal(): AbortSignal {
+        return call.signal;
+      },
+      send: (message) => {
+        const refusal = commit();
+        if (refusal === undefined) return call.send(message);
+        call.end(refusal);
+        return true;
+      },
+      end: (status) => call.end(commit() ?? status),
+    };
+  }
+
+  #refusal(failureCode: number): ServerStatus | undefined {
+    const phase = this.#phase;
+    if (phase.kind === "open") return undefined;
+    if (phase.kind === "failed") return { code: failureCode, message: phase.error.message };
+    return { code: GRPC.UNAVAILABLE, message: `the playground is ${phase.kind}` };
+  }
+
+  #commit(polls: readonly (() => void)[]): void {
+    if (this.#phase.kind === "open") this.#attempt(() => this.#append(polls));
+  }
+
+  #append(polls: readonly (() => void)[]): void {
+    for (const poll of polls) poll();
+    if (this.#pending.length === 0 || this.#phase.kind === "failed") return;
+    const { wal } = this.#directory;
+    wal.append(this.#pending.finish());
+    if (wal.needsCompaction) wal.rewrite(this.#snapshot());
+  }
+
+  *#snapshot(): Generator<Uint8Array, void> {
+    const writer = new Writer(2 * SNAPSHOT_RECORD_BYTES);
+    IDENTITY.write(writer, this.plan);
+    yield writer.finish();
+    for (const one of this.#tables) {
+      for (const _ of one.snapshot(writer)) if (writer.length >= SNAPSHOT_RECORD_BYTES) yield writer.finish();
+    }
+    if (writer.length > 0) yield writer.finish();
+  }
+
+  /** Runs a step of writing the log. The first one that throws fails the playground permanently. */
+  #attempt(step: () => void): void {
+    const { kind } = this.#phase;
+    if (kind === "failed" || kind === "closed") return;
+    try {
+      step();
+    } catch (cause) {
+      const error = directoryError("write to", this.plan.dataDir, cause);
+      this.#phase = { kind: "failed", error };
+      if (kind === "open") this.plan.onStorageError?.(error);
+    }
+  }
+}
+
+function directoryError(action: "open" | "write to", dataDir: string | undefined, cause: unknown): Error {
+  const reason = cause instanceof Error ? cause.message : String(cause);
+  const message = `Cannot ${action} the data directory ${JSON.stringify(dataDir)}: ${reason}`;
+  // Only while opening does a RangeError mean an invalid option.
+  if (action === "open" && cause instanceof RangeError) return new RangeError(message);
+  return new Error(message, { cause });
+}
+
+/** The frequent calls, which cannot change the tables of PD. */
+const DATA_PATH = /^\/(tikvpb|cdcpb)\.|\/Tso$/;
+const PENDING_CHUNK_BYTES = 64 * 1024;
+const SNAPSHOT_RECORD_BYTES = 256 * 1024;

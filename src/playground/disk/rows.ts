@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+// The stored form of each row type. Any change here, including the order of fields, is a new format version.
+
+import type { KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
+import type { LastChange, Lock, LockRecord, Write } from "../mvcc/records.ts";
+import { isShared } from "../mvcc/records.ts";
+import type { VersionKey } from "../mvcc/tables.ts";
+import type { Buckets, ClusterMode, StoreState } from "../state/cluster.ts";
+import type { GcBarrier, GcState } from "../state/gc_states.ts";
+import type { Keyspace } from "../state/keyspaces.ts";
+import type { MetaEntry, MetaEvent } from "../state/meta_storage.ts";
+import type { StoredRaw } from "../state/raw_engine.ts";
+import type { RawChange } from "../state/raw_log.ts";
+import type { Peer, Region } from "../state/regions.ts";
+import type { Codec } from "./codecs.ts";
+import { BOOL, BYTES, choice, converted, json, list, optional, struct, U64, UINT } from "./codecs.ts";
+
+/** The scalar state of a cluster. */
+export interface Counters {
+  /** No timestamp with a later physical part has been allocated. */
+  readonly physicalMs: bigint;
+  readonly lastId: bigint;
+  readonly mode: ClusterMode | undefined;
+  readonly externalTimestamp: bigint;
+  readonly metaRevision: bigint;
+  readonly oldestMetaRevision: bigint;
+}
+
+/** What a store keeps across a restart. */
+export type StoredStore = Pick<StoreState, "nodeState" | "labels">;
+
+/** Identifies a GC barrier. A global one has no keyspace. */
+export interface BarrierKey {
+  readonly keyspaceId: number | undefined;
+  readonly id: string;
+}
+
+export const COUNTERS: Codec<Counters> = struct<Counters>({
+  physicalMs: U64,
+  lastId: U64,
+  mode: optional(choice({ raw: 0, txn: 1 })),
+  externalTimestamp: U64,
+  metaRevision: U64,
+  oldestMetaRevision: U64,
+});
+
+const LAST_CHANGE: Codec<LastChange> = converted(
+  optional(struct<{ ts: bigint; versions: bigint }>({ ts: U64, versions: U64 })),
+  {
+    encode: (change: LastChange) => change.kind === "exists" ? change : undefined,
+    decode: (found) => found === undefined ? { kind: "not-exists" } : { kind: "exists", ...found },
+  },
+);
+
+const LOCK: Codec<Lock> = struct<Lock>({
+  kind: choice({ put: 0, delete: 1, lock: 2, pessimistic: 3 }),
+  primary: BYTES,
+  startTs: U64,
+  ttlMs: U64,
+  shortValue: optional(BYTES),
+  forUpdateTs: U64,
+  txnSize: U64,
+  minCommitTs: U64,
+  usesAsyncCommit: BOOL,
+  usesOnePc: BOOL,
+  secondaries: list(BYTES),
+  rollbackTs: list(U64),
+  lastChange: optional(LAST_CHANGE),
+  txnSource: U64,
+  isLockedWithConflict: BOOL,
+  generation: U64,
+});
+const LOCKS = list(LOCK);
+
+export const LOCK_RECORD: Codec<LockRecord> = {
+  write: (writer, record) => {
+    writer.bool(isShared(record));
+    if (!isShared(record)) return LOCK.write(writer, record);
+    LOCKS.write(writer.bool(record.isShrinkOnly), [...record.locks.values()]);
+  },
+  read: (reader) =>
+    reader.bool()
+      ? { isShrinkOnly: reader.bool(), locks: new Map(LOCKS.read(reader).map((one) => [one.startTs, one])) }
+      : LOCK.read(reader),
+};
+
+export const VERSION_KEY: Codec<VersionKey> = struct<VersionKey>({ key: BYTES, ts: U64 });
+
+export const WRITE: Codec<Write> = struct<Write>({
+  kind: choice({ put: 0, delete: 1, lock: 2, rollback: 3 }),
+  startTs: U64,
+  shortValue: optional(BYTES),
+  hasOverlappedRollback: BOOL,
+  gcFence: optional(U64),
+  lastChange: optional(LAST_CHANGE),
+  txnSource: U64,
+});
+
+export const RAW_VALUE: Codec<StoredRaw> = struct<StoredRaw>({ value: BYTES, expiresAt: optional(U64) });
+
+export const RAW_CHANGE: Codec<RawChange> = struct<RawChange>({
+  key: BYTES,
+  value: optional(BYTES),
+  expiresAt: U64,
+  ts: U64,
+});
+
+const PEER: Codec<Peer> = struct<Peer>({ id: U64, storeId: U64, role: choice({ voter: 0, learner: 1 }) });
+
+export const REGION: Codec<Region> = struct<Region>({
+  id: U64,
+  start: BYTES,
+  end: BYTES,
+  confVer: U64,
+  version: U64,
+  peers: list(PEER),
+  leader: optional(PEER),
+  reportedLeader: optional(PEER),
+  term: U64,
+});
+
+export const BUCKETS: Codec<Buckets> = struct<Buckets>({ version: U64, keys: list(BYTES) });
+
+export const KEYSPACE: Codec<Keyspace> = struct<Keyspace>({
+  id: UINT,
+  name: json(),
+  state: UINT as Codec<KeyspaceState>,
+  createdAt: U64,
+  stateChangedAt: U64,
+  config: json(),
+});
+
+export const META_ENTRY: Codec<MetaEntry> = struct<MetaEntry>({
+  key: BYTES,
+  value: BYTES,
+  createRevision: U64,
+  modRevision: U64,
+  version: U64,
+});
+
+export const META_EVENT: Codec<MetaEvent> = struct<MetaEvent>({
+  key: BYTES,
+  revision: U64,
+  entry: optional(META_ENTRY),
+  previous: optional(META_ENTRY),
+});
+
+export const STORE: Codec<StoredStore> = struct<StoredStore>({
+  nodeState: choice({ serving: 0, removing: 1, removed: 2 }),
+  labels: converted(json<[string, string][]>(), {
+    encode: (labels: ReadonlyMap<string, string>) => [...labels],
+    decode: (entries): ReadonlyMap<string, string> => new Map(entries),
+  }),
+});
+
+export const SAFE_POINTS: Codec<Omit<GcState, "barriers">> = struct({ txnSafePoint: U64, gcSafePoint: U64 });
+
+export const BARRIER_KEY: Codec<BarrierKey> = struct<BarrierKey>({ keyspaceId: optional(UINT), id: json() });
+
+export const BARRIER: Codec<Omit<GcBarrier, "id">> = struct({ ts: U64, expiresAt: optional(U64) });

@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+// Which state of a cluster is stored, and in which table. Faults, lag, statistics and whatever real servers
+// keep only in memory are not.
+
+import { EMPTY } from "../../bytes/concat.ts";
+import { prefixEnd } from "../../bytes/key_range.ts";
+import { utf8Encode } from "../../bytes/utf8.ts";
+import { physicalOf } from "../mvcc/records.ts";
+import type { SortedMap, SortedRange } from "../sorted_map.ts";
+import type { Cluster } from "../state/cluster.ts";
+import type { GcBarrier } from "../state/gc_states.ts";
+import type { ColumnFamily, StoredRaw } from "../state/raw_engine.ts";
+import type { SavedScheduling } from "../state/scheduling.ts";
+import type { WatchedMap } from "../watched_map.ts";
+import { BYTES, json, NOTHING, U64, UINT } from "./codecs.ts";
+import type { BarrierKey, Counters, StoredStore } from "./rows.ts";
+import * as rows from "./rows.ts";
+import type { Rows, Table } from "./table.ts";
+import { table } from "./table.ts";
+
+/** The tables of a cluster. */
+export class StoredCluster {
+  /** The tables that any request can change. */
+  readonly dataTables: readonly Table[];
+  /** The polled tables that only PD requests and the methods of `Playground` change. */
+  readonly pdTables: readonly Table[];
+  /** The stores that the log lists. The playground starts them. */
+  readonly stores: Map<bigint, StoredStore> = new Map();
+  readonly #cluster: Cluster;
+  #restored: Counters | undefined;
+  #physicalMs = 0n;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+    const { mvcc, meta, gc, scheduling } = cluster;
+    const { tables } = mvcc;
+    this.dataTables = [
+      table(1, [NOTHING, rows.COUNTERS], {
+        entries: () => [[null, this.#counters()]],
+        restore: (_, counters) => this.#restored = counters,
+      }),
+      table(2, [BYTES, rows.LOCK_RECORD], sortedRows(tables.locks)),
+      table(3, [rows.VERSION_KEY, rows.WRITE], {
+        entries: () => tables.writesIn(ALL_KEYS),
+        restore: ({ key, ts }, write) => tables.apply([{ column: "write", key, commitTs: ts, write }]),
+        watch: (listener) => tables.onWrite = listener,
+      }),
+      table(4, [rows.VERSION_KEY, BYTES], {
+        entries: () => tables.valuesIn(ALL_KEYS),
+        restore: ({ key, ts }, value) => tables.apply([{ column: "default", key, startTs: ts, value }]),
+        watch: (listener) => tables.onValue = listener,
+      }),
+      table(5, [BYTES, rows.RAW_VALUE], rawRows(cluster, "default")),
+      table(6, [BYTES, rows.RAW_VALUE], rawRows(cluster, "lock")),
+      table(7, [BYTES, rows.RAW_VALUE], rawRows(cluster, "write")),
+      table(8, [BYTES, rows.RAW_CHANGE], sortedRows(cluster.rawLog.latest)),
+      table(9, [BYTES, rows.REGION], sortedRows(cluster.regions.byStart)),
+      table(10, [U64, rows.BUCKETS], watchedRows(cluster.buckets)),
+      table(11, [U64, U64], watchedRows(mvcc.flashbacks)),
+      table(12, [UINT, rows.KEYSPACE], watchedRows(cluster.keyspaces.all)),
+      table(13, [BYTES, rows.META_ENTRY], sortedRows(meta.entries)),
+      table(14, [UINT, rows.META_EVENT], watchedRows(meta.history)),
+      table(15, [BYTES, BYTES], sortedRows(cluster.etcd)),
+    ];
+    this.pdTables = [
+      table(16, [U64, rows.STORE], { entries: () => cluster.stores, restore: restoreInto(this.stores) }),
+      table(17, [UINT, rows.SAFE_POINTS], {
+        entries: () => gc.states,
+        restore: (keyspaceId, safePoints) => Object.assign(gc.of(keyspaceId), safePoints),
+      }),
+      table(18, [rows.BARRIER_KEY, rows.BARRIER], {
+        entries: () => barriersOf(cluster),
+        restore: ({ keyspaceId, id }, barrier) =>
+          restoreInto(gc.barriersOf(keyspaceId ?? "global"))(id, barrier && { id, ...barrier }),
+      }),
+      table(19, [NOTHING, json<SavedScheduling>()], {
+        entries: () => [[null, scheduling.saved()]],
+        restore: (_, saved) => saved && scheduling.restore(saved),
+      }),
+    ];
+  }
+
+  /** Rebuilds derived state after the log has been replayed. */
+  finishReplay(): void {
+    if (this.#restored === undefined) throw new Error("the log has no counters");
+    const { regions, meta } = this.#cluster;
+    regions.reindex();
+    meta.resume(this.#restored.metaRevision, this.#restored.oldestMetaRevision);
+    this.#cluster.resume(this.#restored);
+    this.#physicalMs = this.#restored.physicalMs;
+  }
+
+  /** Removes the registrations of the previous run's microservices, as their expired leases would. */
+  expireLeases(): void {
+    const { meta, clusterId } = this.#cluster;
+    const start = utf8Encode(`/ms/${clusterId}/`);
+    meta.write(meta.range({ start, end: prefixEnd(start) }).map(({ key }) => ({ key })));
+  }
+
+  #counters(): Counters {
+    const { services, meta, lastId, knownMode, externalTimestamp } = this.#cluster;
+    for (const { id } of services.groups) {
+      const physicalMs = physicalOf(services.group(id)?.oracle.highest ?? 0n);
+      if (physicalMs > this.#physicalMs) this.#physicalMs = physicalMs;
+    }
+    return {
+      physicalMs: this.#physicalMs,
+      lastId,
+      mode: knownMode,
+      externalTimestamp,
+      metaRevision: meta.revision,
+      oldestMetaRevision: meta.oldestRevision,
+    };
+  }
+}
+
+function sortedRows<V>(map: SortedMap<V>): Rows<Uint8Array, V> {
+  return {
+    *entries(): Iterable<readonly [Uint8Array, V]> {
+      for (const { key, value } of map.ascending(ALL_KEYS)) yield [key, value];
+    },
+    restore: restoreInto(map),
+    watch: (listener) => map.onChange = listener,
+  };
+}
+
+function watchedRows<K, V>(map: WatchedMap<K, V>): Rows<K, V> {
+  return { entries: () => map, restore: restoreInto(map), watch: (listener) => map.onChange = listener };
+}
+
+/** Snapshots omit expired entries. */
+function rawRows({ raw }: Cluster, family: ColumnFamily): Rows<Uint8Array, StoredRaw> {
+  const all = sortedRows(raw.families[family]);
+  return {
+    ...all,
+    *entries(): Iterable<readonly [Uint8Array, StoredRaw]> {
+      for (const row of all.entries()) {
+        if (row[1].expiresAt === undefined || raw.get(family, row[0]) !== undefined) yield row;
+      }
+    },
+  };
+}
+
+function restoreInto<K, V>(
+  map: { set(key: K, value: V): unknown; delete(key: K): unknown },
+): (key: K, value: V | undefined) => void {
+  return (key, value) => void (value === undefined ? map.delete(key) : map.set(key, value));
+}
+
+function* barriersOf({ gc }: Cluster): Iterable<readonly [BarrierKey, GcBarrier]> {
+  for (const barrier of gc.globalBarriers()) yield [{ keyspaceId: undefined, id: barrier.id }, barrier];
+  for (const [keyspaceId, { barriers }] of gc.states) {
+    for (const [id, barrier] of barriers) yield [{ keyspaceId, id }, barrier];
+  }
+}
+
+const ALL_KEYS: SortedRange = { start: EMPTY, end: EMPTY };

@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+// The log stores the cluster as tables of rows. Each operation puts or deletes one row.
+
+import { equalBytes } from "../../bytes/compare.ts";
+import { hex } from "../../bytes/hex.ts";
+import type { Reader } from "../../bytes/reader.ts";
+import { Writer } from "../../bytes/writer.ts";
+import type { ChangeListener } from "../watched_map.ts";
+import type { Codec } from "./codecs.ts";
+
+/** The rows of a table in memory. */
+export interface Rows<K, V> {
+  entries(): Iterable<readonly [K, V]>;
+  /** Applies an operation of the log; undefined deletes the row. */
+  restore(key: K, value: V | undefined): void;
+  /** Subscribes to changes. Omitted for small tables of mutable objects, which are polled instead. */
+  watch?(listener: ChangeListener<K, V>): void;
+}
+
+/** Adds an operation to the next record. */
+export type Log = (write: (writer: Writer) => void) => void;
+
+/** Connects rows in memory to the log. */
+export interface Table {
+  readonly id: number;
+  /** Reads and applies one operation, whose tag has been read. */
+  replay(reader: Reader, kind: "put" | "delete"): void;
+  /** Writes a put for every row, and yields after each. */
+  snapshot(writer: Writer): Iterable<void>;
+  /** Starts logging changes. For a polled table, returns the function that finds and logs them. */
+  follow(log: Log): (() => void) | undefined;
+}
+
+/** Defines a table. Its ID is part of the format. */
+export function table<K, V>(
+  id: number,
+  [keys, values]: readonly [Codec<K>, Codec<V>],
+  rows: Rows<K, V>,
+): Table {
+  const write = (writer: Writer, key: K, value: V | undefined): void => {
+    keys.write(writer.varint(id << 1 | (value === undefined ? 0 : 1)), key);
+    if (value !== undefined) values.write(writer, value);
+  };
+  return {
+    id,
+    replay: (reader, kind) =>
+      rows.restore(keys.read(reader), kind === "put" ? values.read(reader) : undefined),
+    *snapshot(writer): Iterable<void> {
+      for (const [key, value] of rows.entries()) yield write(writer, key, value);
+    },
+    follow: (log) => {
+      const listener: ChangeListener<K, V> = (key, value) => log((writer) => write(writer, key, value));
+      if (rows.watch === undefined) return poller(rows, [keys, values], listener);
+      rows.watch(listener);
+      return undefined;
+    },
+  };
+}
+
+/** Returns a function that reports the rows whose encoding has changed since its last call. */
+function poller<K, V>(
+  rows: Rows<K, V>,
+  [keys, values]: readonly [Codec<K>, Codec<V>],
+  listener: ChangeListener<K, V>,
+): () => void {
+  const writer = new Writer();
+  const encode = (): Map<string, { readonly key: K; readonly value: V; readonly bytes: Uint8Array }> =>
+    new Map(Array.from(rows.entries(), ([key, value]) => {
+      keys.write(writer, key);
+      const name = hex(writer.finish());
+      values.write(writer, value);
+      return [name, { key, value, bytes: writer.finish() }];
+    }));
+  let before = encode();
+  return () => {
+    const now = encode();
+    for (const [name, { key }] of before) if (!now.has(name)) listener(key, undefined);
+    for (const [name, { key, value, bytes }] of now) {
+      const old = before.get(name)?.bytes;
+      if (old === undefined || !equalBytes(old, bytes)) listener(key, value);
+    }
+    before = now;
+  };
+}

@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { pid } from "node:process";
+import type { Unlock } from "./directory_lock.ts";
+import { lockDirectory } from "./directory_lock.ts";
+import { TEMPORARY_SUFFIX, WalFile } from "./wal_file.ts";
+
+/** The locked data directory of a playground. */
+export class DataDirectory {
+  readonly wal: WalFile;
+  /** Whether the directory had no log when it was opened. */
+  readonly isNew: boolean;
+  readonly #path: string;
+  readonly #unlock: Unlock;
+  #isClaimed = false;
+
+  private constructor(path: string, { unlock, isNew }: { readonly unlock: Unlock; readonly isNew: boolean }) {
+    this.#path = path;
+    this.#unlock = unlock;
+    this.isNew = isNew;
+    this.wal = new WalFile(join(path, WAL_NAME));
+  }
+
+  /** Creates the directory if necessary and locks it. Modifies none of its files. */
+  static async open(given: string): Promise<DataDirectory> {
+    const path = resolve(given);
+    if (existsSync(path) && !statSync(path).isDirectory()) throw new Error("it is not a directory");
+    mkdirSync(path, { recursive: true });
+    const unlock = await lockDirectory(path);
+    if (unlock === undefined) throw new Error(`it is in use by another playground${describeOwner(path)}`);
+    try {
+      const names = readdirSync(path).sort();
+      const isNew = !names.includes(WAL_NAME);
+      const foreign = names.find((name) => !IGNORED_NAMES.has(name));
+      if (isNew && foreign !== undefined) {
+        throw new Error(
+          `it contains ${JSON.stringify(foreign)} but no playground data; use a new or empty directory`,
+        );
+      }
+      return new DataDirectory(path, { unlock, isNew });
+    } catch (error) {
+      await unlock();
+      throw error;
+    }
+  }
+
+  /** Removes the file of an interrupted compaction, and records the PID for the error of a second process. */
+  claim(): void {
+    this.#isClaimed = true;
+    rmSync(join(this.#path, WAL_NAME + TEMPORARY_SUFFIX), { force: true });
+    writeFileSync(join(this.#path, PID_NAME), `${pid}\n`);
+  }
+
+  /** Closes the log and releases the lock. */
+  async close(): Promise<void> {
+    try {
+      this.wal.close();
+      if (this.#isClaimed) rmSync(join(this.#path, PID_NAME), { force: true });
+    } finally {
+      await this.#unlock();
+    }
+  }
+}
+
+function describeOwner(path: string): string {
+  try {
+    const owner = Number.parseInt(readFileSync(join(path, PID_NAME), "utf8"));
+    if (owner === pid) return " in this process";
+    return owner > 0 ? ` (PID ${owner})` : "";
+  } catch {
+    // The owner is still starting.
+    return "";
+  }
+}
+
+const WAL_NAME = "playground.wal";
+const PID_NAME = "playground.pid";
+
+/** What an interrupted first start, Git, a file manager or a new volume leaves in an empty directory. */
+const IGNORED_NAMES: ReadonlySet<string> = new Set([
+  WAL_NAME + TEMPORARY_SUFFIX,
+  PID_NAME,
+  ".gitignore",
+  ".gitkeep",
+  ".keep",
+  ".DS_Store",
+  "desktop.ini",
+  "Thumbs.db",
+  "lost+found",
+]);

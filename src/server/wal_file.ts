@@ -1,0 +1,226 @@
+// SPDX-License-Identifier: Apache-2.0
+// A write-ahead log of checksummed records: a snapshot, followed by the records appended since. The format is
+// documented in docs/contributing/playground-format.md.
+
+import {
+  closeSync,
+  fstatSync,
+  fsyncSync,
+  ftruncateSync,
+  openSync,
+  readSync,
+  renameSync,
+  rmSync,
+  writeSync,
+} from "node:fs";
+import { crc32 } from "node:zlib";
+import { equalBytes } from "../bytes/compare.ts";
+import { EMPTY } from "../bytes/concat.ts";
+import { utf8Encode } from "../bytes/utf8.ts";
+
+/** The suffix of the file that a compaction writes before it replaces the log. */
+export const TEMPORARY_SUFFIX = ".tmp";
+
+/** One log file. All I/O is synchronous, so that no response can overtake its record. */
+export class WalFile {
+  readonly #path: string;
+  #fd: number | undefined;
+  /** Where the snapshot ends, and where the last complete record does. */
+  #snapshotEnd = 0;
+  #end = 0;
+  /** Larger than `#end` while the file has a torn tail. */
+  #fileBytes = 0;
+
+  constructor(path: string) {
+    this.#path = path;
+  }
+
+  /** Whether the appended records outweigh the snapshot, which keeps the total cost of compaction linear. */
+  get needsCompaction(): boolean {
+    return this.#end - this.#snapshotEnd > Math.max(this.#snapshotEnd, MIN_COMPACTION_BYTES);
+  }
+
+  /** Opens the file and yields its complete records without modifying it. Throws if it is corrupt. */
+  *read(): Generator<Uint8Array, void> {
+    const fd = this.#fd = openSync(this.#path, "r+");
+    const size = this.#fileBytes = fstatSync(fd).size;
+    const bytesAt = bufferedReader(fd, size);
+    this.#snapshotEnd = this.#readHeader(bytesAt(0, HEADER_BYTES));
+    let at = HEADER_BYTES;
+    while (size - at >= FRAME_BYTES) {
+      const frame = viewOf(bytesAt(at, FRAME_BYTES));
+      const [length, checksum] = [frame.getUint32(0, true), frame.getUint32(4, true)];
+      // The length has a checksum of its own: a damaged one would otherwise look like a torn tail.
+      if (frame.getUint32(8, true) !== frameChecksum(at, length, checksum)) {
+        // After a power loss, a file can end in blocks that were allocated but never written.
+        if (isZeroFrom(bytesAt, at, size)) break;
+        throw this.#corrupt(at, "a record header does not match its checksum");
+      }
+      if (length > size - at - FRAME_BYTES) break;
+      const record = bytesAt(at + FRAME_BYTES, length);
+      if (crc32(record) !== checksum) throw this.#corrupt(at, "a record does not match its checksum");
+      yield record;
+      at += FRAME_BYTES + length;
+    }
+    // The snapshot was complete before the file got its name, so a crash cannot have torn it.
+    if (at < this.#snapshotEnd) throw this.#corrupt(at, "the file ends inside its snapshot");
+    this.#end = at;
+  }
+
+  /** Appends a record. When this returns, the record survives the death of the process. */
+  append(record: Uint8Array): void {
+    const fd = this.#ownFile();
+    if (this.#fileBytes > this.#end) ftruncateSync(fd, this.#end);
+    this.#fileBytes = this.#end = writeRecord(fd, record, this.#end);
+  }
+
+  /** Atomically replaces the file, or creates it, with a snapshot that consists of these records. */
+  rewrite(records: Iterable<Uint8Array>): void {
+    const temporary = this.#path + TEMPORARY_SUFFIX;
+    const fd = openSync(temporary, "w");
+    let end = HEADER_BYTES;
+    try {
+      for (const record of records) end = writeRecord(fd, record, end);
+      writeFully(fd, headerOf(end), 0);
+      // Otherwise a power loss could replace the old log with an incomplete file.
+      fsyncSync(fd);
+      // Windows cannot replace an open file.
+      if (this.#fd !== undefined) closeSync(this.#ownFile());
+      this.#fd = undefined;
+      renameSync(temporary, this.#path);
+    } catch (error) {
+      closeSync(fd);
+      rmSync(temporary, { force: true });
+      throw error;
+    }
+    this.#fd = fd;
+    this.#snapshotEnd = this.#fileBytes = this.#end = end;
+  }
+
+  /** Flushes the file to the disk. */
+  sync(): void {
+    fsyncSync(this.#ownFile());
+  }
+
+  close(): void {
+    if (this.#fd !== undefined) closeSync(this.#fd);
+    this.#fd = undefined;
+  }
+
+  /** Catches what the directory lock cannot: a deleted directory, or a writer in another container. */
+  #ownFile(): number {
+    if (this.#fd === undefined) throw new Error(`"${this.#path}" is not open`);
+    const { size, nlink } = fstatSync(this.#fd);
+    if (nlink === 0) throw new Error(`"${this.#path}" was deleted or replaced`);
+    if (size !== this.#fileBytes) throw new Error(`"${this.#path}" was modified by another process`);
+    return this.#fd;
+  }
+
+  /** Returns where the snapshot ends. */
+  #readHeader(header: Uint8Array): number {
+    if (header.length < HEADER_BYTES) throw this.#corrupt(0, "the file ends inside its header");
+    if (!equalBytes(header.subarray(0, MAGIC.length), MAGIC)) {
+      throw new Error(
+        `"${this.#path}" is corrupt or not a playground log: it does not start with "TIKVPLAY"`,
+      );
+    }
+    const view = viewOf(header);
+    if (view.getUint32(20, true) !== crc32(header.subarray(0, 20))) {
+      throw this.#corrupt(0, "the file header does not match its checksum");
+    }
+    const version = view.getUint32(8, true);
+    if (version !== VERSION) {
+      throw new Error(
+        `"${this.#path}" has format version ${version}, but this release reads version ${VERSION}; ` +
+          "upgrade @tikv/client",
+      );
+    }
+    return Number(view.getBigUint64(12, true));
+  }
+
+  #corrupt(at: number, reason: string): Error {
+    const remedy = at > 0 && at >= this.#snapshotEnd
+      ? `restore a copy, or truncate the file to ${at} bytes to discard all later writes`
+      : "restore a copy, or delete the directory to start empty";
+    return new Error(`"${this.#path}" is corrupt at byte ${at}: ${reason}; ${remedy}`);
+  }
+}
+
+/** Returns `length` bytes at an offset, or fewer at the end of the file. Offsets must not decrease. */
+type BytesAt = (offset: number, length: number) => Uint8Array;
+
+function bufferedReader(fd: number, size: number): BytesAt {
+  let chunk: Uint8Array = EMPTY;
+  let chunkOffset = 0;
+  return (offset, length) => {
+    if (offset + length > chunkOffset + chunk.length) {
+      chunk = new Uint8Array(Math.min(Math.max(length, CHUNK_BYTES), size - offset));
+      chunkOffset = offset;
+      for (let done = 0; done < chunk.length;) {
+        const count = readSync(fd, chunk, done, chunk.length - done, offset + done);
+        if (count === 0) throw new Error("the log was truncated while it was being read");
+        done += count;
+      }
+    }
+    return chunk.subarray(offset - chunkOffset, offset - chunkOffset + length);
+  };
+}
+
+function isZeroFrom(bytesAt: BytesAt, offset: number, size: number): boolean {
+  for (let at = offset; at < size; at += CHUNK_BYTES) {
+    if (bytesAt(at, CHUNK_BYTES).some((byte) => byte !== 0)) return false;
+  }
+  return true;
+}
+
+/** Covers the offset too, so that a record that was removed, repeated or moved is detected. */
+function frameChecksum(offset: number, length: number, checksum: number): number {
+  const bytes = new Uint8Array(16);
+  const view = viewOf(bytes);
+  view.setUint32(0, length, true);
+  view.setUint32(4, checksum, true);
+  view.setBigUint64(8, BigInt(offset), true);
+  return crc32(bytes);
+}
+
+/** Returns where the record ends. */
+function writeRecord(fd: number, record: Uint8Array, offset: number): number {
+  const bytes = new Uint8Array(FRAME_BYTES + record.length);
+  const view = viewOf(bytes);
+  const checksum = crc32(record);
+  view.setUint32(0, record.length, true);
+  view.setUint32(4, checksum, true);
+  view.setUint32(8, frameChecksum(offset, record.length, checksum), true);
+  bytes.set(record, FRAME_BYTES);
+  writeFully(fd, bytes, offset);
+  return offset + bytes.length;
+}
+
+function headerOf(snapshotEnd: number): Uint8Array {
+  const header = new Uint8Array(HEADER_BYTES);
+  const view = viewOf(header);
+  header.set(MAGIC);
+  view.setUint32(8, VERSION, true);
+  view.setBigUint64(12, BigInt(snapshotEnd), true);
+  view.setUint32(20, crc32(header.subarray(0, 20)), true);
+  return header;
+}
+
+/** On a nearly full disk, a write is short before the next one fails. */
+function writeFully(fd: number, bytes: Uint8Array, offset: number): void {
+  for (let done = 0; done < bytes.length;) {
+    done += writeSync(fd, bytes, done, bytes.length - done, offset + done);
+  }
+}
+
+function viewOf(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
+const MAGIC: Uint8Array = utf8Encode("TIKVPLAY");
+/** Covers the framing and the tables of `playground/disk/`. */
+const VERSION = 1;
+const HEADER_BYTES = 24;
+const FRAME_BYTES = 12;
+const CHUNK_BYTES = 1 << 20;
+const MIN_COMPACTION_BYTES = 1 << 20;

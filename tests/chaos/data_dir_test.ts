@@ -1,0 +1,223 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv playground --data-dir` under SIGKILL and on a full disk. One directory passes between the runtimes.
+// `TIKV_KILLS=200` sets the number of kills, and `TIKV_SEED` their timing.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, watch } from "node:fs";
+import { join } from "node:path";
+import process from "node:process";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { type Client, codec, connect } from "../../mod.ts";
+import { systemClock } from "../../src/async/clock.ts";
+import { Playground, SeededRandom } from "../../src/playground/mod.ts";
+import { runtimeBinary, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
+import { temporaryFiles } from "../helpers/command_line.ts";
+
+const KILLS = Number(process.env["TIKV_KILLS"] ?? 3);
+const SEED = Number(process.env["TIKV_SEED"] ?? 1);
+const RUNTIMES = ["bun", "node", "deno"] as const;
+const COMMAND = fileURLToPath(new URL("../../tools/playground.ts", import.meta.url));
+const NUMBERS = { key: codec.utf8, value: codec.json<number>() };
+const PROTOCOLS = ["2pc", "async", "auto"] as const;
+const ACCOUNTS = ["account/a", "account/z"] as const;
+const SLOTS = 8;
+/** Large enough that the log is compacted every few writes. */
+const SLOT_BYTES = 100_000;
+
+interface Server extends AsyncDisposable {
+  readonly pid: number;
+  /** PD's address; undefined if the process ended before it listened. */
+  readonly address: Promise<string | undefined>;
+  readonly ended: Promise<{ readonly code: number | null; readonly stderr: string }>;
+  kill(): void;
+}
+
+/** Runs the command, with a limit on file sizes in blocks of 512 bytes. */
+async function serve(
+  runtime: typeof RUNTIMES[number],
+  dataDir: string,
+  blocks = "unlimited",
+): Promise<Server> {
+  const child = spawn("sh", [
+    "-c",
+    `trap "" XFSZ; ulimit -f ${blocks}; exec "$@"`,
+    "sh",
+    await runtimeBinary(runtime),
+    ...SCRIPT_ARGUMENTS[runtime],
+    COMMAND,
+    ...["--data-dir", dataDir, "--pd-port", "0", "--api-version", "v2", "--split", "account/m"],
+  ], { stdio: ["ignore", "pipe", "pipe"] });
+  let [stdout, stderr] = ["", ""];
+  child.stderr.on("data", (data) => stderr += data);
+  const ended = once(child, "close").then(([code]) => ({ code, stderr }));
+  const listening = new Promise<string | undefined>((resolve) =>
+    child.stdout.on("data", (data) => {
+      stdout += data;
+      if (stdout.includes("For development only")) resolve(/pd-1 +(\S+)/.exec(stdout)?.[1]);
+    })
+  );
+  const kill = (): void => void child.kill("SIGKILL");
+  return {
+    pid: child.pid ?? 0,
+    address: Promise.race([listening, ended.then(() => undefined)]),
+    ended,
+    kill,
+    [Symbol.asyncDispose]: async () => {
+      kill();
+      await ended;
+    },
+  };
+}
+
+async function clientOf(server: Server, timeoutMs = 60_000): Promise<Client> {
+  const address = await server.address ?? assert.fail((await server.ended).stderr);
+  return await connect(address, { apiVersion: 2, mode: "mixed", timeoutMs });
+}
+
+/** What the servers have acknowledged so far. Each writer numbers its writes from 1. */
+interface Ledger {
+  readonly transfers: number[];
+  rawWrites: number;
+  storageWrites: number;
+  lastTs: bigint;
+}
+
+function slotValue(write: number): Uint8Array {
+  const value = new Uint8Array(SLOT_BYTES).fill(write % 251);
+  new DataView(value.buffer).setUint32(0, write);
+  return value;
+}
+
+/** Each function makes one write and records its acknowledgment. */
+function writers(client: Client, ledger: Ledger, signal: AbortSignal): (() => Promise<void>)[] {
+  return [
+    ...PROTOCOLS.map((commit, writer) => async () => {
+      const write = (ledger.transfers[writer] ?? 0) + 1;
+      await client.transaction(async (txn) => {
+        const numbers = txn.sub("", NUMBERS);
+        for (const [index, account] of ACCOUNTS.entries()) {
+          const key = `${account}/${writer}`;
+          numbers.put(key, (await numbers.get(key) ?? 0) + (index === 0 ? -write : write));
+        }
+        numbers.put(`history/${writer}/${String(write).padStart(8, "0")}`, write);
+      }, { commit, signal, mode: writer === 2 ? "pessimistic" : "optimistic" });
+      ledger.transfers[writer] = write;
+    }),
+    async () => {
+      const write = ledger.rawWrites + 1;
+      await client.raw.put(`slot/${write % SLOTS}`, slotValue(write), { signal });
+      ledger.rawWrites = write;
+    },
+    async () => {
+      await client.pd.storage.put("/counter", String(ledger.storageWrites + 1), { signal });
+      ledger.storageWrites++;
+      ledger.lastTs = await client.pd.timestamp({ signal });
+    },
+  ];
+}
+
+/** Checks every acknowledged write. Each writer may have one more, which was in flight. */
+async function verify(client: Client, ledger: Ledger): Promise<void> {
+  const settle = (found: number, acknowledged: number): number => {
+    assert.ok(found === acknowledged || found === acknowledged + 1, `${found} of ${acknowledged} writes`);
+    return found;
+  };
+  const now = await client.pd.timestamp();
+  assert.ok(now > ledger.lastTs);
+  // Resolves the locks of the previous client without waiting for their TTL.
+  await client.gc(now, { waitMs: 0 });
+  const snapshot = (await client.snapshot()).sub("", NUMBERS);
+  for (const [writer, acknowledged] of ledger.transfers.entries()) {
+    const history = (await snapshot.scan({ prefix: `history/${writer}/` }).toArray()).map(({ value }) =>
+      value
+    );
+    const count = ledger.transfers[writer] = settle(history.length, acknowledged);
+    assert.deepEqual(history, Array.from({ length: count }, (_, index) => index + 1));
+    const [from = 0, to = 0] = await Promise.all(ACCOUNTS.map((key) => snapshot.get(`${key}/${writer}`)));
+    assert.deepEqual([from + to, to], [0, count * (count + 1) / 2]);
+  }
+  const slots = (await client.raw.scan({ prefix: "slot/" }).toArray()).map(({ value }) => value);
+  const writes = slots.map((value) => new DataView(value.buffer, value.byteOffset).getUint32(0));
+  const last = ledger.rawWrites = settle(Math.max(0, ...writes), ledger.rawWrites);
+  assert.equal(slots.length, Math.min(last, SLOTS));
+  for (const [index, write] of writes.entries()) {
+    assert.ok(write > last - SLOTS);
+    assert.deepEqual(slots[index], slotValue(write));
+  }
+  const counter = Number(new TextDecoder().decode(await client.pd.storage.get("/counter")));
+  ledger.storageWrites = settle(counter, ledger.storageWrites);
+}
+
+test(`no acknowledged write is lost in ${KILLS} kills (seed ${SEED})`, async (t) => {
+  await using file = await temporaryFiles();
+  const dataDir = file("data");
+  const temporary = join(dataDir, "playground.wal.tmp");
+  const random = new SeededRandom(SEED);
+  const ledger: Ledger = { transfers: PROTOCOLS.map(() => 0), rawWrites: 0, storageWrites: 0, lastTs: 0n };
+  let [kills, inCompaction] = [0, 0];
+  for (;; kills++) {
+    const runtime = RUNTIMES[kills % RUNTIMES.length] ?? "deno";
+    await using server = await serve(runtime, dataDir);
+    if (kills % 10 === 9) {
+      // During startup or recovery.
+      await new Promise<void>((resolve) => systemClock.timer(random.int(1_000), resolve));
+      continue;
+    }
+    const client = await clientOf(server);
+    try {
+      await verify(client, ledger);
+      if (kills >= KILLS && inCompaction > 0) break;
+      assert.ok(kills < KILLS + 50, "No kill interrupted a compaction");
+      await assert.rejects(Playground.start({ dataDir }), new RegExp(`in use .*PID ${server.pid}`));
+      const stop = new AbortController();
+      const all = writers(client, ledger, stop.signal);
+      await Promise.all(all.map((write) => write()));
+      const running = Promise.all(all.map(async (write) => {
+        while (!stop.signal.aborted) await write().catch((error) => assert.ok(stop.signal.aborted, error));
+      }));
+      // Alternately at a random time, and as soon as a compaction is seen.
+      const watcher = watch(dataDir, () => kills % 2 === 0 && existsSync(temporary) && server.kill());
+      const timer = kills % 2 === 1 ? systemClock.timer(random.int(400), server.kill) : undefined;
+      await Promise.race([server.ended, running]).finally(() => {
+        watcher.close();
+        timer?.cancel();
+        stop.abort();
+      });
+      await running;
+      assert.equal((await server.ended).stderr, "");
+      if (existsSync(temporary)) inCompaction++;
+    } finally {
+      await client.close({ timeoutMs: 1 }).catch(() => {});
+    }
+  }
+  t.diagnostic(
+    `${kills} kills, ${inCompaction} during compaction; ${JSON.stringify({ ...ledger, lastTs: undefined })}`,
+  );
+});
+
+for (const runtime of RUNTIMES) {
+  test(`a full disk stops the command and loses no acknowledged write (${runtime})`, async () => {
+    await using file = await temporaryFiles();
+    const dataDir = file("data");
+    await using server = await serve(runtime, dataDir, "4000");
+    const client = await clientOf(server);
+    const stop = new AbortController();
+    const ended = server.ended.finally(() => stop.abort());
+    let written = 0;
+    await assert.rejects(async () => {
+      for (; written < 100; written++) {
+        await client.raw.put(`key/${written}`, slotValue(written), { signal: stop.signal });
+      }
+    }, { kind: "undetermined" });
+    await client.close();
+    const { code, stderr } = await ended;
+    assert.equal(code, 1);
+    assert.match(stderr, /^Cannot write to the data directory ".*": EFBIG/);
+    await using cluster = await Playground.start({ dataDir });
+    await using reader = await connect(cluster, { timeoutMs: 60_000 });
+    assert.deepEqual(await reader.raw.get(`key/${written - 1}`), slotValue(written - 1));
+  });
+}

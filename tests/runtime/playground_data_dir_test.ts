@@ -1,0 +1,351 @@
+// SPDX-License-Identifier: Apache-2.0
+// The persistent playground within one process. tests/chaos/data_dir_test.ts kills it and fills its disk.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import {
+  appendFileSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { join } from "node:path";
+import process from "node:process";
+import { test } from "node:test";
+import { crc32 } from "node:zlib";
+import { type Client, codec, connect } from "../../mod.ts";
+import { ManualClock, Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
+import { lockSocketFile } from "../../src/server/directory_lock.ts";
+import { WalFile } from "../../src/server/wal_file.ts";
+import { checkHistory, writeHistory } from "../compat/data_dir/history.ts";
+import { temporaryFiles, tikv } from "../helpers/command_line.ts";
+import { leaveLock } from "../helpers/left_locks.ts";
+
+const SLOW = { timeout: 120_000 };
+const TEXT = { key: codec.utf8, value: codec.utf8 };
+
+const walOf = (dataDir: string): string => join(dataDir, "playground.wal");
+const snapshotEndOf = (dataDir: string): number => Number(readFileSync(walOf(dataDir)).readBigUInt64LE(12));
+const contentsOf = (dataDir: string): unknown =>
+  readdirSync(dataDir).sort().map((name) => [name, readFileSync(join(dataDir, name))]);
+
+async function session<T>(
+  options: PlaygroundOptions,
+  body: (client: Client, cluster: Playground) => Promise<T> | T,
+): Promise<T> {
+  await using cluster = await Playground.start(options);
+  await using client = await connect(cluster, { timeoutMs: 60_000, attemptTimeoutMs: 30_000 });
+  return await body(client, cluster);
+}
+
+function rawKeys(dataDir: string): Promise<string[]> {
+  return session({ dataDir }, (client) => client.raw.sub("", TEXT).scanKeys({}).toArray());
+}
+
+/** Asserts that the directory is refused and left as it was. */
+async function assertRefused(
+  options: PlaygroundOptions & { dataDir: string },
+  message: RegExp,
+): Promise<void> {
+  const before = contentsOf(options.dataDir);
+  await assert.rejects(Playground.start(options), message);
+  assert.deepEqual(contentsOf(options.dataDir), before);
+}
+
+test("everything that was stored is replayed from the log", SLOW, async () => {
+  await using file = await temporaryFiles();
+  await checkHistory(file("a/b"), await writeHistory(file("a/b")));
+});
+
+test("everything that was stored survives compaction, which bounds the file", SLOW, async () => {
+  await using file = await temporaryFiles();
+  const dataDir = file("data");
+  const tokens = await writeHistory(dataDir);
+  await session({ dataDir, clock: new ManualClock() }, async ({ raw }) => {
+    for (let i = 0; i < 20; i++) await raw.put("zz", new Uint8Array(100_000).fill(i));
+  });
+  assert.ok(snapshotEndOf(dataDir) > 200_000 && statSync(walOf(dataDir)).size < 1_500_000);
+  await checkHistory(dataDir, tokens);
+});
+
+test("each change is in the file when its call returns", SLOW, async () => {
+  await using file = await temporaryFiles();
+  let copies = 0;
+  const crashed = <T>(read: Parameters<typeof session<T>>[1]): Promise<T> => {
+    const dataDir = file(`copy-${copies++}`);
+    cpSync(file("data"), dataDir, { recursive: true });
+    return session({ dataDir }, read);
+  };
+  await session({ dataDir: file("data"), apiVersion: 2 }, async (client, cluster) => {
+    await client.raw.put("a", "1");
+    assert.equal(await crashed(({ raw }) => raw.has("a")), true);
+    await client.pd.gc.setBarrier({ name: "b", ts: await client.pd.timestamp(), ttlMs: 3_600_000 });
+    assert.equal((await crashed(({ pd }) => pd.gc.state())).barriers.length, 1);
+    await client.pd.labels.set({ id: "c", labels: { schedule: "deny" }, ranges: [{ prefix: "c" }] });
+    assert.equal((await crashed(({ pd }) => pd.labels.list())).length, 1);
+    const shape = (one: Playground): unknown => [one.regions(), one.stores().map(({ labels }) => labels)];
+    for (
+      const act of [
+        () => cluster.split("m"),
+        () => cluster.createKeyspace("shop"),
+        () => cluster.labelStore(1n, { zone: "a" }),
+        () => cluster.addStore(),
+      ]
+    ) {
+      await act();
+      assert.deepEqual(await crashed((_, copy) => shape(copy)), shape(cluster));
+    }
+  });
+});
+
+test("API V1 keeps its column families and the encoding of its region boundaries", SLOW, async () => {
+  await using file = await temporaryFiles();
+  const dataDir = file("data");
+  const families = ["default", "lock", "write"] as const;
+  await session({ dataDir }, async ({ raw }) => {
+    for (const columnFamily of families) await raw.with({ columnFamily }).put("a", columnFamily);
+  });
+  await session({ dataDir }, async ({ raw }, cluster) => {
+    assert.deepEqual(cluster.encodeKey("m"), new Uint8Array([0x6d]));
+    for (const columnFamily of families) {
+      assert.equal(await raw.with({ columnFamily }).sub("", TEXT).get("a"), columnFamily);
+    }
+  });
+});
+
+test("timestamps increase, and locks expire, when the clock was set back", SLOW, async () => {
+  await using file = await temporaryFiles();
+  const dataDir = file("data");
+  const last = await session({ dataDir, mode: "txn", services: {} }, async (client, cluster) => {
+    cluster.jumpTso(86_400_000);
+    await leaveLock(cluster, ["a", "b"]);
+    return await client.pd.timestamp();
+  });
+  const clock = new ManualClock();
+  await clock.run(session({ dataDir, clock, services: { tso: 1 } }, async (client) => {
+    const first = await client.pd.timestamp();
+    assert.ok(first > last);
+    assert.equal(await (await client.snapshot()).has("b"), true);
+    await new Promise<void>((resolve) => clock.timer(5_000, resolve));
+    assert.ok((await client.pd.timestamp() >> 18n) - (first >> 18n) >= 4_999n);
+    const registered = await client.pd.storage.list({ prefix: `/ms/${client.clusterId}/tso/registry/` });
+    assert.equal(registered.entries.length, 1);
+  }));
+});
+
+test("a connected client continues after a restart on the same network", SLOW, async () => {
+  await using file = await temporaryFiles();
+  const dataDir = file("data");
+  await using first = await Playground.start({ dataDir, feedIntervalMs: 10 });
+  await using client = await connect(first, { timeoutMs: 60_000 });
+  const { ts } = await client.snapshot();
+  await client.transaction((txn) => txn.put("a1", "1"));
+  const seen: string[] = [];
+  let second: Playground | undefined;
+  try {
+    for await (const { changes } of client.changes({ prefix: "a" }, { since: ts }).sub("", TEXT)) {
+      seen.push(...changes.map(({ key }) => key));
+      if (seen.length === 2) break;
+      if (seen.length === 0 || second !== undefined) continue;
+      await first.close();
+      second = await Playground.start({ dataDir, feedIntervalMs: 10, network: first.network });
+      await client.transaction((txn) => txn.put("a2", "2"));
+    }
+    assert.deepEqual(seen, ["a1", "a2"]);
+  } finally {
+    await client.close();
+    await second?.close();
+  }
+});
+
+test("each directory has its own cluster ID, and refuses other fixed options", SLOW, async () => {
+  await using file = await temporaryFiles();
+  const dataDir = file("data");
+  const options = { apiVersion: 2, stores: 3, seed: 1, splitKeys: ["m"], keyspaces: ["one"] } as const;
+  const id = await session({ ...options, dataDir }, (_, cluster) => cluster.clusterId);
+  assert.notEqual(await session({ ...options, dataDir: file("other") }, (_, one) => one.clusterId), id);
+  await assertRefused({ dataDir, apiVersion: 1 }, /^RangeError: .*created with API version v2, not v1/);
+  await assertRefused({ dataDir, stores: 1 }, /store count 3, not 1/);
+  await assertRefused({ dataDir, stores: 3, replicas: 1 }, /replica count 3, not 1/);
+  await assertRefused({ dataDir, clusterId: 5n }, new RegExp(`cluster ID ${id}, not 5`));
+  const { code, err } = await tikv("playground", "--data-dir", dataDir, "--api-version", "v1");
+  assert.deepEqual([code, err.includes("created with API version v2, not v1")], [2, true]);
+  await session({ ...options, dataDir, keyspaces: ["two", "one"] }, async ({ pd }) => {
+    assert.deepEqual(await Array.fromAsync(pd.keyspaces.list(), ({ name }) => name), [
+      "DEFAULT",
+      "one",
+      "two",
+    ]);
+  });
+});
+
+test("a directory with other files is refused, but not one with placeholders", SLOW, async () => {
+  await using file = await temporaryFiles();
+  const dataDir = file("data");
+  mkdirSync(dataDir);
+  for (const name of [".gitkeep", "playground.wal.tmp", "notes.txt"]) {
+    writeFileSync(join(dataDir, name), "mine");
+  }
+  await assertRefused({ dataDir }, /contains "notes.txt" but no playground data/);
+  await assert.rejects(Playground.start({ dataDir: join(dataDir, "notes.txt") }), /is not a directory/);
+  await assert.rejects(Playground.start({ dataDir: "" }), RangeError);
+  rmSync(join(dataDir, "notes.txt"));
+  assert.deepEqual(await rawKeys(dataDir), []);
+  assert.deepEqual(readdirSync(dataDir).sort(), [".gitkeep", "playground.wal"]);
+  writeFileSync(walOf(dataDir), "a file of another program, with the same name");
+  await assertRefused({ dataDir }, /not a playground log/);
+});
+
+test("a second playground is refused under any path until the first closes", SLOW, async () => {
+  await using file = await temporaryFiles();
+  const dataDir = file("data");
+  const starts = await Promise.allSettled([1, 2, 3].map(() => Playground.start({ dataDir })));
+  const started = starts.flatMap((start) => start.status === "fulfilled" ? [start.value] : []);
+  try {
+    assert.equal(started.length, 1);
+    symlinkSync(dataDir, file("link"));
+    await assertRefused({ dataDir: file("link") }, /in use by another playground in this process/);
+  } finally {
+    for (const cluster of started) await cluster.close();
+  }
+  assert.deepEqual(await rawKeys(file("link")), []);
+});
+
+test("a socket file locks while its process lives, and is replaced after SIGKILL", SLOW, async () => {
+  await using file = await temporaryFiles();
+  const path = file("lock.sock");
+  const script = `import net from "node:net";
+    net.createServer((socket) => socket.destroy()).listen(${JSON.stringify(path)}, () => console.log("up"));`;
+  writeFileSync(file("owner.mjs"), script);
+  const args = [..."Deno" in globalThis ? ["run", "-A"] : [], file("owner.mjs")];
+  const owner = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] });
+  const closed = once(owner, "close");
+  try {
+    await once(owner.stdout, "data");
+    assert.equal(await lockSocketFile(path), undefined);
+  } finally {
+    owner.kill("SIGKILL");
+    await closed;
+  }
+  assert.ok(existsSync(path));
+  const unlock = await lockSocketFile(path) ?? assert.fail("The stale socket blocks");
+  assert.equal(await lockSocketFile(path), undefined);
+  await unlock();
+});
+
+test("a torn tail is dropped, and later writes follow the last complete record", SLOW, async () => {
+  await using file = await temporaryFiles();
+  const dataDir = file("data");
+  const whole = await session({ dataDir }, async ({ raw }) => {
+    await raw.put("a", "1");
+    await raw.put("torn", "x".repeat(5_000));
+    return readFileSync(walOf(dataDir));
+  });
+  writeFileSync(walOf(dataDir), whole.subarray(0, -1));
+  await session({ dataDir }, ({ raw }) => raw.put("b", "1"));
+  appendFileSync(walOf(dataDir), new Uint8Array(4_096));
+  await session({ dataDir }, ({ raw }) => raw.put("c", "1"));
+  assert.deepEqual(await rawKeys(dataDir), ["a", "b", "c"]);
+  const damaged = readFileSync(walOf(dataDir));
+  const at = snapshotEndOf(dataDir);
+  writeFileSync(walOf(dataDir), damaged.fill(0x7f, at, at + 4));
+  await assertRefused({ dataDir }, new RegExp(`corrupt at byte ${at}: .* truncate the file to ${at} bytes`));
+});
+
+test(
+  "every truncation after the snapshot is a torn tail, and every other damage an error",
+  SLOW,
+  async () => {
+    await using file = await temporaryFiles();
+    const path = file("wal");
+    const records = [[1, 1], [2, 2, 2], [3], [4, 0, 0]];
+    const wal = new WalFile(path);
+    wal.rewrite(records.slice(0, 2).map((record) => new Uint8Array(record)));
+    for (const record of records.slice(2)) wal.append(new Uint8Array(record));
+    wal.close();
+    const whole = readFileSync(path);
+    const [snapshotEnd, thirdEnd] = [24 + 14 + 15, 24 + 14 + 15 + 13];
+    const read = (bytes: Uint8Array): number[][] => {
+      writeFileSync(path, bytes);
+      try {
+        return Array.from(wal.read(), (record) => [...record]);
+      } finally {
+        wal.close();
+      }
+    };
+    assert.deepEqual(read(whole), records);
+    for (let at = 0; at < whole.length; at++) {
+      const cut = whole.subarray(0, at);
+      if (at < snapshotEnd) assert.throws(() => read(cut), /corrupt/);
+      else assert.deepEqual(read(cut), records.slice(0, at < thirdEnd ? 2 : 3));
+      for (const bit of [0x01, 0x80]) {
+        assert.throws(
+          () => read(whole.map((byte, i) => i === at ? byte ^ bit : byte)),
+          /corrupt/,
+          `byte ${at}`,
+        );
+      }
+    }
+    assert.throws(() => read(Uint8Array.from(whole).fill(0, snapshotEnd, thirdEnd)), /corrupt/);
+    const withoutThird = Uint8Array.from([...whole.subarray(0, snapshotEnd), ...whole.subarray(thirdEnd)]);
+    assert.throws(() => read(withoutThird), /corrupt/);
+    whole.writeUInt32LE(2, 8);
+    whole.writeUInt32LE(crc32(whole.subarray(0, 20)), 20);
+    assert.throws(() => read(whole), /has format version 2, but this release reads version 1/);
+  },
+);
+
+for (
+  const [what, damage] of [
+    ["deleted or replaced", (dataDir: string) => rmSync(dataDir, { recursive: true })],
+    ["modified by another process", (dataDir: string) => appendFileSync(walOf(dataDir), "x")],
+  ] as const
+) {
+  test(`no write is acknowledged after the log was ${what}`, SLOW, async () => {
+    await using file = await temporaryFiles();
+    const [dataDir, clock, message] = [file("data"), new ManualClock(), new RegExp(what)];
+    const errors: Error[] = [];
+    const cluster = await Playground.start({ dataDir, clock, onStorageError: (error) => errors.push(error) });
+    const client = await connect(cluster, { timeoutMs: 2_000 });
+    await clock.run(client.raw.put("a", "1"));
+    damage(dataDir);
+    await assert.rejects(clock.run(client.raw.put("a", "2")), { kind: "undetermined", message });
+    await assert.rejects(clock.run(client.raw.get("a")), message);
+    await assert.rejects(cluster.split("m"), message);
+    await clock.run(client.close());
+    await assert.rejects(cluster.close(), (error) => error === errors[0]);
+    assert.equal(errors.length, 1);
+    await rawKeys(dataDir);
+  });
+}
+
+test("a failed compaction leaves the old log complete", SLOW, async () => {
+  await using file = await temporaryFiles();
+  const dataDir = file("data");
+  const temporary = `${walOf(dataDir)}.tmp`;
+  const closed = session({ dataDir }, async ({ raw }) => {
+    await raw.put("a", "1");
+    mkdirSync(temporary);
+    await assert.rejects(raw.put("b", new Uint8Array(1_100_000)), { kind: "undetermined" });
+  });
+  await assert.rejects(closed, /^Error: Cannot write to the data directory .*EISDIR/);
+  rmSync(temporary, { recursive: true });
+  assert.deepEqual(await rawKeys(dataDir), ["a", "b"]);
+
+  const before = contentsOf(dataDir);
+  const wal = new WalFile(walOf(dataDir));
+  function* interrupted(): Generator<Uint8Array> {
+    yield* wal.read();
+    throw new Error("No space left");
+  }
+  assert.throws(() => wal.rewrite(interrupted()), /No space left/);
+  wal.close();
+  assert.deepEqual(contentsOf(dataDir), before);
+});
