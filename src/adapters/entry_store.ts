@@ -12,7 +12,8 @@ import type { ExpiringLayout, LastingValue } from "../expiry/layout.ts";
 import { liveKeys } from "../expiry/live_keys.ts";
 import { startSweeper } from "../expiry/sweeper.ts";
 import type { ExpiryOptions, Sweeper } from "../expiry/types.ts";
-import { checkMethods, checkNames, checkNumber, namesOf } from "../config/checks.ts";
+import { checkMethods, checkNumber } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import type { Entry, Timestamp } from "../types.ts";
 import { writesOf, writesSettled } from "./writes.ts";
@@ -179,12 +180,16 @@ export class EntryStore<T> {
 
 /** Reads the options that every store has, with what its keys begin with unless it is said. */
 export function storeOptions(options: StoreOptions, defaultPrefix: string): StoreOptions {
-  checkNames("the options of the store", options, STORE_NAMES);
-  return { ...options, prefix: options.prefix ?? defaultPrefix };
+  const { prefix, sweepEveryMs } = STORE.read("the options of the store", options);
+  return { prefix: prefix ?? defaultPrefix, sweepEveryMs };
 }
 
 /** Callers pass `Infinity` or `Number.MAX_SAFE_INTEGER` for no TTL. */
 const FOREVER_MS = 8e15;
 const CLEAR_KEYS = 1_000;
-/** Names of {@linkcode StoreOptions}. */
-export const STORE_NAMES: ReadonlySet<string> = namesOf<StoreOptions>({ prefix: true, sweepEveryMs: true });
+
+/** The schema of {@linkcode StoreOptions}, whose values the store checks. */
+export const STORE: schema.Of<StoreOptions, StoreOptions> = schema.object<StoreOptions, StoreOptions>({
+  prefix: schema.any(),
+  sweepEveryMs: schema.any(),
+});

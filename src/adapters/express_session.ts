@@ -23,8 +23,8 @@
 import { microtask } from "../async/clock.ts";
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
-import { checkNames, checkNumber } from "../config/checks.ts";
-import { EntryStore, STORE_NAMES, type StoreOptions } from "./entry_store.ts";
+import * as schema from "../config/schema.ts";
+import { EntryStore, STORE, type StoreOptions } from "./entry_store.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
 
@@ -103,10 +103,9 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
 
     constructor(client: Client, options: SessionStoreOptions = {}) {
       super();
-      const { ttlMs = 86_400_000, touchAfterMs = 60_000, ...own } = options;
-      checkNames("the options of the store", options, OPTION_NAMES);
-      this.#touchAfterMs = checkNumber("touchAfterMs", touchAfterMs, { min: 0, max: 1e15 });
-      this.#ttlMs = checkNumber("ttlMs", ttlMs, { min: 1, max: 1e15 });
+      const { ttlMs, touchAfterMs, ...own } = OPTIONS.read("the options of the store", options);
+      this.#touchAfterMs = touchAfterMs;
+      this.#ttlMs = ttlMs;
       this.#sessions = new EntryStore(client, { ...own, prefix: own.prefix ?? "session/" });
     }
 
@@ -228,4 +227,8 @@ function attributesOf(session: StoredSession | null): string {
 }
 
 const MAX_SEEN = 10_000;
-const OPTION_NAMES: ReadonlySet<string> = new Set([...STORE_NAMES, "ttlMs", "touchAfterMs"]);
+const OPTIONS = schema.object<SessionStoreOptions, StoreOptions>({
+  ...STORE.fields,
+  ttlMs: schema.number(1, 1e15).default(86_400_000),
+  touchAfterMs: schema.number(0, 1e15).default(60_000),
+});

@@ -22,8 +22,8 @@ import { utf8Encode } from "../bytes/utf8.ts";
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import { TikvError } from "../errors.ts";
-import { checkNames, checkNumber } from "../config/checks.ts";
-import { EntryStore, STORE_NAMES, type StoreOptions } from "./entry_store.ts";
+import * as schema from "../config/schema.ts";
+import { EntryStore, STORE, type StoreOptions } from "./entry_store.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
 
@@ -86,10 +86,7 @@ interface TagState {
 
 /** Creates a cache handler. The default `prefix` is `next/`. */
 export function createNextCacheHandler(client: Client, options: NextCacheOptions = {}): NextCacheHandler {
-  checkNames("the options of the store", options, OPTION_NAMES);
-  const { prefix = "next/", sweepEveryMs, maxTtlMs = 30 * 86_400_000 } = options;
-  checkNumber("maxTtlMs", maxTtlMs, { min: 1, max: Infinity });
-  // Entries are below "e" and "h", and what has happened to tags below "t".
+  const { prefix = "next/", sweepEveryMs, maxTtlMs } = OPTIONS.read("the options of the store", options);
   const store = new EntryStore<StoredEntry | TagState>(client, { prefix, sweepEveryMs });
   const writing = new Map<string, Promise<void>>();
   // After a hit, Next.js calls `getExpiration()` with the same per-request array that `get()` has just checked.
@@ -196,4 +193,7 @@ function newest(states: readonly TagState[]): TagState {
 const NOTHING: TagState = { endedAtMs: 0, staleAtMs: 0, endsAtMs: 0 };
 const LONGEST_KEY = 1_000;
 const MOST_MS = 8e15;
-const OPTION_NAMES: ReadonlySet<string> = new Set([...STORE_NAMES, "maxTtlMs"]);
+const OPTIONS = schema.object<NextCacheOptions, StoreOptions>({
+  ...STORE.fields,
+  maxTtlMs: schema.number(1).default(30 * 86_400_000),
+});

@@ -7,7 +7,7 @@ import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { Reader } from "../bytes/reader.ts";
 import { Writer } from "../bytes/writer.ts";
 import { TikvError } from "../errors.ts";
-import { checkCallOptions, namesOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import { runByRegion, runShares } from "../plan/range_task.ts";
 import { requestBounds } from "../plan/scan.ts";
 import { runOperation, startOfLongCall } from "../plan/session.ts";
@@ -65,9 +65,8 @@ export async function checksumRange(
   input: RangeInput,
   options: RangeChecksumOptions = {},
 ): Promise<RangeChecksum> {
-  checkCallOptions(options, CHECKSUM_NAMES);
+  const { ts: given } = OPTIONS.ofCall(options);
   const range = toRange(input);
-  const given = checkReadTs(options.ts);
   const { session } = parts;
   const start = startOfLongCall(session, { name: "ranges.checksum", options, defaults });
   return await runOperation(session, start, async (operation) => {
@@ -189,6 +188,6 @@ function readTotals(data: Uint8Array): Pick<RangeChecksum, "checksum" | "keys" |
   return { checksum, keys, bytes };
 }
 
-const CHECKSUM_NAMES = namesOf<RangeChecksumOptions>({ signal: true, timeoutMs: true, ts: true });
+const OPTIONS = schema.call<RangeChecksumOptions>({ ts: schema.custom((_, ts) => checkReadTs(ts)) });
 /** `REQ_TYPE_CHECKSUM` in `src/coprocessor/mod.rs` of TiKV. */
 const CHECKSUM = 105n;

@@ -7,16 +7,16 @@ import { Operation } from "../async/operation.ts";
 import { crc64 } from "../bytes/crc64.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
-import { nameOf, utf8Encode } from "../bytes/utf8.ts";
+import { utf8Encode } from "../bytes/utf8.ts";
 import { TikvError, TimeoutError, UnfinishedFlashbackError } from "../errors.ts";
-import { assertOfCluster, checkCallOptions, checkFunction, checkNames, namesOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
 import { runShares } from "../plan/range_task.ts";
 import { runOperation, startOfLongCall } from "../plan/session.ts";
 import { isRegionError } from "../region/failure/region_error.ts";
 import type { Hold, HoldRequest } from "./gc/barriers.ts";
 import { endLocks } from "../txn/locks/lock_scan.ts";
-import { boundedRange, concurrencyOf } from "./range_removal.ts";
+import { boundedRange, type Concurrency, CONCURRENT } from "./range_removal.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import {
   AbandonedFlashback,
@@ -116,14 +116,9 @@ export async function flashbackRange(
   input: RangeInput,
   options: FlashbackOptions,
 ): Promise<FlashbackResult> {
-  checkNames("the options of the call", options, FLASHBACK_NAMES);
-  const range = boundedRange(input, "flash back");
-  const { to, cursor, onProgress } = options;
-  if (typeof to !== "bigint") throw new TypeError(`Cannot use ${nameOf(to)} as "to": expected a timestamp`);
-  assertOfCluster("to", to);
-  checkFunction("onProgress", onProgress);
   const { parts: { session, clock }, defaults } = context;
-  const concurrency = concurrencyOf(session, options);
+  const { to, cursor, onProgress, concurrency = session.routing.concurrency } = FLASHBACK.ofCall(options);
+  const range = boundedRange(input, "flash back");
   const begun = cursor === undefined ? undefined : readCursor({ ...context, range, to }, cursor);
   const start = startOfLongCall(session, { name: "ranges.flashback", options, defaults });
   return await runOperation(session, start, async (whole) => {
@@ -146,10 +141,9 @@ export async function reopenRange(
   input: RangeInput,
   options: ReopenRangeOptions = {},
 ): Promise<ReopenedRange> {
-  checkCallOptions(options, REOPEN_NAMES);
-  const range = toRange(input);
   const { session } = parts;
-  const concurrency = concurrencyOf(session, options);
+  const { concurrency = session.routing.concurrency } = REOPEN.ofCall(options);
+  const range = toRange(input);
   const start = startOfLongCall(session, { name: "ranges.reopen", options, defaults });
   return await runOperation(session, start, async (whole) => {
     // It can be made again, whatever became of it: no data depends on it.
@@ -376,12 +370,10 @@ const HISTORY_MS = 24 * 3_600_000;
 const GIVE_UP_MS = 60_000;
 const CLOSING_HISTORY_MS = 300_000;
 const HOLD_MS = 120_000;
-const REOPEN_NAMES = namesOf<ReopenRangeOptions>({ signal: true, timeoutMs: true, concurrency: true });
-const FLASHBACK_NAMES = namesOf<FlashbackOptions>({
-  signal: true,
-  timeoutMs: true,
-  concurrency: true,
-  to: true,
-  cursor: true,
-  onProgress: true,
+const REOPEN = schema.call<ReopenRangeOptions, Concurrency>(CONCURRENT.fields);
+const FLASHBACK = schema.call<FlashbackOptions, Concurrency>({
+  ...CONCURRENT.fields,
+  to: schema.timestamp.required(),
+  cursor: schema.any(),
+  onProgress: schema.callback(),
 });

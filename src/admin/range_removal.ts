@@ -5,7 +5,7 @@ import type { Doubt, Operation } from "../async/operation.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
-import { checkBoolean, checkCallOptions, checkNumber, namesOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import { sendRange } from "../plan/dispatch.ts";
 import type { PlanStore, StoreTargets } from "../plan/plan.ts";
 import { runShares } from "../plan/range_task.ts";
@@ -69,10 +69,8 @@ export async function deleteRange(
   input: RangeInput,
   options: DeleteRangeOptions = {},
 ): Promise<DeletedRange> {
-  checkCallOptions(options, DELETE_NAMES);
+  const { notifyOnly, concurrency = session.routing.concurrency } = DELETE.ofCall(options);
   const range = boundedRange(input, "delete");
-  const notifyOnly = checkBoolean("notifyOnly", options.notifyOnly ?? false);
-  const concurrency = concurrencyOf(session, options);
   const start = startOfLongCall(session, { name: "ranges.delete", options, defaults });
   return await runOperation(
     session,
@@ -90,9 +88,8 @@ export async function destroyRange(
   input: RangeInput,
   options: DestroyRangeOptions = {},
 ): Promise<DestroyedRange> {
-  checkCallOptions(options, DESTROY_NAMES);
+  const { concurrency = session.routing.concurrency } = CONCURRENT.ofCall(options);
   const range = boundedRange(input, "destroy");
-  const concurrency = concurrencyOf(session, options);
   const start = startOfLongCall(session, { name: "ranges.destroy", options, defaults });
   return await runOperation(session, start, async (operation) => {
     if (isEmptyRange(range)) return withJsonWithin({ stores: 0, regions: 0 });
@@ -190,23 +187,21 @@ export function boundedRange(input: RangeInput, what: "delete" | "destroy" | "fl
   throw new RangeError(`Cannot ${what} a range without "${open}": expected both "start" and "end"`);
 }
 
-/** Stores or regions that are asked at a time. */
-export function concurrencyOf(
-  { routing }: TxnSession,
-  { concurrency }: Pick<DestroyRangeOptions, "concurrency">,
-): number {
-  if (concurrency === undefined) return routing.concurrency;
-  return checkNumber("concurrency", concurrency, { min: 1, max: 2 ** 16, isWhole: true });
-}
-
 /** As client-go (`UnsafeDestroyRangeTimeout`). */
 const DESTROY_MS = 300_000;
 /** As client-go for a region (`deleteRangeOneRegionMaxBackoff`). */
 const REGION_MS = 100_000;
-const DESTROY_NAMES = namesOf<DestroyRangeOptions>({ signal: true, timeoutMs: true, concurrency: true });
-const DELETE_NAMES = namesOf<DeleteRangeOptions>({
-  signal: true,
-  timeoutMs: true,
-  concurrency: true,
-  notifyOnly: true,
+
+/** The option whose default is that of the client. */
+export type Concurrency = Pick<DestroyRangeOptions, "concurrency">;
+
+/** The options of a call that works on many regions or stores. */
+export const CONCURRENT: schema.Of<DestroyRangeOptions, schema.Call & Concurrency> = schema.call<
+  DestroyRangeOptions,
+  Concurrency
+>({ concurrency: schema.integer(1, 2 ** 16) });
+
+const DELETE = schema.call<DeleteRangeOptions, Concurrency>({
+  ...CONCURRENT.fields,
+  notifyOnly: schema.boolean.default(false).orNull(),
 });

@@ -5,7 +5,8 @@ import type { Operation } from "../async/operation.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
-import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../config/checks.ts";
+import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import type { PdOperator } from "../pd/meta.ts";
 import { pdStep } from "../pd/pd_step.ts";
 import { runShares } from "../plan/range_task.ts";
@@ -69,10 +70,9 @@ export async function splitRange(
   into: SplitTarget,
   options: SplitRangeOptions = {},
 ): Promise<SplitRange> {
-  checkCallOptions(options, SPLIT_NAMES);
+  const { scatter: isScattered } = SPLIT.ofCall(options);
   const range = toRange(input);
   const target = checkTarget(into);
-  const isScattered = checkBoolean("scatter", options.scatter ?? true);
   const { parts: { session }, defaults } = context;
   const start = startOfLongCall(session, { name: "ranges.split", options, defaults });
   return await runOperation(session, start, async (operation) => {
@@ -95,7 +95,7 @@ export async function scatterRange(
   input: RangeInput,
   options: ScatterRangeOptions = {},
 ): Promise<ScatteredRange> {
-  checkCallOptions(options, SCATTER_NAMES);
+  SCATTER.ofCall(options);
   const range = toRange(input);
   const { parts: { session, meta }, defaults } = context;
   const start = startOfLongCall(session, { name: "ranges.scatter", options, defaults });
@@ -222,5 +222,5 @@ const STEP_MS = 120_000;
 /** Pieces of all regions that are kept. */
 const MOST_PIECES = 2 ** 18;
 const TARGET_NAMES = namesOf<SplitTarget>({ regions: true, regionBytes: true });
-const SCATTER_NAMES = namesOf<ScatterRangeOptions>({ signal: true, timeoutMs: true });
-const SPLIT_NAMES = namesOf<SplitRangeOptions>({ signal: true, timeoutMs: true, scatter: true });
+const SCATTER = schema.call<ScatterRangeOptions>({});
+const SPLIT = schema.call<SplitRangeOptions>({ scatter: schema.boolean.default(true).orNull() });

@@ -1,15 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../bytes/utf8.ts";
-import {
-  assertOfCluster,
-  checkNames,
-  checkNumber,
-  checkOneOf,
-  checkSignal,
-  checkText,
-  namesOf,
-} from "../config/checks.ts";
+import { assertOfCluster } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import type { Timestamp } from "../types.ts";
 
 /** Options of `client.changes()`. */
@@ -54,32 +47,23 @@ export interface ChangesOptions {
 
 /** Refuses options that cannot be meant. */
 export function checkChangesOptions(options: ChangesOptions): void {
-  checkNames("the options of the changes", options, NAMES);
-  checkSignal(options.signal);
-  if (options.mode !== undefined) checkOneOf("mode", options.mode, { raw: true, txn: true });
-  if (checkText("spillDirectory", options.spillDirectory) === "") {
-    throw new RangeError('"spillDirectory" is empty: expected the path of a directory');
-  }
-  const { since, exceptSource, historyTtlMs, maxBufferedBytes } = options;
-  if (typeof since === "bigint") assertOfCluster("since", since);
-  else if (since !== undefined && typeof since !== "string") {
-    throw new TypeError(`Cannot use ${nameOf(since)} as "since": expected a cursor or a timestamp`);
-  }
-  if (exceptSource !== undefined && typeof exceptSource !== "bigint") {
-    throw new TypeError(`Cannot use ${nameOf(exceptSource)} as "exceptSource": expected a bigint`);
-  }
-  if (historyTtlMs !== undefined) checkNumber("historyTtlMs", historyTtlMs, { min: 1_000, max: 2 ** 31 - 1 });
-  if (maxBufferedBytes !== undefined) {
-    checkNumber("maxBufferedBytes", maxBufferedBytes, { min: 1, max: Number.MAX_SAFE_INTEGER });
-  }
+  CHANGES.read("the options of the changes", options);
 }
 
-const NAMES = namesOf<ChangesOptions>({
-  since: true,
-  mode: true,
-  signal: true,
-  exceptSource: true,
-  historyTtlMs: true,
-  maxBufferedBytes: true,
-  spillDirectory: true,
+// The defaults depend on the client, or belong to readers that other features start too.
+const CHANGES = schema.object<ChangesOptions, ChangesOptions>({
+  since: schema.asGiven((name, since) => {
+    if (typeof since === "bigint") return assertOfCluster(name, since);
+    if (typeof since === "string") return;
+    throw new TypeError(`Cannot use ${nameOf(since)} as "${name}": expected a cursor or a timestamp`);
+  }),
+  mode: schema.oneOf("raw", "txn"),
+  signal: schema.signal,
+  exceptSource: schema.bigint(),
+  historyTtlMs: schema.number(1_000, 2 ** 31 - 1),
+  maxBufferedBytes: schema.number(1, Number.MAX_SAFE_INTEGER),
+  spillDirectory: schema.text.map((path, name) => {
+    if (path === "") throw new RangeError(`"${name}" is empty: expected the path of a directory`);
+    return path;
+  }),
 });

@@ -4,7 +4,8 @@ import { withJsonWithin } from "../bytes/json_form.ts";
 import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import type { ClientParts } from "./layers.ts";
 import { TikvError } from "../errors.ts";
-import { CALL_NAMES, checkCallOptions } from "../config/checks.ts";
+import { checkCallOptions } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import { runOperation } from "../plan/session.ts";
 import { shardRange } from "../plan/shard.ts";
 import type { Liveness } from "../rpc/store/probe.ts";
@@ -128,8 +129,8 @@ export async function loadRegions(
   parts: ClientParts,
   { options, defaults }: Call<WarmUpOptions>,
 ): Promise<WarmUp> {
-  checkCallOptions(options, WARM_UP_NAMES);
-  const ranges = Array.from(options?.ranges ?? [{}], (range) => toRange(range));
+  const { ranges: given } = WARM_UP.ofCall(options === undefined ? {} : options);
+  const ranges = Array.from(given ?? [{}], (range) => toRange(range));
   const { probe } = parts;
   const session = parts.anySession();
   const regions = parts.regions();
@@ -157,4 +158,4 @@ export async function loadRegions(
 
 // Kubernetes waits one second for a probe unless it is told otherwise.
 const PROBE_MS = 800;
-const WARM_UP_NAMES: ReadonlySet<string> = new Set([...CALL_NAMES, "ranges"]);
+const WARM_UP = schema.call<WarmUpOptions>({ ranges: schema.any() });

@@ -106,6 +106,11 @@ export class Schema<O, S> {
     return checked as S;
   }
 
+  /** As `read()`, for the last parameter of a call. */
+  ofCall(options: O): S {
+    return this.read("the options of the call", options);
+  }
+
   /** Returns some rows, for a type that picks these options. */
   pick<N extends keyof O & keyof S>(...names: N[]): Pick<Fields<O, S>, N> {
     return Object.fromEntries(names.map((name) => [name, this.fields[name]])) as never;

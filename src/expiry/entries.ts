@@ -5,7 +5,7 @@ import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
-import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
+import { CALL_NAMES, checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import { TypedReader } from "../plan/typed_reader.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
@@ -154,4 +154,4 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
 /** The last moment of a `Date`. */
 const MOST_MS = 8.64e15;
 const EXPIRY_NAMES: ReadonlySet<string> = namesOf<ExpiryOptions>({ ttlMs: true, expiresAtMs: true });
-const TOUCH_NAMES: ReadonlySet<string> = new Set([...EXPIRY_NAMES, "signal", "timeoutMs"]);
+const TOUCH_NAMES: ReadonlySet<string> = new Set([...EXPIRY_NAMES, ...CALL_NAMES]);

@@ -4,7 +4,8 @@ import { keyAfter } from "../bytes/key_range.ts";
 import { nameOf } from "../bytes/utf8.ts";
 import type { Client } from "../client/client.ts";
 import type { Sweeper } from "../expiry/types.ts";
-import { checkMethods, checkNames, checkNumber, namesOf } from "../config/checks.ts";
+import { checkMethods } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import { AtomicBatch, COMMIT_VERSIONSTAMP } from "./atomic.ts";
 import { type KvState, statesOf } from "./changes.ts";
 import { packKey, unpackKey } from "./key.ts";
@@ -50,10 +51,8 @@ import { decodeV8 } from "./v8_read.ts";
  * ```
  */
 export function openKv(client: Client, options: OpenKvOptions = {}): Kv {
-  checkNames("the options of the database", options, OPTION_NAMES);
+  const { prefix = DEFAULT_PREFIX, sweepEveryMs } = OPEN.read("the options of the database", options);
   checkMethods("client", client, ["transaction", "snapshot"]);
-  const { prefix = DEFAULT_PREFIX, sweepEveryMs = 30_000 } = options;
-  checkNumber("sweepEveryMs", sweepEveryMs, { min: 0, max: 1_000_000_000 });
   extendNative(Database, "Kv");
   extendNative(AtomicBatch, "AtomicOperation");
   extendNative(EntryList, "KvListIterator");
@@ -213,4 +212,7 @@ async function done(operation: AtomicOperation): Promise<KvCommitResult> {
 export const DEFAULT_PREFIX = "kv/";
 /** The maximum staleness of an "eventual" read. */
 const EVENTUAL_MS = 1_000;
-const OPTION_NAMES: ReadonlySet<string> = namesOf<OpenKvOptions>({ prefix: true, sweepEveryMs: true });
+const OPEN = schema.object<OpenKvOptions>({
+  prefix: schema.any(),
+  sweepEveryMs: schema.number(0, 1_000_000_000).default(30_000),
+});

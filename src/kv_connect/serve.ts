@@ -3,7 +3,7 @@
 import type { Client } from "../client/client.ts";
 import { DEFAULT_PREFIX } from "../kv/kv.ts";
 import { KvStore } from "../kv/store.ts";
-import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import type { ListenTlsOptions } from "../server/server.ts";
 import { listenWeb } from "../server/web_server.ts";
 import { createKvGuard, createKvHandler, type KvHandlerOptions, MOST_BODY_BYTES } from "./handler.ts";
@@ -53,10 +53,7 @@ export interface KvServer extends AsyncDisposable {
  * ```
  */
 export async function serveKv(client: Client, options: ServeKvOptions): Promise<KvServer> {
-  checkNames("the options of the server", options, SERVE_NAMES);
-  const { host, port = DEFAULT_PORT, tls, sweepEveryMs = 30_000, ...handling } = options;
-  checkNumber("port", port, { min: 0, max: 65_535, isWhole: true });
-  checkNumber("sweepEveryMs", sweepEveryMs, { min: 0, max: 1_000_000_000 });
+  const { host, port, tls, sweepEveryMs, ...handling } = SERVE.read("the options of the server", options);
   const listener = await listenWeb(createKvHandler(client, handling), {
     host,
     port,
@@ -76,13 +73,12 @@ export async function serveKv(client: Client, options: ServeKvOptions): Promise<
   };
 }
 
-const DEFAULT_PORT = 4512;
 const CLOSE_MS = 10_000;
-const SERVE_NAMES: ReadonlySet<string> = namesOf<ServeKvOptions>({
-  accessToken: true,
-  prefix: true,
-  host: true,
-  port: true,
-  tls: true,
-  sweepEveryMs: true,
+const SERVE = schema.object<ServeKvOptions>({
+  accessToken: schema.any<ServeKvOptions["accessToken"]>().required(),
+  prefix: schema.any(),
+  host: schema.any(),
+  port: schema.integer(0, 65_535).default(4512),
+  tls: schema.any(),
+  sweepEveryMs: schema.number(0, 1_000_000_000).default(30_000),
 });

@@ -100,7 +100,7 @@ export class PdConfig {
    * ```
    */
   watch(path: string, options: PdConfigWatchOptions = {}): AsyncIterable<PdConfigRevision> {
-    const checked = CONFIG_WATCH.read("the options of the call", options);
+    const checked = CONFIG_WATCH.ofCall(options);
     const prefix = utf8Encode(`${checkPath(path).replace(/\/+$/, "")}/`);
     // Not by PD's call for this, which tells a revision of the storage with each answer: PD may have reached
     // that with changes that are still to come, and who went on from there would miss them.

@@ -328,7 +328,7 @@ export class Pd {
     range: RangeInput | readonly RangeInput[],
     options: PdRegionsOptions = {},
   ): AsyncIterable<PdRegion> {
-    const { pageSize, ...page } = REGIONS.read(CALL_OPTIONS, options);
+    const { pageSize, ...page } = REGIONS.ofCall(options);
     return this.#pages(mergeRanges([range].flat().map((one) => toRange(one))), pageSize, page);
   }
 
@@ -570,7 +570,7 @@ export class Pd {
     own?: schema.Schema<O, S>,
   ): Promise<T> {
     // Without a schema of its own, `S` is `CallOptions`.
-    const checked = (own ?? PLAIN).read(CALL_OPTIONS, options) as S;
+    const checked = (own ?? PLAIN).ofCall(options) as S;
     const { settings, link, running } = this.#core;
     running?.assertOpen(name);
     const { environment } = settings;
@@ -614,7 +614,6 @@ const HTTP_METHODS = { GET: true, POST: true, PUT: true, PATCH: true, DELETE: tr
 const PATH = /^\/[!-~]*$/;
 /** Ranges per request, which keeps it below the 4 MiB that PD accepts even with the longest keys. */
 const MAX_RANGES = 200;
-const CALL_OPTIONS = "the options of the call";
 const PLAIN = schema.call<CallOptions>({});
 const VIEW = schema.object<Parameters<Pd["with"]>[0]>({
   keys: schema.methods<ApiKeyCodec>("encodeRegionKey", "decodeRegionRange").required(),

@@ -160,7 +160,7 @@ export class PdStorage {
    * an hour; a reader further behind gets a {@linkcode PdCompactedError} and must `list()` again.
    */
   watch(range: RangeInput, options: PdStorageWatchOptions = {}): AsyncIterable<PdStorageRevision> {
-    const checked = WATCH.read("the options of the call", options);
+    const checked = WATCH.ofCall(options);
     if (isEmptyRange(toRange(range))) {
       throw new RangeError("Cannot watch an empty range: it contains no keys");
     }

@@ -14,14 +14,7 @@ import {
   toRange,
 } from "../bytes/key_range.ts";
 import { nameOf, utf8Encode } from "../bytes/utf8.ts";
-import {
-  checkBoolean,
-  checkCallOptions,
-  checkFunction,
-  checkNames,
-  checkNumber,
-  namesOf,
-} from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import type { CallOptions } from "../types.ts";
 import { decodeCursor, encodeCursor } from "./cursor.ts";
 import { runShares } from "./range_task.ts";
@@ -128,15 +121,16 @@ export async function runOnRange(
   },
   options: RangeRunOptions = {},
 ): Promise<RangeProgress> {
-  checkCallOptions(options, RUN_NAMES);
-  const { cursor, onProgress, regionsPerTask = 1, byBuckets = false, countsRegions = false } = options;
-  const { concurrency = session.routing.concurrency } = options;
+  const {
+    cursor,
+    onProgress,
+    regionsPerTask,
+    byBuckets,
+    countsRegions,
+    concurrency = session.routing.concurrency,
+  } = RUN.ofCall(options);
   if (typeof work !== "function") throw new TypeError(`Cannot run ${nameOf(work)}: expected a function`);
-  checkFunction("onProgress", onProgress);
-  checkNumber("regionsPerTask", regionsPerTask, { min: 1, max: MAX_REGIONS, isWhole: true });
-  checkNumber("concurrency", concurrency, { min: 1, max: MAX_TASKS, isWhole: true });
-  checkBoolean("countsRegions", countsRegions);
-  if (checkBoolean("byBuckets", byBuckets) && regionsPerTask > 1) {
+  if (byBuckets && regionsPerTask > 1) {
     throw new TypeError('Cannot use "byBuckets" with several regions for each task: expected one of them');
   }
   const whole = toRange(input);
@@ -186,10 +180,8 @@ export async function runOnRange(
           range: copyRange(share.range),
           signal: stop.signal,
           count: (done) => {
-            checkNames("what is counted", done, TALLY_NAMES);
-            const moreKeys = checkNumber("keys", done.keys ?? 0, COUNT_RULE);
-            const moreBytes = checkNumber("bytes", done.bytes ?? 0, COUNT_RULE);
-            ofTask = { keys: ofTask.keys + moreKeys, bytes: ofTask.bytes + moreBytes };
+            const { keys, bytes } = TALLY.read("what is counted", done);
+            ofTask = { keys: ofTask.keys + keys, bytes: ofTask.bytes + bytes };
           },
         };
         try {
@@ -233,17 +225,13 @@ function restOf(whole: KeyRange, owner: Uint8Array, cursor: string): KeyRange {
 
 const WHAT = "work on a range";
 const OWNER_BYTES = 8;
-const MAX_REGIONS = 2 ** 20;
-const MAX_TASKS = 2 ** 16;
-const COUNT_RULE = { min: 0, max: Infinity };
-const TALLY_NAMES = namesOf<RangeTally>({ keys: true, bytes: true });
-const RUN_NAMES = namesOf<RangeRunOptions>({
-  signal: true,
-  timeoutMs: true,
-  concurrency: true,
-  regionsPerTask: true,
-  byBuckets: true,
-  cursor: true,
-  countsRegions: true,
-  onProgress: true,
+const amount = schema.number(0).default(0).orNull();
+const TALLY = schema.object<Partial<RangeTally>>({ keys: amount, bytes: amount });
+const RUN = schema.call<RangeRunOptions, Pick<RangeRunOptions, "concurrency">>({
+  concurrency: schema.integer(1, 2 ** 16),
+  regionsPerTask: schema.integer(1, 2 ** 20).default(1),
+  byBuckets: schema.boolean.default(false),
+  cursor: schema.any(),
+  countsRegions: schema.boolean.default(false),
+  onProgress: schema.callback(),
 });

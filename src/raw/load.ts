@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Entries of a source that may be endless: read as fast as the stores take them.
 
-import { checkCallEnd, checkCallOptions, checkFunction, namesOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import type { PutOptions } from "./options.ts";
 
 /** What {@linkcode RawView.load} has written so far. */
@@ -38,10 +38,7 @@ export interface Load<T, E extends Sized> {
 
 /** Checks the options of a load at once. */
 export function checkLoadOptions(options: LoadOptions | undefined): void {
-  if (options === undefined) return;
-  checkCallOptions(options, LOAD_NAMES);
-  checkCallEnd(options);
-  checkFunction("onProgress", options.onProgress);
+  if (options !== undefined) LOAD.ofCall(options);
 }
 
 /**
@@ -169,11 +166,9 @@ async function leave(source: AsyncIterator<unknown> | Iterator<unknown>): Promis
   }
 }
 
-const LOAD_NAMES: ReadonlySet<string> = namesOf<LoadOptions>({
-  signal: true,
-  timeoutMs: true,
-  ttlSeconds: true,
-  onProgress: true,
+const LOAD = schema.call<LoadOptions, Pick<LoadOptions, "ttlSeconds">>({
+  ttlSeconds: schema.any(),
+  onProgress: schema.callback(),
 });
 // A batch is cut by region and into requests of 16 KiB, several of which are under way.
 const BATCH_BYTES = 1024 * 1024;

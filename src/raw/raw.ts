@@ -17,7 +17,7 @@ import {
   type ViewCodecs,
 } from "../codec/coding.ts";
 import { type Changed, type CountOf, countUp, stepOf } from "../codec/counter.ts";
-import { checkCallOptions, checkNames } from "../config/checks.ts";
+import { checkCallOptions, checkNames, namesOf } from "../config/checks.ts";
 import type { Session } from "../plan/session.ts";
 import type { CallOptions } from "../types.ts";
 import type { AtomicRaw, CoprocessorReply, CoprocessorRequest, Raw, Swap, SwapResult } from "./api.ts";
@@ -210,5 +210,5 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
   }
 }
 
-const PLUGIN_NAMES: ReadonlySet<string> = new Set(["version", "ranges", "data"]);
-const SWAP_NAMES: ReadonlySet<string> = new Set(["expect", "value", "ttlSeconds"]);
+const PLUGIN_NAMES = namesOf<CoprocessorRequest<never>>({ version: true, ranges: true, data: true });
+const SWAP_NAMES = namesOf<Swap<never>>({ expect: true, value: true, ttlSeconds: true });

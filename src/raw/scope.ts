@@ -2,9 +2,8 @@
 
 import type { Operation } from "../async/operation.ts";
 import { shortKey } from "../bytes/hex.ts";
-import { nameOf } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
-import { checkNames, checkText, namesOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import { assertKeySize } from "../plan/key_size.ts";
 import { namedSender } from "../plan/resource_group.ts";
 import { narrowDefaults, runOperation, type Session, sessionOfBegun } from "../plan/session.ts";
@@ -52,13 +51,7 @@ export function rootScope(session: Session, defaults: CallOptions): RawScope {
 
 /** The same scope with other defaults; what is not given stays as it is. */
 export function narrowScope(scope: RawScope, options: ViewOptions): RawScope {
-  checkNames("the options of a view", options, VIEW_NAMES);
-  // The default family has no name on the wire, where API version 2 refuses every other.
-  const columnFamily = options.columnFamily === DEFAULT_FAMILY ? "" : options.columnFamily;
-  if (columnFamily !== undefined && typeof columnFamily !== "string") {
-    throw new TypeError(`Cannot use ${nameOf(columnFamily)} as "columnFamily": expected a string`);
-  }
-  const resourceGroup = checkText("resourceGroup", options.resourceGroup);
+  const { columnFamily, resourceGroup } = VIEW.read("the options of a view", options);
   return {
     ...scope,
     session: resourceGroup === undefined ? scope.session : inGroup(scope.session, resourceGroup),
@@ -106,10 +99,8 @@ export function assertEntrySize(scope: RawScope, key: Uint8Array, value: Uint8Ar
 }
 
 const DEFAULT_FAMILY = "default";
-const VIEW_NAMES: ReadonlySet<string> = namesOf<ViewOptions>({
-  timeoutMs: true,
-  signal: true,
-  columnFamily: true,
-  ttlSeconds: true,
-  resourceGroup: true,
+const VIEW = schema.call<ViewOptions, Pick<ViewOptions, "ttlSeconds">>({
+  columnFamily: schema.text.map((family) => family === DEFAULT_FAMILY ? "" : family),
+  ttlSeconds: schema.any(),
+  resourceGroup: schema.text,
 });

@@ -7,7 +7,8 @@ import type { WriteFate } from "../errors.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { type KeyInput, nameOf } from "../bytes/utf8.ts";
-import { CALL_NAMES, checkBoolean, checkCallEnd, checkCallOptions, checkText } from "../config/checks.ts";
+import { checkCallOptions } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import { runOperation } from "../plan/session.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import { MAX_TS } from "./timestamps.ts";
@@ -149,10 +150,7 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
     waiting: () => withJsonWithin(locks.waits.list()),
 
     scan(input, options = {}): AsyncGenerator<LockInfo, void, undefined> {
-      checkCallOptions(options, SCAN_NAMES);
-      const { maxTs: given, ...call } = options;
-      checkCallEnd(call);
-      const checked = checkReadTs(given);
+      const { maxTs: checked, ...call } = SCAN.ofCall(options);
       if (checked === MAX_TS) throw new RangeError('Cannot use "latest" as "maxTs": expected a timestamp');
       return pagesOf(toRange(input), checked, call);
     },
@@ -173,11 +171,7 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
     },
 
     async resolve(found, options = {}): Promise<ResolvedLocks> {
-      checkCallOptions(options, RESOLVE_NAMES);
-      const { readTs, onlyThese, requestSource, ...call } = options;
-      const callerTs = checkReadTs(readTs);
-      const source = checkText("requestSource", requestSource);
-      const isLite = checkBoolean("onlyThese", onlyThese ?? false);
+      const { readTs: callerTs, onlyThese: isLite, requestSource: source, ...call } = RESOLVE.ofCall(options);
       const list = Array.from(found, checkLock);
       const start = { name: "locks.resolve", options: call, defaults };
       const { waitMs, ignored, readThrough } = await runOperation(
@@ -208,5 +202,10 @@ function checkLock(lock: unknown): LockInfo {
   throw new TypeError(`Cannot resolve ${nameOf(lock)}: expected a lock as returned by TiKV`);
 }
 
-const SCAN_NAMES: ReadonlySet<string> = new Set([...CALL_NAMES, "maxTs"]);
-const RESOLVE_NAMES: ReadonlySet<string> = new Set([...CALL_NAMES, "readTs", "onlyThese", "requestSource"]);
+const readTs = schema.custom((_, ts: Timestamp) => checkReadTs(ts));
+const SCAN = schema.call<ScanLocksOptions>({ maxTs: readTs });
+const RESOLVE = schema.call<ResolveLocksOptions>({
+  readTs,
+  onlyThese: schema.boolean.default(false).orNull(),
+  requestSource: schema.text,
+});

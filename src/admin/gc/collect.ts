@@ -5,14 +5,8 @@
 import { withJsonWithin } from "../../bytes/json_form.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { nameOf } from "../../bytes/utf8.ts";
-import {
-  assertOfCluster,
-  checkCallOptions,
-  checkFunction,
-  checkNames,
-  checkNumber,
-  namesOf,
-} from "../../config/checks.ts";
+import { assertOfCluster } from "../../config/checks.ts";
+import * as schema from "../../config/schema.ts";
 import { assertNotBehind, type GcSteps, type PdGcState } from "../../pd/gc_calls.ts";
 import type { PdOperationCall } from "../../pd/pd_link.ts";
 import { pdStep } from "../../pd/pd_step.ts";
@@ -104,13 +98,9 @@ export async function collectGarbage(
   upTo: Timestamp | GcKeep,
   options: GcOptions = {},
 ): Promise<GcResult> {
-  checkCallOptions(options, GC_NAMES);
-  const { waitMs = WAIT_MS, concurrency = session.routing.concurrency, onProgress } = options;
+  const { waitMs, concurrency = session.routing.concurrency, onProgress } = GC.ofCall(options);
   const { calls, scope } = gc;
   checkUpTo(upTo);
-  checkNumber("waitMs", waitMs, { min: 0, max: 2 ** 31 - 1 });
-  checkNumber("concurrency", concurrency, { min: 1, max: 2 ** 16, isWhole: true });
-  checkFunction("onProgress", onProgress);
   const start = startOfLongCall(session, { name: "gc", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const { deadline } = operation;
@@ -197,8 +187,7 @@ function checkUpTo(upTo: Timestamp | GcKeep): void {
   if (typeof upTo !== "object" || upTo === null) {
     throw new TypeError(`Cannot use ${nameOf(upTo)} as the safe point: expected a timestamp or { keepMs }`);
   }
-  checkNames("the safe point", upTo, KEEP_NAMES);
-  checkNumber("keepMs", upTo.keepMs, { min: 0, max: Number.MAX_SAFE_INTEGER });
+  KEEP.read("the safe point", upTo);
 }
 
 function before(now: Timestamp, ms: number): Timestamp {
@@ -211,13 +200,10 @@ function laterOf(a: Timestamp, b: Timestamp): Timestamp {
 }
 
 const WHAT = "collect garbage up to";
-/** TiDB waits as long (`gcSafePointCacheInterval` of client-go). */
-const WAIT_MS = 100_000;
-const KEEP_NAMES = namesOf<GcKeep>({ keepMs: true });
-const GC_NAMES = namesOf<GcOptions>({
-  signal: true,
-  timeoutMs: true,
-  waitMs: true,
-  concurrency: true,
-  onProgress: true,
+const KEEP = schema.object<GcKeep>({ keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required() });
+const GC = schema.call<GcOptions, Pick<GcOptions, "concurrency">>({
+  // TiDB waits as long (`gcSafePointCacheInterval` of client-go).
+  waitMs: schema.number(0, 2 ** 31 - 1).default(100_000),
+  concurrency: schema.integer(1, 2 ** 16),
+  onProgress: schema.callback(),
 });

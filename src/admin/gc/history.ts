@@ -2,7 +2,8 @@
 // `client.holdHistory()`: the public handle of a hold on a GC barrier.
 
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
-import { checkCallOptions, checkNumber, checkText, namesOf } from "../../config/checks.ts";
+import { checkCallOptions } from "../../config/checks.ts";
+import * as schema from "../../config/schema.ts";
 import { checkBarrierName, checkGcTs } from "../../pd/gc_calls.ts";
 import { runOperation, sessionOfBegun } from "../../plan/session.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
@@ -76,14 +77,8 @@ export async function holdHistory(
   context: HistoryContext,
   options: HoldHistoryOptions = {},
 ): Promise<HeldHistory> {
-  checkCallOptions(options, HOLD_NAMES);
+  const { ts: given, name, ttlMs, timeoutMs, signal } = HOLD.ofCall(options);
   const { session, clock, defaults, barriers } = context;
-  const { ts: wanted, ttlMs = TTL_MS, timeoutMs, signal } = options;
-  const given = checkReadTs(wanted);
-  if (given === MAX_TS) throw new RangeError('holdHistory() needs a fixed timestamp, not "latest"');
-  checkNumber("ttlMs", ttlMs, { min: 1_000, max: MAX_TTL_MS });
-  const name = checkText("name", options.name);
-  if (name !== undefined) checkBarrierName(name);
   const start = { name: "holdHistory", options: { timeoutMs, signal }, defaults };
   return await runOperation(session, start, async (operation) => {
     const ts = given ?? await session.oracle.timestamp(operation);
@@ -177,13 +172,14 @@ class Held implements HeldHistory {
   }
 }
 
-const TTL_MS = 300_000;
 /** Almost 25 days. */
 const MAX_TTL_MS = 2 ** 31 - 1;
-const HOLD_NAMES = namesOf<HoldHistoryOptions>({
-  signal: true,
-  timeoutMs: true,
-  ts: true,
-  name: true,
-  ttlMs: true,
+const HOLD = schema.call<HoldHistoryOptions>({
+  ts: schema.custom((_, wanted) => {
+    const ts = checkReadTs(wanted);
+    if (ts === MAX_TS) throw new RangeError('holdHistory() needs a fixed timestamp, not "latest"');
+    return ts;
+  }),
+  name: schema.text.map(checkBarrierName),
+  ttlMs: schema.number(1_000, MAX_TTL_MS).default(300_000),
 });
