@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Every command of the CLI. After a change, `deno run -A tools/cli_reference.ts` updates the reference page.
 
+import { backup } from "./backup/backup.ts";
+import { listBackup, verifyBackup } from "./backup/inspect.ts";
+import { restore } from "./backup/restore.ts";
 import { changes } from "./changes.ts";
 import { regions, stores, tso } from "./cluster.ts";
 import type { Commands, GLOBAL_OPTIONS } from "./command.ts";
@@ -165,6 +168,58 @@ const DECLARED = {
     examples: ["txn import orders.tikv"],
     isWrite: true,
     run: prepared(importFrom, "txn"),
+  },
+  "backup": {
+    summary: "Back up a transactional range continuously to a directory",
+    details:
+      "Writes snapshots and a log of every commit until it is stopped. The same command resumes; the range can then be omitted.",
+    operands: "DIR",
+    options: {
+      ...RANGE,
+      "once": "Exit when the backup has reached the present",
+      "retain DURATION": "DELETE files that are not needed to restore this far back (default: keep all)",
+      "snapshot-every DURATION": "Interval between snapshots (default: 1d)",
+      "snapshot": "Take a snapshot now, also to continue after a gap or a damaged file",
+      "hold-gc DURATION": "Hold back GC this long after exit (default: 1d; 0s releases it)",
+    },
+    examples: ["backup orders.backup --prefix order/ --retain 7d", "backup orders.backup --once"],
+    isWrite: true,
+    run: prepared(backup, "txn"),
+  },
+  "backup list": {
+    summary: "Show the restorable window of a backup",
+    operands: "DIR",
+    options: { "json": "Print JSON, with every file" },
+    examples: ["backup list orders.backup"],
+    isLocal: true,
+    run: listBackup,
+  },
+  "backup verify": {
+    summary: "Check the files of a backup offline",
+    details: "Exits with 1 on a gap or a missing or damaged file.",
+    operands: "DIR",
+    options: { "json": "Print JSON" },
+    examples: ["backup verify orders.backup"],
+    isLocal: true,
+    run: verifyBackup,
+  },
+  "restore": {
+    summary: "Restore a backup to a point in time and verify it",
+    details: "Restores the whole backup unless a range selects part of it. The target range must be empty.",
+    operands: "DIR",
+    options: {
+      "until TIME": "ISO 8601 time with zone, age such as 10m, timestamp, or latest (required)",
+      ...RANGE,
+      "to-prefix KEY": "Write under this prefix in place of the restored one",
+      "resume": "Continue an interrupted restore",
+      "replace": "OVERWRITE and DELETE keys of the target range until it equals the backup",
+    },
+    examples: [
+      "restore orders.backup --until 2026-01-31T14:05:00Z",
+      "restore orders.backup --until 10m --to-prefix drill/",
+    ],
+    isWrite: true,
+    run: prepared(restore, "txn"),
   },
   "changes": {
     summary: "Stream committed transactions as JSON Lines",

@@ -24,25 +24,44 @@ export async function compareEntries(expected: Pages, actual: Pages): Promise<Di
     if (found === undefined) differences.set(kind, { count: 1, firstKey: copyBytes(key) });
     else found.count++;
   };
-  const others = flattened(actual);
-  try {
-    let other = await others.next();
-    for await (const page of expected) {
-      for (const entry of page) {
-        for (; !other.done && compareBytes(other.value.key, entry.key) < 0; other = await others.next()) {
-          note("extra", other.value);
-        }
-        if (other.done || !equalBytes(other.value.key, entry.key)) note("missing", entry);
-        else {
-          if (!equalBytes(other.value.value, entry.value)) note("changed", entry);
-          other = await others.next();
-        }
-      }
+  for await (const pairs of joinEntries(expected, actual)) {
+    for (const [wanted, found] of pairs) {
+      if (wanted === undefined) note("extra", found);
+      else if (found === undefined) note("missing", wanted);
+      else if (!equalBytes(wanted.value, found.value)) note("changed", wanted);
     }
-    for (; !other.done; other = await others.next()) note("extra", other.value);
-    return differences;
+  }
+  return differences;
+}
+
+/** The entries of one key in two streams. */
+export type Pair = readonly [Entry, Entry | undefined] | readonly [undefined, Entry];
+
+/** A full outer join by key, which holds one page of each stream. */
+export async function* joinEntries(
+  left: Pages,
+  right: Pages,
+): AsyncGenerator<readonly Pair[], void, undefined> {
+  const [lefts, rights] = [new PageCursor(left), new PageCursor(right)];
+  try {
+    for (;;) {
+      await lefts.fill();
+      await rights.fill();
+      const pairs: Pair[] = [];
+      while (!lefts.needsPage && !rights.needsPage) {
+        const [a, b] = [lefts.entry, rights.entry];
+        const order = a === undefined ? 1 : b === undefined ? -1 : compareBytes(a.key, b.key);
+        if (a !== undefined && order <= 0) pairs.push([a, order === 0 ? b : undefined]);
+        else if (b !== undefined) pairs.push([undefined, b]);
+        else break;
+        if (order <= 0) lefts.at++;
+        if (order >= 0) rights.at++;
+      }
+      if (pairs.length === 0) return;
+      yield pairs;
+    }
   } finally {
-    await others.return();
+    await Promise.all([lefts.close(), rights.close()]);
   }
 }
 
@@ -55,6 +74,32 @@ export function showDifferences(differences: Differences): string {
     .join(", ");
 }
 
-async function* flattened(pages: Pages): AsyncGenerator<Entry, void, undefined> {
-  for await (const page of pages) yield* page;
+class PageCursor {
+  readonly #pages: AsyncIterator<readonly Entry[]>;
+  #page: readonly Entry[] = [];
+  #isDone = false;
+  at = 0;
+
+  constructor(pages: Pages) {
+    this.#pages = pages[Symbol.asyncIterator]();
+  }
+
+  get entry(): Entry | undefined {
+    return this.#page[this.at];
+  }
+
+  get needsPage(): boolean {
+    return !this.#isDone && this.at >= this.#page.length;
+  }
+
+  async fill(): Promise<void> {
+    while (this.needsPage) {
+      const { done = false, value } = await this.#pages.next();
+      [this.#isDone, this.#page, this.at] = [done, done ? [] : value, 0];
+    }
+  }
+
+  async close(): Promise<void> {
+    await this.#pages.return?.();
+  }
 }

@@ -12,12 +12,12 @@ import { UsageError } from "./arguments.ts";
 import { showMoment } from "./duration.ts";
 import { ExportFile, type Job, verifiedHash } from "./export_file.ts";
 import { exportFormOf, exportPathOf } from "./export_form.ts";
-import { type ExportInfo, type ExportPlace, infoPathOf, readInfo } from "./export_info.ts";
+import { type ExportInfo, type ExportPlace, infoPathOf, readInfo, showPlace } from "./export_info.ts";
 import { InputError } from "./input.ts";
 import { InterruptedError, withShutdown } from "./interrupt.ts";
 import { type CommandLine, connectOptionsOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
-import { Status } from "./progress.ts";
+import { megabytes, Status } from "./progress.ts";
 import { rangeOf } from "./range.ts";
 import { timestampOf } from "./store.ts";
 import type { ClientWork } from "./work.ts";
@@ -75,11 +75,9 @@ async function resume(client: Client, job: Job, print: Print): Promise<0> {
   const { path, info } = job;
   const { clusterId, keyspace } = await placeOf(client, job.line);
   if (clusterId !== info.clusterId || keyspace !== info.keyspace) {
-    const name = ({ clusterId, keyspace }: ExportPlace): string =>
-      `cluster ${clusterId}${keyspace === undefined ? "" : `, keyspace "${keyspace}"`}`;
     throw new InputError(
-      `Cannot resume "${path}": it was exported from ${name(info)}, and this is ${
-        name({ clusterId, keyspace })
+      `Cannot resume "${path}": it was exported from ${showPlace(info)}, and this is ${
+        showPlace({ clusterId, keyspace })
       }`,
     );
   }
@@ -122,7 +120,7 @@ async function run(
   try {
     await withShutdown(async (interrupt) => {
       const signal = AbortSignal.any([interrupt, history.signal]);
-      await copy(client, file, signal);
+      await writeExport(client, file, signal);
     });
   } catch (error) {
     const state = await pause(history, file, path);
@@ -157,7 +155,8 @@ async function pause(history: HeldHistory, file: ExportFile, path: string): Prom
   }
 }
 
-async function copy(client: Client, file: ExportFile, signal: AbortSignal): Promise<void> {
+/** Scans the rest of the snapshot into the file. After a failure, another call continues. */
+export async function writeExport(client: Client, file: ExportFile, signal: AbortSignal): Promise<void> {
   const { ts, range, next } = file.info;
   const snapshot = await client.snapshot({ ts, cacheBytes: 0 });
   const status = new Status();
@@ -172,10 +171,6 @@ async function copy(client: Client, file: ExportFile, signal: AbortSignal): Prom
   } finally {
     status.end();
   }
-}
-
-function megabytes(bytes: number): string {
-  return `${(bytes / 1e6).toFixed(1)} MB`;
 }
 
 async function report({ line, path, info }: Job, print: Print): Promise<void> {
@@ -193,7 +188,8 @@ function barrierName(path: string, { start, end }: KeyRange, { keyspace = "" }: 
   return `tikv-export-${hash.digest("hex").slice(0, 16)}`;
 }
 
-async function placeOf(client: Client, line: CommandLine): Promise<ExportPlace> {
+/** The cluster and keyspace of a client. */
+export async function placeOf(client: Client, line: CommandLine): Promise<ExportPlace> {
   const { apiVersion, keyspace } = await connectOptionsOf(line);
   const isV2 = apiVersion === 2 || keyspace !== undefined;
   return { clusterId: client.clusterId, keyspace: isV2 ? keyspace ?? "DEFAULT" : undefined };

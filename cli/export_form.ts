@@ -90,7 +90,7 @@ function cellOf(bytes: Uint8Array): string {
 }
 
 /** For each entry: how much of the key before it begins this one too, the rest of the key, and the value. */
-function packed(entries: readonly Entry[]): Uint8Array {
+export function packed(entries: readonly Entry[]): Uint8Array {
   const writer = new Writer(1 << 18);
   let before: Uint8Array = new Uint8Array(0);
   for (const { key, value } of entries) {
@@ -102,7 +102,8 @@ function packed(entries: readonly Entry[]): Uint8Array {
   return writer.finish();
 }
 
-async function* unpacked(
+/** Reads the binary form. Values are views of the chunks. */
+export async function* unpacked(
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   let before: Uint8Array = new Uint8Array(0);

@@ -35,6 +35,11 @@ export interface ExportInfo extends ExportPlace {
   readonly next: Uint8Array | undefined;
 }
 
+/** For example `cluster 7, keyspace "shop"`. */
+export function showPlace({ clusterId, keyspace }: ExportPlace): string {
+  return `cluster ${clusterId}${keyspace === undefined ? "" : `, keyspace "${keyspace}"`}`;
+}
+
 /** The path of the information about a file. */
 export function infoPathOf(path: string): string {
   return `${path}.info`;

@@ -3,7 +3,7 @@
 // `FILE.info`; afterwards the range is read back and compared with the file.
 
 import { createHash } from "node:crypto";
-import type { Client, Entry, RangeInput } from "../mod.ts";
+import type { Client, RangeInput } from "../mod.ts";
 import { compareBytes } from "../src/bytes/compare.ts";
 import { keyAfter } from "../src/bytes/key_range.ts";
 import { withEntries } from "./checksum.ts";
@@ -18,13 +18,8 @@ import { faultOf, limitsOf } from "./load_check.ts";
 import { type CommandLine, numberOf, pdAddressesOf } from "./options.ts";
 import { json } from "./output.ts";
 import { Progress } from "./progress.ts";
-import { commitWrites } from "./txn_write.ts";
+import { commitPages } from "./txn_write.ts";
 import type { ClientWork } from "./work.ts";
-
-/** Entries of one transaction, and transactions at a time. */
-const CHUNK_ENTRIES = 1_024;
-const CHUNK_BYTES = 1 << 20;
-const CHUNKS = 8;
 
 /** Checks the file, and returns the work that writes it. */
 export async function importFrom(line: CommandLine): Promise<ClientWork> {
@@ -139,13 +134,8 @@ async function write(client: Client, file: ImportFile, range: RangeInput): Promi
   let written = skipped;
   try {
     await withShutdown(async (signal) => {
-      for await (const chunks of chunksOf(entriesOf(progress.watch(source), info.form), skipped)) {
-        signal.throwIfAborted();
-        // Each of them ends, so that nothing is written behind the message.
-        const ends = await Promise.allSettled(chunks.map((chunk) => commitWrites(client, chunk)));
-        const failed = ends.find((end) => end.status === "rejected");
-        if (failed !== undefined) throw failed.reason;
-        const count = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
+      const pages = entriesOf(progress.watch(source), info.form);
+      for await (const count of commitPages(client, pages, { skipped, signal })) {
         written += count;
         progress.add(count);
       }
@@ -194,30 +184,4 @@ async function compare(client: Client, { line, source, info }: ImportFile, range
     `All entries are written, but the cluster differs from the file: ${showDifferences(differences)}; ` +
       "another client wrote to the range, or --skip-rows was too high",
   );
-}
-
-/** What is written at a time, as one transaction each. */
-async function* chunksOf(
-  pages: AsyncIterable<readonly Entry[]>,
-  skipped: number,
-): AsyncGenerator<readonly (readonly Entry[])[], void, undefined> {
-  let toSkip = skipped;
-  let chunks: Entry[][] = [];
-  let chunk: Entry[] = [];
-  let bytes = 0;
-  for await (const page of pages) {
-    for (const entry of page) {
-      if (toSkip-- > 0) continue;
-      chunk.push(entry);
-      bytes += entry.key.length + entry.value.length;
-      if (chunk.length < CHUNK_ENTRIES && bytes < CHUNK_BYTES) continue;
-      chunks.push(chunk);
-      [chunk, bytes] = [[], 0];
-      if (chunks.length < CHUNKS) continue;
-      yield chunks;
-      chunks = [];
-    }
-  }
-  if (chunk.length > 0) chunks.push(chunk);
-  if (chunks.length > 0) yield chunks;
 }

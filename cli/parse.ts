@@ -44,9 +44,10 @@ function tokenize(args: readonly string[], isPlayground: boolean): Arguments {
   return parseArguments(args, Object.fromEntries(options.map(({ name, type }) => [name, type])));
 }
 
-function commandOf([first = "", second = "list"]: readonly string[]): [name: string, command: Command] {
+function commandOf([first = "", second]: readonly string[]): [name: string, command: Command] {
   const group = Object.entries(COMMANDS).filter(([name]) => name.split(" ")[0] === first);
-  const found = group.find(([name]) => name === first || name === `${first} ${second}`);
+  const named = (wanted: string): [string, Command] | undefined => group.find(([name]) => name === wanted);
+  const found = named(`${first} ${second}`) ?? named(first) ?? named(`${first} ${second ?? "list"}`);
   if (found !== undefined) return found;
   if (group.length === 0) {
     const names = Object.keys(COMMANDS).map((name) => name.replace(/ .*/, ""));

@@ -69,3 +69,8 @@ export class Progress {
     this.#status.end();
   }
 }
+
+/** For example `12.5 MB`. */
+export function megabytes(bytes: number): string {
+  return `${(bytes / 1e6).toFixed(1)} MB`;
+}

@@ -27,3 +27,50 @@ export async function commitWrites(client: Client, writes: readonly Write[]): Pr
     }
   }, { timeoutMs, maxEntryBytes: Infinity, maxTotalBytes: Infinity, maxKeys: Infinity });
 }
+
+/** Commits writes to distinct keys in parallel transactions, and yields how many each round has written. */
+export async function* commitPages(
+  client: Client,
+  pages: AsyncIterable<readonly Write[]>,
+  { skipped = 0, signal }: { readonly skipped?: number | undefined; readonly signal: AbortSignal },
+): AsyncGenerator<number, void, undefined> {
+  for await (const chunks of chunksOf(pages, skipped)) {
+    signal.throwIfAborted();
+    // Each of them ends, so that nothing is written behind the message.
+    const ends = await Promise.allSettled(chunks.map((chunk) => commitWrites(client, chunk)));
+    const failed = ends.find((end) => end.status === "rejected");
+    if (failed !== undefined) throw failed.reason;
+    yield chunks.reduce((sum, chunk) => sum + chunk.length, 0);
+  }
+}
+
+/** What is written at a time, as one transaction each. */
+async function* chunksOf(
+  pages: AsyncIterable<readonly Write[]>,
+  skipped: number,
+): AsyncGenerator<readonly (readonly Write[])[], void, undefined> {
+  let toSkip = skipped;
+  let chunks: Write[][] = [];
+  let chunk: Write[] = [];
+  let bytes = 0;
+  for await (const page of pages) {
+    for (const entry of page) {
+      if (toSkip-- > 0) continue;
+      chunk.push(entry);
+      bytes += entry.key.length + (entry.value?.length ?? 0);
+      if (chunk.length < CHUNK_ENTRIES && bytes < CHUNK_BYTES) continue;
+      chunks.push(chunk);
+      [chunk, bytes] = [[], 0];
+      if (chunks.length < CHUNKS) continue;
+      yield chunks;
+      chunks = [];
+    }
+  }
+  if (chunk.length > 0) chunks.push(chunk);
+  if (chunks.length > 0) yield chunks;
+}
+
+/** Entries of one transaction, and transactions at a time. */
+const CHUNK_ENTRIES = 1_024;
+const CHUNK_BYTES = 1 << 20;
+const CHUNKS = 8;

@@ -23,7 +23,7 @@ export async function connectFor(
 ): Promise<Client> {
   mode ??= line.values.txn === true ? "txn" : "raw";
   // These run until they are stopped, so a stall would otherwise go unnoticed.
-  const observe = /\b(changes|copy)$/.test(line.command) ? printWarning : undefined;
+  const observe = /\b(changes|copy|backup)$/.test(line.command) ? printWarning : undefined;
   return await connect(pdAddressesOf(line), { ...await connectOptionsOf(line), mode, tracer, observe });
 }
 

@@ -17,6 +17,8 @@ export interface BufferOptions {
   readonly seen: Position;
   readonly maxBytes: number;
   readonly createSpillFile: (() => SpillFile) | undefined;
+  /** A spilled transaction may be released in parts that fit `maxBytes`. */
+  readonly splitsTransactions: boolean;
 }
 
 /** The transactions up to a resolved timestamp. */
@@ -84,7 +86,7 @@ export class ChangeBuffer {
     const [batch] = this.#ready;
     if (batch === undefined) return undefined;
     while (batch.isSpilled && batch.txns.length === 0) {
-      const rows = this.#spilled?.takeOldest(batch.ts) ?? [];
+      const rows = this.#spilled?.takeOldest(batch.ts, { isPartial: this.#options.splitsTransactions }) ?? [];
       if (rows.length === 0) break;
       batch.txns = this.#queued(transactionsAfter(rows, this.#options.seen));
     }

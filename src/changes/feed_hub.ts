@@ -9,6 +9,7 @@ import { keyErrorOf } from "../txn/locks/key_error.ts";
 import { AlignedTimers } from "./aligned_timers.ts";
 import { feedOperation, type FeedParts } from "./feed_parts.ts";
 import { RegionFeed, type Subscriber, type Subscription } from "./region_feed.ts";
+import type { MatchBudget } from "./row_matcher.ts";
 
 /** What all feeds of one client and data mode share, so that the cluster's load does not grow with their number. */
 export class FeedHub {
@@ -21,6 +22,7 @@ export class FeedHub {
   readonly #parts: FeedParts;
   readonly #regions = new Map<string, RegionFeed>();
   readonly #lockScans = new Semaphore(MAX_LOCK_SCANS);
+  readonly #budget: MatchBudget = { freeBytes: MATCH_BYTES };
   readonly #apiChecks = new SingleFlight<bigint, void>();
   /** By topic, oldest first. */
   readonly #warnedAt = new Map<string, number>();
@@ -38,6 +40,7 @@ export class FeedHub {
       region,
       timers: this.timers,
       lockScans: this.#lockScans,
+      budget: this.#budget,
       onEnd: () => this.#regions.delete(id),
     });
     this.#regions.set(id, feed);
@@ -99,4 +102,6 @@ const HUBS = new WeakMap<FeedParts["regions"], FeedHub>();
 const FIRST_KEY = new Uint8Array(1);
 const MAX_READS = 128;
 const MAX_LOCK_SCANS = 8;
+/** For uncommitted prewrites. A transaction that exceeds it is scanned after its commit instead. */
+const MATCH_BYTES = 32 * 1024 * 1024;
 const WARN_AGAIN_MS = 60_000;

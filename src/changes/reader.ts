@@ -43,6 +43,11 @@ export interface ReaderEvent {
 export interface ReaderOptions extends ChangesOptions {
   /** It reads a snapshot whenever `nextOrStall()` returns undefined. */
   readonly canPoll?: boolean | undefined;
+  /**
+   * With `spillDirectory`, a transaction that exceeds the buffer arrives as several events. Events still ascend by
+   * `ts`, but a row may be repeated, and only the cursors of `resolved` events are valid.
+   */
+  readonly splitsTransactions?: boolean | undefined;
 }
 
 /** Reads changes for one reader. */
@@ -148,6 +153,7 @@ export class ChangeReader implements Source<ReaderEvent> {
       seen,
       maxBytes,
       createSpillFile,
+      splitsTransactions: options.splitsTransactions === true,
       canPoll,
       safePoint,
     });

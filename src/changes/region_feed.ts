@@ -12,11 +12,12 @@ import { compareBytes } from "../bytes/compare.ts";
 import { compareEnds, covers, type KeyRange } from "../bytes/key_range.ts";
 import type { Region } from "../region/cache/region.ts";
 import type { CachedStore } from "../region/cache/store.ts";
+import { MAX_TS } from "../txn/timestamps.ts";
 import type { AlignedTimers } from "./aligned_timers.ts";
 import { failureOf, failureOfStatus, type FeedFailure, messageOf } from "./feed_error.ts";
 import { feedOperation, type FeedParts } from "./feed_parts.ts";
 import { RangeIndex } from "./range_index.ts";
-import { type RowChange, RowMatcher } from "./row_matcher.ts";
+import { type MatchBudget, type RowChange, RowMatcher } from "./row_matcher.ts";
 import { clearLocksIn } from "./stuck_locks.ts";
 
 /** A reader of a part of a region. No callback runs during `subscribe()`, or after `onFailure` or `leave()`. */
@@ -49,6 +50,7 @@ export interface RegionFeedOptions {
   readonly region: Region;
   readonly timers: AlignedTimers;
   readonly lockScans: Semaphore;
+  readonly budget: MatchBudget;
   /** The last subscriber has left or failed. */
   readonly onEnd: () => void;
 }
@@ -83,6 +85,8 @@ export class RegionFeed {
   #founder: Member | undefined;
   #timer: Timer | undefined;
   #resolvedTs = 0n;
+  /** The earliest commit that a registration has missed because its transaction exceeded the budget. */
+  #missedTs: bigint = MAX_TS;
   #movedAt = Infinity;
   #nextLockScanAt = -Infinity;
   /** What the last lock scan found, until the resolved timestamp advances. */
@@ -156,8 +160,12 @@ export class RegionFeed {
     const isLive = members === this.#members;
     const changes: RowChange[] = [];
     // Later subscribers of the live registration may have earlier checkpoints.
-    const matcher = new RowMatcher(isLive ? 0n : checkpointTs, (change) => changes.push(change));
-    const leave = streams.open(requestId, {
+    const matcher = new RowMatcher(
+      isLive ? 0n : checkpointTs,
+      (change) => changes.push(change),
+      this.#options.budget,
+    );
+    const deregister = streams.open(requestId, {
       address,
       regionId,
       version,
@@ -176,6 +184,8 @@ export class RegionFeed {
             cause: "a commit arrived without its prewrite",
           });
         }
+        const { missedTs = MAX_TS } = matcher;
+        if (missedTs < this.#missedTs) this.#missedTs = missedTs;
         this.#deliver(changes.splice(0), members);
         if (!outcomes.includes("initialized")) return;
         if (isLive) this.#movedAt = this.#now;
@@ -194,6 +204,10 @@ export class RegionFeed {
         this.#fail(this.#members, failureOfStatus(status, address));
       },
     });
+    const leave = (): void => {
+      deregister();
+      matcher.close();
+    };
     const registration: Registration = { members, matcher, patience, leave, heardAt: this.#now };
     return registration;
   }
@@ -239,7 +253,12 @@ export class RegionFeed {
       this.#movedAt = this.#now;
       this.#blocker = undefined;
     }
-    for (const { isScanned, subscriber } of this.#members) if (isScanned) subscriber.onResolved(ts);
+    const completeTs = ts < this.#missedTs ? ts : this.#missedTs - 1n;
+    for (const { isScanned, subscriber } of this.#members) if (isScanned) subscriber.onResolved(completeTs);
+    // Only now are the transaction's locks gone, so that one scan returns all of it as committed rows.
+    if (completeTs < ts) {
+      this.#fail(this.#members, { kind: "busy", waitMs: 0, cause: "a large transaction is fetched again" });
+    }
   }
 
   #fail(members: ReadonlySet<Member>, failure: FeedFailure): void {

@@ -22,6 +22,11 @@ export interface RowChange {
 /** What a row has led to. After `lost-prewrite` the region has to be scanned again. */
 export type RowOutcome = "ok" | "initialized" | "lost-prewrite";
 
+/** The memory that the matchers of a client may still use for rows that wait for their counterpart. */
+export interface MatchBudget {
+  freeBytes: number;
+}
+
 /** Puts prewrites and commits of one registration together. */
 export class RowMatcher {
   readonly #checkpointTs: bigint;
@@ -29,9 +34,20 @@ export class RowMatcher {
   readonly #prewrites = new Map<bigint, KeyMap<Event_Row>>();
   /** What came before the scan was over: its prewrite may still be on the way. */
   #early: Event_Row[] | undefined = [];
+  readonly #budget: MatchBudget;
+  #bytes = 0;
+  /** Start timestamps of transactions that exceeded the budget. None of their rows are kept. */
+  readonly #dropped = new Set<bigint>();
+  /** The earliest commit of a dropped transaction. Changes from there on need another scan. */
+  missedTs: bigint | undefined;
 
   /** @param emit takes each change above the checkpoint, some of them twice */
-  constructor(checkpointTs: bigint, emit: (change: RowChange) => void) {
+  constructor(
+    checkpointTs: bigint,
+    emit: (change: RowChange) => void,
+    budget: MatchBudget = { freeBytes: Infinity },
+  ) {
+    this.#budget = budget;
     this.#checkpointTs = checkpointTs;
     this.#emit = emit;
   }
@@ -48,6 +64,24 @@ export class RowMatcher {
 
   /** Takes one row. Its bytes may be those of a larger buffer. */
   take(row: Event_Row): RowOutcome {
+    const isTwoPhase = row.type === Event_LogType.PREWRITE || row.type === Event_LogType.COMMIT ||
+      row.type === Event_LogType.ROLLBACK;
+    if (isTwoPhase && this.#dropped.has(row.startTs)) {
+      this.#miss(row);
+      return "ok";
+    }
+    const before = this.#bytes;
+    const outcome = this.#take(row);
+    if (this.#bytes > before && this.#budget.freeBytes < 0) this.#drop(row.startTs);
+    return outcome;
+  }
+
+  /** Returns its memory to the budget. It takes no rows afterwards. */
+  close(): void {
+    this.#charge(-this.#bytes);
+  }
+
+  #take(row: Event_Row): RowOutcome {
     switch (row.type) {
       case Event_LogType.PREWRITE:
         this.#prewrite(row);
@@ -57,11 +91,11 @@ export class RowMatcher {
         return "ok";
       case Event_LogType.COMMIT:
         if (this.#early === undefined) return this.#match(row) ? "ok" : "lost-prewrite";
-        this.#early.push(ownRow(row, false));
+        this.#early.push(this.#charged(ownRow(row, false)));
         return "ok";
       case Event_LogType.ROLLBACK:
         if (this.#early === undefined) this.#forget(row);
-        else this.#early.push(ownRow(row, false));
+        else this.#early.push(this.#charged(ownRow(row, false)));
         return "ok";
       case Event_LogType.INITIALIZED:
         return this.#initialize();
@@ -76,6 +110,7 @@ export class RowMatcher {
     this.#early = undefined;
     let outcome: RowOutcome = "initialized";
     for (const row of early) {
+      this.#charge(-sizeOf(row));
       if (row.type !== Event_LogType.COMMIT) continue;
       const isDoubtful = this.#prewrites.get(row.startTs)?.get(row.key) === DOUBTFUL;
       // A commit whose prewrite is nowhere was there before the scan, which has told of it.
@@ -97,7 +132,35 @@ export class RowMatcher {
     // Pipelined transactions may write a key several times, and a scan tells late of what it has seen.
     const isDoubtful = this.#early !== undefined && before !== undefined && !lacksValue(before) &&
       !isSameWrite(before, row);
-    ofTxn.set(row.key, isDoubtful ? DOUBTFUL : ownRow(row, true));
+    if (before !== undefined) this.#charge(-sizeOf(before));
+    ofTxn.set(row.key, this.#charged(isDoubtful ? DOUBTFUL : ownRow(row, true)));
+  }
+
+  #drop(startTs: bigint): void {
+    this.#dropped.add(startTs);
+    for (const row of this.#prewrites.get(startTs)?.values() ?? []) this.#charge(-sizeOf(row));
+    this.#prewrites.delete(startTs);
+    this.#early = this.#early?.filter((row) => {
+      if (row.startTs !== startTs) return true;
+      this.#charge(-sizeOf(row));
+      this.#miss(row);
+      return false;
+    });
+  }
+
+  #miss({ type, commitTs }: Event_Row): void {
+    if (type !== Event_LogType.COMMIT || commitTs <= this.#checkpointTs) return;
+    if (this.missedTs === undefined || commitTs < this.missedTs) this.missedTs = commitTs;
+  }
+
+  #charged(row: Event_Row): Event_Row {
+    this.#charge(sizeOf(row));
+    return row;
+  }
+
+  #charge(bytes: number): void {
+    this.#bytes += bytes;
+    this.#budget.freeBytes -= bytes;
   }
 
   #match(commit: Event_Row): boolean {
@@ -112,6 +175,7 @@ export class RowMatcher {
     const found = ofTxn?.get(key);
     if (ofTxn === undefined || found === undefined) return undefined;
     ofTxn.delete(key);
+    this.#charge(-sizeOf(found));
     if (ofTxn.size === 0) this.#prewrites.delete(startTs);
     return found;
   }
@@ -146,6 +210,12 @@ function ownRow(row: Event_Row, hasValues: boolean): Event_Row {
   };
 }
 
+function sizeOf({ key, value, oldValue }: Event_Row): number {
+  return ROW_BYTES + 2 * key.length + value.length + oldValue.length;
+}
+
+/** Heap of a waiting row besides its bytes, with its entry in the map. */
+const ROW_BYTES = 800;
 const NOTHING = new Uint8Array(0);
 /** In place of several prewrites of which nobody knows the last one. */
 const DOUBTFUL: Event_Row = create(Event_RowSchema);

@@ -60,8 +60,11 @@ export class SpilledChanges {
     this.#insert({ file, position, length: lengths[0] ?? 0, commitTs });
   }
 
-  /** Removes and returns the rows of the earliest commit timestamp; none if that is after `maxTs`. */
-  takeOldest(maxTs: bigint): RowChange[] {
+  /**
+   * Removes and returns the rows of the earliest commit timestamp; none if that is after `maxTs`. With `isPartial`
+   * it returns only those of one run.
+   */
+  takeOldest(maxTs: bigint, { isPartial }: { readonly isPartial: boolean }): RowChange[] {
     const rows: RowChange[] = [];
     for (;;) {
       const run = this.#runs.at(-1);
@@ -73,6 +76,7 @@ export class SpilledChanges {
         this.#files.delete(run.file);
         run.file.close();
       }
+      if (isPartial) return rows;
     }
   }
 

@@ -158,6 +158,7 @@ export function txnCliSuite(backend: Backend): void {
   keysAndDumps(backend);
   exportTests(backend);
   copyTests(backend);
+  backupTests(backend);
 
   cliContract(backend, "dump holds back GC while its consumer is slow", ["gc", "new-pd"], async (scene) => {
     const { at, client, prefix } = scene;
@@ -306,5 +307,27 @@ function copyTests(backend: Backend): void {
     await write(scene, { a: "3" });
     assert.match(await tikvOk(...copy, "--once", "--keep", "0s"), /^equal/);
     assert.deepEqual(await allOf(target), { a: "3", b: "2" });
+  });
+}
+
+function backupTests(backend: Backend): void {
+  cliContract(backend, "a backup restores each commit, also to another keyspace or cluster", [
+    "change-feed",
+    "new-pd",
+  ], async (scene) => {
+    await using target = await targetOf(backend, scene);
+    const { at, prefix } = scene;
+    const backup = [...at, "backup", scene.file("backup"), "--prefix", prefix, "--once"];
+    await write(scene, DATA);
+    await tikvOk(...backup);
+    const ts = await writeEmpty(scene, ["empty"]);
+    await tikvOk(...at, "delete", "--prefix", prefix, "--yes");
+    await tikvOk(...backup, "--hold-gc", "0s");
+    const restore = [...at, "restore", scene.file("backup"), "--until"];
+    await tikvOk(...restore, String(ts - 1n));
+    assert.deepEqual(await allOf(scene), DATA);
+    const keyspace = backend.lacks.keyspaces === undefined ? ["--keyspace", "cli_copy"] : [];
+    await tikvOk(...restore, String(ts), "--pd", target.copy.at(-1) ?? "", ...keyspace);
+    assert.deepEqual(await allOf(target), { ...DATA, empty: "" });
   });
 }

@@ -85,5 +85,16 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
       },
     };
   });
-  return [...contracts, ...chaos];
+  const drills = (["v1", "v2"] as const).map((apiVersion): Step => {
+    const name = `${apiVersion} backup`;
+    const files = testFiles("tools/backup_drill_test.ts");
+    const suites: Suite[] = [{ name: "restore drill", runtime: "deno", files }];
+    return {
+      name,
+      load: 2,
+      run: async (print) =>
+        runOnCluster({ binaries: await binaries(), apiVersion, stores: 3 }, { name, suites, print }),
+    };
+  });
+  return [...contracts, ...chaos, ...drills];
 }

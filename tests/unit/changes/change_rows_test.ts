@@ -41,6 +41,28 @@ function changesOf(rows: readonly Event_Row[], checkpointTs = 10n): readonly [st
   return [seen, outcome];
 }
 
+test("a transaction beyond the budget is dropped, and its commit is reported as missed", () => {
+  const value = "v".repeat(10_000);
+  const prewrites = ["a", "b", "c", "d"].map((key) => row("PREWRITE", 20n, { key, value }));
+  const [commit, initialized] = [row("COMMIT", 20n, { key: "a", commitTs: 25n }), row("INITIALIZED")];
+  const small = [row("PREWRITE", 21n, { value }), row("COMMIT", 21n, { commitTs: 22n })];
+  const cases: [rows: Event_Row[], missedTs: bigint | undefined][] = [
+    [[initialized, ...prewrites, commit], 25n],
+    [[commit, ...prewrites, initialized], 25n],
+    [[initialized, ...prewrites, row("ROLLBACK", 20n, { key: "a" })], undefined],
+  ];
+  for (const [rows, missedTs] of cases) {
+    const budget = { freeBytes: 25_000 };
+    const seen: bigint[] = [];
+    const matcher = new RowMatcher(10n, ({ commitTs }) => seen.push(commitTs), budget);
+    for (const one of [...rows, ...small]) assert.notEqual(matcher.take(one), "lost-prewrite");
+    assert.deepEqual([seen, matcher.missedTs, budget.freeBytes], [[22n], missedTs, 25_000]);
+    matcher.take(row("PREWRITE", 30n, { value }));
+    matcher.close();
+    assert.equal(budget.freeBytes, 25_000);
+  }
+});
+
 test("a commit that comes before its prewrite waits for the end of the scan", () => {
   const rows = [
     row("COMMIT", 20n, { commitTs: 21n }),
