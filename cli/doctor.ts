@@ -6,6 +6,8 @@ import { Pd, type PdStore } from "../src/pd/mod.ts";
 import { isEncodedBoundary } from "../src/pd/key_mode.ts";
 import { parsePdAddresses } from "../src/pd/pd_address.ts";
 import { adviceOf, type Circumstances } from "./advice.ts";
+import { gcFindings } from "./doctor_gc.ts";
+import { printable } from "./encoding.ts";
 import type { CommandLine, LineConnectOptions } from "./options.ts";
 import { connectOptionsOf, pdAddressesOf } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
@@ -67,6 +69,7 @@ class Examination {
       if (this.#isServed) await this.#read(seeds);
       if (this.findings.every(({ isGood }) => isGood)) {
         await this.#step(BOUNDARIES, () => this.#checkBoundaries(pd));
+        await this.#step("GC safe point", () => this.#checkGc(seeds));
       }
     } finally {
       await Promise.all(members.map((pd) => pd.close()));
@@ -142,6 +145,18 @@ class Examination {
         });
       }
       return;
+    }
+  }
+
+  /** A late GC wastes space but breaks nothing, so its findings do not fail the examination. */
+  async #checkGc(seeds: readonly string[]): Promise<void> {
+    const client = await connect([...seeds], this.#options);
+    try {
+      for (const finding of await gcFindings(client, { isTxn: this.#isTxn })) {
+        this.#add({ ...finding, isGood: true });
+      }
+    } finally {
+      await client.close();
     }
   }
 
@@ -263,7 +278,7 @@ async function show(findings: readonly Finding[], line: CommandLine, print: Prin
     return;
   }
   const rows = findings.map((one) => [
-    one.isGood ? "ok" : "BAD",
+    !one.isGood ? "BAD" : one.advice === undefined ? "ok" : "WARN",
     one.what,
     one.says,
     one.dialled,
@@ -273,6 +288,6 @@ async function show(findings: readonly Finding[], line: CommandLine, print: Prin
   for (const advice of new Set(findings.map((finding) => finding.advice))) {
     if (advice === undefined) continue;
     const about = new Set(findings.filter((finding) => finding.advice === advice).map(({ what }) => what));
-    await print(`\n${[...about].join(", ")}: ${advice}`);
+    await print(`\n${printable(`${[...about].join(", ")}: ${advice}`)}`);
   }
 }

@@ -1,13 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 // `tikv gc`: how far garbage collection is, and a run of it.
 
-import { type Client, type GcKeep, type GcProgress, TikvError, type Timestamp } from "../mod.ts";
+import {
+  type Client,
+  type GcKeep,
+  type GcProgress,
+  type GcResult,
+  TikvError,
+  type Timestamp,
+} from "../mod.ts";
+import { type GcSchedule, runGcSchedule } from "../src/admin/gc/schedule.ts";
+import { systemEnvironment } from "../src/async/clock.ts";
 import type { PdGcBarrier } from "../src/pd/mod.ts";
 import { UsageError } from "./arguments.ts";
+import type { OptionName } from "./commands.ts";
 import { durationOf, showDuration, showMoment } from "./duration.ts";
-import { showInLine } from "./encoding.ts";
-import { withInterrupt } from "./interrupt.ts";
-import { type CommandLine, numberOf } from "./options.ts";
+import { printable, showInLine } from "./encoding.ts";
+import { withInterrupt, withShutdown } from "./interrupt.ts";
+import { type CommandLine, numberOf, textOf } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
 import { Status } from "./progress.ts";
 import { timestampOf } from "./store.ts";
@@ -18,11 +28,55 @@ export function gc(line: CommandLine): ClientWork {
   const keepMs = durationOf(line, "keep");
   const ts = timestampOf(line);
   if (keepMs !== undefined && ts !== undefined) throw new UsageError("--keep does not go with --ts");
+  const schedule = textOf(line, "every") === undefined ? undefined : gcScheduleOf(line, "keep", "every");
+  if (schedule !== undefined) {
+    return (client, print) =>
+      withShutdown(async (signal) => {
+        await collectOnSchedule(client, { ...schedule, line, signal }, print);
+        throw signal.reason;
+      });
+  }
   const upTo = ts ?? (keepMs === undefined ? undefined : { keepMs });
   return async (client, print) => {
     await (upTo === undefined ? show(client, line, print) : collect(client, { line, upTo }, print));
     return 0;
   };
+}
+
+/** How much history to keep, and how often to collect the rest. */
+export type CliGcSchedule = Pick<GcSchedule, "keepMs" | "everyMs" | "waitMs">;
+
+/** Reads a schedule from the options with these names. */
+export function gcScheduleOf(line: CommandLine, keep: OptionName, every: OptionName): CliGcSchedule {
+  const [keepMs, everyMs = 600_000] = [durationOf(line, keep), durationOf(line, every)];
+  if (keepMs === undefined) throw new UsageError(`--${every} needs --${keep}, the history to keep`);
+  if (everyMs < 1_000 || everyMs > 20 * 86_400_000) throw new UsageError(`--${every} must be from 1s to 20d`);
+  return { keepMs, everyMs, waitMs: numberOf(line, "wait-ms") };
+}
+
+/** Collects until the signal is aborted, and prints a line for each run. */
+export async function collectOnSchedule(
+  client: Client,
+  { line, signal, ...schedule }: CliGcSchedule & { readonly line: CommandLine; readonly signal: AbortSignal },
+  print: Print,
+): Promise<void> {
+  // The timers of a schedule do not keep the process alive.
+  const keepAlive = setInterval(() => {}, schedule.everyMs);
+  try {
+    await runGcSchedule(client, {
+      ...schedule,
+      signal,
+      delayMs: 0,
+      environment: systemEnvironment,
+      onCollected: (done) => print(line.isJson ? json(done) : resultLines(done).join("; ")),
+      warn: (message, cause) =>
+        console.error(
+          `tikv: warning: ${message}${cause instanceof Error ? `: ${printable(cause.message)}` : ""}`,
+        ),
+    });
+  } finally {
+    clearInterval(keepAlive);
+  }
 }
 
 async function collect(
@@ -46,13 +100,15 @@ async function collect(
     },
     "nothing is removed before all locks are gone; the same command does what is left",
   );
-  if (line.isJson) await print(json(done));
-  else {
-    const { safePoint, locks, regions, blocker } = done;
-    await print(`collected up to ${safePoint} (${showMoment(safePoint)})`);
-    await print(`${regions} regions searched, ${locks} locks of older transactions ended`);
-    if (blocker !== undefined) await print(`it could not go further: ${blocker}`);
-  }
+  for (const text of line.isJson ? [json(done)] : resultLines(done)) await print(text);
+}
+
+function resultLines({ safePoint, locks, regions, blocker }: GcResult): string[] {
+  return [
+    `collected up to ${safePoint} (${showMoment(safePoint)})`,
+    `${regions} regions searched, ${locks} locks of older transactions ended`,
+    ...blocker === undefined ? [] : [`it could not go further: ${printable(blocker)}`],
+  ];
 }
 
 function stepOf({ step, regions, locks }: GcProgress): string {
@@ -84,7 +140,8 @@ async function show(client: Client, line: CommandLine, print: Print): Promise<vo
   await print(`\n${table(["held back by", "timestamp", "time", "for"], rows)}`);
 }
 
-async function globalBarriersOf({ pd }: Client): Promise<readonly PdGcBarrier[]> {
+/** The barriers of all keyspaces, expired ones included. */
+export async function globalBarriersOf({ pd }: Pick<Client, "pd">): Promise<readonly PdGcBarrier[]> {
   try {
     const { barriers, expiredBarriers = [] } = await pd.gc.states();
     return [...barriers, ...expiredBarriers];

@@ -5,6 +5,7 @@ import process from "node:process";
 import { isAccessToken, TOKEN_FORM } from "../src/kv_connect/access_token.ts";
 import { serveKv } from "../src/kv_connect/mod.ts";
 import { UsageError } from "./arguments.ts";
+import { collectOnSchedule, gcScheduleOf } from "./gc.ts";
 import { stopSignal } from "./interrupt.ts";
 import { type CommandLine, numberOf } from "./options.ts";
 import type { ClientWork } from "./work.ts";
@@ -23,6 +24,8 @@ export function serveKvCommand(line: CommandLine): ClientWork {
   }
   const port = numberOf(line, "port");
   const { host, prefix } = line.values;
+  const hasGc = line.values["gc-keep"] !== undefined || line.values["gc-every"] !== undefined;
+  const schedule = hasGc ? gcScheduleOf(line, "gc-keep", "gc-every") : undefined;
   return async (client, print) => {
     const stopped = stopSignal();
     const server = await serveKv(client, {
@@ -32,7 +35,12 @@ export function serveKvCommand(line: CommandLine): ClientWork {
       prefix: prefix === undefined ? undefined : String(prefix),
     });
     await print(`Deno.openKv("${server.url}")\nCtrl-C stops it.`);
+    const stopping = new AbortController();
+    const collecting = schedule &&
+      collectOnSchedule(client, { ...schedule, line, signal: stopping.signal }, print);
     console.error(`${await stopped}: stopping`);
+    stopping.abort();
+    await collecting;
     await server.close();
     return 0;
   };

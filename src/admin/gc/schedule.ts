@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+// Runs GC periodically. There is no election: concurrent runs are safe, and the safe point in PD tells each process
+// when the next run is due, whoever did the last one.
+
+import type { Clock, Environment } from "../../async/clock.ts";
+import { utf8Decode } from "../../bytes/utf8.ts";
+import { keyAfter, toRange } from "../../bytes/key_range.ts";
+import type { Pd } from "../../pd/pd_client.ts";
+import { physicalMsOf } from "../../types.ts";
+import type { GcKeep, GcOptions, GcResult } from "./collect.ts";
+
+/** The part of a client that a schedule uses. */
+export interface GcClient {
+  readonly pd: Pd;
+  gc(upTo: GcKeep, options: GcOptions): Promise<GcResult>;
+}
+
+/** Options of {@linkcode runGcSchedule}. */
+export interface GcSchedule extends GcKeep {
+  readonly everyMs: number;
+  readonly waitMs?: number | undefined;
+  /** Before the first round. */
+  readonly delayMs: number;
+  readonly environment: Environment;
+  readonly signal: AbortSignal;
+  onCollected?(result: GcResult): Promise<void>;
+  warn(message: string, cause?: unknown): void;
+}
+
+/** Resolves when the signal is aborted. Its timers do not keep the process alive between runs. */
+export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Promise<void> {
+  const { keepMs, everyMs, waitMs, environment: { clock, random }, signal } = schedule;
+  let hasDeferred = false;
+  for (let { delayMs } = schedule; await pause(clock, delayMs, signal);) {
+    // The jitter lets one of many processes go first, so that the others skip.
+    const jitterMs = random.next() * everyMs / 10;
+    delayMs = everyMs + jitterMs;
+    try {
+      const { keyspaceId, txnSafePoint } = await client.pd.gc.state({ signal });
+      if (await isManagedByTidb(client.pd, { keyspaceId, signal })) {
+        if (!hasDeferred) {
+          schedule.warn("Scheduled GC is skipped: TiDB uses this cluster and runs its own GC");
+        }
+        hasDeferred = true;
+        continue;
+      }
+      const ageMs = physicalMsOf(await client.pd.timestamp({ signal })) - physicalMsOf(txnSafePoint);
+      if (ageMs < keepMs + everyMs) {
+        delayMs = Math.min(everyMs, keepMs + everyMs - ageMs) + jitterMs;
+        continue;
+      }
+      const startedAt = clock.now();
+      const result = await client.gc({ keepMs }, { waitMs, signal });
+      delayMs = Math.max(0, everyMs - (clock.now() - startedAt)) + jitterMs;
+      await schedule.onCollected?.(result);
+    } catch (cause) {
+      if (!signal.aborted) schedule.warn("Scheduled GC failed; it is retried at the next interval", cause);
+    }
+  }
+}
+
+/**
+ * Whether a TiDB depends on the safe point of a keyspace, or on the shared one. TiDB keeps its schema version in
+ * PD's etcd without a lease, so it is also found while it is down.
+ */
+export async function isManagedByTidb(
+  pd: Pd,
+  { keyspaceId, signal }: { readonly keyspaceId: number | undefined; readonly signal?: AbortSignal },
+): Promise<boolean> {
+  const key = keyspaceId === undefined ? SCHEMA_VERSION : `${KEYSPACES}${keyspaceId}${SCHEMA_VERSION}`;
+  if (await pd.storage.get(key, { signal }) !== undefined) return true;
+  if (keyspaceId !== undefined) return false;
+  // Stores collect every keyspace by the shared safe point.
+  for (let { start, end } = toRange({ prefix: KEYSPACES });;) {
+    const { entries, hasMore } = await pd.storage.list({ start, end }, { limit: PAGE_ENTRIES, signal });
+    if (entries.some((entry) => utf8Decode(entry.key).endsWith(SCHEMA_VERSION))) return true;
+    const last = entries.at(-1);
+    if (!hasMore || last === undefined) return false;
+    start = keyAfter(last.key);
+  }
+}
+
+/** Returns false if the signal ended it. */
+async function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<boolean> {
+  if (signal.aborted) return false;
+  await new Promise<void>((resolve) => {
+    const end = (): void => {
+      timer.cancel();
+      signal.removeEventListener("abort", end);
+      resolve();
+    };
+    const timer = clock.timer(ms, end, { background: true });
+    signal.addEventListener("abort", end);
+  });
+  return !signal.aborted;
+}
+
+/** `DDLGlobalSchemaVersion` of TiDB, and the etcd namespace of a TiDB in a keyspace (`absolute_key_path.go` of PD). */
+const SCHEMA_VERSION = "/tidb/ddl/global_schema_version";
+const KEYSPACES = "/keyspaces/tidb/";
+const PAGE_ENTRIES = 256;
