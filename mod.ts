@@ -195,7 +195,15 @@ export type {
   WriteTally,
   WriteTime,
 } from "./src/txn/mod.ts";
-export type { ApiVersionInput, CallOptions, Entry, RegionId, StoreId, Timestamp } from "./src/types.ts";
+export type {
+  ApiVersionInput,
+  CallOptions,
+  Entry,
+  RegionId,
+  StoreId,
+  Timestamp,
+  TransactionIsolation,
+} from "./src/types.ts";
 export { logicalOf, physicalMsOf, timestampOf } from "./src/types.ts";
 export { VERSION } from "./src/version.ts";
 

@@ -258,7 +258,7 @@ export class UnfinishedFlashbackError extends UndeterminedError {
 
 /**
  * The check that detected a conflict, as named in the protocol. `local-latch` is detected by this client
- * before sending; see `localLatches`.
+ * before sending; see `localLatches`. `read-validation` is a failed validation of a serializable transaction.
  */
 export type WriteConflictReason =
   | "unknown"
@@ -268,12 +268,15 @@ export type WriteConflictReason =
   | "read-committed-check-ts"
   | "lazy-uniqueness-check"
   | "not-locked-key-conflict"
-  | "local-latch";
+  | "local-latch"
+  | "read-validation";
 
 /** Options of a new {@linkcode WriteConflictError}. */
 export interface WriteConflictErrorOptions extends TikvErrorOptions {
   /** The conflicting key. */
   readonly key: Uint8Array;
+  /** The scanned range that contains the key, if a scan failed validation. */
+  readonly range?: { readonly start: Uint8Array; readonly end: Uint8Array } | undefined;
   /** Start timestamp of this transaction or its statement. */
   readonly startTs: Timestamp;
   /** Start timestamp of the conflicting transaction; 0 if unknown. */
@@ -288,6 +291,8 @@ export interface WriteConflictErrorOptions extends TikvErrorOptions {
 export class WriteConflictError extends TikvError<"write-conflict"> {
   /** The conflicting key. */
   declare readonly key: Uint8Array;
+  /** The scanned range that contains the key, if a scan of a serializable transaction failed validation. */
+  declare readonly range: { readonly start: Uint8Array; readonly end: Uint8Array } | undefined;
   /** Start timestamp of this transaction or its statement. */
   readonly startTs: Timestamp;
   /** Start timestamp of the conflicting transaction; 0 if unknown. */
@@ -306,6 +311,8 @@ export class WriteConflictError extends TikvError<"write-conflict"> {
     this.conflictCommitTs = options.conflictCommitTs;
     this.reason = options.reason;
     hide(this, "key", options.key);
+    const { range } = options;
+    hide(this, "range", range && { start: copyBytes(range.start), end: copyBytes(range.end) });
   }
 }
 

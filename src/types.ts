@@ -49,3 +49,6 @@ export interface Entry<K = Uint8Array, V = Uint8Array> {
   /** The value of the key. */
   readonly value: V;
 }
+
+/** The isolation level of a transaction. */
+export type TransactionIsolation = "snapshot" | "serializable";

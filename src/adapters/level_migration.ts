@@ -19,7 +19,7 @@ interface Progress {
 /** Copies the entries of earlier releases to `prefix`, once. */
 export async function migrateIgnoredPrefix(client: Client, prefix: string): Promise<void> {
   let progress: Progress;
-  const options = { mode: "pessimistic", maxAttempts: Infinity } as const;
+  const options = { mode: "pessimistic", maxAttempts: Infinity, isolation: "snapshot" } as const;
   do {
     progress = await client.transaction((txn) => copyPage(txn, prefix), options);
   } while (!progress.isDone);

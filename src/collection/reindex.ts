@@ -50,7 +50,11 @@ export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unkno
     let done: PageResult<KeyOut<K>>;
     try {
       const maxAttempts = keys.length === 1 ? Infinity : 1;
-      done = await client.transaction((txn) => step(txn.sub(within, BYTES), keys), { ...call, maxAttempts });
+      done = await client.transaction((txn) => step(txn.sub(within, BYTES), keys), {
+        ...call,
+        maxAttempts,
+        isolation: "snapshot",
+      });
     } catch (error) {
       if (keys.length === 1 || !TikvError.is(error) || error.retry !== "transaction") throw error;
       // Under steady writes a retry of the whole page would conflict on another record each time.

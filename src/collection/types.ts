@@ -140,7 +140,7 @@ export interface TransactionRunner {
   /** As in `Client`. */
   transaction<T>(
     body: (txn: Transaction) => Promise<T> | T,
-    options?: CallOptions & { readonly maxAttempts?: number },
+    options?: CallOptions & { readonly maxAttempts?: number; readonly isolation?: "snapshot" },
   ): Promise<T>;
   /** As in `Client`. */
   snapshot(options?: CallOptions): Promise<Reader>;

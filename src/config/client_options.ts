@@ -11,7 +11,7 @@ import type { MeterLike } from "../observe/meter.ts";
 import type { RequestTrace } from "../observe/request_trace.ts";
 import type { TracerLike } from "../observe/tracer.ts";
 import type { Interceptor } from "../observe/interceptor.ts";
-import type { ApiVersionInput } from "../types.ts";
+import type { ApiVersionInput, TransactionIsolation } from "../types.ts";
 import { checkApiVersion, checkBoolean, checkLabels, checkMethods, entriesOf } from "./checks.ts";
 import * as schema from "./schema.ts";
 
@@ -390,6 +390,13 @@ export interface ClientOptions {
    */
   readonly labels?: Readonly<Record<string, string>> | undefined;
   /**
+   * The default isolation level of `transaction()` and `begin()`. The library's own transactions, such as those
+   * of Deno KV, adapters and sweeps, always use snapshot isolation.
+   *
+   * @default {"snapshot"}
+   */
+  readonly isolation?: TransactionIsolation | undefined;
+  /**
    * Number of local latch slots. With latches, this client's optimistic transactions on the same keys commit
    * in FIFO order, and a stale one fails with `write-conflict` before anything is sent. Useful for contention
    * within one process; stores still detect all other conflicts. A slot tracks up to 16 keys for about two
@@ -569,6 +576,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   scanPageBytes: schema.integer(1).default(1024 * 1024),
   zone: schema.text.map(notEmpty("its name, or none")),
   labels: schema.custom(checkLabels).default(new Map()),
+  isolation: schema.oneOf("snapshot", "serializable").default("snapshot"),
   localLatches: schema.integer(0, 2 ** 20).default(0),
   resourceGroup: schema.text,
   resourceControl: schema.custom(checkResourceControl).default(false),

@@ -71,7 +71,7 @@ export class IndexSweep {
             .toArray();
           return { scan, keys };
         }));
-      }, this.#call);
+      }, { ...this.#call, isolation: "snapshot" });
       scans = [];
       for (const { scan, keys } of pages) {
         removed += await this.#remove(scan, keys);
@@ -116,7 +116,7 @@ export class IndexSweep {
         const left = await index.scanKeys({ start, end: keyAfter(last) }).toArray();
         for (const key of left) index.delete(key);
         return await this.#removeExpired(root.sub(this.#layout.prefix), left.map(ownKeyOf));
-      }, { ...this.#call, maxAttempts: 1, onLock: "conflict" });
+      }, { ...this.#call, maxAttempts: 1, onLock: "conflict", isolation: "snapshot" });
     } catch (error) {
       if (!TikvError.is(error) || (error.retry !== "transaction" && error.kind !== "undetermined")) {
         throw error;

@@ -88,7 +88,11 @@ export interface SweepClient {
   /** As in `Client`. */
   transaction<T>(
     body: (txn: Transaction) => Promise<T> | T,
-    options?: CallOptions & { readonly maxAttempts?: number; readonly onLock?: "conflict" },
+    options?: CallOptions & {
+      readonly maxAttempts?: number;
+      readonly onLock?: "conflict";
+      readonly isolation?: "snapshot";
+    },
   ): Promise<T>;
 }
 

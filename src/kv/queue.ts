@@ -121,7 +121,7 @@ export class MessageQueue {
           return { keys: [held], message: value };
         });
         return poll = { leases, nowMs, firstDueMs };
-      }, { mode: "pessimistic" });
+      }, { mode: "pessimistic", isolation: "snapshot" });
     } catch (error) {
       if (poll === undefined || !TikvError.is(error) || error.kind !== "undetermined") throw error;
       if (await fateOf(error) === "rolled-back") throw error;
@@ -156,7 +156,7 @@ export class MessageQueue {
         store.entries.in(txn).put(each, { encoding: ENCODING.v8, data: message.payload, stamp: txn.startTs });
       }
       return txn.startTs;
-    }, { mode: "optimistic" });
+    }, { mode: "optimistic", isolation: "snapshot" });
     if (action === "renew" || action === "ack") return;
     store.local.publish([store.queueTopic, ...undelivered.map((key) => store.topicOf(key))], stamp);
   }

@@ -140,6 +140,19 @@ export type ClientEvent =
     readonly lagRetries?: number | undefined;
   }
   | {
+    /** A serializable transaction repeated its reads at its commit timestamp. */
+    readonly type: "validation";
+    readonly startTs: bigint;
+    /** Point reads and scan pages that were repeated. */
+    readonly keys: number;
+    readonly ranges: number;
+    /** Size of the read set; see `maxReadSetBytes`. */
+    readonly sizeBytes: number;
+    readonly durationMs: number;
+    /** `write-conflict` if a read was no longer valid. */
+    readonly error?: ErrorKind | "other" | undefined;
+  }
+  | {
     /** Keys were locked with fair locking. */
     readonly type: "fair-lock";
     readonly keys: number;

@@ -46,6 +46,7 @@ const LEVEL_OF = {
   "probe": "debug",
   "store-slowness": "debug",
   "commit": undefined,
+  "validation": undefined,
   "fair-lock": undefined,
   "heartbeat-end": undefined,
   "background": undefined,

@@ -23,6 +23,8 @@ export interface TxnIdentity {
   readonly writeContext: ContextFields | undefined;
   /** Shared with whatever keeps it alive. */
   readonly minCommitTs: MinCommitTs;
+  /** Its pessimistic locks have no `min_commit_ts`; see `CommitterOptions.validate`. */
+  readonly isSerializable?: boolean | undefined;
   /** Hears of work that goes on after the call that started it. */
   readonly onBackground?: ((task: BackgroundTask) => void) | undefined;
   /** Throws when garbage collection may have taken what a conflict would show by. */

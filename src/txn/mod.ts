@@ -95,3 +95,4 @@ export type {
 export type { Changed, CountOf } from "../codec/counter.ts";
 export type { ResourceTagger, TaggedRequest } from "../rpc/commands/context.ts";
 export type { ScanPage, ScanResult } from "../plan/scan_result.ts";
+export type { TransactionIsolation } from "../types.ts";

@@ -6,6 +6,7 @@ import { noteCallers } from "../async/caller_frames.ts";
 import type { Operation } from "../async/operation.ts";
 import { KeySet } from "../bytes/key_map.ts";
 import { type AnyTikvError, type ErrorKind, TikvError, TimeoutError, withContext } from "../errors.ts";
+import { hasYielded, queueKeyOf } from "./serializable/range_queue.ts";
 
 /** One attempt. */
 export interface Attempt<H> {
@@ -76,6 +77,7 @@ export async function runTransaction<H, T>(
     if (number >= options.maxAttempts) throw withContext(error, { transactionAttempts: number });
     if (CONFLICTS.has(reason.kind)) {
       noteKeys(reason, contested);
+      if (reason.kind === "write-conflict" && hasYielded(reason)) conflicts = Infinity;
       if (++conflicts >= options.pessimisticAfter) isPessimistic = true;
     }
     await waitBeforeRetry({ ...options, number, reason }, operation);
@@ -177,7 +179,9 @@ export function retryReasonOf(error: unknown): AnyTikvError | undefined {
 }
 
 function noteKeys(reason: AnyTikvError, contested: KeySet): void {
-  if (reason.kind === "write-conflict" || reason.kind === "deadlock") addKey(contested, reason.key);
+  if (reason.kind === "write-conflict" && reason.range !== undefined) {
+    addKey(contested, queueKeyOf(reason.range));
+  } else if (reason.kind === "write-conflict" || reason.kind === "deadlock") addKey(contested, reason.key);
   if (reason.kind === "deadlock") addKey(contested, reason.deadlockKey);
 }
 

@@ -83,11 +83,13 @@ export class Transactions {
         pessimisticAfter,
         isPessimistic: settings.isPessimistic,
         closing: session.closing,
-        begin: async ({ isPessimistic, contested }, ofAttempt) => {
+        begin: async ({ number, isPessimistic, contested }, ofAttempt) => {
           // Whose lock it would wait for may wait for those of its own, and no store finds that out. Where the
           // locks come first they do.
           const yieldsToLocks = !isPessimistic && pessimisticAfter < maxAttempts;
-          const core = await this.#open({ ...settings, isPessimistic, yieldsToLocks }, ofAttempt);
+          const canQueue = number < maxAttempts && pessimisticAfter < maxAttempts;
+          const queueRole = contested.length > 0 ? "holds" : canQueue ? "yields" : undefined;
+          const core = await this.#open({ ...settings, isPessimistic, yieldsToLocks, queueRole }, ofAttempt);
           return {
             handle: faceOf(core),
             isUndone: () => core.isUndone,
@@ -154,6 +156,7 @@ export class Transactions {
       context: settings.context,
       writeContext: settings.writeContext,
       minCommitTs: new MinCommitTs(),
+      isSerializable: settings.isSerializable,
       onBackground: settings.onBackground,
       checkCollected: (ofCommit) => {
         const ageMs = begun.ageMs + physicalMsOf(startTs) - physicalMsOf(readTs);
@@ -168,6 +171,13 @@ export class Transactions {
       readTs,
       defaults: this.#defaults,
       snapshotAt: (ts) => new SnapshotReads(this.#parts, ts, ofReads),
+      validationSource: (ts, limitLockWait) =>
+        new SnapshotReads({ ...this.#parts, limitLockWait }, ts, {
+          ...reads,
+          context: { ...reads.context, resolvedLocks: [startTs] },
+          routes: undefined,
+          cacheBytes: 0,
+        }),
     });
   }
 

@@ -162,7 +162,9 @@ export class WriteQueue<W, R> {
 
   /** Throws only if nothing was written. */
   async #commit(batch: readonly Pending<W, R>[]): Promise<void> {
-    const { apply, isNoOp, retriesOn, draining = this.#client, transaction } = this.#options;
+    const { apply, isNoOp, retriesOn, draining = this.#client } = this.#options;
+    // Its users lock what they depend on, so a serializable default of the client would only add cost.
+    const transaction = { isolation: "snapshot", ...this.#options.transaction } as const;
     const writes = batch.map(({ write }) => write);
     let results: readonly R[] = [];
     let doubt: UndeterminedError | undefined;

@@ -18,6 +18,7 @@ import { strictnessLimitsSuite } from "./strictness_limits_suite.ts";
 import { strictnessPdSuite } from "./strictness_pd_suite.ts";
 import { strictnessSuite } from "./strictness_suite.ts";
 import { troubleSuite } from "./trouble_suite.ts";
+import { txnAnomaliesSuite } from "./txn_anomalies_suite.ts";
 import { txnAnswersSuite } from "./txn_answers_suite.ts";
 import { txnChangeSuite } from "./txn_change_suite.ts";
 import { txnEmptySuite } from "./txn_empty_suite.ts";
@@ -30,6 +31,7 @@ import { txnGarbageSuite, txnReadsSuite } from "./txn_reads_suite.ts";
 import { txnRangesSuite } from "./txn_ranges_suite.ts";
 import { txnReplicasSuite } from "./txn_replicas_suite.ts";
 import { txnSettingsSuite } from "./txn_settings_suite.ts";
+import { txnSerializableSuite } from "./txn_serializable_suite.ts";
 import { txnStatementsSuite } from "./txn_statements_suite.ts";
 import { txnSuite } from "./txn_suite.ts";
 import { txnTroubleSuite } from "./txn_trouble_suite.ts";
@@ -70,6 +72,8 @@ const TXN_SUITES: readonly ((backend: Backend) => void)[] = [
   txnOptionsSuite,
   txnSettingsSuite,
   txnStatementsSuite,
+  txnAnomaliesSuite,
+  txnSerializableSuite,
   txnPipelinedSuite,
   txnTroubleSuite,
   txnAnswersSuite,

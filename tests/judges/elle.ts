@@ -25,15 +25,19 @@ export interface ListTransaction {
 /** What Elle says. */
 export interface ListVerdict {
   readonly transactions: number;
-  /** The names of what snapshot isolation does not have. */
+  /** The names of the anomalies that the model forbids. */
   readonly anomalies: readonly string[];
 }
 
 /** Judges lists. */
 export class Elle extends Judge<unknown, ListVerdict> {
   /** Judges one history. One at a time. */
-  judge(name: string, transactions: readonly ListTransaction[]): Promise<ListVerdict> {
-    return this.ask({ name, transactions });
+  judge(
+    name: string,
+    transactions: readonly ListTransaction[],
+    model: "snapshot-isolation" | "serializable" = "snapshot-isolation",
+  ): Promise<ListVerdict> {
+    return this.ask({ name, model, transactions });
   }
 }
 

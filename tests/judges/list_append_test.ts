@@ -87,5 +87,8 @@ for (const [name, [isLegal, ...transactions]] of Object.entries(HISTORIES)) {
     await using judge = new Elle(path);
     const { anomalies } = await judge.judge(name, transactions);
     assert.equal(anomalies.length === 0, isLegal, anomalies.join());
+    const isSkew = name.includes("each miss");
+    const serial = await judge.judge(name, transactions, "serializable");
+    assert.equal(serial.anomalies.length === 0, isLegal && !isSkew, serial.anomalies.join());
   });
 }

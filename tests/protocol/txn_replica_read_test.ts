@@ -195,7 +195,7 @@ test("[TXN-150] [TXN-151] [TXN-152] what makes no sense is refused before anythi
 });
 
 test("[TXN-150] [TXN-152] a transaction reads like a snapshot, but never stale", () => {
-  const own = { maxEntryBytes: 1, labels: ZONE };
+  const own = { maxEntryBytes: 1, labels: ZONE, isolation: "snapshot" } as const;
   const request = { keys: 1, hasMetLock: true };
   assert.equal(checkBeginOptions({}, own).routes, undefined);
   const near = checkBeginOptions({ replicaRead: "closest", busyThresholdMs: 9 }, own).routes;

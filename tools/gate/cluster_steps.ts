@@ -85,6 +85,19 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
       },
     };
   });
+  const serializable = (["v1", "v2"] as const).map((apiVersion): Step => {
+    const name = `${apiVersion} serializable`;
+    const suites: Suite[] = [{
+      name: "Elle and replay",
+      runtime: "deno",
+      files: testFiles("judges/serializable_test.ts"),
+    }];
+    return {
+      name,
+      run: async (print) =>
+        runOnCluster({ binaries: await binaries(), apiVersion, stores: 3 }, { name, suites, print }),
+    };
+  });
   const drills = (["v1", "v2"] as const).map((apiVersion): Step => {
     const name = `${apiVersion} backup`;
     const files = testFiles("tools/backup_drill_test.ts");
@@ -96,5 +109,5 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
         runOnCluster({ binaries: await binaries(), apiVersion, stores: 3 }, { name, suites, print }),
     };
   });
-  return [...contracts, ...chaos, ...drills];
+  return [...contracts, ...serializable, ...chaos, ...drills];
 }

@@ -111,8 +111,32 @@ export function transactionMeasures(make: InstrumentMaker): (event: ClientEvent)
     otel: "tikv.client.txn.unfinished",
     unit: "{transaction}",
   });
+  const validations = make({
+    kind: "histogram",
+    name: "txn_validation_seconds",
+    help: "Duration of read validation in serializable commits, by result: ok, conflict or error.",
+    labels: ["result"],
+    bounds: doubling(0.0005, 20),
+    otel: "tikv.client.txn.validation.duration",
+    unit: "s",
+  });
+  const readSets = make({
+    kind: "histogram",
+    name: "txn_read_set_bytes",
+    help: "Read set size of validated transactions.",
+    labels: [],
+    bounds: growing(256, 4, 12),
+    otel: "tikv.client.txn.read_set.size",
+    unit: "By",
+  });
   return (event) => {
     switch (event.type) {
+      case "validation": {
+        const { error } = event;
+        const result = error === undefined ? "ok" : error === "write-conflict" ? "conflict" : "error";
+        validations(event.durationMs / 1_000, result);
+        return readSets(event.sizeBytes);
+      }
       case "fair-lock":
         fairLocks(event.keys, "new");
         if (event.conflicts > 0) fairLocks(event.conflicts, "locked_with_conflict");

@@ -53,7 +53,7 @@ export function prewriteBody(run: CommitRun, part: PrewritePart, hasPrimary: boo
     ...(isPessimistic ? { pessimisticActions: mutations.map(({ check }) => ACTIONS[check]) } : {}),
     txnSize: part.txnSize,
     forUpdateTs: isPessimistic ? run.forUpdateTs : 0n,
-    minCommitTs: run.minCommitTs,
+    minCommitTs: options.validate === undefined ? run.minCommitTs : 0n,
     maxCommitTs: usesAsyncCommit || triesOnePc ? run.maxCommitTs : 0n,
     useAsyncCommit: usesAsyncCommit,
     tryOnePc: triesOnePc,

@@ -61,6 +61,12 @@ export interface CommitterOptions {
   readonly acceptsCommitTs?: ((commitTs: Timestamp) => boolean) | undefined;
   /** Throws when what the transaction relies on does not hold at a moment at which it is to be committed. */
   readonly checkSchema?: ((ts: Timestamp) => void | PromiseLike<void>) | undefined;
+  /**
+   * Throws unless the reads are still valid at the commit timestamp. Requires two-phase commit. The locks then
+   * have no `min_commit_ts`, so that readers wait instead of pushing it (`actions/check_txn_status.rs`): each
+   * push would need another validation, and steady readers would starve the commit.
+   */
+  readonly validate?: ((commitTs: Timestamp, operation: Operation) => Promise<void>) | undefined;
   /** Begins to keep the primary alive; called when it was prewritten. */
   readonly keepAlive: (options: AliveOptions) => void;
 }

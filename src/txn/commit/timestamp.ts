@@ -26,8 +26,15 @@ export async function prepareTimestamps(run: CommitRun, operation: Operation): P
 
 /** A timestamp to commit at, after everything is prewritten. Throws if it must not be committed at it. */
 export async function timestampForCommit(run: CommitRun, operation: Operation): Promise<Timestamp> {
-  const { acceptsCommitTs, checkSchema, txn } = run.options;
-  const commitTs = await timestampAfterWait(run, operation);
+  const { acceptsCommitTs, checkSchema, validate, txn } = run.options;
+  let commitTs = await timestampAfterWait(run, operation);
+  // No store enforces the minimum here. A fair lock can follow a version whose timestamp a store chose, and which
+  // PD has yet to allocate: committing at that timestamp would overwrite the version.
+  while (validate !== undefined && commitTs < run.minCommitTs) {
+    const cause = new TikvError("timeout", "Cannot commit: the TSO is behind a version that was read");
+    await operation.backoffs.wait("commitTSLag", cause);
+    commitTs = await timestampAfterWait(run, operation);
+  }
   await checkSchema?.(commitTs);
   assertAge(run, commitTs);
   if (acceptsCommitTs?.(commitTs) === false) {
@@ -35,6 +42,7 @@ export async function timestampForCommit(run: CommitRun, operation: Operation): 
       startTs: txn.startTs,
     });
   }
+  await validate?.(commitTs, operation);
   return commitTs;
 }
 

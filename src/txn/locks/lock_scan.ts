@@ -49,7 +49,9 @@ export interface FoundLocks {
 
 /** Reads the locks at the beginning of a range: a page of them, from one region. */
 export async function scanLocks(
-  { routing: { regions, sender }, locks }: LockSpace,
+  { routing: { regions, sender }, locks }: Pick<LockSpace, "routing"> & {
+    readonly locks: Pick<LockResolver, "breakLocks">;
+  },
   { range, maxTs, limit = PAGE }: LockSearch,
   operation: Operation,
 ): Promise<FoundLocks> {

@@ -35,7 +35,12 @@ export interface ResolveOptions {
   readonly releasesRegion?: boolean | undefined;
   /** What the caller's requests say of themselves. */
   readonly context?: ContextFields | undefined;
+  /** Limits how long a read waits. With it, a missing primary is reported as a wait and not polled for. */
+  readonly limitWait?: LockWaitLimit | undefined;
 }
+
+/** Returns the longest wait for a live lock in milliseconds, or throws to end the read. */
+export type LockWaitLimit = (lock: LockInfo) => number;
 
 /** What came of it. */
 export interface ResolveResult {
@@ -161,6 +166,9 @@ export class LockSettlement {
         case "release":
           return { step, status, waitMs: 0, isFresh: true, allKeys: [] };
         case "ask-again":
+          if (this.#options.limitWait !== undefined) {
+            return { step: "wait", status, waitMs: Math.max(1, ownMs), isFresh: true, allKeys: [] };
+          }
           await operation.backoffs.wait("txnNotFound", unfound(lock, found), { maxMs: Math.max(1, ownMs) });
           break;
         case "ask-to-roll-back":
@@ -276,7 +284,7 @@ export class LockSettlement {
     const verdict = status === undefined
       ? step === "wait" ? "wait" : "retry"
       : verdictOf(status, this.#options.callerTs);
-    if (verdict === "wait") this.#wait(waitMs);
+    if (verdict === "wait") this.#wait(Math.min(waitMs, this.#options.limitWait?.(lock) ?? Infinity));
     else if (verdict === "ignore") this.#ignored.add(startTs);
     else if (verdict === "read-through") this.#readThrough.add(startTs);
   }

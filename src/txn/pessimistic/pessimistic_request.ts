@@ -362,7 +362,10 @@ export function lockBody(call: LockCall, { targets }: LockPart, waitMs: bigint):
     returnValues: call.returnsValues,
     checkExistence: call.checksExistence,
     lockOnlyIfExists: call.locksOnlyIfExists,
-    minCommitTs: (forUpdateTs > txn.startTs ? forUpdateTs : txn.startTs) + 1n,
+    // A prewrite inherits it, and readers can push any value but 0.
+    minCommitTs: txn.isSerializable === true
+      ? 0n
+      : (forUpdateTs > txn.startTs ? forUpdateTs : txn.startTs) + 1n,
     wakeUpMode: call.allowsConflict
       ? PessimisticLockWakeUpMode.WakeUpModeForceLock
       : PessimisticLockWakeUpMode.WakeUpModeNormal,

@@ -6,6 +6,7 @@ import { TikvError } from "../../errors.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { after, type PageCalls } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
+import type { Timestamp } from "../../types.ts";
 import type { SnapshotScan } from "../snapshot/snapshot_scan.ts";
 import type { SnapshotSource } from "../transaction/source.ts";
 import { scanFlushed } from "./flushed.ts";
@@ -18,10 +19,12 @@ import type { Pipeline } from "./pipeline.ts";
  * whoever asks from top to bottom does not miss it.
  */
 export class PipelinedSource implements SnapshotSource {
+  readonly ts: Timestamp;
   readonly #pipeline: Pipeline;
   readonly #below: SnapshotSource;
 
   constructor(pipeline: Pipeline, below: SnapshotSource) {
+    this.ts = below.ts;
     this.#pipeline = pipeline;
     this.#below = below;
   }

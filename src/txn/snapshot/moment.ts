@@ -12,6 +12,7 @@ import { keyErrorOf } from "../locks/key_error.ts";
 import { MAX_TS } from "../timestamps.ts";
 import type { LockClock } from "../locks/lock_clock.ts";
 import type { LockResolver } from "../locks/lock_resolver.ts";
+import type { LockWaitLimit } from "../locks/lock_settlement.ts";
 import { KnownLocks } from "./known_locks.ts";
 import type { RoutedRequest } from "./read_route.ts";
 import type { SafePoint } from "./safe_point.ts";
@@ -25,6 +26,8 @@ export interface SnapshotParts {
   readonly safePoint: SafePoint;
   readonly clock: Pick<LockClock, "assertPast" | "now">;
   readonly staleTime: Pick<StaleTime, "ago" | "newest">;
+  /** Set by reads that must not wait for every live lock. */
+  readonly limitLockWait?: LockWaitLimit | undefined;
 }
 
 /** What is wanted of a value besides the value. */

@@ -47,6 +47,7 @@ export class LockedRead {
       context: moment.settings.context,
       isLite,
       needsCleanUp,
+      limitWait: moment.parts.limitLockWait,
     }, operation);
     moment.settings.details?.addLocks(locks.length, clock.now() - metAt);
     if (ignored.length > 0) known.ignore(ignored);

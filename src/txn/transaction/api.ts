@@ -15,7 +15,7 @@ import type {
   ViewCodecs,
 } from "../../codec/coding.ts";
 import type { Changed, CountOf } from "../../codec/counter.ts";
-import type { CallOptions, Entry, Timestamp } from "../../types.ts";
+import type { CallOptions, Entry, Timestamp, TransactionIsolation } from "../../types.ts";
 import type { BufferCheckpoint } from "../buffer/undo_log.ts";
 import type { Reader } from "../snapshot/reader.ts";
 import type { TransactionStateName } from "./state.ts";
@@ -52,7 +52,7 @@ export interface ReadLockOptions extends CallOptions {
   readonly onlyIfExists?: boolean | undefined;
   /**
    * Skips keys locked by other transactions and reports them as missing, like SQL's `SKIP LOCKED`. Useful for
-   * work queues. Pessimistic transactions only.
+   * work queues. Pessimistic transactions only; a serializable one must use {@linkcode Transaction.unvalidated}.
    *
    * @default {false}
    */
@@ -116,14 +116,14 @@ export interface StatementOptions {
 export type Savepoint = BufferCheckpoint;
 
 /**
- * A transaction with snapshot isolation and atomic commit.
+ * A transaction with atomic commit, and snapshot isolation or serializability.
  *
  * Writes are synchronous and buffered until commit. Reads and locks must be awaited; commit fails while one
  * is pending. Reads see the transaction's own writes, and the latest value of pessimistically locked keys.
  *
- * If two concurrent transactions write the same key, the later one fails with `write-conflict`. Keys that are
- * only read may change (write skew); lock them where that matters. After the transaction ends, further calls
- * fail with `misuse` and report how it ended.
+ * If two concurrent transactions write the same key, the later one fails with `write-conflict`. Under snapshot
+ * isolation, keys that are only read may change (write skew); lock them or use `isolation: "serializable"` where
+ * that matters. After the transaction ends, further calls fail with `misuse` and report how it ended.
  */
 export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends Reader<K, V>, AsyncDisposable {
@@ -141,6 +141,8 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   readonly commitTs: Timestamp | undefined;
   /** Whether the transaction is optimistic or pessimistic. */
   readonly mode: "optimistic" | "pessimistic";
+  /** The isolation level. */
+  readonly isolation: TransactionIsolation;
   /** The lifecycle state. */
   readonly state: TransactionStateName;
   /** Whether it has written and locked nothing so far: there would be nothing to commit. */
@@ -349,6 +351,26 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
   ): Transaction<K2, V2>;
+
+  /**
+   * Returns a view whose reads a serializable transaction does not validate, so that later changes to what they
+   * returned cause no conflict. Its writes and locks work as usual. No effect under snapshot isolation.
+   *
+   * @example Read a busy counter without depending on it
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379");
+   * const txn = await client.begin({ isolation: "serializable" });
+   * txn.put("report/visits", await txn.unvalidated().get("visits") ?? "0");
+   * await client.transaction((other) => other.put("visits", "1"));
+   * await txn.commit();
+   * assert.equal(txn.state, "committed");
+   * await client.close();
+   * ```
+   */
+  unvalidated(): Transaction<K, V>;
 
   /**
    * Backpressure for `pipelined` transactions: resolves when the write buffer has space, and immediately in

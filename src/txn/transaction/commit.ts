@@ -11,6 +11,7 @@ import { commitPipelined } from "../pipelined/commit.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import { CommitRun, type CommitterOptions, type CommitWait } from "../commit/run.ts";
 import type { AliveOptions } from "../heartbeat.ts";
+import { validatorOf } from "../serializable/validator_of.ts";
 import { tellCaller } from "../tell_caller.ts";
 import type { CommitResult, TransactionData } from "./data.ts";
 import { commitLatched } from "./latched.ts";
@@ -36,6 +37,8 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
   }
   const plan = await planOf(data, operation);
   if (plan === undefined) {
+    // Locking reads and `current` statements read at different timestamps, also without writes.
+    await validatorOf(data, [])?.(await txn.session.oracle.timestamp(operation), operation);
     await locks.release(operation.fork({ keepsDoubt: true }));
     return { commitTs: undefined, path: "none" };
   }
@@ -81,6 +84,7 @@ async function commitFlushed(
       canUseOnePc: false,
       stashedError: undefined,
       lockInserts: undefined,
+      validate: undefined,
     }));
     source.onRun(run);
     run.raiseMinCommitTs(reads.newestTs + 1n);

@@ -20,6 +20,8 @@ import type { HeldLock } from "../pessimistic/held_locks.ts";
 import { Pipeline } from "../pipelined/pipeline.ts";
 import { PipelinedSource } from "../pipelined/source.ts";
 import { PessimisticLocks } from "../pessimistic/pessimistic.ts";
+import { ReadSet } from "../serializable/read_set.ts";
+import type { ValidationSource } from "../serializable/validation.ts";
 import * as states from "./state.ts";
 import { overError, type TransactionState } from "./state.ts";
 import { type NotedCall, TransactionCalls } from "./calls.ts";
@@ -38,6 +40,7 @@ export interface TransactionParts {
   readonly readTs: Timestamp;
   readonly defaults: CallOptions;
   readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
+  readonly validationSource: ValidationSource;
 }
 
 /** The life of one transaction. */
@@ -47,6 +50,7 @@ export class TransactionCore implements TransactionData {
   readonly buffer: WriteBuffer;
   readonly locks: PessimisticLocks;
   readonly reads: TransactionReads;
+  readonly validationSource: ValidationSource;
   readonly pipeline: Pipeline | undefined;
   readonly #heartbeat: Heartbeat;
   readonly #defaults: CallOptions;
@@ -62,9 +66,10 @@ export class TransactionCore implements TransactionData {
   #ending: Promise<CommitResult> | undefined;
   #rollback: Promise<void> | undefined;
 
-  constructor({ txn, settings, readTs, defaults, snapshotAt }: TransactionParts) {
+  constructor({ txn, settings, readTs, defaults, snapshotAt, validationSource }: TransactionParts) {
     this.txn = txn;
     this.settings = settings;
+    this.validationSource = validationSource;
     const { limits, onMemoryChange } = settings;
     this.buffer = new WriteBuffer({
       ...limits,
@@ -83,6 +88,7 @@ export class TransactionCore implements TransactionData {
       txn,
       locks: this.locks,
       readTs,
+      readSet: settings.isSerializable ? new ReadSet(settings.maxReadSetBytes) : undefined,
       snapshotAt: pipeline === undefined ? snapshotAt : (ts) => new PipelinedSource(pipeline, snapshotAt(ts)),
     });
     this.#defaults = defaults;
@@ -383,6 +389,7 @@ export class TransactionCore implements TransactionData {
     this.#over?.abort(this.#calls.isIdle ? OVER : overError("go on", this.#state));
     // Whoever keeps a handle that is over does not keep what it has written.
     this.buffer.discardValues();
+    this.reads.readSet?.drop();
     this.#stopWatching?.();
   }
 

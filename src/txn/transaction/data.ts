@@ -6,6 +6,7 @@ import type { CommitPath } from "../commit/run.ts";
 import type { TxnIdentity } from "../identity.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { PessimisticLocks } from "../pessimistic/pessimistic.ts";
+import type { ValidationSource } from "../serializable/validation.ts";
 import type { TxnSettings } from "./options.ts";
 import type { TransactionReads } from "./reads.ts";
 
@@ -16,6 +17,8 @@ export interface TransactionData {
   readonly buffer: WriteBuffer;
   readonly locks: PessimisticLocks;
   readonly reads: TransactionReads;
+  /** Opens the snapshot in which a serializable commit repeats its reads. */
+  readonly validationSource: ValidationSource;
   /** What has left the buffer before the commit; undefined where nothing does. */
   readonly pipeline: Pipeline | undefined;
   /** Whether its writes have pessimistic locks when it is committed. */

@@ -62,7 +62,7 @@ export interface WriteTime {
 }
 
 /** A foreground step of a transaction. */
-export type TransactionStep = "begin" | "lock" | "latch" | "commit" | "timestamp";
+export type TransactionStep = "begin" | "lock" | "latch" | "commit" | "validate" | "timestamp";
 
 /**
  * Collects execution statistics of transactions, including reads and completed background work. One instance

@@ -5,11 +5,12 @@ import type { Operation } from "../../async/operation.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
-import { TikvError } from "../../errors.ts";
+import { KeyExistsError, TikvError } from "../../errors.ts";
 import { needsLock } from "../pessimistic/held_locks.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.ts";
 import type { TransactionData } from "./data.ts";
+import type { Validated } from "./reads.ts";
 
 /** What is locked, and what is to be known of it. */
 export interface LockRequest {
@@ -18,6 +19,8 @@ export interface LockRequest {
   readonly isShared: boolean;
   readonly wants: "nothing" | "existence" | "values";
   readonly onlyIfExists: boolean;
+  /** A serializable commit does not validate what is read. */
+  readonly isUnvalidated?: boolean | undefined;
 }
 
 /** What is known of a key that was locked. */
@@ -42,12 +45,13 @@ export async function lockKeys(
 
 async function lockLater(
   data: TransactionData,
-  { keys, wants, onlyIfExists }: LockRequest,
+  request: LockRequest,
   operation: Operation,
 ): Promise<KeyMap<LockedValue>> {
+  const { keys, wants, onlyIfExists } = request;
   const found = wants === "nothing" && !onlyIfExists
     ? new KeyMap<Uint8Array>()
-    : await data.reads.many(keys, { operation, writes: data.buffer });
+    : await data.reads.many(keys, { operation, writes: data.buffer, validates: validatedOf(request) });
   data.assertActive("lock keys");
   const locked = new KeyMap<LockedValue>();
   for (const key of keys) {
@@ -60,11 +64,13 @@ async function lockLater(
 
 async function lockNow(
   data: TransactionData,
-  { keys, waitMs, isShared, wants, onlyIfExists }: LockRequest,
+  request: LockRequest,
   operation: Operation,
 ): Promise<KeyMap<LockedValue>> {
+  const { keys, waitMs, isShared, wants, onlyIfExists } = request;
   const { buffer, locks, reads } = data;
-  const { statement } = reads;
+  const { statement, log } = reads;
+  const validates = validatedOf(request);
   const targets: LockTarget[] = [];
   for (const key of keys) {
     if (!needsLock(locks.heldLock(key), isShared)) continue;
@@ -93,15 +99,23 @@ async function lockNow(
     locked = await locks.lock(targets, wishes, operation);
   } catch (error) {
     if (!operation.deadline.isAbortReason(error)) statement?.onLockFailure(error, targets);
+    // The caller may catch it and go on, knowing that the key exists.
+    if (error instanceof KeyExistsError) {
+      log?.addKey({ key: error.key, exists: true, value: undefined, ts: 0n });
+    }
     throw error;
   }
   statement?.onLocked(locked);
   const result = new KeyMap<LockedValue>();
-  for (const { target, exists = false, value } of locked) result.set(target.key, { exists, value });
+  for (const { target: { key }, exists = false, value, forUpdateTs: ts } of locked) {
+    result.set(key, { exists, value });
+    if (validates === "nothing" || log === undefined || isWritten(data, key)) continue;
+    log.addKey({ key, exists, value: validates === "values" ? value : undefined, ts });
+  }
   // Those that were locked before. Nobody has written them since.
   const known = wants === "nothing" ? [] : keys.filter((key) => !result.has(key));
   if (known.length > 0) {
-    const found = await data.reads.many(known, { operation, writes: data.buffer });
+    const found = await data.reads.many(known, { operation, writes: data.buffer, validates });
     for (const key of known) {
       const value = found.get(key);
       result.set(key, { exists: value !== undefined, value });
@@ -109,6 +123,10 @@ async function lockNow(
   }
   overlay(data, result);
   return result;
+}
+
+function validatedOf({ wants, isUnvalidated }: LockRequest): Validated {
+  return isUnvalidated === true ? "nothing" : wants;
 }
 
 /** What the transaction has written itself is what it sees. */

@@ -5,7 +5,7 @@ import { nameOf } from "../../bytes/utf8.ts";
 import * as schema from "../../config/schema.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
-import type { CallOptions, Timestamp } from "../../types.ts";
+import type { CallOptions, Timestamp, TransactionIsolation } from "../../types.ts";
 import type { BufferLimits } from "../buffer/buffer_limits.ts";
 import type { BackgroundTask } from "../identity.ts";
 import {
@@ -15,6 +15,7 @@ import {
   type ContextOptions,
   usedFields,
 } from "../context_options.ts";
+import type { QueueRole } from "../serializable/range_queue.ts";
 import type { TransactionDetails } from "./details.ts";
 import { checkPipelined, type PipelinedOptions, type PipelinedSettings } from "../pipelined/options.ts";
 import type { CommitLag, CommitPath, CommitWait } from "../commit/run.ts";
@@ -77,11 +78,27 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
    */
   readonly mode?: "optimistic" | "pessimistic" | undefined;
   /**
+   * `serializable` repeats the transaction's reads at its commit timestamp, and fails with `write-conflict` if a
+   * result differs. This prevents write skew and phantoms, in both modes. It needs two-phase commit and one more
+   * round trip, unless the transaction only reads or writes every key that it reads.
+   *
+   * @default `isolation` of the client
+   */
+  readonly isolation?: TransactionIsolation | undefined;
+  /**
+   * Maximum size of the keys and values that a serializable transaction keeps for validation, plus about 256
+   * bytes per point read and scan page. Beyond it, the commit fails with `too-large` before it writes anything.
+   * A transaction that only reads is not limited.
+   *
+   * @default {104857600} 100 MiB
+   */
+  readonly maxReadSetBytes?: number | undefined;
+  /**
    * Flushes writes while the transaction runs, so that it can be larger than memory. From 8 MiB on, writes
    * are flushed as locks whose values only this transaction sees; they still commit atomically. Use
    * `await txn.ready()` in the write loop to bound memory. A small transaction behaves as usual.
    *
-   * Always optimistic: a conflict during a flush aborts the transaction. It cannot lock keys, run a
+   * Always optimistic and never serializable: a conflict during a flush aborts the transaction. It cannot lock keys, run a
    * `statement()`, scan in reverse after writing, or roll back to a savepoint across a flush. `maxTotalBytes`
    * and `maxKeys` limit unflushed writes. Requires TiKV 8.1.
    *
@@ -221,6 +238,7 @@ export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
 /** The options whose checked type differs from what {@linkcode schema.Checked} derives. */
 interface Converted extends schema.Call, CheckedRoute, CheckedContext {
   mode: BeginOptions["mode"];
+  isolation: BeginOptions["isolation"];
   /** Undefined where nothing is written before the commit. */
   pipelined: PipelinedSettings | undefined;
   commitWait: CommitWait | undefined;
@@ -234,11 +252,13 @@ type CheckedBegin = schema.Checked<BeginOptions, Converted>;
 /** {@linkcode BeginOptions} checked and completed, with what follows from them. */
 export interface TxnSettings extends CheckedBegin {
   readonly isPessimistic: boolean;
+  readonly isSerializable: boolean;
   readonly isCausal: boolean;
   readonly failsOnLock: boolean;
   readonly assertionLevel: AssertionLevel;
   /** See {@linkcode CommitterOptions.yieldsToLocks}. */
   readonly yieldsToLocks?: boolean | undefined;
+  readonly queueRole?: QueueRole | undefined;
   /** Of all requests. */
   readonly context: ContextFields | undefined;
   /** Of those that write its data: with what changes how they are written. */
@@ -248,7 +268,7 @@ export interface TxnSettings extends CheckedBegin {
   readonly limits: BufferLimits;
 }
 
-type OfClient = Pick<Settings, "maxEntryBytes" | "labels">;
+type OfClient = Pick<Settings, "maxEntryBytes" | "labels" | "isolation">;
 
 /** Checks the options of a transaction that its caller ends. */
 export function checkBeginOptions(options: BeginOptions, client: OfClient): TxnSettings {
@@ -273,12 +293,17 @@ function withDerived<T extends Omit<CheckedBegin, "startTs"> & Pick<BeginOptions
   client: OfClient,
 ): T & TxnSettings {
   const { startTs, pipelined, maxEntryBytes = client.maxEntryBytes, maxTotalBytes, maxKeys } = checked;
+  const isSerializable = (checked.isolation ?? client.isolation) === "serializable";
   if (pipelined !== undefined) assertPipelined(checked);
+  if (pipelined !== undefined && isSerializable) {
+    throw new TypeError('Cannot use "pipelined" in a serializable transaction: pass isolation: "snapshot"');
+  }
   const fields: ContextFields = { ...commonFields(checked), syncLog: checked.syncLog };
   return {
     ...checked,
     startTs,
     isPessimistic: checked.mode === "pessimistic",
+    isSerializable,
     isCausal: checked.causalConsistency,
     failsOnLock: checked.onLock === "conflict",
     assertionLevel: checked.assertions,
@@ -335,6 +360,8 @@ const SHARED: schema.Fields<Omit<BeginOptions, "startTs">, CheckedBegin> = {
   ...ROUTE,
   ...CONTEXT,
   mode: schema.oneOf("optimistic", "pessimistic").orNull(),
+  isolation: schema.oneOf("snapshot", "serializable"),
+  maxReadSetBytes: schema.number(1).default(100 * 1024 * 1024),
   pipelined: schema.custom(checkPipelined),
   fairLocking: schema.boolean.default(true).orNull(),
   commit: schema.oneOf("auto", "1pc", "async", "2pc").default("auto").orNull(),

@@ -25,6 +25,7 @@ import {
 } from "../commit/mutation.ts";
 import type { CommitterOptions } from "../commit/run.ts";
 import type { LockTarget, LockWishes } from "../pessimistic/pessimistic_request.ts";
+import { validatorOf } from "../serializable/validator_of.ts";
 import type { TransactionData } from "./data.ts";
 
 /** What is committed. */
@@ -38,6 +39,7 @@ export interface CommitPlan {
   readonly stashedError: TikvError | undefined;
   /** Locks keys that the prewrite was to insert and others have locked; see {@linkcode lockUnlocked}. */
   readonly lockInserts: CommitterOptions["lockInserts"];
+  readonly validate: CommitterOptions["validate"];
 }
 
 /**
@@ -74,7 +76,9 @@ export async function planOf(data: TransactionData, operation: Operation): Promi
   const { commit, acceptsCommitTs } = data.settings;
   const isShared = mutations.some(({ op }) => op === "shared-lock");
   // A transaction of which something seems to be wrong must not be committed before that is found out.
-  const isDecidable = !isShared && acceptsCommitTs === undefined && stashedError === undefined;
+  const validate = validatorOf(data, mutations);
+  const isDecidable = !isShared && acceptsCommitTs === undefined && stashedError === undefined &&
+    validate === undefined;
   const primary = primaryOf(data, mutations);
   if (data.commitsLocked) data.locks.usePrimary(primary);
   return {
@@ -83,6 +87,7 @@ export async function planOf(data: TransactionData, operation: Operation): Promi
     canUseAsyncCommit: isDecidable && isSmall(data, mutations) && (commit === "auto" || commit === "async"),
     canUseOnePc: isDecidable && (commit === "auto" || commit === "1pc"),
     stashedError,
+    validate,
     lockInserts: data.commitsLocked ? (keys, ofPart) => lockUnlocked(data, keys, ofPart) : undefined,
   };
 }

@@ -16,20 +16,20 @@ import {
   TypedReader,
 } from "../../plan/typed_reader.ts";
 import type { CallOptions } from "../../types.ts";
-import type { BufferView } from "../buffer/pending_write.ts";
 import type { Reader } from "../snapshot/reader.ts";
 import type { TransactionCore } from "./core.ts";
+import type { ReadView } from "./reads.ts";
 import { scanTransaction } from "./scan.ts";
 
 /** The reads of a transaction in bytes, with its writes as they are now, or as a statement has found them. */
 export class TransactionSource implements ByteSource {
   readonly names: ReadNames = NAMES;
   readonly #core: TransactionCore;
-  readonly #writes: BufferView;
+  readonly #view: ReadView;
 
-  constructor(core: TransactionCore, writes: BufferView) {
+  constructor(core: TransactionCore, view: ReadView) {
     this.#core = core;
-    this.#writes = writes;
+    this.#view = view;
   }
 
   get clock(): Clock {
@@ -40,7 +40,9 @@ export class TransactionSource implements ByteSource {
     checkCallOptions(options);
     const core = this.#core;
     assertKeySize(core.txn.session.settings, key);
-    return core.run(name, options, (operation) => core.reads.one(key, { operation, writes: this.#writes }));
+    const { writes, isUnvalidated } = this.#view;
+    const validates = isUnvalidated ? "nothing" : name === NAMES.has ? "existence" : "values";
+    return core.run(name, options, (operation) => core.reads.one(key, { operation, writes, validates }));
   }
 
   batchGet<T>(
@@ -52,16 +54,18 @@ export class TransactionSource implements ByteSource {
     const core = this.#core;
     // Not in time slices: the read must not see writes that follow the call.
     const encoded = Array.from(keys, (key) => assertKeySize(core.txn.session.settings, encode(key)));
+    const { writes, isUnvalidated } = this.#view;
+    const validates = isUnvalidated ? "nothing" : "values";
     return core.run(
       NAMES.batchGet,
       options,
-      (operation) => core.reads.many(encoded, { operation, writes: this.#writes }),
+      (operation) => core.reads.many(encoded, { operation, writes, validates }),
     );
   }
 
   scan(scan: ScanRequest): ScanPass {
     this.#core.assertActive(scan.name);
-    return scanTransaction(this.#core, scan, this.#writes);
+    return scanTransaction(this.#core, scan, this.#view);
   }
 
   track<T>(name: string, work: () => Promise<T>): Promise<T> {

@@ -9,6 +9,7 @@ import type { Timestamp } from "../../types.ts";
 import type { BufferView } from "../buffer/pending_write.ts";
 import type { TxnIdentity } from "../identity.ts";
 import type { PessimisticLocks } from "../pessimistic/pessimistic.ts";
+import type { KeyRead, ReadLog, ReadSet } from "../serializable/read_set.ts";
 import type { SnapshotSource } from "./source.ts";
 import type { StatementRun } from "./statement_run.ts";
 
@@ -18,6 +19,8 @@ export interface TransactionReadsParts {
   readonly locks: Pick<PessimisticLocks, "size" | "forUpdateTs" | "heldLock">;
   /** The moment that it reads: its start, or one before that. */
   readonly readTs: Timestamp;
+  /** Undefined under snapshot isolation. */
+  readonly readSet: ReadSet | undefined;
   readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
 }
 
@@ -26,7 +29,18 @@ export interface TransactionRead {
   readonly operation: Operation;
   /** Its writes. */
   readonly writes: BufferView;
+  /** What a serializable commit validates of the result. */
+  readonly validates: Validated;
 }
+
+/** How a view of a transaction reads. */
+export interface ReadView extends Pick<TransactionRead, "writes"> {
+  /** Its reads stay out of the read set. */
+  readonly isUnvalidated: boolean;
+}
+
+/** The part of a read's result that the transaction depends on. */
+export type Validated = "values" | "existence" | "nothing";
 
 /** What a transaction reads, and as of when. */
 export class TransactionReads {
@@ -69,6 +83,16 @@ export class TransactionReads {
     return this.#parts.snapshotAt(ts);
   }
 
+  /** What it has read; undefined under snapshot isolation. */
+  get readSet(): ReadSet | undefined {
+    return this.#parts.readSet;
+  }
+
+  /** Records a read that begins now. */
+  get log(): ReadLog | undefined {
+    return this.statement?.log ?? this.#parts.readSet?.main;
+  }
+
   /** Reads another moment from now on. */
   moveTo(ts: Timestamp): void {
     this.#ts = ts;
@@ -81,20 +105,30 @@ export class TransactionReads {
   }
 
   /** Reads one key. */
-  async one(key: Uint8Array, { operation, writes }: TransactionRead): Promise<Uint8Array | undefined> {
+  async one(
+    key: Uint8Array,
+    { operation, writes, validates }: TransactionRead,
+  ): Promise<Uint8Array | undefined> {
     const pending = writes.get(key);
     if (pending?.kind === "value") return pending.value;
     if (pending?.kind === "tombstone") return undefined;
-    if (this.isNewerByLock(key)) return await this.#atLocks().get(key, operation);
-    const source = this.statement === undefined ? this.#snapshot : await this.source(operation);
-    return await source.get(key, operation);
+    const log = validates === "nothing" ? undefined : this.log;
+    const source = this.isNewerByLock(key)
+      ? this.#atLocks()
+      : this.statement === undefined
+      ? this.#snapshot
+      : await this.source(operation);
+    const value = await source.get(key, operation);
+    log?.addKey(keyReadOf(key, { value, validates, ts: source.ts }));
+    return value;
   }
 
   /** Reads many keys; those without a value are not in the map. */
   async many(
     keys: readonly Uint8Array[],
-    { operation, writes }: TransactionRead,
+    { operation, writes, validates }: TransactionRead,
   ): Promise<KeyMap<Uint8Array>> {
+    const log = validates === "nothing" ? undefined : this.log;
     const own = new KeyMap<Uint8Array>();
     const rest: Uint8Array[] = [];
     const locked: Uint8Array[] = [];
@@ -108,7 +142,11 @@ export class TransactionReads {
     if (rest.length > 0) parts.push({ source: await this.source(operation), keys: rest });
     const found: KeyMap<Uint8Array>[] = [own];
     await runParts(parts, async (part, ofPart) => {
-      found.push(await part.source.batchGet(part.keys, ofPart));
+      const values = await part.source.batchGet(part.keys, ofPart);
+      found.push(values);
+      if (log === undefined) return undefined;
+      const { ts } = part.source;
+      for (const key of part.keys) log.addKey(keyReadOf(key, { value: values.get(key), validates, ts }));
       return undefined;
     }, { operation, concurrency: parts.length });
     const some = found.filter(({ size }) => size > 0);
@@ -138,6 +176,13 @@ export class TransactionReads {
   #atLocks(): SnapshotSource {
     return this.at(this.#parts.locks.forUpdateTs as Timestamp);
   }
+}
+
+function keyReadOf(
+  key: Uint8Array,
+  { value, validates, ts }: Pick<KeyRead, "value" | "ts"> & Pick<TransactionRead, "validates">,
+): KeyRead {
+  return { key, exists: value !== undefined, value: validates === "values" ? value : undefined, ts };
 }
 
 interface BatchPart {

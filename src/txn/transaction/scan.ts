@@ -12,14 +12,17 @@ import { runOperation } from "../../plan/session.ts";
 import type { Pages, ScanPass } from "../../plan/typed_reader.ts";
 import type { Entry } from "../../types.ts";
 import type { BufferEntry, BufferView } from "../buffer/pending_write.ts";
+import type { ScannedPage } from "../serializable/read_set.ts";
 import type { TransactionCore } from "./core.ts";
+import type { ReadView } from "./reads.ts";
 import type { SnapshotSource } from "./source.ts";
 
 /** Prepares a scan that merges `writes` over the transaction's snapshot. */
-export function scanTransaction(core: TransactionCore, scan: ScanRequest, writes: BufferView): ScanPass {
+export function scanTransaction(core: TransactionCore, scan: ScanRequest, view: ReadView): ScanPass {
   // The scan belongs to the statement that it was begun in.
   const { statement } = core.reads;
   const { session } = core.txn;
+  const log = view.isUnvalidated ? undefined : core.reads.log;
   return (limit, timing) => {
     const read = (part: ScanRequest): Pages => {
       const start = { name: scan.name, options: scan, defaults: core.defaults };
@@ -30,7 +33,10 @@ export function scanTransaction(core: TransactionCore, scan: ScanRequest, writes
         (source) => source.scanPages(part, calls),
       );
     };
-    return unionPages(core, { ...scan, limit }, { writes, read });
+    const record = log &&
+      ((page: Omit<ScannedPage, "ts">) =>
+        log.addPage(scan, { ...page, ts: statement?.readTs ?? core.reads.ts }));
+    return unionPages(core, { ...scan, limit }, { writes: view.writes, read, record });
   };
 }
 
@@ -45,13 +51,19 @@ interface Layers {
   readonly writes: BufferView;
   /** Pages of what was there when the transaction began. */
   readonly read: (part: ScanRequest) => Pages;
+  /** Adds a page to the read set. Pages that were only prefetched do not count. */
+  readonly record: ((page: Omit<ScannedPage, "ts">) => void) | undefined;
 }
 
 /**
  * The pages of both. Each is put together in one go when it is asked for: writes that are made while
  * one is worked on show from the next one on.
  */
-async function* unionPages(core: TransactionCore, scan: ScanRequest, { writes, read }: Layers): Pages {
+async function* unionPages(
+  core: TransactionCore,
+  scan: ScanRequest,
+  { writes, read, record }: Layers,
+): Pages {
   let rest: KeyRange | undefined = scan.range;
   let wanted = scan.limit;
   let remaining = scan.limit;
@@ -69,7 +81,7 @@ async function* unionPages(core: TransactionCore, scan: ScanRequest, { writes, r
         if (done === true && seen >= wanted) break;
         const range: KeyRange = last === undefined ? rest : upTo(last, rest, scan.reverse);
         const part = { ...scan, range, limit: remaining };
-        const there = await withLocked(core, part, { page: done === true ? [] : page, writes });
+        const there = await withLocked(core, part, { page: done === true ? [] : page, writes, record });
         core.assertActive(scan.name);
         for (const merged of mergedPages(part, { page: there, writes })) {
           remaining -= merged.length;
@@ -99,22 +111,32 @@ interface PageAndWrites {
 async function withLocked(
   core: TransactionCore,
   scan: ScanRequest,
-  { page, writes }: PageAndWrites,
+  { page, writes, record }: PageAndWrites & Pick<Layers, "record">,
 ): Promise<readonly Entry[]> {
-  if (core.locks.size === 0 || core.locks.forUpdateTs <= core.reads.ts) return page;
   const { name, range, reverse } = scan;
-  const locked = new KeySet();
-  for (const { key } of core.buffer.entries(range, { lockOnly: true })) {
-    if (core.reads.isNewerByLock(key)) locked.add(key);
+  const locked = newerByLock(core, range);
+  if (locked === undefined) {
+    record?.({ range, rows: page, except: undefined });
+    return page;
   }
-  if (locked.size === 0) return page;
+  const validates = record === undefined ? "nothing" : scan.isKeysOnly ? "existence" : "values";
   const found = await core.call(
     { name },
-    () => core.run(name, scan, (operation) => core.reads.many([...locked], { operation, writes })),
+    () => core.run(name, scan, (operation) => core.reads.many([...locked], { operation, writes, validates })),
   );
   const there = page.filter(({ key }) => !locked.has(key));
+  record?.({ range, rows: there, except: locked });
   for (const [key, value] of found) there.push({ key: copyBytes(key), value });
   return there.sort((a, b) => reverse ? compareBytes(b.key, a.key) : compareBytes(a.key, b.key));
+}
+
+function newerByLock({ locks, reads, buffer }: TransactionCore, range: KeyRange): KeySet | undefined {
+  if (locks.size === 0 || locks.forUpdateTs <= reads.ts) return undefined;
+  const locked = new KeySet();
+  for (const { key } of buffer.entries(range, { lockOnly: true })) {
+    if (reads.isNewerByLock(key)) locked.add(key);
+  }
+  return locked.size === 0 ? undefined : locked;
 }
 
 /** What is in a range, as pages of bounded size; the caller may write between two of them. */

@@ -4,10 +4,12 @@ import type { Operation } from "../../async/operation.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";
 import type { PageCalls } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
+import type { Timestamp } from "../../types.ts";
 import type { SnapshotScan } from "../snapshot/snapshot_scan.ts";
 
 /** What was there at one timestamp, in bytes. */
 export interface SnapshotSource {
+  readonly ts: Timestamp;
   get(key: Uint8Array, operation: Operation): Promise<Uint8Array | undefined>;
   /** Those without a value are not in the map. */
   batchGet(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>>;

@@ -59,6 +59,7 @@ async function runCurrent<T>(
       const run = core.reads.statement = new StatementRun({
         txn: core.txn,
         snapshotAt: (ts) => core.reads.at(ts),
+        log: core.reads.readSet?.createLog(),
       });
       const stage = buffer.stage();
       const outcome = await settle(async () => {
@@ -83,6 +84,7 @@ async function runCurrent<T>(
       // What the body made of it does not count: it has seen data that is not current.
       undo(core, stage, conflict.error);
       if (runs >= maxRuns) throw conflict.error;
+      if (run.log !== undefined) core.reads.readSet?.discard(run.log);
       locks.retryFair();
       await waitForNextRun(core, { conflict, runs });
     }

@@ -8,12 +8,14 @@ import { DeadlockError, TikvError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { TxnIdentity } from "../identity.ts";
 import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.ts";
+import type { ReadLog } from "../serializable/read_set.ts";
 import type { SnapshotSource } from "./source.ts";
 
 /** What a run is made with. */
 export interface StatementRunParts {
   readonly txn: TxnIdentity;
   readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
+  readonly log: ReadLog | undefined;
 }
 
 /** Why a statement has to be run again. */
@@ -30,6 +32,8 @@ export interface StatementConflict {
  * that was written later and is locked now means that the reads may have missed just that.
  */
 export class StatementRun {
+  /** Records its reads in a serializable transaction. */
+  readonly log: ReadLog | undefined;
   readonly #txn: TxnIdentity;
   readonly #snapshotAt: (ts: Timestamp) => SnapshotSource;
   readonly #over = new AbortController();
@@ -37,7 +41,8 @@ export class StatementRun {
   #source: SnapshotSource | undefined;
   #conflict: StatementConflict | undefined;
 
-  constructor({ txn, snapshotAt }: StatementRunParts) {
+  constructor({ txn, snapshotAt, log }: StatementRunParts) {
+    this.log = log;
     this.#txn = txn;
     this.#snapshotAt = snapshotAt;
   }

@@ -34,7 +34,7 @@ import { lockFreeKeys } from "./free_locks.ts";
 import { updateKey } from "./update.ts";
 import { assertKeySize, mostKeyBytes } from "../../plan/key_size.ts";
 import { TikvError } from "../../errors.ts";
-import type { CallOptions, Entry, Timestamp } from "../../types.ts";
+import type { CallOptions, Entry, Timestamp, TransactionIsolation } from "../../types.ts";
 import { checkCommitWait } from "./options.ts";
 import type { Reader } from "../snapshot/reader.ts";
 import type { TransactionStateName } from "./state.ts";
@@ -62,7 +62,11 @@ import { COMPOSED, type ComposedCall, type Composing, MAX_KEY_BYTES } from "./co
  * @param handle lives as long as anybody can end the transaction
  */
 export function faceOf(core: TransactionCore, handle: object = {}): Transaction {
-  return new TransactionView<ByteKeys, ByteValues>(core, { coding: ROOT_CODING, handle });
+  return new TransactionView<ByteKeys, ByteValues>(core, {
+    coding: ROOT_CODING,
+    handle,
+    isUnvalidated: false,
+  });
 }
 
 /**
@@ -80,15 +84,21 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   readonly #coding: Coding<K, V>;
   /** Each view of the transaction has the same. */
   readonly #handle: object;
+  readonly #isUnvalidated: boolean;
 
   constructor(
     core: TransactionCore,
-    { coding, handle }: { readonly coding: Coding<K, V>; readonly handle: object },
+    { coding, handle, isUnvalidated }: {
+      readonly coding: Coding<K, V>;
+      readonly handle: object;
+      readonly isUnvalidated: boolean;
+    },
   ) {
-    super(new TransactionSource(core, core.buffer), coding);
+    super(new TransactionSource(core, { writes: core.buffer, isUnvalidated }), coding);
     this.#core = core;
     this.#coding = coding;
     this.#handle = handle;
+    this.#isUnvalidated = isUnvalidated;
   }
 
   static putEmpty(view: TransactionView<ByteKeys, ByteValues>, key: Uint8Array): void {
@@ -106,6 +116,10 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   get mode(): "optimistic" | "pessimistic" {
     return this.#core.settings.isPessimistic ? "pessimistic" : "optimistic";
+  }
+
+  get isolation(): TransactionIsolation {
+    return this.#core.settings.isSerializable ? "serializable" : "snapshot";
   }
 
   get state(): TransactionStateName {
@@ -214,6 +228,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       checkCallOptions(options ?? null, LOCK_SCAN_NAMES);
       assertWhole(this.#core, "lock keys");
       const { after, reverse, signal, timeoutMs, waitMs, skipLocked } = options;
+      this.#checkSkipping(skipLocked);
       const limit = checkNumber("limit", options.limit, {
         min: 1,
         max: Number.MAX_SAFE_INTEGER,
@@ -225,7 +240,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       const pass = scanTransaction(
         this.#core,
         { ...checked, name, range: rest, isKeysOnly: true },
-        this.#core.buffer,
+        { writes: this.#core.buffer, isUnvalidated: this.#isUnvalidated },
       );
       const found: Entry<KeyOut<K>, ValueOut<V>>[] = [];
       for await (const page of pass(Infinity, "ahead")) {
@@ -278,13 +293,13 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   ): Promise<T> {
     // It must be over before the commit, as every call must.
     const call = { name: "txn.statement", isUsers: true };
-    const [core, coding] = [this.#core, this.#coding];
+    const [core, coding, isUnvalidated] = [this.#core, this.#coding, this.#isUnvalidated];
     return core.call(call, async () => {
       if (typeof body !== "function") throw new TypeError("Cannot run the statement: expected a function");
       assertWhole(core, "run a statement");
       return await runStatement(
         core,
-        (before) => body(new StatementReader(new TransactionSource(core, before), coding)),
+        (writes) => body(new StatementReader(new TransactionSource(core, { writes, isUnvalidated }), coding)),
         options,
       );
     });
@@ -295,7 +310,19 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     codecs: ViewCodecs<K2, V2> = {},
   ): Transaction<K2, V2> {
     const coding = subCoding<K2, V2>(this.#coding, prefix, codecs);
-    return new TransactionView(this.#core, { coding, handle: this.#handle });
+    return new TransactionView(this.#core, {
+      coding,
+      handle: this.#handle,
+      isUnvalidated: this.#isUnvalidated,
+    });
+  }
+
+  unvalidated(): Transaction<K, V> {
+    return new TransactionView(this.#core, {
+      coding: this.#coding,
+      handle: this.#handle,
+      isUnvalidated: true,
+    });
   }
 
   async ready(options?: CallOptions): Promise<void> {
@@ -362,10 +389,11 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
           });
           return locked.get(encoded)?.value;
         }
+        const validates = this.#isUnvalidated ? "nothing" : "values";
         return await core.run(
           name,
           call,
-          (operation) => core.reads.one(encoded, { operation, writes: core.buffer }),
+          (operation) => core.reads.one(encoded, { operation, writes: core.buffer, validates }),
         );
       };
       const encode = (value: Changed<V>): Uint8Array | undefined =>
@@ -402,7 +430,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   ): ReturnType<typeof lockKeys> {
     assertWhole(this.#core, "lock keys");
     const { onlyIfExists = false, shared: _, skipLocked, waitMs = Infinity, ...call } = options;
-    const isSkipping = checkBoolean("skipLocked", skipLocked ?? false);
+    const isSkipping = this.#checkSkipping(skipLocked);
     if (isSkipping && options.waitMs !== undefined) {
       throw new TypeError('Cannot use "waitMs" with "skipLocked": locked keys are not waited for');
     }
@@ -412,6 +440,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       isShared,
       waitMs: checkNumber("waitMs", waitMs, { min: 0, max: Infinity }),
       onlyIfExists: checkBoolean("onlyIfExists", onlyIfExists),
+      isUnvalidated: this.#isUnvalidated,
     };
     const core = this.#core;
     return await core.run(
@@ -423,6 +452,15 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
           operation,
           () => (isSkipping ? lockFreeKeys : lockKeys)(core, request, operation),
         ),
+    );
+  }
+
+  #checkSkipping(skipLocked: boolean | undefined): boolean {
+    const isSkipping = checkBoolean("skipLocked", skipLocked ?? false);
+    if (!isSkipping || !this.#core.settings.isSerializable || this.#isUnvalidated) return isSkipping;
+    throw new TikvError(
+      "misuse",
+      'Cannot use "skipLocked" in a serializable transaction: it hides existing keys; call it on txn.unvalidated()',
     );
   }
 

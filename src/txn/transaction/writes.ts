@@ -50,6 +50,10 @@ function insertInto(data: TransactionData, { key, value, isLazy }: Insert): void
   if (isOverDelete) return buffer.put(key, value);
   if (hasFlag(flags, KEY_FLAG.assertExist)) throw contradiction(data, "insert", key, "exists");
   const held = data.locks.heldLock(key);
+  // Whether this throws shows the caller whether the key exists.
+  if (held?.exists !== undefined) {
+    data.reads.log?.addKey({ key, exists: held.exists, value: undefined, ts: held.forUpdateTs });
+  }
   if (held?.exists === true) {
     throw new KeyExistsError("Cannot insert the key: it exists, and is locked by this transaction", { key });
   }

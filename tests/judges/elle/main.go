@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // The checker of PingCAP's TiPocket, a port of Elle, judges histories of transactions that read lists and append to
-// them: whether they can be those of a database with snapshot isolation. Reads one history a line, answers each with
-// a line.
+// them: whether they can be those of a database with the given model, "snapshot-isolation" or "serializable". Reads
+// one history a line, answers each with a line.
 package main
 
 import (
@@ -33,6 +33,7 @@ type transaction struct {
 
 type history struct {
 	Name         string        `json:"name"`
+	Model        string        `json:"model"`
 	Transactions []transaction `json:"transactions"`
 }
 
@@ -67,7 +68,7 @@ func judge(all history) verdict {
 		}
 	}
 	result := listappend.Check(txn.Opts{
-		ConsistencyModels: []string{"snapshot-isolation"},
+		ConsistencyModels: []string{all.Model},
 		// Its table of what a model forbids does not have this one, a long fork.
 		Anomalies: []string{"G-nonadjacent"},
 	}, ops)

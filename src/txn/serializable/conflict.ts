@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+// The errors of a failed validation.
+
+import { shortKey } from "../../bytes/hex.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
+import { WriteConflictError } from "../../errors.ts";
+import type { Timestamp } from "../../types.ts";
+import type { TxnIdentity } from "../identity.ts";
+import { ownerText } from "../locks/lock.ts";
+
+/** A read that is no longer valid, or cannot be validated. */
+export interface ReadConflict {
+  readonly key: Uint8Array;
+  /** The scanned range that contains the key; undefined for a point read. */
+  readonly range: KeyRange | undefined;
+  /** What happened to the key, or the start timestamp of the transaction that has locked it. */
+  readonly change: "inserted" | "updated" | "deleted" | bigint;
+}
+
+/** Creates the retryable error for a conflict. */
+export function readConflictError(
+  { session, startTs }: Pick<TxnIdentity, "session" | "startTs">,
+  { key, range, change }: ReadConflict,
+): WriteConflictError {
+  const shown = (bytes: Uint8Array): string => shortKey(bytes, session.settings.revealKeys);
+  const bound = (bytes: Uint8Array): string => bytes.length === 0 ? "unbounded" : shown(bytes);
+  const place = range === undefined
+    ? ""
+    : ` in the scanned range [${bound(range.start)}, ${bound(range.end)})`;
+  const isLocked = typeof change === "bigint";
+  const cause = isLocked ? `locked by ${ownerText(change)}` : `${change} by a concurrent transaction`;
+  return new WriteConflictError(`Serialization conflict on key ${shown(key)}${place}: ${cause}`, {
+    key,
+    range,
+    startTs,
+    conflictTs: (isLocked ? change : 0n) as Timestamp,
+    conflictCommitTs: 0n as Timestamp,
+    reason: "read-validation",
+  });
+}

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+// Fairness among transactions that scan a range and write to it. TiKV has no range locks, so those that conflict
+// repeatedly queue for a pessimistic lock on a key that stands for the range. Others yield while it is locked:
+// they never back off, and would otherwise keep invalidating the first in line. Correctness does not depend on it.
+
+import type { Operation } from "../../async/operation.ts";
+import { compareBytes, equalBytes } from "../../bytes/compare.ts";
+import { concatBytes } from "../../bytes/concat.ts";
+import { KeyMap } from "../../bytes/key_map.ts";
+import { contains, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
+import { utf8Encode } from "../../bytes/utf8.ts";
+import type { WriteConflictError } from "../../errors.ts";
+import type { CommitMutation } from "../commit/mutation.ts";
+import type { TxnIdentity } from "../identity.ts";
+import { scanLocks } from "../locks/lock_scan.ts";
+import { readConflictError } from "./conflict.ts";
+import type { RangeRead } from "./read_set.ts";
+
+/**
+ * The role of an attempt of `client.transaction()`: it `holds` the locks that it has queued for, or it `yields`
+ * and can queue in its next attempt.
+ */
+export type QueueRole = "holds" | "yields";
+
+/** Returns the key that stands for a range. It is only locked, never written. */
+export function queueKeyOf({ start }: KeyRange): Uint8Array {
+  return concatBytes(start.subarray(0, MAX_START_BYTES), SUFFIX);
+}
+
+/** Whether a transaction has failed because it yielded to a queue. */
+export function hasYielded({ key, range }: WriteConflictError): boolean {
+  return range !== undefined && equalBytes(key, queueKeyOf(range));
+}
+
+/** Returns the first few scanned ranges that the mutations, which are in key order, write to. */
+export function rangesWrittenTo(
+  reads: readonly RangeRead[],
+  mutations: readonly CommitMutation[],
+): KeyRange[] {
+  const ranges = new KeyMap<KeyRange>();
+  for (const { scan: { range } } of reads) {
+    let [low, high] = [0, mutations.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (compareBytes((mutations[middle] as CommitMutation).key, range.start) < 0) low = middle + 1;
+      else high = middle;
+    }
+    const first = mutations[low];
+    if (first !== undefined && contains(range, first.key)) ranges.set(range.start, range);
+    if (ranges.size === MAX_QUEUES) break;
+  }
+  return [...ranges.values()];
+}
+
+/** Throws a conflict if a transaction that started at or before `ts` holds the queue of the range. */
+export async function yieldToQueue(
+  txn: TxnIdentity,
+  { range, ts }: { readonly range: KeyRange; readonly ts: bigint },
+  operation: Operation,
+): Promise<undefined> {
+  const key = queueKeyOf(range);
+  const space = { routing: txn.session.routing, locks: txn.locks };
+  const { locks: [lock] } = await scanLocks(
+    space,
+    { range: { start: key, end: keyAfter(key) }, maxTs: ts },
+    operation,
+  );
+  if (lock !== undefined) throw readConflictError(txn, { key, range, change: lock.lockVersion });
+}
+
+const SUFFIX = utf8Encode("\0queue");
+/** A bound of a range can be longer than a key may be. */
+const MAX_START_BYTES = 256;
+/** Each costs a request. */
+const MAX_QUEUES = 16;

@@ -1,0 +1,191 @@
+// SPDX-License-Identifier: Apache-2.0
+// What a serializable transaction has read from the stores, kept for validation at commit.
+
+import { equalBytes } from "../../bytes/compare.ts";
+import { copyBytes } from "../../bytes/concat.ts";
+import { KeyMap, type KeySet } from "../../bytes/key_map.ts";
+import { copyRange, type KeyRange } from "../../bytes/key_range.ts";
+import { TikvError } from "../../errors.ts";
+import type { ScanRequest } from "../../plan/scan_request.ts";
+import type { Entry } from "../../types.ts";
+import { PackedRows } from "./packed_rows.ts";
+
+/** The result of reading one key. */
+export interface KeyRead {
+  readonly key: Uint8Array;
+  readonly exists: boolean;
+  /** Undefined if the key is absent, or if only its existence was observed. */
+  readonly value: Uint8Array | undefined;
+  /** The timestamp of the read; 0 if unknown. */
+  readonly ts: bigint;
+}
+
+/** One page of a scan. */
+export interface RangeRead {
+  readonly scan: Pick<ScanRequest, "range" | "isKeysOnly">;
+  /** The part of the scan's range that contained exactly `rows`. */
+  readonly range: KeyRange;
+  /** In ascending key order. */
+  readonly rows: PackedRows;
+  /** Keys that the page says nothing about, because they were read separately after a pessimistic lock. */
+  readonly except: KeySet | undefined;
+}
+
+/** Reads that have to be repeated at the commit timestamp. */
+export interface Reads {
+  readonly keys: readonly KeyRead[];
+  readonly ranges: readonly RangeRead[];
+}
+
+/** What a scan has read from the stores in one step. */
+export interface ScannedPage extends Pick<RangeRead, "range" | "except"> {
+  /** In the order of the scan. */
+  readonly rows: readonly Entry[];
+  readonly ts: bigint;
+}
+
+/**
+ * The reads of one transaction. Reads survive savepoints and failed statements, because the caller has seen
+ * their results. Only the reads of a statement run that is retried are discarded.
+ */
+export class ReadSet {
+  readonly #limitBytes: number;
+  readonly #logs = new Set<ReadLog>();
+  /** The timestamp of the first read. */
+  #ts: bigint | undefined;
+  #isOneSnapshot = true;
+  #sizeBytes = 0;
+  /** Whether reads were dropped, because of the limit or the end of the transaction. */
+  #isDropped = false;
+  /** Records the reads outside of `current` statements. */
+  readonly main: ReadLog;
+
+  constructor(limitBytes: number) {
+    this.#limitBytes = limitBytes;
+    this.main = this.createLog();
+  }
+
+  /** Whether all reads were at one timestamp, so that they are consistent without validation. */
+  get isOneSnapshot(): boolean {
+    return this.#isOneSnapshot;
+  }
+
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+
+  /** Creates a log that can be discarded separately. */
+  createLog(): ReadLog {
+    const log: ReadLog = new ReadLog((ts, bytes) => this.#logs.has(log) && this.#admit(ts, bytes));
+    this.#logs.add(log);
+    return log;
+  }
+
+  /** Forgets the reads of a log, and ignores further ones. */
+  discard(log: ReadLog): void {
+    if (this.#logs.delete(log)) this.#sizeBytes -= log.sizeBytes;
+  }
+
+  /** Returns all reads. Throws if they exceeded the limit. */
+  reads(): Reads {
+    if (this.#isDropped) {
+      throw new TikvError(
+        "too-large",
+        `Cannot commit: the read set of the serializable transaction exceeds ${this.#limitBytes} bytes; ` +
+          'read less, use txn.unvalidated() for some reads, or raise "maxReadSetBytes"',
+      );
+    }
+    const logs = [...this.#logs];
+    return { keys: logs.flatMap((log) => log.keys()), ranges: logs.flatMap((log) => log.ranges) };
+  }
+
+  /** Frees the memory. */
+  drop(): void {
+    this.#isDropped = true;
+    for (const log of this.#logs) log.clear();
+  }
+
+  // The limit fails the commit and not the read: a read-only transaction may read any amount.
+  #admit(ts: bigint, bytes: number): boolean {
+    if (ts === 0n || ts !== (this.#ts ??= ts)) this.#isOneSnapshot = false;
+    if (this.#isDropped) return false;
+    this.#sizeBytes += bytes;
+    if (this.#sizeBytes > this.#limitBytes) this.drop();
+    return !this.#isDropped;
+  }
+}
+
+/** Records reads. It copies all bytes, because the caller may change what a read returned. */
+export class ReadLog {
+  readonly #admit: (ts: bigint, bytes: number) => boolean;
+  /** A key has several reads if they differ, as before and after a pessimistic lock. */
+  readonly #keys = new KeyMap<KeyRead[]>();
+  readonly ranges: RangeRead[] = [];
+  sizeBytes = 0;
+
+  /** @param admit accounts for a read, and returns whether to keep it */
+  constructor(admit: (ts: bigint, bytes: number) => boolean) {
+    this.#admit = admit;
+  }
+
+  keys(): KeyRead[] {
+    return [...this.#keys.values()].flat();
+  }
+
+  addKey(read: KeyRead): void {
+    const { exists, ts } = read;
+    const known = this.#keys.get(read.key);
+    const at = known?.findIndex((other) => isSameResult(other, read)) ?? -1;
+    const same = known?.[at];
+    if (known !== undefined && same !== undefined) {
+      // The latest read is the one most likely to be protected by a lock.
+      if (this.#reserve(ts, 0) && ts > same.ts) known[at] = { ...same, ts };
+      return;
+    }
+    if (!this.#reserve(ts, read.key.length + (read.value?.length ?? 0) + OVERHEAD_BYTES)) return;
+    const copy = { key: copyBytes(read.key), exists, value: read.value && copyBytes(read.value), ts };
+    if (known === undefined) this.#keys.set(copy.key, [copy]);
+    else known.push(copy);
+  }
+
+  /** Records that `range`, a part of the scan's range, contained exactly the rows of a page. */
+  addPage(scan: ScanRequest, { range, rows: entries, except, ts }: ScannedPage): void {
+    const last = this.ranges.at(-1);
+    // The empty rest of a scan extends its last page, which saves a request at validation.
+    if (entries.length === 0 && except === undefined && last?.scan === scan) {
+      const joined = join(last.range, copyRange(range));
+      if (joined !== undefined) {
+        if (this.#reserve(ts, 0)) this.ranges[this.ranges.length - 1] = { ...last, range: joined };
+        return;
+      }
+    }
+    const rows = new PackedRows(scan.reverse ? entries.toReversed() : entries);
+    if (!this.#reserve(ts, rows.sizeBytes + range.start.length + range.end.length + OVERHEAD_BYTES)) return;
+    this.ranges.push({ scan, range: copyRange(range), rows, except });
+  }
+
+  clear(): void {
+    this.#keys.clear();
+    this.ranges.length = 0;
+  }
+
+  #reserve(ts: bigint, bytes: number): boolean {
+    if (!this.#admit(ts, bytes)) return false;
+    this.sizeBytes += bytes;
+    return true;
+  }
+}
+
+/** Returns the union of two ranges if one ends where the other starts. */
+function join(a: KeyRange, b: KeyRange): KeyRange | undefined {
+  if (a.end.length > 0 && equalBytes(a.end, b.start)) return { start: a.start, end: b.end };
+  return b.end.length > 0 && equalBytes(b.end, a.start) ? { start: b.start, end: a.end } : undefined;
+}
+
+function isSameResult(a: KeyRead, b: KeyRead): boolean {
+  if (a.value === undefined || b.value === undefined) return a.value === b.value && a.exists === b.exists;
+  return equalBytes(a.value, b.value);
+}
+
+/** The approximate memory of one record besides its keys and values. */
+const OVERHEAD_BYTES = 256;

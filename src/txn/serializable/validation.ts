@@ -1,0 +1,183 @@
+// SPDX-License-Identifier: Apache-2.0
+// Repeats the reads of a transaction at its commit timestamp. If the results are the same, the transaction would
+// have done the same at that instant, so the order of commit timestamps is a serial order.
+//
+// This relies only on a snapshot read at a timestamp from PD being repeatable (TiKV at 8e964719):
+// - A two-phase writer that commits at or below it had prewritten before it was allocated, so the read finds
+//   the lock or the version (`check_ts_conflict_si` in `components/txn_types/src/lock.rs`).
+// - The read raises the store's `max_ts` before it checks memory locks (`prepare_snap_ctx` in
+//   `src/storage/mod.rs`), so a later async or one-phase commit gets a higher timestamp.
+// - After a leader change or a region merge, a store refuses such commits until it has raised `max_ts` to a new
+//   timestamp from PD (`require_updating_max_ts` in `components/raftstore/src/store/peer.rs`, and
+//   `src/storage/txn/commands/prewrite.rs`). API V2 does the same through its causal timestamp provider.
+// - A stale read does not raise `max_ts`, so validation reads from leaders, whatever `replicaRead` says.
+
+import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
+import type { Operation } from "../../async/operation.ts";
+import { compareBytes, equalBytes } from "../../bytes/compare.ts";
+import { contains, type KeyRange } from "../../bytes/key_range.ts";
+import { kindOf } from "../../errors.ts";
+import { runParts } from "../../plan/run.ts";
+import { SCAN_OPTIONS } from "../../plan/scan_options.ts";
+import { shardRange } from "../../plan/shard.ts";
+import type { Entry, Timestamp } from "../../types.ts";
+import type { TxnIdentity } from "../identity.ts";
+import type { LockWaitLimit } from "../locks/lock_settlement.ts";
+import type { SnapshotSource } from "../transaction/source.ts";
+import { readConflictError } from "./conflict.ts";
+import { yieldToQueue } from "./range_queue.ts";
+import type { KeyRead, RangeRead, Reads } from "./read_set.ts";
+
+/** Opens an uncached snapshot on the leaders that ignores the transaction's own locks. */
+export type ValidationSource = (ts: Timestamp, limitLockWait: LockWaitLimit) => SnapshotSource;
+
+/** What is validated. */
+export interface Validation extends Reads {
+  readonly txn: TxnIdentity;
+  readonly sourceAt: ValidationSource;
+  /** The size of the read set. */
+  readonly sizeBytes: number;
+  /** Ranges whose queue has priority over this transaction. */
+  readonly yieldsTo: readonly KeyRange[];
+  /** Whether this attempt has queued for its locks. */
+  readonly hasQueued: boolean;
+}
+
+/** Throws a `write-conflict` unless all reads have the same result at `ts`. */
+export async function validate(validation: Validation, ts: Timestamp, operation: Operation): Promise<void> {
+  const { txn: { session, startTs }, sizeBytes } = validation;
+  const { observe, environment: { clock } } = session.settings;
+  const [keys, ranges] = [validation.keys.length, validation.ranges.length];
+  const beganAt = clock.now();
+  const report = (error: ReturnType<typeof kindOf> | undefined): void =>
+    observe({
+      type: "validation",
+      startTs,
+      keys,
+      ranges,
+      sizeBytes,
+      durationMs: clock.now() - beganAt,
+      error,
+    });
+  // Resolving other transactions' locks is no write of this one.
+  const part = operation.fork({ keepsDoubt: true });
+  const work = (): Promise<void> => new Validator(validation, ts).run(part);
+  const attributes = { "tikv.validation.keys": keys, "tikv.validation.ranges": ranges };
+  try {
+    await (operation.tracing?.run("validate reads", { attributes, work }) ?? work());
+    report(undefined);
+  } catch (error) {
+    report(kindOf(error));
+    throw error;
+  } finally {
+    operation.join(part);
+  }
+}
+
+/** Work that runs concurrently with the rest, and may be replaced by smaller tasks. */
+type Task = (operation: Operation) => Promise<Task[] | undefined>;
+
+/** Rows that a range within one region must contain. */
+interface RangePart extends Omit<RangeRead, "rows"> {
+  readonly rows: readonly Entry[];
+}
+
+class Validator {
+  readonly #validation: Validation;
+  readonly #ts: Timestamp;
+  readonly #source: SnapshotSource;
+  #blockedAt: number | undefined;
+
+  constructor(validation: Validation, ts: Timestamp) {
+    this.#validation = validation;
+    this.#ts = ts;
+    this.#source = validation.sourceAt(ts, (lock) => this.#limitLockWait(lock));
+  }
+
+  async run(operation: Operation): Promise<void> {
+    const { txn, keys, ranges, yieldsTo } = this.#validation;
+    const tasks = ranges.map((read): Task => (part) => this.#shard(read, part));
+    if (keys.length > 0) tasks.unshift((part) => this.#checkKeys(keys, part));
+    for (const range of yieldsTo) tasks.unshift((part) => yieldToQueue(txn, { range, ts: this.#ts }, part));
+    const { concurrency } = txn.session.routing;
+    await runParts(tasks, (task, part) => task(part), { operation, concurrency });
+  }
+
+  async #checkKeys(reads: readonly KeyRead[], operation: Operation): Promise<undefined> {
+    const found = await this.#source.batchGet(reads.map(({ key }) => key), operation);
+    for (const { key, exists, value } of reads) {
+      const current = found.get(key);
+      if (current === undefined ? !exists : exists && equalBytes(value ?? current, current)) continue;
+      const change = current === undefined ? "deleted" : exists ? "updated" : "inserted";
+      throw readConflictError(this.#validation.txn, { key, range: undefined, change });
+    }
+  }
+
+  /** A page comes from one region, but may follow many regions without entries. */
+  async #shard(read: RangeRead, operation: Operation): Promise<Task[] | undefined> {
+    const parts = await shardRange(read.range, this.#validation.txn.session.routing.regions, operation);
+    const check = (range: KeyRange): Task => (part) => {
+      const rows = read.rows.unpack().filter(({ key }) => contains(range, key));
+      return this.#checkRange({ ...read, range, rows }, part);
+    };
+    return parts.length === 1 ? await check(read.range)(operation) : parts.map(({ range }) => check(range));
+  }
+
+  async #checkRange(
+    { scan: { range: scanned, isKeysOnly }, range, rows, except }: RangePart,
+    operation: Operation,
+  ): Promise<undefined> {
+    // One more than expected shows in the same request whether the range has further rows.
+    const limit = rows.length + (except?.size ?? 0) + 1;
+    const { routing, settings } = this.#validation.txn.session;
+    const scan = {
+      ...SCAN_OPTIONS.read("the validation", {}),
+      name: operation.name,
+      range,
+      limit,
+      batchSize: limit,
+      isKeysOnly,
+    };
+    const pages = this.#source.scanPages(scan, {
+      regions: routing.regions,
+      pageBytes: settings.scanPageBytes,
+      signal: undefined,
+      timing: "on-demand",
+      startOperation: () => operation,
+    });
+    const conflict = (key: Uint8Array, change: "inserted" | "updated" | "deleted"): Error =>
+      readConflictError(this.#validation.txn, { key, range: scanned, change });
+    let at = 0;
+    for await (const page of pages) {
+      for (const { key, value } of page) {
+        if (except?.has(key) === true) continue;
+        const row = rows[at++];
+        const order = row === undefined ? -1 : compareBytes(key, row.key);
+        if (row === undefined || order < 0) throw conflict(key, "inserted");
+        if (order > 0) throw conflict(row.key, "deleted");
+        if (!isKeysOnly && !equalBytes(value, row.value)) throw conflict(key, "updated");
+      }
+    }
+    const missing = rows[at];
+    if (missing !== undefined) throw conflict(missing.key, "deleted");
+  }
+
+  /**
+   * TiKV's deadlock detector does not see these waits. Waiting only for older transactions, as prewrites do,
+   * prevents cycles among commits. The time limit breaks cycles that include a pessimistic lock. An attempt that
+   * has queued also waits briefly for younger ones, which are usually about to yield to it.
+   */
+  #limitLockWait({ key, lockVersion }: LockInfo): number {
+    const { txn, ranges, hasQueued } = this.#validation;
+    const now = txn.session.settings.environment.clock.now();
+    const limitMs = lockVersion < txn.startTs ? MAX_LOCK_WAIT_MS : hasQueued ? YIELD_WAIT_MS : 0;
+    const leftMs = (this.#blockedAt ??= now) + limitMs - now;
+    if (leftMs > 0) return Math.ceil(leftMs);
+    const range = ranges.find(({ range }) => contains(range, key))?.scan.range;
+    throw readConflictError(txn, { key, range, change: lockVersion });
+  }
+}
+
+/** Readers of the written keys are blocked meanwhile, so a retry is better than a long wait. */
+const MAX_LOCK_WAIT_MS = 1_000;
+const YIELD_WAIT_MS = 250;

@@ -1,0 +1,256 @@
+// SPDX-License-Identifier: Apache-2.0
+// Which reads a serializable transaction depends on, and how it commits under contention.
+
+import assert from "node:assert/strict";
+import { codec, KeyExistsError, type Transaction, WriteConflictError } from "../../mod.ts";
+import { defineCollection } from "../../src/collection/mod.ts";
+import { defineExpiring } from "../../src/expiry/mod.ts";
+import { type Backend, type Capability, contract, type Scene } from "./backend.ts";
+import { allOf, namesOf, settle, splitAt, text, write } from "./txn_scene.ts";
+
+const SERIALIZABLE = { isolation: "serializable" } as const;
+const MODES = ["optimistic", "pessimistic"] as const;
+const ROWS = { b: "1", d: "1", f: "1" };
+const RANGE = { start: "a", end: "h" };
+
+/** A read of `ROWS`, and concurrent changes: "+k" writes a new value to the key, "-k" deletes it. */
+interface Dependency {
+  readonly read: (txn: Transaction) => Promise<unknown>;
+  readonly conflicts: readonly string[];
+  readonly passes: readonly string[];
+  readonly needs?: readonly Capability[];
+}
+
+const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
+  "get()": { read: (txn) => txn.get("b"), conflicts: ["+b", "-b"], passes: ["+c"] },
+  "get() of an absent key": { read: (txn) => txn.get("c"), conflicts: ["+c"], passes: ["-c"] },
+  "has()": { read: (txn) => txn.has("b"), conflicts: ["-b"], passes: ["+b"] },
+  "batchGet()": { read: (txn) => txn.batchGet(["b", "e"]), conflicts: ["+b", "+e"], passes: ["+d"] },
+  "a scan": {
+    read: (txn) => txn.scan(RANGE, { batchSize: 2 }).toArray(),
+    conflicts: ["+a", "+d", "-f", "+g"],
+    passes: ["+h"],
+  },
+  "an empty scan": {
+    read: (txn) => txn.scan({ start: "bb", end: "d" }).toArray(),
+    conflicts: ["+c"],
+    passes: ["+d"],
+  },
+  "a limited scan": {
+    read: (txn) => txn.scan(RANGE, { limit: 2 }).toArray(),
+    conflicts: ["+c", "+d"],
+    passes: ["+e"],
+  },
+  "a reverse scan": {
+    read: (txn) => txn.scan(RANGE, { limit: 2, reverse: true }).toArray(),
+    conflicts: ["+g", "-d"],
+    passes: ["+c"],
+    needs: ["reverse-snapshots"],
+  },
+  "a key-only scan": {
+    read: (txn) => txn.scanKeys(RANGE).toArray(),
+    conflicts: ["+c", "-b"],
+    passes: ["+b"],
+  },
+  "an abandoned scan": {
+    read: async (txn) => {
+      for await (const _ of txn.scan(RANGE, { batchSize: 1 })) break;
+    },
+    conflicts: ["+a", "+b"],
+    passes: ["+c"],
+  },
+  "a page with a cursor": {
+    read: (txn) => txn.scan(RANGE, { limit: 2, after: "b" }).toPage(),
+    conflicts: ["+g"],
+    passes: ["+b"],
+  },
+  "scanForUpdate()": {
+    read: (txn) => txn.scanForUpdate(RANGE, { limit: 10 }),
+    conflicts: ["+c"],
+    passes: ["+h"],
+    needs: ["missing-keys"],
+  },
+  "getForUpdate() that leaves an absent key unlocked": {
+    read: (txn) => txn.getForUpdate("c", { onlyIfExists: true }),
+    conflicts: ["+c"],
+    passes: ["+b"],
+    needs: ["missing-keys"],
+  },
+  "a read whose write is rolled back": {
+    read: async (txn) => {
+      const savepoint = txn.savepoint();
+      txn.put("b", await txn.get("b") ?? "none");
+      txn.rollbackTo(savepoint);
+    },
+    conflicts: ["+b"],
+    passes: [],
+  },
+  "a read in a failed statement": {
+    read: (txn) =>
+      assert.rejects(
+        txn.statement(async (before) => {
+          throw new RangeError(text(await before.get("b")));
+        }, { current: txn.mode === "pessimistic" }),
+        RangeError,
+      ),
+    conflicts: ["+b"],
+    passes: ["+d"],
+  },
+  "a result that the caller overwrites": {
+    read: async (txn) => {
+      (await txn.get("b"))?.fill(0);
+      for await (const { key, value } of txn.scan(RANGE)) for (const bytes of [key, value]) bytes.fill(0);
+    },
+    conflicts: [],
+    passes: ["+h"],
+  },
+  "an unvalidated read": {
+    read: async (txn) => {
+      await txn.unvalidated().get("b");
+      await txn.unvalidated().sub("").scan(RANGE).toArray();
+      await txn.get("f");
+    },
+    conflicts: ["+f"],
+    passes: ["+b", "+c"],
+  },
+};
+
+/** Registers the tests of serializable transactions. */
+export function txnSerializableSuite(backend: Backend): void {
+  for (const [name, { read, conflicts, passes, needs = [] }] of Object.entries(DEPENDENCIES)) {
+    contract(
+      backend,
+      `serializable: ${name} conflicts only with changes to its result`,
+      { needs },
+      async (scene) => {
+        await splitAt(scene, "d");
+        for (const mode of MODES) {
+          for (const change of [...conflicts, ...passes]) {
+            await scene.client.transaction((txn) => {
+              const view = txn.sub(scene.prefix);
+              for (const key of "acegh") view.delete(key);
+              for (const [key, value] of Object.entries(ROWS)) view.put(key, value);
+            });
+            const txn = (await scene.client.begin({ ...SERIALIZABLE, mode })).sub(scene.prefix);
+            await read(txn);
+            const key = change.slice(1);
+            await scene.client.transaction((other) =>
+              change.startsWith("+") ? other.put(scene.prefix + key, "2") : other.delete(scene.prefix + key)
+            );
+            txn.put("z", "1");
+            assert.equal(
+              await conflictOf(scene, txn),
+              conflicts.includes(change) ? key : undefined,
+              `${mode} ${change}`,
+            );
+          }
+        }
+      },
+    );
+  }
+
+  contract(backend, "serializable: index lookups and expiring entries are validated", {}, async (scene) => {
+    const text = { key: codec.utf8, value: codec.utf8 };
+    const rooms = defineCollection({ prefix: "booking/", ...text, indexes: { byRoom: (room) => room } });
+    const leases = defineExpiring({ prefix: "lease/", ...text });
+    const claims = [
+      async (txn: Transaction, name: string) => {
+        assert.deepEqual(await rooms.in(txn).byRoom.find("101").toArray(), []);
+        await rooms.in(txn).put(name, "101");
+      },
+      async (txn: Transaction, name: string) => {
+        assert.deepEqual(await leases.in(txn).scanKeys({}).toArray(), []);
+        leases.in(txn).put(name, "held", { ttlMs: 3_600_000 });
+      },
+    ];
+    const client = await scene.connect(SERIALIZABLE);
+    for (const claim of claims) {
+      const [first, second] = [
+        (await client.begin()).sub(scene.prefix),
+        (await client.begin()).sub(scene.prefix),
+      ];
+      await claim(first, "ada");
+      await claim(second, "bob");
+      assert.equal(await conflictOf(scene, first), undefined);
+      assert.match(await conflictOf(scene, second) ?? "", /ada/);
+    }
+  });
+
+  contract(backend, "serializable: a caught key-exists is a read", {}, async (scene) => {
+    await write(scene, ROWS);
+    const txn = (await scene.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(scene.prefix);
+    const savepoint = txn.savepoint();
+    txn.insert("b", "2");
+    await assert.rejects(txn.lock(["b"]), KeyExistsError);
+    txn.rollbackTo(savepoint);
+    await scene.client.transaction((other) => other.delete(scene.prefix + "b"));
+    txn.put("z", "b exists");
+    assert.equal(await conflictOf(scene, txn), "b");
+  });
+
+  contract(
+    backend,
+    "serializable: reads at an earlier startTs are validated at the commit",
+    {},
+    async (scene) => {
+      await write(scene, ROWS);
+      const { ts: startTs } = await scene.client.snapshot();
+      await write(scene, { b: "2" });
+      for (const key of ["b", "d"]) {
+        const txn = (await scene.client.begin({ ...SERIALIZABLE, startTs })).sub(scene.prefix);
+        txn.put(`z${key}`, await txn.get(key) ?? "none");
+        assert.equal(await conflictOf(scene, txn), key === "b" ? "b" : undefined);
+      }
+    },
+  );
+
+  contract(
+    backend,
+    "serializable: values that a lock or a rerun has superseded cause no conflict",
+    {},
+    async (scene) => {
+      await write(scene, ROWS);
+      const txn = (await scene.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(scene.prefix);
+      await write(scene, { b: "2" });
+      await txn.update("b", (value) => `${text(value)}+`);
+      assert.deepEqual((await txn.scan({ end: "e" }).toArray()).map(({ value }) => text(value)), ["2+", "1"]);
+      let runs = 0;
+      await txn.statement(async () => {
+        const value = text(await txn.get("f"));
+        if (++runs === 1) await write(scene, { f: "2" });
+        txn.put("f", `${value}+`);
+      }, { current: true });
+      assert.equal(await conflictOf(scene, txn), undefined);
+      assert.deepEqual(await allOf(scene), { b: "2+", d: "1", f: "2+" });
+    },
+  );
+
+  contract(
+    backend,
+    "serializable: 50 writers that each extend one range all finish",
+    { hasRivals: true },
+    async (scene) => {
+      await splitAt(scene, "w3");
+      const counts = await Promise.all(
+        namesOf(50, "w").map((name) =>
+          scene.client.transaction(async (txn) => {
+            const view = txn.sub(scene.prefix);
+            const { length } = await view.scanKeys({ prefix: "w" }).toArray();
+            view.put(name, String(length));
+            return length;
+          }, { ...SERIALIZABLE, timeoutMs: 120_000 })
+        ),
+      );
+      assert.deepEqual(counts.sort((a, b) => a - b), counts.map((_, index) => index));
+    },
+  );
+}
+
+/** Commits, and returns the key on which validation fails, without the prefix of the test. */
+async function conflictOf(scene: Scene, txn: Transaction): Promise<string | undefined> {
+  const error = await txn.commit().then(() => undefined, (error: unknown) => error);
+  await settle(scene);
+  if (error === undefined) return undefined;
+  if (!(error instanceof WriteConflictError) || error.reason !== "read-validation") throw error;
+  return text(error.key)?.slice(scene.prefix.length);
+}

@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+// The mixed workload in the simulator.
+
+import assert from "node:assert/strict";
+import type { TransactionIsolation } from "../../mod.ts";
+import { type Findings, MixedWorkload } from "./mixed_workload.ts";
+import { simulate } from "./simulation.ts";
+
+/** The calls of `client.transaction()` for each seed. */
+export const TRANSACTIONS_PER_SEED = 100;
+const WORKERS = 5;
+
+/** Runs the workload with the faults of a seed, and replays it. */
+export async function simulateMixed(seed: number, isolation: TransactionIsolation): Promise<Findings> {
+  let findings: Findings | undefined;
+  const options = { cluster: { apiVersion: seed % 3 === 0 ? 2 : 1 }, limitMs: 3_600_000 } as const;
+  await simulate(seed, options, async (sim) => {
+    const workload = new MixedWorkload(sim.random, { prefix: "", isolation });
+    const pauseMs = sim.random.pick([5, 60, 200]);
+    await Promise.all(Array.from({ length: WORKERS }, async (_, worker) => {
+      for (let i = 0; i < TRANSACTIONS_PER_SEED / WORKERS; i++) {
+        const simClient = sim.clientOf(worker);
+        await workload.step(simClient.client, (work) => simClient.race(work));
+        await sim.sleep(pauseMs * sim.random.next());
+      }
+    }));
+    return async () => {
+      // Delayed requests arrive within 15 s.
+      await sim.sleep(16_000);
+      findings = await workload.check((await sim.addClient()).client);
+    };
+  });
+  return findings ?? assert.fail("The simulation was not checked");
+}

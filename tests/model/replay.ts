@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+// A serializability checker that covers range reads: it replays the committed transactions one at a time, in the
+// order of their commit timestamps, and compares each read with what the transaction saw.
+
+/** The data of the serial execution. */
+export type State = Map<string, string>;
+
+/** Repeats one call on the state. Returns the difference if a read has another result. */
+export type ReplayStep = (state: State) => string | void;
+
+/** One run of a transaction's callback. */
+export interface Attempt {
+  readonly startTs: bigint;
+  readonly steps: ReplayStep[];
+  /** What its client was told. */
+  outcome: "committed" | "failed" | "unknown";
+}
+
+/** What the stores contain after a run. */
+export interface StoredHistory {
+  /** The commit timestamps of the transactions that have written a version, by start timestamp. */
+  readonly commits: ReadonlyMap<bigint, bigint>;
+  readonly final: State;
+}
+
+/** Returns the anomalies of a history, which starts with no data. */
+export function replay(attempts: readonly Attempt[], { commits, final }: StoredHistory): string[] {
+  const anomalies: string[] = [];
+  const byCommitTs = new Map<bigint, Attempt[]>();
+  for (const attempt of attempts) {
+    const commitTs = commits.get(attempt.startTs);
+    if (commitTs === undefined) continue;
+    if (attempt.outcome === "failed") anomalies.push(`${attempt.startTs} failed, but its writes are stored`);
+    byCommitTs.set(commitTs, [...byCommitTs.get(commitTs) ?? [], attempt]);
+  }
+  let state: State = new Map();
+  const versions = [{ ts: 0n, state }];
+  for (const [ts, tied] of [...byCommitTs].sort(([a], [b]) => a < b ? -1 : 1)) {
+    // Stores choose the timestamps of async and one-phase commits, so several can share one. Any order will do.
+    while (tied.length > 0) {
+      const runs = tied.map((attempt) => ({ attempt, ...run(attempt, state) }));
+      const next = runs.find(({ difference }) => difference === undefined) ?? runs[0];
+      if (next === undefined) break;
+      if (next.difference !== undefined) {
+        anomalies.push(`${next.attempt.startTs} at ${ts}: ${next.difference}`);
+      }
+      tied.splice(tied.indexOf(next.attempt), 1);
+      state = next.after;
+    }
+    versions.push({ ts, state });
+  }
+  if (!isSame(state, final)) {
+    anomalies.push("the stored data is not the result of the committed transactions");
+  }
+  for (const attempt of attempts) {
+    if (attempt.outcome !== "committed" || commits.has(attempt.startTs)) continue;
+    // Without a version it must fit, and leave unchanged, the state at its start or a later one.
+    const fits = versions.slice(versions.findLastIndex(({ ts }) => ts <= attempt.startTs)).some(
+      ({ state }) => {
+        const { difference, after } = run(attempt, state);
+        return difference === undefined && isSame(state, after);
+      },
+    );
+    if (!fits) anomalies.push(`${attempt.startTs} wrote nothing, and fits no state since its start`);
+  }
+  return anomalies;
+}
+
+function run({ steps }: Attempt, before: State): { readonly after: State; readonly difference?: string } {
+  const after = new Map(before);
+  const [difference] = steps.flatMap((step) => step(after) ?? []);
+  return difference === undefined ? { after } : { after, difference };
+}
+
+function isSame(a: State, b: State): boolean {
+  return a.size === b.size && [...a].every(([key, value]) => b.get(key) === value);
+}

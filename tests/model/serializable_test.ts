@@ -1,0 +1,21 @@
+// SPDX-License-Identifier: Apache-2.0
+// Serializable transactions under faults, checked by replay. `tests/judges` adds Elle.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { simulateMixed } from "./mixed_simulation.ts";
+import { forEachSeed } from "./seeds.ts";
+
+test("serializable transactions can be replayed in the order of their commit timestamps", async () => {
+  let committed = 0;
+  const isGate = await forEachSeed(4, async (seed) => {
+    const findings = await simulateMixed(seed, "serializable");
+    committed += findings.committed;
+    assert.deepEqual(findings.anomalies, []);
+  }, { differByRuntime: true });
+  if (isGate) assert.ok(committed > 200, `${committed} committed`);
+});
+
+test("the replay finds anomalies under snapshot isolation", async () => {
+  assert.notDeepEqual((await simulateMixed(1, "snapshot")).anomalies, []);
+});
