@@ -245,6 +245,40 @@ export interface ClientOptions {
    */
   readonly maxBatchSize?: number | undefined;
   /**
+   * When a batch of fewer than `batchWaitSize` commands waits for more, trading latency for fewer messages.
+   * `"overload"`: while the store's load is above `overloadThreshold`. `"adaptive"`: also while the store has
+   * requests in flight and new ones arrive less than `maxBatchWaitMs` apart on average. High-priority requests
+   * never wait.
+   *
+   * @default {"none"} a batch holds the commands of one event loop callback
+   */
+  readonly batchPolicy?: "none" | "overload" | "adaptive" | "always" | undefined;
+  /**
+   * The longest wait under a `batchPolicy`, from 1 to 1000.
+   *
+   * @default {1} the resolution of timers
+   */
+  readonly maxBatchWaitMs?: number | undefined;
+  /**
+   * The number of commands that ends a wait under a `batchPolicy`.
+   *
+   * @default {8} `batch-wait-size`
+   */
+  readonly batchWaitSize?: number | undefined;
+  /**
+   * The CPU usage of a store's gRPC threads, in percent of one core, above which a `batchPolicy` applies.
+   *
+   * @default {200} `overload-threshold`
+   */
+  readonly overloadThreshold?: number | undefined;
+  /**
+   * Compresses requests to stores of 1 KiB or more, synchronously, and accepts compressed responses. A store
+   * compresses them only if its `server.grpc-compression-type` is set. Needs `node:zlib`.
+   *
+   * @default {"none"} `grpc-compression-type`
+   */
+  readonly compression?: "none" | "gzip" | undefined;
+  /**
    * Maximum in-flight requests per store; further requests are queued. An abandoned request counts until its
    * server-side timeout expires.
    *
@@ -553,6 +587,11 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   connectionsPerStore: schema.integer(1, 256).default(4),
   // The IDs of a batch stream are plain numbers, and its frames must stay far below 4 GiB.
   maxBatchSize: schema.integer(0, 4096).default(128),
+  batchPolicy: schema.oneOf("none", "overload", "adaptive", "always").default("none"),
+  maxBatchWaitMs: schema.number(1, 1_000).default(1),
+  batchWaitSize: schema.integer(1).default(8),
+  overloadThreshold: schema.number(0).default(200),
+  compression: schema.oneOf("none", "gzip").default("none"),
   maxInFlightRequests: schema.integer(1).default(16_384),
   maxConcurrentParts: schema.integer(1).default(32),
   regionCacheBytes: schema.integer(1).default(64 * 1024 * 1024),

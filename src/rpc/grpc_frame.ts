@@ -2,12 +2,19 @@
 // gRPC's length-prefixed messages: one byte of flags, four bytes of length, then the message.
 
 import { TikvError } from "../errors.ts";
+import type { Gzip } from "./grpc_gzip.ts";
 
 /** Bytes in front of every message. */
 export const FRAME_HEADER_BYTES = 5;
 
 /** Flag bit of a compressed message. */
 const COMPRESSED = 1;
+
+/**
+ * A compressed message is decompressed whole. Where the receiver takes messages over its limit piece by piece,
+ * such as a batch of many large responses, this is how far over it they may be.
+ */
+const LARGE_COMPRESSED_BYTES = 256 * 1024 * 1024;
 
 /** The header of a frame for a message of `length` bytes. */
 export function frameHeader(length: number): Uint8Array {
@@ -16,11 +23,13 @@ export function frameHeader(length: number): Uint8Array {
   return header;
 }
 
-/** One frame: the header and the message in one piece. */
-export function encodeFrame(message: Uint8Array): Uint8Array {
-  const frame = new Uint8Array(FRAME_HEADER_BYTES + message.byteLength);
-  writeLength(frame, message.byteLength);
-  frame.set(message, FRAME_HEADER_BYTES);
+/** One frame: the header and the message in one piece, compressed if `gzip` makes it smaller. */
+export function encodeFrame(message: Uint8Array, gzip?: Gzip): Uint8Array {
+  const body = gzip?.compress(message) ?? message;
+  const frame = new Uint8Array(FRAME_HEADER_BYTES + body.byteLength);
+  if (body !== message) frame[0] = COMPRESSED;
+  writeLength(frame, body.byteLength);
+  frame.set(body, FRAME_HEADER_BYTES);
   return frame;
 }
 
@@ -35,6 +44,8 @@ export class FrameDecoder {
   readonly #maxMessageBytes: number;
   readonly #onMessage: (message: Uint8Array) => void;
   readonly #onLarge: LargeHandler | undefined;
+  readonly #gzip: Gzip | undefined;
+  #isCompressed = false;
   // The header is collected here when a chunk ends in the middle of it.
   readonly #header = new Uint8Array(FRAME_HEADER_BYTES);
   #headerBytes = 0;
@@ -48,11 +59,18 @@ export class FrameDecoder {
   /**
    * @param onMessage gets a view on the chunk, or a buffer of its own when chunks had to be joined
    * @param onLarge takes messages over the limit piece by piece; without it they are refused
+   * @param gzip decompresses messages; without it compressed ones are refused
    */
-  constructor(maxMessageBytes: number, onMessage: (message: Uint8Array) => void, onLarge?: LargeHandler) {
+  constructor(
+    maxMessageBytes: number,
+    onMessage: (message: Uint8Array) => void,
+    onLarge?: LargeHandler,
+    gzip?: Gzip,
+  ) {
     this.#maxMessageBytes = maxMessageBytes;
     this.#onMessage = onMessage;
     this.#onLarge = onLarge;
+    this.#gzip = gzip;
   }
 
   /** Bytes that wait for the rest of their frame. */
@@ -83,11 +101,11 @@ export class FrameDecoder {
         length = this.#lengthAt(this.#header, 0);
         this.#headerBytes = 0;
       }
-      if (length > this.#maxMessageBytes) {
+      if (length > this.#maxMessageBytes && !this.#isCompressed) {
         this.#takeLarge = this.#onLarge?.(length);
         this.#largeBytesLeft = length;
       } else if (end - offset >= length) {
-        this.#onMessage(chunk.subarray(offset, offset + length));
+        this.#deliver(chunk.subarray(offset, offset + length));
         offset += length;
       } else {
         this.#body = new Uint8Array(length);
@@ -116,6 +134,17 @@ export class FrameDecoder {
     }
   }
 
+  get #maxWholeBytes(): number {
+    return this.#maxMessageBytes + (this.#onLarge === undefined ? 0 : LARGE_COMPRESSED_BYTES);
+  }
+
+  #deliver(body: Uint8Array): void {
+    if (!this.#isCompressed || this.#gzip === undefined) return this.#onMessage(body);
+    const message = this.#gzip.decompress(body, this.#maxWholeBytes);
+    if (message.length > this.#maxMessageBytes) this.#onLarge?.(message.length)(message);
+    else this.#onMessage(message);
+  }
+
   #fillHeader(chunk: Uint8Array, offset: number): number {
     const taken = Math.min(FRAME_HEADER_BYTES - this.#headerBytes, chunk.byteLength - offset);
     this.#header.set(chunk.subarray(offset, offset + taken), this.#headerBytes);
@@ -138,7 +167,7 @@ export class FrameDecoder {
     if (this.#bodyBytes === body.byteLength) {
       this.#body = undefined;
       this.#bodyBytes = 0;
-      this.#onMessage(body);
+      this.#deliver(body);
     }
     return offset + taken;
   }
@@ -147,19 +176,21 @@ export class FrameDecoder {
     const flags = bytes[offset] ?? 0;
     const length = (bytes[offset + 1] ?? 0) * 0x1000000 +
       (((bytes[offset + 2] ?? 0) << 16) | ((bytes[offset + 3] ?? 0) << 8) | (bytes[offset + 4] ?? 0));
-    if (flags === COMPRESSED) {
+    this.#isCompressed = flags === COMPRESSED;
+    if (this.#isCompressed && this.#gzip === undefined) {
       throw new TikvError(
         "protocol",
         'Cannot read the message: it is compressed, and only the encoding "identity" was offered',
       );
     }
-    if (flags !== 0) {
+    if (flags > COMPRESSED) {
       throw new TikvError("protocol", `Cannot read the message: unknown frame flags ${flags}`);
     }
-    if (length > this.#maxMessageBytes && this.#onLarge === undefined) {
+    const limit = this.#maxWholeBytes;
+    if (length > limit && (this.#isCompressed || this.#onLarge === undefined)) {
       throw new TikvError(
         "too-large",
-        `Cannot read the message: it has ${length} bytes, the limit is ${this.#maxMessageBytes}`,
+        `Cannot read the message: it has ${length} bytes, the limit is ${limit}`,
       );
     }
     return length;

@@ -4,6 +4,7 @@ import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
 import type { Clock, Timer } from "../async/clock.ts";
 import { TikvError } from "../errors.ts";
 import { encodeFrame, FrameDecoder } from "../rpc/grpc_frame.ts";
+import { type Gzip, loadGzip } from "../rpc/grpc_gzip.ts";
 import { encodeGrpcMessage, metadataOfHeaders, parseGrpcTimeout } from "../rpc/grpc_metadata.ts";
 import { GRPC } from "../rpc/grpc_status.ts";
 import type { ServerCall, ServerHandlers, ServerStatus, Service } from "../rpc/server.ts";
@@ -55,6 +56,8 @@ class Http2ServerCall implements ServerCall {
   readonly #stream: ServerHttp2Stream;
   readonly #fields: IncomingHttpHeaders;
   readonly #arrivedAt: number;
+  /** Set for a caller that compresses; its responses are compressed too. */
+  readonly #gzip: Gzip | undefined;
   #metadata: Metadata | undefined;
   // Most services never look at the signal, and it costs as much as the rest of a small call.
   #abort: AbortController | undefined;
@@ -72,6 +75,7 @@ class Http2ServerCall implements ServerCall {
     this.#stream = stream;
     this.#fields = fields;
     this.#arrivedAt = plan.clock.now();
+    this.#gzip = fields["grpc-encoding"] === "gzip" ? loadGzip() : undefined;
     stream.on("close", () => this.#closed());
   }
 
@@ -96,7 +100,8 @@ class Http2ServerCall implements ServerCall {
 
   receive(handlers: ServerHandlers): void {
     const stream = this.#stream;
-    const decoder = new FrameDecoder(this.#plan.maxMessageBytes, (message) => handlers.onMessage(message));
+    const onMessage = (message: Uint8Array): void => handlers.onMessage(message);
+    const decoder = new FrameDecoder(this.#plan.maxMessageBytes, onMessage, undefined, this.#gzip);
     this.#onDrain = () => handlers.onDrain?.();
     if (this.#isDrainWanted) this.#hearDrain();
     stream.on("data", (chunk: Uint8Array) => {
@@ -123,10 +128,15 @@ class Http2ServerCall implements ServerCall {
     const stream = this.#stream;
     if (this.#isClosed || this.#hasEnded || stream.destroyed) return false;
     if (!stream.headersSent) {
-      stream.respond({ ":status": 200, "content-type": CONTENT_TYPE }, { waitForTrailers: true });
+      const encoding = this.#gzip === undefined ? {} : { "grpc-encoding": "gzip" };
+      stream.respond({ ":status": 200, "content-type": CONTENT_TYPE, ...encoding }, {
+        waitForTrailers: true,
+      });
     }
     // The stream says "drain" only after a write to which it said no, which it does early.
-    if (stream.write(encodeFrame(message)) || stream.writableLength <= SEND_BUFFER_BYTES) return true;
+    if (stream.write(encodeFrame(message, this.#gzip)) || stream.writableLength <= SEND_BUFFER_BYTES) {
+      return true;
+    }
     if (!this.#isDrainWanted) {
       this.#isDrainWanted = true;
       if (this.#onDrain !== undefined) this.#hearDrain();

@@ -103,6 +103,10 @@ export class ScriptedStore {
       settings: {
         connectionsPerStore: 4,
         maxBatchSize: 128,
+        batchPolicy: "none" as const,
+        maxBatchWaitMs: 1,
+        batchWaitSize: 8,
+        overloadThreshold: 200,
         maxInFlightRequests: 16_384,
         maxResponseBytes: 1024 * 1024,
         idleCloseMs: Infinity,

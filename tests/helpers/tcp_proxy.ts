@@ -7,6 +7,10 @@ export interface TcpProxy {
   readonly address: string;
   /** Connections that were taken. */
   readonly accepted: number;
+  /** Bytes from clients. */
+  readonly sentBytes: number;
+  /** Bytes from the target. */
+  readonly receivedBytes: number;
   /** The open connections forward nothing any more and say nothing: they are half-open. */
   freeze(): void;
   /** Ends the open connections with FIN. */
@@ -30,6 +34,7 @@ export async function startTcpProxy(
   const [host, port] = target.split(":");
   const pairs: Set<Pair> = new Set();
   let accepted = 0;
+  let [sentBytes, receivedBytes] = [0, 0];
   const server = net.createServer((client) => {
     accepted++;
     const upstream = net.connect({ host: host ?? "", port: Number(port) });
@@ -40,6 +45,8 @@ export async function startTcpProxy(
     if (hear !== undefined) client.on("data", hear);
     for (const [from, to] of [[client, upstream], [upstream, client]] as const) {
       from.on("data", (chunk: Uint8Array) => {
+        if (from === client) sentBytes += chunk.length;
+        else receivedBytes += chunk.length;
         if (!pair.isFrozen) to.write(chunk);
       });
       from.on("error", () => {});
@@ -52,6 +59,12 @@ export async function startTcpProxy(
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   return {
     address: `127.0.0.1:${(server.address() as net.AddressInfo).port}`,
+    get sentBytes(): number {
+      return sentBytes;
+    },
+    get receivedBytes(): number {
+      return receivedBytes;
+    },
     get accepted(): number {
       return accepted;
     },

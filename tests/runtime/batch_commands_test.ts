@@ -32,6 +32,10 @@ async function withStore(
   const settings = {
     connectionsPerStore: 4,
     maxBatchSize: 128,
+    batchPolicy: "none" as const,
+    maxBatchWaitMs: 1,
+    batchWaitSize: 8,
+    overloadThreshold: 200,
     maxInFlightRequests: 16_384,
     maxResponseBytes: 64 * 1024 * 1024,
     idleCloseMs: 180_000,

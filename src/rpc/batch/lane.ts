@@ -9,6 +9,7 @@ import { DeadlineWatch } from "../../async/deadline_watch.ts";
 import { Entry, type EntryOwner, type EntryRequest } from "./entry.ts";
 import { EntryQueue } from "./entry_queue.ts";
 import { BATCH_COMMANDS_PATH, BatchStream, type Carried, type StreamOwner } from "./stream.ts";
+import { BatchWait, type BatchWaitSettings } from "./wait.ts";
 import type { BatchAnswers } from "./wire.ts";
 import { messageSize } from "./wire.ts";
 
@@ -24,6 +25,8 @@ export interface LaneLimits {
   readonly maxQueuedBytes: number;
   /** The largest answer taken from the store. */
   readonly maxMessageBytes: number;
+  /** When a small batch waits for more commands; absent: never. */
+  readonly wait?: BatchWaitSettings | undefined;
 }
 
 /** Who has lanes. */
@@ -79,6 +82,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
   readonly #outdated = new Set<BatchStream>();
   readonly #queue = new EntryQueue();
   readonly #watch: DeadlineWatch;
+  readonly #wait: BatchWait | undefined;
   readonly #writer = new Writer(64 * 1024);
   // Unique among all streams, so that an answer on the wrong one is noticed.
   #lastId = 0;
@@ -95,6 +99,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     this.#limits = limits;
     this.#owner = owner;
     this.#watch = new DeadlineWatch(target.clock, (now) => this.#expire(now));
+    this.#wait = limits.wait && new BatchWait(limits.wait, target.clock, () => this.#flush());
   }
 
   /** Commands that were called for and are not settled. */
@@ -148,6 +153,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     }
     this.#queue.push(entry);
     this.#watch.watch(request.deadline.at);
+    if (!this.#isFlushing) this.#wait?.noteArrival(now);
     this.#flushSoon();
   }
 
@@ -173,12 +179,15 @@ export class BatchLanes implements EntryOwner, StreamOwner {
 
   onSettled(entry: Entry, isError: boolean, outcome: unknown): void {
     this.#live--;
-    if (this.#live === 0) this.#watch.stop();
-    else if (isError && this.#queue.length > 0) this.#flushSoon();
+    if (this.#live === 0) {
+      this.#watch.stop();
+      this.#wait?.cancel();
+    } else if (isError && this.#queue.length > 0) this.#flushSoon();
     this.#owner.onSettled(entry, isError, outcome);
   }
 
   onAnswers(answers: BatchAnswers): void {
+    if (this.#wait !== undefined) this.#wait.load = answers.transportLayerLoad;
     if (this.#queue.length > 0) this.#flushSoon();
     this.#owner.onAnswers(answers);
   }
@@ -247,6 +256,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
   }
 
   #flush(): void {
+    if (this.#wait !== undefined && this.#isHeld(this.#wait)) return;
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
       const stream = this.#pickStream();
       if (stream === undefined) return;
@@ -257,6 +267,12 @@ export class BatchLanes implements EntryOwner, StreamOwner {
       stream.send(batch, this.#writer);
       this.#owner.onBatch(batch.length, this.#queue.length);
     }
+  }
+
+  #isHeld(wait: BatchWait): boolean {
+    const isUrgent = (this.#queue.peek()?.priority ?? 0) >= URGENT;
+    const isFull = this.#queue.bytes >= MAX_BATCH_BYTES;
+    return wait.holds(isUrgent || isFull ? Infinity : this.#queue.length, this.#countInFlight());
   }
 
   #countInFlight(): number {

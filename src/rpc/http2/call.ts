@@ -4,6 +4,7 @@ import { microtask } from "../../async/clock.ts";
 import { type CallFrom, here, outside } from "../../async/outside.ts";
 import { TikvError } from "../../errors.ts";
 import { encodeFrame, FRAME_HEADER_BYTES, FrameDecoder, frameHeader } from "../grpc_frame.ts";
+import type { Gzip } from "../grpc_gzip.ts";
 import { formatGrpcTimeout, metadataOfHeaders, statusOfHeaders } from "../grpc_metadata.ts";
 import { GRPC } from "../grpc_status.ts";
 import type {
@@ -28,6 +29,8 @@ export interface CallPlan {
   readonly maxMessageBytes: number;
   /** `send` returns false while more than this waits to be sent. */
   readonly sendBufferBytes: number;
+  /** Compresses requests, and lets the peer compress responses. */
+  readonly gzip?: Gzip | undefined;
 }
 
 /** One gRPC call: waits in its lane, then is one HTTP/2 stream. */
@@ -65,7 +68,12 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
       if (!this.#isOver) handlers.onMessage(message);
     };
     const onLarge = handlers.onLargeMessage?.bind(handlers);
-    this.#decoder = new FrameDecoder(options.maxMessageBytes ?? plan.maxMessageBytes, onMessage, onLarge);
+    this.#decoder = new FrameDecoder(
+      options.maxMessageBytes ?? plan.maxMessageBytes,
+      onMessage,
+      onLarge,
+      plan.gzip,
+    );
     let isBuilt = false;
     const stop = options.deadline.onOver(`call ${plan.path}`, (reason) => {
       // An operation that is over before it begins is reported later, like everything else.
@@ -89,7 +97,9 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
       if (this.#backlogBytes <= this.#plan.sendBufferBytes) return true;
     } else {
       // The stream says "drain" only after a write to which it said no, which it does early.
-      if (writeFrame(stream, message) || stream.writableLength <= this.#plan.sendBufferBytes) return true;
+      if (
+        writeFrame(stream, message, this.#plan.gzip) || stream.writableLength <= this.#plan.sendBufferBytes
+      ) return true;
       this.#hearDrain(stream);
     }
     this.#isDrainWanted = true;
@@ -176,6 +186,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
       "user-agent": this.#plan.userAgent,
     };
     if (deadline.at !== Infinity) headers["grpc-timeout"] = formatGrpcTimeout(deadline.remainingMs());
+    if (this.#plan.gzip !== undefined) headers["grpc-encoding"] = headers["grpc-accept-encoding"] = "gzip";
     return metadata === undefined ? headers : { ...headers, ...metadata };
   }
 
@@ -185,13 +196,13 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     const first = backlog[0];
     if (backlog.length === 1 && first !== undefined && this.#isHalfClosed) {
       // A unary call: headers, message and end in one turn.
-      if (first.byteLength <= COALESCE_BYTES) stream.end(encodeFrame(first));
+      if (first.byteLength <= COALESCE_BYTES) stream.end(encodeFrame(first, this.#plan.gzip));
       else {
-        writeFrame(stream, first);
+        writeFrame(stream, first, this.#plan.gzip);
         stream.end();
       }
     } else {
-      for (const message of backlog) hasRoom = writeFrame(stream, message);
+      for (const message of backlog) hasRoom = writeFrame(stream, message, this.#plan.gzip);
       if (this.#isHalfClosed) stream.end();
     }
     this.#backlog = [];
@@ -354,8 +365,10 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
 }
 
 /** Small messages go out in one write with their header; large ones are not copied for it. */
-function writeFrame(stream: Http2Stream, message: Uint8Array): boolean {
-  if (message.byteLength <= COALESCE_BYTES) return stream.write(encodeFrame(message));
+function writeFrame(stream: Http2Stream, message: Uint8Array, gzip: Gzip | undefined): boolean {
+  if (message.byteLength <= COALESCE_BYTES || gzip !== undefined) {
+    return stream.write(encodeFrame(message, gzip));
+  }
   stream.cork();
   stream.write(frameHeader(message.byteLength));
   const hasRoom = stream.write(message);

@@ -22,6 +22,7 @@ export type TransportSettings = Pick<
   | "keepAliveTimeoutMs"
   | "idleCloseMs"
   | "maxResponseBytes"
+  | "compression"
   | "tracer"
 >;
 
@@ -65,6 +66,7 @@ function optionsOfSettings(settings: TransportSettings, isTls: boolean): Http2Tr
     pingTimeoutMs: settings.keepAliveTimeoutMs,
     idleCloseMs: settings.idleCloseMs,
     maxMessageBytes: settings.maxResponseBytes,
+    compression: settings.compression,
     watchDial: (address) => watchDial(settings, address),
   };
 }

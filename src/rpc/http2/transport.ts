@@ -8,6 +8,7 @@ import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import { noObserver } from "../../observe/events.ts";
 import { VERSION } from "../../version.ts";
+import { type Gzip, loadGzip } from "../grpc_gzip.ts";
 import { assertMetadata } from "../grpc_metadata.ts";
 import { errorOfStatus, GRPC } from "../grpc_status.ts";
 import type {
@@ -77,6 +78,9 @@ export interface Http2TransportOptions {
   /** Unsent bytes of one stream above which `send` returns false.
    * @default {1048576} */
   readonly sendBufferBytes?: number | undefined;
+  /** Compresses the calls to stores. PD does not support it.
+   * @default {"none"} */
+  readonly compression?: "none" | "gzip" | undefined;
   readonly userAgent?: string | undefined;
   /** Called for each dial, in the context of the call that caused it. */
   readonly watchDial?: DialWatcher | undefined;
@@ -135,6 +139,7 @@ class Transport2 implements Http2Transport {
   readonly #limits: SessionLimits;
   readonly #pdLimits: SessionLimits;
   readonly #callDefaults: Omit<CallPlan, "path">;
+  readonly #gzip: Gzip | undefined;
   readonly #lanes: Map<string, Lane[]> = new Map();
   readonly #sockets = new SocketCount();
   /** Of the whole transport, so that an address that is forgotten never gets an old version again. */
@@ -143,6 +148,7 @@ class Transport2 implements Http2Transport {
 
   constructor(options: Http2TransportOptions, connector: Connector) {
     this.#options = options;
+    this.#gzip = options.compression === "gzip" ? loadGzip() : undefined;
     this.#connector = connector;
     this.#environment = options.environment ?? systemEnvironment;
     this.#observer = options.observer ?? noObserver;
@@ -193,7 +199,8 @@ class Transport2 implements Http2Transport {
   stream(endpoint: Endpoint, path: string, handlers: StreamHandlers, options: WireOptions): WireStream {
     if (options.metadata !== undefined) assertMetadata(options.metadata);
     const lane = this.#laneOf(endpoint);
-    const call = new Http2Call(lane, { ...this.#callDefaults, path }, handlers, options);
+    const gzip = endpoint.kind === "store" ? this.#gzip : undefined;
+    const call = new Http2Call(lane, { ...this.#callDefaults, path, gzip }, handlers, options);
     if (this.#closing.signal.aborted) call.refuse(closedLoss(), undefined);
     else lane.submit(call);
     return call;

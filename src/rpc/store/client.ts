@@ -7,6 +7,7 @@ import { TikvError } from "../../errors.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
+import type { BatchWaitSettings } from "../batch/wait.ts";
 import type { HealthReport } from "../batch/wire.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
@@ -18,10 +19,8 @@ import { TtlChecks } from "./ttl_checks.ts";
 import type { Transport } from "../transport.ts";
 
 /** What a client of stores may use; see the options of the client for the reasons. */
-export interface StoreClientSettings {
+export interface StoreClientSettings extends BatchWaitSettings {
   readonly connectionsPerStore: number;
-  /** 0 sends every command alone. */
-  readonly maxBatchSize: number;
   readonly maxInFlightRequests: number;
   readonly maxResponseBytes: number;
   readonly idleCloseMs: number;
@@ -109,6 +108,7 @@ export class StoreClient {
         maxInFlight: settings.maxInFlightRequests,
         maxQueuedBytes: settings.maxQueuedBytes ?? 64 * 1024 * 1024,
         maxMessageBytes: settings.maxResponseBytes,
+        wait: settings.batchPolicy === "none" ? undefined : settings,
       },
       maxRequestBytes: settings.maxRequestBytes ?? 256 * 1024 * 1024,
       observer: observer === noObserver ? undefined : observer,

@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+// gRPC's per-message gzip encoding (doc/compression.md of grpc). Synchronous, which keeps messages in order.
+
+import { runtimeModule } from "../async/runtime_module.ts";
+import { TikvError } from "../errors.ts";
+
+/** Compresses and decompresses single messages. */
+export interface Gzip {
+  /** Returns undefined if the message is better sent as it is. */
+  compress(message: Uint8Array): Uint8Array | undefined;
+  /** Stops with a `too-large` error as soon as the output exceeds `maxBytes`. */
+  decompress(message: Uint8Array, maxBytes: number): Uint8Array;
+}
+
+interface Zlib {
+  gzipSync(bytes: Uint8Array, options: { readonly level: number }): Uint8Array;
+  gunzipSync(bytes: Uint8Array, options: { readonly maxOutputLength: number }): Uint8Array;
+}
+
+/** Loads the runtime's zlib. Throws an `unsupported` error where there is none. */
+export function loadGzip(): Gzip {
+  const { gzipSync, gunzipSync } = runtimeModule<Zlib>("node:zlib") ?? {};
+  if (gzipSync === undefined || gunzipSync === undefined) {
+    throw new TikvError("unsupported", 'Cannot use "compression": this runtime has no "node:zlib"');
+  }
+  return {
+    compress(message): Uint8Array | undefined {
+      if (message.length < MIN_BYTES) return undefined;
+      const compressed = gzipSync(message, { level: LEVEL });
+      return compressed.length < message.length ? compressed : undefined;
+    },
+    decompress(message, maxBytes): Uint8Array {
+      const maxOutputLength = Math.min(maxBytes, MAX_BUFFER_BYTES);
+      try {
+        const { buffer, byteOffset, length } = gunzipSync(message, { maxOutputLength });
+        // A plain view: slice() of the runtime's Buffer would not copy.
+        return new Uint8Array(buffer, byteOffset, length);
+      } catch (cause) {
+        if ((cause as { readonly code?: unknown }).code === "ERR_BUFFER_TOO_LARGE") {
+          const seen = `it decompresses to more than the limit of ${maxOutputLength} bytes`;
+          throw new TikvError("too-large", `Cannot read the message: ${seen}`);
+        }
+        throw new TikvError("protocol", "Cannot read the message: its gzip data is corrupt", { cause });
+      }
+    },
+  };
+}
+
+/** A smaller message fits one packet anyway. */
+const MIN_BYTES = 1024;
+
+/** TiKV's default `grpc-gzip-compression-level`. */
+const LEVEL = 2;
+
+/** The largest `maxOutputLength` that all runtimes accept. */
+const MAX_BUFFER_BYTES = 2 ** 31 - 1;
