@@ -2,6 +2,7 @@
 // Requests in the name of a resource group. A client without one sends past all of this.
 
 import { create, toBinary } from "@bufbuild/protobuf";
+import type { ExecDetailsV2 } from "../../gen/kvrpcpb_pb.ts";
 import { ConsumptionSchema } from "../../gen/resource_manager_pb.ts";
 import {
   type AnswerSize,
@@ -18,7 +19,8 @@ import { version2Of } from "../pd/resource_control/version_2.ts";
 import { noObserver, type Observer } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../region/send.ts";
-import { noTraffic, ZONE_LABEL } from "../region/traffic.ts";
+import { trafficOf, ZONE_LABEL } from "../region/traffic.ts";
+import { measuredOf } from "../rpc/attempt_record.ts";
 import { execDetailsOf, type MeasuredReply } from "../rpc/commands/exec_details.ts";
 import type { RequestSender } from "./dispatch.ts";
 
@@ -88,17 +90,19 @@ export function budgetedSender(
       request.penalty = penalty === undefined
         ? undefined
         : toBinary(ConsumptionSchema, create(ConsumptionSchema, wireConsumption(penalty)));
-      const traffic = request.traffic ??= noTraffic();
-      const before = traffic.otherZoneSentBytes + traffic.otherZoneReceivedBytes;
+      const records = request.records ??= [];
+      const before = records.length;
       const reply = await sender.send(region, request, operation);
       if (reply === STALE) {
         budget.giveBack(cost);
         request.units = undefined;
         return reply;
       }
+      const traffic = trafficOf(records.slice(before));
+      const details = execDetailsOf(measuredOf(reply as MeasuredReply, records));
       const rest: Consumption = costOfAnswer(weights, size, {
-        ...sizeOfAnswer(reply as Answer, { weights: version2, isWrite: size.isWrite }),
-        otherZoneBytes: traffic.otherZoneSentBytes + traffic.otherZoneReceivedBytes - before,
+        ...sizeOfAnswer(reply as Answer, { details, weights: version2, isWrite: size.isWrite }),
+        otherZoneBytes: traffic.otherZoneSentBytes + traffic.otherZoneReceivedBytes,
       });
       budget.charge(rest);
       budget.noteAnswer(storeId, sumOfCosts(cost, rest));
@@ -141,7 +145,7 @@ function sizeOfBody({ key, value, mutations, pairs, keys, primaryLock, secondari
 }
 
 /** Whatever answers have data in. */
-interface Answer extends MeasuredReply {
+interface Answer {
   readonly value?: Uint8Array;
   readonly previousValue?: Uint8Array;
   readonly data?: Uint8Array;
@@ -151,9 +155,12 @@ interface Answer extends MeasuredReply {
 
 function sizeOfAnswer(
   reply: Answer,
-  { weights, isWrite }: { readonly weights: Version2Weights; readonly isWrite: boolean },
+  { details, weights, isWrite }: {
+    readonly details: ExecDetailsV2 | undefined;
+    readonly weights: Version2Weights;
+    readonly isWrite: boolean;
+  },
 ): Omit<AnswerSize, "otherZoneBytes"> {
-  const details = execDetailsOf(reply);
   const { scanDetailV2, timeDetailV2, timeDetail } = details ?? {};
   const data = sizeOf(reply.value) + sizeOf(reply.previousValue) + sizeOf(reply.data) +
     sizeOfPairs(reply.pairs) + sizeOfPairs(reply.kvs);

@@ -9,6 +9,7 @@ import { concatBytes } from "../bytes/concat.ts";
 import type { Observer } from "../observe/events.ts";
 import type { RequestTraceFields, RequestTracer } from "../observe/request_trace.ts";
 import type { RequestUnits } from "../pd/resource_control/request_units.ts";
+import type { AttemptRecord } from "../rpc/attempt_record.ts";
 import type { ApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import { URGENT } from "../rpc/batch/lane.ts";
@@ -23,7 +24,6 @@ import type { PeerContext, ReadKind, Region, RegionPeer } from "./cache/region.t
 import type { RegionCache } from "./cache/regions.ts";
 import type { ReadRoute } from "./replica/selector.ts";
 import type { RegionLoader } from "./cache/loader.ts";
-import { countTraffic, type Traffic, ZONE_LABEL } from "./traffic.ts";
 import type { StoreCache } from "./cache/stores.ts";
 
 /** Who has answered a read. */
@@ -83,8 +83,8 @@ export interface RegionRequest<I, O> {
   units?: SpentUnits | undefined;
   /** What its resource group has used at other stores, as the message that the store is told. */
   penalty?: Uint8Array | undefined;
-  /** Its bytes and those of its answers are added here, where somebody keeps account of them. */
-  traffic?: Traffic | undefined;
+  /** If set, receives a record of each attempt. */
+  records?: AttemptRecord[] | undefined;
 }
 
 /** What a request cost its resource group. */
@@ -116,8 +116,6 @@ export interface SenderOptions {
     readonly longAttemptTimeoutMs: number;
     /** What requests say of the trace that they belong to. */
     readonly requestTrace?: RequestTracer | undefined;
-    /** Where the client is. */
-    readonly labels?: ReadonlyMap<string, string> | undefined;
     /** Shows texts of stores that may name keys. */
     readonly revealKeys?: boolean | undefined;
     /** Lets another store pass requests on to a leader that cannot be reached from here. */
@@ -179,7 +177,7 @@ export function attempt<I, O>(
   const ends = endsFirst
     ? new Deadline(clock, now + timeoutMs, deadline.signal, deadline.startedAt)
     : deadline;
-  const answer = options.client.call(ref, withTraffic(options, { request, peer, sent }), sent, {
+  const answer = options.client.call(ref, command, sent, {
     deadline: late === undefined ? ends : new Deadline(clock, now + late.withinMs, undefined, now),
     signal: deadline.signal,
     operation: operation.name,
@@ -193,25 +191,11 @@ export function attempt<I, O>(
     reader: command.mayReadReplica !== true ? undefined : region.leader === peer ? "leader" : "follower",
     isStaleRead: kind === "stale",
     times: operation.times,
+    records: request.records,
     onSent: span === undefined ? undefined : () => span.mark("sent"),
   });
   if (late === undefined) return answer;
   return heardOut(answer, { deadline: ends, what: `call ${command.name} at ${address}`, late });
-}
-
-/** The command, which counts the traffic if somebody wants to know. */
-function withTraffic<I, O>(
-  { settings }: SenderOptions,
-  { request: { command, traffic }, peer, sent: { context, body } }: {
-    readonly request: RegionRequest<I, O>;
-    readonly peer: RegionPeer;
-    readonly sent: { readonly context: Uint8Array; readonly body: Uint8Array };
-  },
-): Descriptor<I, O> {
-  if (traffic === undefined) return command;
-  const [own, other] = [settings.labels?.get(ZONE_LABEL), peer.store.labels.get(ZONE_LABEL)];
-  const isOtherZone = own !== undefined && other !== undefined && own !== other;
-  return countTraffic(command, traffic, { sentBytes: context.length + body.length, isOtherZone });
 }
 
 /** The answer, if it comes in time. */

@@ -2,6 +2,7 @@
 
 import type { ActiveSpan, SpanAttributes, Tracing } from "../async/tracing.ts";
 import { attributesOfServer } from "../observe/tracer.ts";
+import { measuredOf } from "../rpc/attempt_record.ts";
 import { execDetailsOf, type MeasuredReply } from "../rpc/commands/exec_details.ts";
 import { fieldOf } from "./failure/region_error.ts";
 import { regionErrorOf } from "./failure/reply_error.ts";
@@ -21,6 +22,7 @@ function traced<I, O>(tracing: Tracing, options: SenderOptions, sent: Attempt<I,
     isCall: true,
     attributes: { ...attributesOf(sent), "tikv.attempt": operation.attempts + 1 },
     work: (span) => {
+      if (span.isRecorded) request.records ??= [];
       try {
         return watched(attempt(options, { ...sent, span }), { options, sent, span });
       } catch (error) {
@@ -58,7 +60,7 @@ async function watched<I, O>(
   if (!span.isRecorded) return reply;
   const regionError = regionErrorOf(reply, request.command);
   if (regionError !== undefined) span.describe({ "tikv.region_error": fieldOf(regionError, "unknown") });
-  const details = execDetailsOf(reply as MeasuredReply);
+  const details = execDetailsOf(measuredOf(reply as MeasuredReply, request.records));
   const time = details && storeTimeOf(details, options.settings.environment.clock.now());
   if (time !== undefined) span.add(time);
   return reply;

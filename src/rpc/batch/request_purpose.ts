@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { CallTimes } from "../../async/call_times.ts";
+import type { AttemptRecord } from "../attempt_record.ts";
 
 /** What a request is for: nothing that is sent, but what those who are told about it want to know. */
 export interface RequestPurpose {
@@ -19,6 +20,8 @@ export interface RequestPurpose {
   readonly isStaleRead?: boolean | undefined;
   /** The account of its call. */
   readonly times?: CallTimes | undefined;
+  /** Receives the record of the attempt when it has ended. */
+  readonly records?: AttemptRecord[] | undefined;
   /** Called when it has left the queue. */
   readonly onSent?: (() => void) | undefined;
 }

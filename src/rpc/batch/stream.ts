@@ -200,7 +200,6 @@ export class BatchStream implements EntryHolder {
       }
       reader.pos = answers.starts[index] as number;
       reader.end = answers.ends[index] as number;
-      entry.answerBytes = reader.end - reader.pos;
       deliver(entry, reader);
     }
     this.#endIfDone();
@@ -253,9 +252,13 @@ function deliver(entry: Entry, reader: Reader): void {
         continue;
       }
       const { decodeFrom } = entry.command;
-      if (decodeFrom === undefined) reply = entry.command.decode(reader.bytes());
-      else {
+      if (decodeFrom === undefined) {
+        const bytes = reader.bytes();
+        entry.answerBytes = bytes.length;
+        reply = entry.command.decode(bytes);
+      } else {
         const outer = reader.enter();
+        entry.answerBytes = reader.end - reader.pos;
         reply = decodeFrom(reader);
         reader.leave(outer);
       }

@@ -1,10 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "../../async/clock.ts";
 import { Deadline } from "../../async/deadline.ts";
 import { TikvError } from "../../errors.ts";
-import type { DialTimes } from "../../observe/dial_times.ts";
-import type { Observer } from "../../observe/events.ts";
 import type { Entry } from "../batch/entry.ts";
 import { BatchLanes, type LaneLimits, type LanesOwner, type UnexplainedEnd } from "../batch/lane.ts";
 import type { BatchAnswers, HealthReport } from "../batch/wire.ts";
@@ -14,22 +11,15 @@ import type { Descriptor } from "../commands/descriptor.ts";
 import { COMMANDS } from "../commands/table.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Transport } from "../transport.ts";
-import { endedRequest, noteTimes, type RequestEnd } from "./ended_request.ts";
+import { isRecorded, recordAttempt, type Recorders } from "./ended_request.ts";
 import { HungRequests, type UnansweredRequest } from "./hung_requests.ts";
 
 /** What the channels of a client have in common. */
-export interface ChannelShared {
+export interface ChannelShared extends Recorders {
   readonly transport: Transport;
-  readonly clock: Clock;
   readonly limits: LaneLimits;
   /** The largest request that is sent. */
   readonly maxRequestBytes: number;
-  /** Absent when nobody listens: then nothing is done for it. */
-  readonly observer: Observer | undefined;
-  /** When connections were made, for those who keep an account of what takes how long. */
-  readonly dials?: DialTimes | undefined;
-  /** Where this client is. */
-  readonly zone?: string | undefined;
   readonly onHealthFeedback: ((address: string, report: HealthReport) => void) | undefined;
 }
 
@@ -176,11 +166,12 @@ export class StoreChannel implements LanesOwner {
 
   onSettled(entry: Entry, isError: boolean, outcome: unknown): void {
     const { purpose } = entry;
-    if (this.#shared.observer === undefined && purpose?.times === undefined) return;
+    if (!isRecorded(this.#shared, purpose)) return;
     const { command, context, body, plain, startedAt, answerBytes } = entry;
     const sentBytes = context.length + body.length;
     const sentAt = entry.isSent ? entry.sentAt : undefined;
-    this.#tell({
+    recordAttempt({
+      address: this.address,
       command,
       plain,
       purpose,
@@ -191,14 +182,7 @@ export class StoreChannel implements LanesOwner {
       isError,
       isBatched: true,
       outcome,
-    });
-  }
-
-  #tell(end: RequestEnd): void {
-    const { observer, clock, dials, zone } = this.#shared;
-    const event = endedRequest(end, { address: this.address, now: clock.now(), zone });
-    if (end.purpose?.times !== undefined) noteTimes(end, event, dials);
-    observer?.(event);
+    }, this.#shared);
   }
 
   /** Tells of requests that have waited for an answer for longer than this. */
@@ -281,9 +265,9 @@ export class StoreChannel implements LanesOwner {
 
   /** A call of its own, with the event that a batched command gets from its lane. */
   async #sendAlone(request: ChannelRequest): Promise<unknown> {
-    const { observer, clock } = this.#shared;
+    const { clock } = this.#shared;
     const { command, purpose, context, body } = request;
-    if (observer === undefined && purpose?.times === undefined) return await this.#unary(request);
+    if (!isRecorded(this.#shared, purpose)) return await this.#unary(request);
     const startedAt = clock.now();
     const waiting: UnansweredRequest = { command, purpose, startedAt };
     this.#alone.add(waiting);
@@ -299,17 +283,17 @@ export class StoreChannel implements LanesOwner {
       throw error;
     } finally {
       this.#alone.delete(waiting);
-      const sentBytes = messageSize(context, body);
-      this.#tell({
+      recordAttempt({
         ...waiting,
+        address: this.address,
         plain: request.plain,
         sentAt: startedAt,
-        sentBytes,
+        sentBytes: context.length + body.length,
         answerBytes: answer.bytes,
         isError,
         isBatched: false,
         outcome,
-      });
+      }, this.#shared);
     }
   }
 

@@ -1,16 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 // What is told of a request to a store that is over. Nothing of this runs unless somebody listens.
 
+import type { Clock } from "../../async/clock.ts";
 import { kindOf } from "../../errors.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
-import type { ClientEvent } from "../../observe/events.ts";
+import type { Observer } from "../../observe/events.ts";
+import { AttemptRecord, type RpcEvent } from "../attempt_record.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
-import { storeMsOf } from "../commands/exec_details.ts";
+import { type MeasuredReply, storeMsOf } from "../commands/exec_details.ts";
 
 /** How a request ended. */
 export interface RequestEnd {
   readonly command: Descriptor<unknown, unknown>;
+  readonly address: string;
   readonly plain: unknown;
   readonly purpose: RequestPurpose | undefined;
   readonly startedAt: number;
@@ -24,18 +27,37 @@ export interface RequestEnd {
   readonly outcome: unknown;
 }
 
-type RpcEvent = Extract<ClientEvent, { type: "rpc" }>;
+/** The consumers of records that all requests of a client share. */
+export interface Recorders {
+  readonly clock: Clock;
+  /** Absent when nobody listens: then nothing is done for it. */
+  readonly observer: Observer | undefined;
+  /** When connections were made, for those who keep an account of what takes how long. */
+  readonly dials?: DialTimes | undefined;
+  /** Where this client is. */
+  readonly zone?: string | undefined;
+}
 
-/** The event that tells of it. */
-export function endedRequest(
+/** Whether anything consumes the record of a request. */
+export function isRecorded({ observer }: Recorders, purpose: RequestPurpose | undefined): boolean {
+  return observer !== undefined || purpose?.times !== undefined || purpose?.records !== undefined;
+}
+
+/** Creates the record of an attempt and passes it to its consumers. */
+export function recordAttempt(end: RequestEnd, recorders: Recorders): void {
+  const { address, startedAt, purpose, isError, outcome } = end;
+  const now = recorders.clock.now();
+  const event = eventOf(end, { now, zone: recorders.zone });
+  purpose?.records?.push(new AttemptRecord(event, isError ? undefined : outcome as MeasuredReply));
+  purpose?.times?.addRequest({ ...event, connectMs: recorders.dials?.within(address, startedAt, now) });
+  recorders.observer?.(event);
+}
+
+function eventOf(
   end: RequestEnd,
-  { address, now, zone }: {
-    readonly address: string;
-    readonly now: number;
-    readonly zone: string | undefined;
-  },
+  { now, zone }: { readonly now: number; readonly zone: string | undefined },
 ): RpcEvent {
-  const { command, purpose = NO_PURPOSE, startedAt, sentAt = now, isError, outcome } = end;
+  const { command, address, purpose = NO_PURPOSE, startedAt, sentAt = now, isError, outcome } = end;
   const storeZone = purpose.storeLabels?.get("zone");
   const { operation, storeId, regionId, forwardedHost, source, reader, isStaleRead } = purpose;
   return {
@@ -61,13 +83,6 @@ export function endedRequest(
     isSameZone: zone === undefined || storeZone === undefined ? undefined : zone === storeZone,
     ...(end.plain === undefined ? undefined : command.quirks.entrySizes?.(end.plain)),
   };
-}
-
-/** Adds it to the account of its call. */
-export function noteTimes(end: RequestEnd, event: RpcEvent, dials: DialTimes | undefined): void {
-  const { address, durationMs } = event;
-  const connectMs = dials?.within(address, end.startedAt, end.startedAt + durationMs);
-  end.purpose?.times?.addRequest({ ...event, connectMs });
 }
 
 const NO_PURPOSE: RequestPurpose = {};

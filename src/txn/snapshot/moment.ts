@@ -5,8 +5,8 @@ import type { Operation } from "../../async/operation.ts";
 import { TikvError } from "../../errors.ts";
 import type { Session } from "../../plan/session.ts";
 import type { RegionRequest, RequestOptions } from "../../region/request.ts";
-import type { STALE } from "../../region/stale.ts";
-import { noTraffic } from "../../region/traffic.ts";
+import { trafficOf } from "../../region/traffic.ts";
+import { type AttemptRecord, measuredOf } from "../../rpc/attempt_record.ts";
 import type { Timestamp } from "../../types.ts";
 import { keyErrorOf } from "../locks/key_error.ts";
 import { MAX_TS } from "../timestamps.ts";
@@ -97,10 +97,8 @@ export class Moment {
   }
 
   /** Sends something and counts it, if somebody wants to know. */
-  async counted<R extends { readonly execDetailsV2Bytes?: Uint8Array | undefined } | typeof STALE>(
-    request: Pick<RegionRequest<unknown, unknown>, "units" | "traffic"> & {
-      readonly command: { readonly name: string };
-    },
+  async counted<R>(
+    request: RegionRequest<unknown, unknown>,
     operation: Operation,
     send: () => Promise<R>,
   ): Promise<R> {
@@ -109,16 +107,16 @@ export class Moment {
     const { clock } = operation.environment;
     const [sentAt, before] = [clock.now(), operation.attempts];
     let reply: R | undefined;
-    const traffic = request.traffic = noTraffic();
+    const records: AttemptRecord[] = request.records = [];
     try {
       return reply = await send();
     } finally {
-      details.addTraffic(traffic);
+      details.addTraffic(trafficOf(records));
       if (request.units !== undefined) details.addUnits(request.units);
       details.addReply(request.command.name, {
         attempts: operation.attempts - before,
         durationMs: clock.now() - sentAt,
-        reply: typeof reply === "object" ? reply : undefined,
+        reply: typeof reply === "object" ? measuredOf(reply as object, records) : undefined,
       });
     }
   }

@@ -5,9 +5,9 @@ import type { Operation } from "../../async/operation.ts";
 import { jsonFieldsOf } from "../../bytes/json_form.ts";
 import type { RetryCause } from "../../errors.ts";
 import type { ReadAnswer } from "../../region/request.ts";
-import { noTraffic, type TrafficTally } from "../../region/traffic.ts";
+import { trafficOf, type TrafficTally } from "../../region/traffic.ts";
 import type { DetailedReply } from "../../rpc/commands/bodies.ts";
-import { execDetailsOf } from "../../rpc/commands/exec_details.ts";
+import { execDetailsOf, type MeasuredReply } from "../../rpc/commands/exec_details.ts";
 
 /** Count and total latency of one request type. */
 export interface RequestTally {
@@ -122,7 +122,7 @@ export class ReadDetails {
   #pool: PoolTally = NO_POOL;
   #replicas: ReplicaTally = NO_REPLICAS;
   #units: UnitTally = NO_UNITS;
-  #traffic: TrafficTally = noTraffic();
+  #traffic: TrafficTally = trafficOf([]);
   /** What was taken of operations already: they are asked more than once. */
   readonly #counted = new WeakMap<Operation, Map<string, RetryCause>>();
 
@@ -230,7 +230,7 @@ export class ReadDetails {
     { attempts, durationMs, reply }: {
       readonly attempts: number;
       readonly durationMs: number;
-      readonly reply: Partial<DetailedReply> | undefined;
+      readonly reply: (Partial<DetailedReply> & MeasuredReply) | undefined;
     },
   ): void {
     this.#addRequest(name, attempts, durationMs);

@@ -89,7 +89,7 @@ async function sendUntilWhole(
           hasMetLock: locked !== undefined,
         }),
       );
-      const reply = await moment.counted<WithDetails<EntriesReply> | typeof STALE>(
+      const reply = await moment.counted(
         request,
         operation,
         () => routing.sender.send(page.region, request, operation),
@@ -152,5 +152,3 @@ async function readLocked(
 function keyOf({ key, error }: ScannedEntry): Uint8Array {
   return error?.locked === undefined ? key : error.locked.key;
 }
-
-type WithDetails<R> = R & { readonly execDetailsV2Bytes?: Uint8Array | undefined };

@@ -6,7 +6,7 @@ import { jsonFieldsOf } from "../../bytes/json_form.ts";
 import type { RetryCause } from "../../errors.ts";
 import type { TrafficTally } from "../../region/traffic.ts";
 import type { DetailedReply } from "../../rpc/commands/bodies.ts";
-import { execDetailsOf } from "../../rpc/commands/exec_details.ts";
+import { execDetailsOf, type MeasuredReply } from "../../rpc/commands/exec_details.ts";
 import { ReadDetails, type TimeTally, type UnitTally } from "../snapshot/read_details.ts";
 
 /** Statistics of one type of transactional request. */
@@ -266,7 +266,7 @@ export class TransactionDetails {
       readonly storeId: bigint;
       readonly now: () => number;
     },
-  ): (reply: Partial<DetailedReply> | undefined) => void {
+  ): (reply: (Partial<DetailedReply> & MeasuredReply) | undefined) => void {
     const tally = this.#tallyOf(name);
     const sentAt = now();
     if (tally.inFlight++ === 0) tally.busySince = sentAt;
@@ -278,10 +278,10 @@ export class TransactionDetails {
       tally.totalMs += ms;
       tally.ids.add(regionId);
       if (ms >= tally.slowest.ms) tally.slowest = { ms, regionId, storeId };
-      if (reply?.execDetailsV2Bytes === undefined) return;
+      const details = reply && execDetailsOf(reply);
+      if (details === undefined) return;
       this.#writes.addReply(name, { attempts: 1, durationMs: ms, reply });
-      const details = execDetailsOf(reply);
-      if (details !== undefined) this.#writeTime = writeSum(this.#writeTime, writeTimeOf(details));
+      this.#writeTime = writeSum(this.#writeTime, writeTimeOf(details));
     };
   }
 

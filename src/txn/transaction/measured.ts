@@ -6,7 +6,8 @@ import type { Operation } from "../../async/operation.ts";
 import type { RequestSender } from "../../plan/dispatch.ts";
 import type { Region } from "../../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../../region/send.ts";
-import { noTraffic } from "../../region/traffic.ts";
+import { trafficOf } from "../../region/traffic.ts";
+import { type AttemptRecord, measuredOf } from "../../rpc/attempt_record.ts";
 import type { LockBreaker } from "../identity.ts";
 import type { TransactionDetails, TransactionStep } from "./details.ts";
 import type { TxnSession } from "../session.ts";
@@ -90,13 +91,13 @@ function measuredSender(
         now,
       });
       let reply: O | typeof STALE = STALE;
-      const traffic = request.traffic = noTraffic();
+      const records: AttemptRecord[] = request.records = [];
       try {
         reply = await sender.send(region, request, operation);
         return reply;
       } finally {
-        end(reply === STALE ? undefined : reply as object);
-        details.addTraffic(traffic);
+        end(reply === STALE ? undefined : measuredOf(reply as object, records));
+        details.addTraffic(trafficOf(records));
         if (request.units !== undefined) details.addUnits(request.units);
       }
     },
