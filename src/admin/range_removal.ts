@@ -93,13 +93,17 @@ export async function destroyRange(
   const start = startOfLongCall(session, { name: "ranges.destroy", options, defaults });
   return await runOperation(session, start, async (operation) => {
     if (isEmptyRange(range)) return withJsonWithin({ stores: 0, regions: 0 });
-    const all = await stores.list(operation);
+    const all = await stores.list(operation).catch((error: unknown) => {
+      session.settings.observe({ type: "destroy-failure" });
+      throw error;
+    });
     const failures: { readonly store: PlanStore; readonly error: unknown }[] = [];
     const doubts: Doubt[] = [];
     await runParts(all, async (store, ofPart) => {
       try {
         await destroyOn(store, { stores, range }, ofPart);
       } catch (error) {
+        session.settings.observe({ type: "destroy-failure", storeId: store.id });
         ofPart.deadline.throwIfOver("destroy a range");
         // The others can free their disks all the same.
         failures.push({ store, error });

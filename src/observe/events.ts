@@ -67,6 +67,18 @@ export type ClientEvent =
     readonly keyBytes?: number | undefined;
     /** Of `RawPut`. */
     readonly valueBytes?: number | undefined;
+    /** Of `KvGet` and `KvBatchGet`: the keys returned. */
+    readonly readKeys?: number | undefined;
+    /** Of `KvGet` and `KvBatchGet`: the bytes that the store read. */
+    readonly readBytes?: number | undefined;
+    /** Of `KvGet` and `KvBatchGet`: the time that the store spent reading. */
+    readonly readMs?: number | undefined;
+  }
+  | {
+    /** `ranges.destroy()` could not list the stores, or failed on one. */
+    readonly type: "destroy-failure";
+    /** Absent if the stores could not be listed. */
+    readonly storeId?: bigint | undefined;
   }
   | {
     /** A batch was sent to a store. */

@@ -38,6 +38,7 @@ const LEVEL_OF = {
   "pd-leader": "info",
   "lock": "debug",
   "large-commit": "info",
+  "destroy-failure": undefined,
   "batch": undefined,
   "late-answer": undefined,
   "region-answer": undefined,

@@ -82,6 +82,7 @@ function storeRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void 
     unit: "By",
   });
   const traffic = trafficMeasures(make);
+  const reads = readMeasures(make);
   return (event) => {
     const { method, address, durationMs, isError, queueMs = 0, storeMs, source, forwardedTo } = event;
     const seconds = durationMs / 1_000;
@@ -105,6 +106,37 @@ function storeRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void 
     if (event.keyBytes !== undefined) putSizes(event.keyBytes, "key");
     if (event.valueBytes !== undefined) putSizes(event.valueBytes, "value");
     traffic(event);
+    reads(event);
+  };
+}
+
+/** client-go's service level indicators for reads (`ObserveReadSLI`). */
+function readMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
+  const durations = make({
+    kind: "histogram",
+    prefix: "tikv_sli_",
+    name: "tikv_small_read_duration",
+    help: "Server-side seconds of transactional gets and batch gets of up to 20 keys and less than 1 MiB.",
+    labels: [],
+    bounds: doubling(0.0005, 28),
+    otel: "tikv.client.read.small.duration",
+    unit: "s",
+  });
+  const throughputs = make({
+    kind: "histogram",
+    prefix: "tikv_sli_",
+    name: "tikv_read_throughput",
+    help: "Server-side bytes per second of larger transactional gets and batch gets.",
+    labels: [],
+    // client-go's 13 bounds end at 4 MiB/s, below most reads.
+    bounds: doubling(1024, 23),
+    otel: "tikv.client.read.throughput",
+    unit: "By/s",
+  });
+  return ({ readKeys = 0, readBytes = 0, readMs = 0 }) => {
+    if (readKeys === 0 || readMs === 0) return;
+    if (readKeys <= 20 && readBytes < 1024 * 1024) durations(readMs / 1_000);
+    else throughputs(readBytes / readMs * 1_000);
   };
 }
 

@@ -229,8 +229,12 @@ function detailsOf(
   const found = pairs.filter(([, value]) => value !== undefined);
   const size = found.reduce((sum, [key, value]) => sum + key.length + (value?.length ?? 0), 0);
   return {
-    timeDetail: { processWallTimeMs: ns / 1_000_000n, totalRpcWallTimeNs: ns },
-    timeDetailV2: { processWallTimeNs: ns, totalRpcWallTimeNs: ns },
+    timeDetail: {
+      processWallTimeMs: ns / 1_000_000n,
+      kvReadWallTimeMs: ns / 1_000_000n,
+      totalRpcWallTimeNs: ns,
+    },
+    timeDetailV2: { processWallTimeNs: ns, kvReadWallTimeNs: ns, totalRpcWallTimeNs: ns },
     scanDetailV2: {
       processedVersions: BigInt(found.length),
       processedVersionsSize: BigInt(size),

@@ -52,7 +52,7 @@ export interface Descriptor<I, O> extends CommandFacts<I, O>, Policies<I> {
   encodeKeys(body: I, keys: ApiKeyCodec): I;
   /** Removes it from the keys of a response, except from those of a region error. */
   decodeKeys(reply: O, keys: ApiKeyCodec): O;
-  readonly quirks: Quirks<I>;
+  readonly quirks: Quirks<I, O>;
 }
 
 /** The declaration of a store RPC. A property that does not apply is an explicit `undefined`. */
@@ -70,7 +70,7 @@ export interface Definition<I, O> extends Policies<I> {
     readonly decode: (reply: O, keys: ApiKeyCodec) => O;
   };
   readonly quirks?:
-    & Quirks<I>
+    & Quirks<I, O>
     & Partial<Pick<CommandFacts<I, O>, "path" | "hasContext" | "gone" | "since" | "meetsItself">>;
 }
 
@@ -96,7 +96,7 @@ export interface Policies<I> {
 }
 
 /** Special cases, each of which applies to one or two RPCs. */
-export interface Quirks<I> {
+export interface Quirks<I, O> {
   /** It is sent as a unary call although it has a batch tag. */
   readonly isUnary?: boolean;
   /** It crashes a store that has TTL disabled; see `store/ttl_checks.ts`. */
@@ -113,6 +113,8 @@ export interface Quirks<I> {
   collapseKey?(body: I): string | undefined;
   /** Returns the sizes that the `rpc` event reports. */
   entrySizes?(body: I): { readonly keyBytes: number; readonly valueBytes: number };
+  /** Returns the number of keys found, for the `rpc` event of a point or batch read. */
+  keysRead?(reply: O): number;
 }
 
 /** A generated request as its caller writes it, without the context, which is encoded apart. */

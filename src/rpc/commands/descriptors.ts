@@ -23,6 +23,7 @@ export const KvGet: Descriptor<hot.GetBody, hot.GetReply> = define("KvGet", {
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
+  quirks: { keysRead: ({ notFound, error }) => notFound || error !== undefined ? 0 : 1 },
 });
 
 export const KvBatchGet: Descriptor<hot.BatchGetBody, hot.BatchGetReply> = define("KvBatchGet", {
@@ -33,6 +34,7 @@ export const KvBatchGet: Descriptor<hot.BatchGetBody, hot.BatchGetReply> = defin
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
+  quirks: { keysRead: ({ pairs }) => pairs.length },
 });
 
 export const KvScan: Descriptor<hot.ScanBody, hot.ScanReply> = define("KvScan", {

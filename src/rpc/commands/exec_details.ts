@@ -26,37 +26,47 @@ export function execDetailsOf(reply: MeasuredReply): ExecDetailsV2 | undefined {
 export function storeMsOf(reply: unknown): number | undefined {
   if (typeof reply !== "object" || reply === null) return undefined;
   const { execDetailsV2Bytes: bytes, execDetailsV2: details } = reply as MeasuredReply;
-  if (bytes !== undefined) return readStoreMs(bytes);
-  const ns = details?.timeDetailV2?.totalRpcWallTimeNs ?? details?.timeDetail?.totalRpcWallTimeNs ?? 0n;
-  return ns === 0n ? undefined : Number(ns) / NS_PER_MS;
+  const ns = bytes === undefined
+    ? Number(details?.timeDetailV2?.totalRpcWallTimeNs ?? details?.timeDetail?.totalRpcWallTimeNs ?? 0n)
+    : numberAt(bytes, TOTAL_NS) || numberAt(bytes, OLD_TOTAL_NS);
+  return ns === 0 ? undefined : ns / NS_PER_MS;
 }
 
-function readStoreMs(bytes: Uint8Array): number | undefined {
+/** The time that a store spent reading for a hand-decoded response, and the bytes that it read. */
+export function readCostOf(
+  { execDetailsV2Bytes: bytes }: MeasuredReply,
+): { readonly readMs: number; readonly readBytes: number } | undefined {
+  if (bytes === undefined) return undefined;
+  const readMs = numberAt(bytes, READ_NS) / NS_PER_MS || numberAt(bytes, OLD_READ_MS);
+  return { readMs, readBytes: numberAt(bytes, READ_BYTES) };
+}
+
+/** The field numbers of a message in `ExecDetailsV2`, and of a number in that message. */
+type Path = readonly [message: number, field: number];
+
+function numberAt(bytes: Uint8Array, path: Path): number {
   const reader = new Reader(bytes);
-  let ns = 0;
+  if (!seek(reader, path[0] << 3 | BYTES)) return 0;
+  reader.enter();
+  return seek(reader, path[1] << 3 | VARINT) ? reader.varintNumber() : 0;
+}
+
+function seek(reader: Reader, wanted: number): boolean {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    const field = tag === TIME_DETAIL ? TOTAL_OF_OLD : tag === TIME_DETAIL_V2 ? TOTAL : undefined;
-    if (field === undefined) {
-      reader.skip(tag);
-      continue;
-    }
-    const outer = reader.enter();
-    while (reader.pos < reader.end) {
-      const inner = reader.tag();
-      if (inner === field) ns = reader.varintNumber();
-      else reader.skip(inner);
-    }
-    reader.leave(outer);
+    if (tag === wanted) return true;
+    reader.skip(tag);
   }
-  return ns === 0 ? undefined : ns / NS_PER_MS;
+  return false;
 }
 
 const VARINT = 0;
 const BYTES = 2;
-/** `time_detail` and `time_detail_v2` of `ExecDetailsV2`, and `total_rpc_wall_time_ns` of each. */
-const TIME_DETAIL = 1 << 3 | BYTES;
-const TOTAL_OF_OLD = 4 << 3 | VARINT;
-const TIME_DETAIL_V2 = 4 << 3 | BYTES;
-const TOTAL = 5 << 3 | VARINT;
+/** `total_rpc_wall_time_ns` and `kv_read_wall_time_*` of `time_detail_v2` and of the older `time_detail`. */
+const TOTAL_NS: Path = [4, 5];
+const OLD_TOTAL_NS: Path = [1, 4];
+const READ_NS: Path = [4, 4];
+const OLD_READ_MS: Path = [1, 3];
+/** `scan_detail_v2.processed_versions_size` */
+const READ_BYTES: Path = [2, 8];
 const NS_PER_MS = 1_000_000;

@@ -8,7 +8,7 @@ import type { Observer } from "../../observe/events.ts";
 import { AttemptRecord, type RpcEvent } from "../attempt_record.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
-import { type MeasuredReply, storeMsOf } from "../commands/exec_details.ts";
+import { type MeasuredReply, readCostOf, storeMsOf } from "../commands/exec_details.ts";
 
 /** How a request ended. */
 export interface RequestEnd {
@@ -60,6 +60,7 @@ function eventOf(
   const { command, address, purpose = NO_PURPOSE, startedAt, sentAt = now, isError, outcome } = end;
   const storeZone = purpose.storeLabels?.get("zone");
   const { operation, storeId, regionId, forwardedHost, source, reader, isStaleRead } = purpose;
+  const readKeys = isError ? undefined : command.quirks.keysRead?.(outcome);
   return {
     type: "rpc",
     method: command.name,
@@ -82,6 +83,7 @@ function eventOf(
     isBatched: end.isBatched,
     isSameZone: zone === undefined || storeZone === undefined ? undefined : zone === storeZone,
     ...(end.plain === undefined ? undefined : command.quirks.entrySizes?.(end.plain)),
+    ...(readKeys === undefined ? undefined : { readKeys, ...readCostOf(outcome as MeasuredReply) }),
   };
 }
 

@@ -46,6 +46,22 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
     ["tikv.client.network.duration", "tikv.client.request.duration"],
   ],
   [
+    "[OBS-041] small reads by their duration, and larger ones by their throughput",
+    [
+      { ...RPC, readKeys: 20, readBytes: 2 ** 20 - 1, readMs: 4 },
+      { ...RPC, readKeys: 21, readBytes: 1_000, readMs: 500 },
+      { ...RPC, readKeys: 1, readBytes: 2 ** 20, readMs: 1_000 },
+      { ...RPC, readKeys: 0, readBytes: 0, readMs: 9 },
+      { ...RPC, readKeys: 30, readBytes: 1_000, readMs: 0 },
+    ],
+    [
+      "tikv_sli_tikv_small_read_duration_sum 0.004",
+      `tikv_sli_tikv_read_throughput_sum ${2_000 + 2 ** 20}`,
+      "tikv_sli_tikv_read_throughput_count 2",
+    ],
+    ["tikv.client.read.small.duration", "tikv.client.read.throughput"],
+  ],
+  [
     "[OBS-007] errors of requests by their kind",
     [{ ...RPC, isError: true, error: "timeout" }, { ...RPC, isError: true, error: "other" }],
     [

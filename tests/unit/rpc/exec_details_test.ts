@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+// The fields of execution details that are read by hand, against the generated encoder.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import { ExecDetailsV2Schema } from "../../../gen/kvrpcpb_pb.ts";
+import { readCostOf, storeMsOf } from "../../../src/rpc/commands/exec_details.ts";
+
+function read(init: MessageInitShape<typeof ExecDetailsV2Schema>): unknown {
+  const execDetailsV2 = create(ExecDetailsV2Schema, init);
+  const reply = { execDetailsV2Bytes: toBinary(ExecDetailsV2Schema, execDetailsV2) };
+  assert.equal(storeMsOf({ execDetailsV2 }), storeMsOf(reply));
+  return { storeMs: storeMsOf(reply), ...readCostOf(reply) };
+}
+
+test("[OBS-041] times come from the nanosecond fields, or else from those of older stores", () => {
+  const old = {
+    timeDetail: { waitWallTimeMs: 1n, kvReadWallTimeMs: 2n, totalRpcWallTimeNs: 3_000_000n },
+    scanDetailV2: { processedVersions: 4n, processedVersionsSize: 5n },
+    writeDetail: { persistLogNanos: 6n },
+  };
+  const timeDetailV2 = { waitWallTimeNs: 7n, kvReadWallTimeNs: 2_500_000n, totalRpcWallTimeNs: 3_500_000n };
+  assert.deepEqual(read({ ...old, timeDetailV2 }), { storeMs: 3.5, readMs: 2.5, readBytes: 5 });
+  assert.deepEqual(read(old), { storeMs: 3, readMs: 2, readBytes: 5 });
+  assert.deepEqual(read({}), { storeMs: undefined, readMs: 0, readBytes: 0 });
+});
