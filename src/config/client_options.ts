@@ -273,7 +273,8 @@ export interface ClientOptions {
   readonly overloadThreshold?: number | undefined;
   /**
    * Compresses requests to stores of 1 KiB or more, synchronously, and accepts compressed responses. A store
-   * compresses them only if its `server.grpc-compression-type` is set. Needs `node:zlib`.
+   * compresses them only if its `server.grpc-compression-type` is set. A compressed batch of responses may exceed
+   * `maxResponseBytes` by 256 MiB at most, or all its requests fail. Needs `node:zlib`.
    *
    * @default {"none"} `grpc-compression-type`
    */
