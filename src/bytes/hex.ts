@@ -17,17 +17,4 @@ export function parseHex(text: string): Uint8Array {
   return bytes;
 }
 
-/**
- * A key as messages, logs and spans show it.
- *
- * Unless `reveal` is set it tells the length only; otherwise hex, cut after 32 bytes.
- */
-export function shortKey(key: Uint8Array, reveal: boolean): string {
-  const unit = key.length === 1 ? "byte" : "bytes";
-  if (!reveal) return `? (${key.length} ${unit})`;
-  if (key.length <= SHOWN_BYTES) return key.length === 0 ? "(empty)" : hex(key);
-  return `${hex(key.subarray(0, SHOWN_BYTES))}... (${key.length} ${unit})`;
-}
-
-const SHOWN_BYTES = 32;
 const HEX: readonly string[] = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));

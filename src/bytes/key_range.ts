@@ -2,7 +2,7 @@
 
 import { compareBytes } from "./compare.ts";
 import { concatBytes, copyBytes, EMPTY } from "./concat.ts";
-import { shortKey } from "./hex.ts";
+import { shortKey } from "./redact.ts";
 import { toOwnBytes } from "./ownership.ts";
 import { type KeyInput, nameOf } from "./utf8.ts";
 

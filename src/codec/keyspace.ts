@@ -2,7 +2,7 @@
 
 import { compareBytes, startsWith } from "../bytes/compare.ts";
 import { concatBytes, EMPTY } from "../bytes/concat.ts";
-import { shortKey } from "../bytes/hex.ts";
+import { shortKey } from "../bytes/redact.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import { decodeBytes, encodeBytes } from "../bytes/memcomparable.ts";
 import { TikvError } from "../errors.ts";

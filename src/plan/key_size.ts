@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { shortKey } from "../bytes/hex.ts";
+import { shortKey } from "../bytes/redact.ts";
 import { TikvError } from "../errors.ts";
 import type { Settings } from "../config/settings.ts";
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../async/operation.ts";
-import { shortKey } from "../bytes/hex.ts";
+import { shortKey } from "../bytes/redact.ts";
 import { TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
 import { assertKeySize } from "../plan/key_size.ts";

@@ -3,6 +3,7 @@
 import type { Error as RegionError } from "../../gen/errorpb_pb.ts";
 import type { BackoffName } from "../async/backoff.ts";
 import type { Operation } from "../async/operation.ts";
+import { ifRevealed } from "../bytes/redact.ts";
 import { type ErrorContext, TikvError, UndeterminedError } from "../errors.ts";
 import { RpcError } from "../rpc/grpc_status.ts";
 import { doubtProposal, settleByAnswer } from "./failure/doubt.ts";
@@ -407,10 +408,10 @@ export class RegionCall<I, O> {
     const { request, region } = this.#parts;
     const { kind } = REGION_ERRORS[name];
     // Both the text and the fields may name keys of the user.
-    const isShown = this.#options.settings.revealKeys === true || !namesKeys(error);
-    const seen = error.message === "" || !isShown ? name : `${name}: ${error.message}`;
+    const cause = namesKeys(error) ? ifRevealed(error, this.#options.settings.revealKeys) : error;
+    const seen = error.message === "" || cause === undefined ? name : `${name}: ${error.message}`;
     const message = `Region error (${request.command.name} in region ${region.id}): ${seen}`;
-    const options = { context: this.#context(target), cause: isShown ? error : undefined };
+    const options = { context: this.#context(target), cause };
     return kind === "undetermined"
       ? new UndeterminedError(message, options)
       : new TikvError(kind, message, options);

@@ -3,7 +3,7 @@
 import type { Deadline } from "../async/deadline.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import type { KeySet } from "../bytes/key_map.ts";
-import { shortKey } from "../bytes/hex.ts";
+import { shortKey } from "../bytes/redact.ts";
 import { WriteConflictError } from "../errors.ts";
 import { physicalMsOf, type Timestamp } from "../types.ts";
 

@@ -2,6 +2,7 @@
 
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
+import { ifRevealed } from "../../bytes/redact.ts";
 import { adoptRegions } from "./epoch.ts";
 import type { Region } from "../cache/region.ts";
 import type { Effect } from "./region_error.ts";
@@ -71,7 +72,7 @@ export async function applyEffect(effect: Effect, options: SenderOptions, site: 
       settings.observe({
         type: "warning",
         message: `Region ${region.id} does not contain a requested key`,
-        cause: settings.revealKeys === true ? error.message : undefined,
+        cause: ifRevealed(error.message, settings.revealKeys),
       });
       return;
   }

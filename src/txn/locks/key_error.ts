@@ -2,7 +2,7 @@
 // What stores answer about a key when they did not do what was asked: one table, error → kind.
 
 import { Assertion, type KeyError, type LockInfo, WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
-import { shortKey } from "../../bytes/hex.ts";
+import { shortKey, shortText } from "../../bytes/redact.ts";
 import {
   AssertionFailedError,
   type AssertionFailedErrorOptions,
@@ -78,7 +78,7 @@ const ROWS: readonly Row[] = [
   ({ locked: one }, facts) =>
     one && broken(facts, `key ${shown(one.key, facts)} is locked by transaction ${one.lockVersion}`),
   ({ retryable }, facts) =>
-    retryable === "" ? undefined : aborted(facts, undefined, textOf(retryable, facts)),
+    retryable === "" ? undefined : aborted(facts, undefined, shortText(retryable, facts.revealKeys)),
   ({ abort }, facts) => abort === "" ? undefined : abortOf(abort, facts),
 ];
 
@@ -142,7 +142,7 @@ function assertionOf({ assertionFailed: one }: KeyError, facts: KeyErrorFacts): 
 
 /** What TiKV has no field for comes as the debug form of its error: these can be told apart. */
 function abortOf(text: string, facts: KeyErrorFacts): TikvError {
-  const seen = textOf(text, facts);
+  const seen = shortText(text, facts.revealKeys);
   const known = KNOWN_ABORTS.find(({ name }) => text.includes(name));
   if (known === undefined) {
     return new TikvError("server", `${facts.method} failed: the store returned "${seen}"`, {
@@ -171,13 +171,6 @@ function broken(facts: KeyErrorFacts, seen: string): TikvError {
   return new TikvError("protocol", `Invalid response to ${facts.method}: ${seen}`, {
     context: contextOf(facts),
   });
-}
-
-/** Texts of stores have keys in them, in forms that differ between versions: their names are shown. */
-function textOf(text: string, { revealKeys }: KeyErrorFacts): string {
-  if (revealKeys) return text;
-  const end = text.search(/[{["]/);
-  return end < 0 ? text : `${text.slice(0, end).trimEnd()} ...`;
 }
 
 function shown(key: Uint8Array, { revealKeys }: KeyErrorFacts): string {

@@ -2,7 +2,7 @@
 // What a write fails with.
 
 import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
-import { shortKey } from "../../bytes/hex.ts";
+import { shortKey } from "../../bytes/redact.ts";
 import { LockWaitTimeoutError, type TikvError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { TxnIdentity } from "../identity.ts";

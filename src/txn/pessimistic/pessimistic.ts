@@ -4,7 +4,7 @@ import { Deadline } from "../../async/deadline.ts";
 import type { Operation } from "../../async/operation.ts";
 import { Semaphore } from "../../async/semaphore.ts";
 import { equalBytes } from "../../bytes/compare.ts";
-import { shortKey } from "../../bytes/hex.ts";
+import { shortKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { TikvError } from "../../errors.ts";
 import type { TxnIdentity } from "../identity.ts";

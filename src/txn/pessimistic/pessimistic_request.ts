@@ -12,7 +12,7 @@ import { fittingWaitMs } from "../../async/backoff.ts";
 import { noObserver } from "../../observe/events.ts";
 import type { Operation } from "../../async/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
-import { shortKey } from "../../bytes/hex.ts";
+import { shortKey } from "../../bytes/redact.ts";
 import { TikvError, withContext, WriteConflictError } from "../../errors.ts";
 import { runParts } from "../../plan/run.ts";
 import { cutByBytes, halvesOf, shardItems } from "../../plan/shard.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The errors of a failed validation.
 
-import { shortKey } from "../../bytes/hex.ts";
+import { shortKey } from "../../bytes/redact.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";

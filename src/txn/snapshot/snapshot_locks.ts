@@ -2,7 +2,7 @@
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
-import { shortKey } from "../../bytes/hex.ts";
+import { shortKey } from "../../bytes/redact.ts";
 import { TikvError } from "../../errors.ts";
 import type { KnownLocks } from "./known_locks.ts";
 import { ownerText } from "../locks/lock.ts";

@@ -6,7 +6,7 @@ import type { Operation } from "../../async/operation.ts";
 import { Pace } from "../../async/pace.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
-import { shortKey } from "../../bytes/hex.ts";
+import { shortKey } from "../../bytes/redact.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { ALL_KEYS } from "../../bytes/key_range.ts";
 import { AssertionFailedError, KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";

@@ -2,7 +2,7 @@
 // One run of a statement that works on current data.
 
 import type { Operation } from "../../async/operation.ts";
-import { shortKey } from "../../bytes/hex.ts";
+import { shortKey } from "../../bytes/redact.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { DeadlockError, TikvError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";

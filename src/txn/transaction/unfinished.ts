@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { shortKey } from "../../bytes/hex.ts";
+import { shortKey } from "../../bytes/redact.ts";
 import type { Timestamp } from "../../types.ts";
 import { ownerText } from "../locks/lock.ts";
 import type { ResolvingLock } from "../locks/lock_registry.ts";

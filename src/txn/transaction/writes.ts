@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Writes as a transaction takes them: what contradicts an earlier one of its own is refused at once.
 
-import { shortKey } from "../../bytes/hex.ts";
+import { shortKey } from "../../bytes/redact.ts";
 import { KeyExistsError, TikvError } from "../../errors.ts";
 import { type FlagChange, hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { TransactionData } from "./data.ts";

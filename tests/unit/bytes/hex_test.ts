@@ -4,7 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
 import { escapeBytes, parseEscaped } from "../../../src/bytes/escaped.ts";
-import { hex, parseHex, shortKey } from "../../../src/bytes/hex.ts";
+import { hex, parseHex } from "../../../src/bytes/hex.ts";
+import { shortKey } from "../../../src/bytes/redact.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { keys } from "../../helpers/arbitrary_keys.ts";
 
