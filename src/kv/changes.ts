@@ -2,9 +2,11 @@
 // Watches. The keys are read again after a local write and after a change feed event, and polled without a feed.
 
 import { internalsOf } from "../client/internals.ts";
+import { decodeLasting } from "../expiry/layout.ts";
+import { physicalMsOf } from "../types.ts";
 import { Pause } from "./pause.ts";
 import { following, retrying } from "./retry.ts";
-import type { KvRow } from "./row.ts";
+import { type KvRow, ROW } from "./row.ts";
 import type { KvStore } from "./store.ts";
 
 /** What there is for each of the keys. */
@@ -22,7 +24,8 @@ export async function* statesOf(
   const { client } = store;
   const end = new AbortController();
   const signal = AbortSignal.any([caller, end.signal]);
-  const pause = new Pause(internalsOf(client).environment.clock);
+  const { clock } = internalsOf(client).environment;
+  const pause = new Pause(clock);
   const wake = (): void => pause.wake();
   for (const key of keys) store.local.subscribe(store.topicOf(key), wake, signal);
   let hasFeed = false;
@@ -41,14 +44,19 @@ export async function* statesOf(
   try {
     await store.pendingWrites(keys);
     while (!signal.aborted) {
-      const read = async (): Promise<KvState> => await (await store.view()).get(keys);
-      const state = await retrying({ client, name: "Reading watched KV keys", signal }, read);
-      if (state === undefined || signal.aborted) return;
+      const read = await retrying(
+        { client, name: "Reading watched KV keys", signal },
+        () => readState(store, keys),
+      );
+      if (read === undefined || signal.aborted) return;
+      const { state, ttlMs } = read;
+      // The feed reports an expired entry only when it is swept.
+      const expiresAt = clock.now() + ttlMs;
       if (last === undefined || state.some((row, i) => row?.stamp !== last?.[i]?.stamp)) {
         last = state;
         yield state;
       }
-      await pause.wait(hasFeed ? EXPIRY_POLL_MS : POLL_MS, signal);
+      await pause.wait(hasFeed ? expiresAt - clock.now() : POLL_MS, signal);
     }
   } finally {
     end.abort();
@@ -56,7 +64,25 @@ export async function* statesOf(
   }
 }
 
+/** Reads the keys, and the time until the first of them expires. */
+async function readState(
+  store: KvStore,
+  keys: readonly Uint8Array[],
+): Promise<{ readonly state: KvState; readonly ttlMs: number }> {
+  const snapshot = await store.local.snapshot(0);
+  const found = await snapshot.batchGet(keys.map((key) => store.storedKey(key)));
+  const nowMs = physicalMsOf(snapshot.ts);
+  let ttlMs = Infinity;
+  const state = keys.map((key) => {
+    const stored = found.get(store.storedKey(key));
+    if (stored === undefined) return undefined;
+    const { value, expiresAtMs } = decodeLasting(stored);
+    if (expiresAtMs <= nowMs) return undefined;
+    ttlMs = Math.min(ttlMs, expiresAtMs - nowMs);
+    return ROW.decode(value);
+  });
+  return { state, ttlMs };
+}
+
 /** Without a feed. */
 const POLL_MS = 250;
-/** The feed reports an expired entry only when it is swept. */
-const EXPIRY_POLL_MS = 5_000;

@@ -17,10 +17,10 @@ export class Pause {
     if (!this.#isWoken && signal?.aborted !== true) {
       const { promise, resolve } = Promise.withResolvers<void>();
       const done = this.#interrupt = (): void => resolve();
-      const timer = this.#clock.timer(ms, done);
+      const timer = ms === Infinity ? undefined : this.#clock.timer(ms, done);
       signal?.addEventListener("abort", done);
       await promise;
-      timer.cancel();
+      timer?.cancel();
       signal?.removeEventListener("abort", done);
     }
     const isWoken = this.#isWoken;

@@ -150,3 +150,19 @@ test("a listener that closes during a poll uses up no attempt", () =>
     await remote.listenQueue((value) => (seen.push(value), remote.close()));
     assert.deepEqual(seen, ["once"]);
   }));
+
+test("an idle watch sends no requests, and reports an entry when it expires", () =>
+  simulate(async ({ kv, remote, pass, cost }) => {
+    await remote.atomic().set(["a"], 1).set(["b"], 2, { expireIn: 32_000 }).commit();
+    const seen: unknown[] = [];
+    const watching = kv.watch([["a"], ["b"], ["c"]]).pipeTo(
+      new WritableStream({ write: (entries) => void seen.push(entries.map(({ value }) => value)) }),
+    );
+    await pass(10_000);
+    assert.deepEqual(await cost(() => pass(21_000)), [0, 0]);
+    await pass(1_100);
+    assert.deepEqual(seen, [[1, 2, null], [1, null, null]]);
+    assert.deepEqual(await cost(() => pass(20_000)), [0, 0]);
+    kv.close();
+    await watching;
+  }));
