@@ -1,16 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 // docs/parity.md has a row per feature of client-go. A row that says "done" must be pinned by tests
-// whose names carry its ID and that passed in this run.
+// whose names carry its ID and that passed in this run, one of them through the public API.
 
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join, relative } from "node:path";
 import { parseArgs } from "node:util";
+import { idsOf, type TaggedTest, taggedTests } from "./parity/tagged_tests.ts";
 
 const ROOT = join(import.meta.dirname ?? ".", "..");
 const FILE = join(ROOT, "docs", "parity.md");
 
+/** The rows of test tools, whose public API is the playground and not a client. */
+const OF_PLAYGROUND = "TST-";
+
 /** How far a feature has come. */
-const STATUSES = ["done", "partly", "planned", "excluded"] as const;
+const STATUSES = ["done", "internal", "partly", "planned", "excluded"] as const;
 type Status = typeof STATUSES[number];
 
 /** One row of the table. */
@@ -47,34 +51,23 @@ function isStatus(text: string | undefined): text is Status {
   return (STATUSES as readonly (string | undefined)[]).includes(text);
 }
 
-/** The IDs in the brackets of a test's name: `[RAW-001, RAW-002] …` or `[RAW-001] [KS-002] …`. */
-export function idsOf(name: string): string[] {
-  const ids: string[] = [];
-  for (const [, group = ""] of name.matchAll(/\[([^\]]*)\]/g)) {
-    ids.push(...(group.match(/\b[A-Z]+-\d{3}\b/g) ?? []));
+/** Finds the tests of each ID in the sources. */
+async function testsPerId(): Promise<Map<string, TaggedTest[]>> {
+  const sources = new Map<string, string>();
+  for (const entry of await readdir(join(ROOT, "tests"), { withFileTypes: true, recursive: true })) {
+    const path = relative(ROOT, join(entry.parentPath, entry.name)).replaceAll("\\", "/");
+    if (!entry.isFile() || !path.endsWith(".ts") || path.includes("node_modules")) continue;
+    sources.set(path, await readFile(join(ROOT, path), "utf8"));
   }
-  return ids;
-}
-
-/** Counts, for each ID, the tests in the sources whose names carry it. */
-async function testsPerId(): Promise<Map<string, number>> {
-  const counts = new Map<string, number>();
-  const entries = await readdir(join(ROOT, "tests"), { withFileTypes: true, recursive: true });
-  for (const entry of entries) {
-    if (!entry.isFile() || !entry.name.endsWith(".ts")) continue;
-    const path = join(entry.parentPath, entry.name);
-    if (relative(ROOT, path).includes("node_modules")) continue;
-    const isServer = relative(ROOT, path).replaceAll("\\", "/").startsWith("tests/unit/playground/");
-    const text = await readFile(path, "utf8");
-    for (const [, group = ""] of text.matchAll(/["'`]\s*((?:\[[^\]\n]*\]\s*)+)/g)) {
-      for (const id of new Set(idsOf(group))) {
-        // The embedded cluster's own tests say nothing about the client.
-        if (!isServer || id.startsWith("TST-")) counts.set(id, (counts.get(id) ?? 0) + 1);
-        else if (!counts.has(id)) counts.set(id, 0);
-      }
+  const tests = new Map<string, TaggedTest[]>();
+  for (const test of taggedTests(sources)) {
+    for (const id of test.ids) {
+      // The playground's own tests say nothing about the client.
+      const counts = id.startsWith(OF_PLAYGROUND) || !test.path.startsWith("tests/unit/playground/");
+      tests.set(id, [...tests.get(id) ?? [], ...counts ? [test] : []]);
     }
   }
-  return counts;
+  return tests;
 }
 
 async function main(): Promise<void> {
@@ -84,13 +77,13 @@ async function main(): Promise<void> {
   });
   const text = await readFile(FILE, "utf8");
   const rows = parseParity(text);
-  const counts = await testsPerId();
+  const tests = await testsPerId();
   if (values.write === true) {
     const updated = text.split("\n").map((line) => {
       const match = ROW.exec(line);
       if (match === null) return line;
       const [, id = "", what, status, note] = match;
-      return `| ${id} | ${what} | ${status} | ${note} | ${counts.get(id) ?? 0} |`;
+      return `| ${id} | ${what} | ${status} | ${note} | ${tests.get(id)?.length ?? 0} |`;
     });
     await writeFile(FILE, updated.join("\n"));
     console.log(`parity: ${rows.length} rows written`);
@@ -98,7 +91,7 @@ async function main(): Promise<void> {
   }
   const problems: string[] = [];
   const known = new Set(rows.map((row) => row.id));
-  for (const id of counts.keys()) {
+  for (const id of tests.keys()) {
     if (!known.has(id)) problems.push(`${id}: tests name it, the table has no such row`);
   }
   if (known.size !== rows.length) problems.push("an ID stands in the table twice");
@@ -107,16 +100,23 @@ async function main(): Promise<void> {
     : JSON.parse(await readFile(values.ran, "utf8")) as string[];
   const passedIds = passed === undefined ? undefined : new Set(passed.flatMap(idsOf));
   for (const row of rows) {
-    const count = counts.get(row.id) ?? 0;
+    const count = tests.get(row.id)?.length ?? 0;
     // More tests than counted are no false claim; `--write` brings the table up to date.
     if (row.tests > count) {
       problems.push(`${row.id}: the table counts ${row.tests} tests, there are ${count}`);
     }
-    if ((row.status === "done" || row.status === "partly") && count === 0) {
+    if (row.status !== "planned" && row.status !== "excluded" && count === 0) {
       problems.push(`${row.id}: "${row.status}" without a test`);
     }
-    if (row.status === "done" && passedIds !== undefined && !passedIds.has(row.id)) {
-      problems.push(`${row.id}: "done", but no test that names it passed in this run`);
+    const isPublic = row.id.startsWith(OF_PLAYGROUND) || tests.get(row.id)?.some((test) => test.isPublic);
+    if (row.status === "done" && !isPublic) {
+      problems.push(`${row.id}: "done", but none of its tests uses the public API`);
+    }
+    if (
+      (row.status === "done" || row.status === "internal") && passedIds !== undefined &&
+      !passedIds.has(row.id)
+    ) {
+      problems.push(`${row.id}: "${row.status}", but no test that names it passed in this run`);
     }
     if ((row.status === "excluded" || row.status === "partly") && row.note === "") {
       problems.push(`${row.id}: "${row.status}" without a reason`);

@@ -32,19 +32,24 @@ async function useAll(raw: Raw, names: readonly string[]): Promise<void> {
 
 /** Registers the tests of changes to the cluster. */
 export function movementSuite(backend: Backend): void {
-  contract(backend, "[RAW-021] everything works on regions that were split, merged and moved since", {
-    needs: ["split", "merge", "leaders"],
-  }, async ({ client, prefix, control }) => {
-    const raw = client.raw.sub(prefix);
-    const names = namesOf(300);
-    await useAll(raw, names);
-    for (const name of ["k0050", "k0100", "k0200"]) await control.split(prefix + name);
-    await useAll(raw, names);
-    for (const name of ["k0000", "k0060", "k0250"]) await control.moveLeader(prefix + name);
-    await useAll(raw, names);
-    await control.merge(`${prefix}k0100`);
-    await useAll(raw, names);
-  });
+  contract(
+    backend,
+    "[RAW-021] [REG-007] [REG-008] [REG-009] [REG-014] [REG-016] [REG-057] [REG-070] [BO-009] everything works on regions that were split, merged and moved since",
+    {
+      needs: ["split", "merge", "leaders"],
+    },
+    async ({ client, prefix, control }) => {
+      const raw = client.raw.sub(prefix);
+      const names = namesOf(300);
+      await useAll(raw, names);
+      for (const name of ["k0050", "k0100", "k0200"]) await control.split(prefix + name);
+      await useAll(raw, names);
+      for (const name of ["k0000", "k0060", "k0250"]) await control.moveLeader(prefix + name);
+      await useAll(raw, names);
+      await control.merge(`${prefix}k0100`);
+      await useAll(raw, names);
+    },
+  );
 
   contract(backend, "[RAW-021] everything works while regions split and leaders move", {
     needs: ["split", "leaders"],
@@ -70,7 +75,7 @@ export function movementSuite(backend: Backend): void {
     assert.ok(changes > 10, `the cluster changed ${changes} times only`);
   });
 
-  contract(backend, "[RAW-024] a store that stops and comes back is got over", {
+  contract(backend, "[RAW-024] [REG-035] a store that stops and comes back is got over", {
     needs: ["stores"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
@@ -84,7 +89,7 @@ export function movementSuite(backend: Backend): void {
     }
   });
 
-  contract(backend, "[RAW-024] a store that moves to another address is found there", {
+  contract(backend, "[RAW-024] [REG-031] [REG-032] a store that moves to another address is found there", {
     needs: ["stores"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);

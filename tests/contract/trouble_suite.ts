@@ -17,7 +17,7 @@ async function stillWorks(raw: Raw): Promise<void> {
 
 /** Registers the tests of failures. */
 export function troubleSuite(backend: Backend): void {
-  contract(backend, "[RAW-002] close() ends what is under way and everything that comes later", {
+  contract(backend, "[RAW-002] [RPC-036] close() ends what is under way and everything that comes later", {
     needs: ["faults"],
   }, async ({ client, prefix, control, connect }) => {
     const other = await connect();
@@ -65,26 +65,31 @@ export function troubleSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "an aborted signal ends a call with its own reason: before and during", {
-    needs: ["faults"],
-  }, async ({ client, prefix, control }) => {
-    const raw = client.raw.sub(prefix);
-    const reason = new Error("the caller went away");
-    const is = (error: unknown): boolean => error === reason;
-    await assert.rejects(raw.get("k", { signal: AbortSignal.abort(reason) }), is);
-    await assert.rejects(raw.scan({}, { signal: AbortSignal.abort(reason) }).toArray(), is);
-    const stop = new AbortController();
-    control.fail("RawGet", "drop-request", { times: 1 });
-    const before = control.calls("RawGet");
-    const pending = raw.get("k", { signal: stop.signal });
-    await until(() => control.calls("RawGet") > before, "the request arrives");
-    stop.abort(reason);
-    await assert.rejects(pending, is);
-    const done = new AbortController();
-    await raw.put("k", "v", { signal: done.signal });
-    done.abort(reason);
-    await stillWorks(raw);
-  });
+  contract(
+    backend,
+    "[BO-004] [REG-055] an aborted signal ends a call with its own reason: before and during",
+    {
+      needs: ["faults"],
+    },
+    async ({ client, prefix, control }) => {
+      const raw = client.raw.sub(prefix);
+      const reason = new Error("the caller went away");
+      const is = (error: unknown): boolean => error === reason;
+      await assert.rejects(raw.get("k", { signal: AbortSignal.abort(reason) }), is);
+      await assert.rejects(raw.scan({}, { signal: AbortSignal.abort(reason) }).toArray(), is);
+      const stop = new AbortController();
+      control.fail("RawGet", "drop-request", { times: 1 });
+      const before = control.calls("RawGet");
+      const pending = raw.get("k", { signal: stop.signal });
+      await until(() => control.calls("RawGet") > before, "the request arrives");
+      stop.abort(reason);
+      await assert.rejects(pending, is);
+      const done = new AbortController();
+      await raw.put("k", "v", { signal: done.signal });
+      done.abort(reason);
+      await stillWorks(raw);
+    },
+  );
 
   contract(backend, "a write that was aborted in flight is undetermined, with the reason as its cause", {
     needs: ["faults"],
@@ -176,28 +181,33 @@ export function troubleSuite(backend: Backend): void {
     }
   });
 
-  contract(backend, "a region that never gets a leader ends each call within its deadline", {
-    needs: ["leaders", "leaderless"],
-  }, async ({ client, prefix, control }) => {
-    const raw = client.raw.sub(prefix);
-    await raw.put("k", "v");
-    await control.dropLeader(`${prefix}k`);
-    const options = { timeoutMs: 150 };
-    const calls: (() => Promise<unknown>)[] = [
-      () => raw.get("k", options),
-      () => raw.put("k", "v", options),
-      () => raw.batchGet(["k"], options),
-      () => raw.scan({}, options).toArray(),
-      () => raw.deleteRange({}, options),
-    ];
-    for (const call of calls) {
-      const error = await rejectsKind(call(), "region-unavailable", "timeout", "undetermined");
-      assert.equal(error.retry === "call" || error.kind === "undetermined", true);
-      assert.ok((error.context.attempts ?? 0) > 0);
-    }
-    await control.moveLeader(`${prefix}k`);
-    await stillWorks(raw);
-  });
+  contract(
+    backend,
+    "[BO-001] [BO-003] [REG-056] [REG-072] a region that never gets a leader ends each call within its deadline",
+    {
+      needs: ["leaders", "leaderless"],
+    },
+    async ({ client, prefix, control }) => {
+      const raw = client.raw.sub(prefix);
+      await raw.put("k", "v");
+      await control.dropLeader(`${prefix}k`);
+      const options = { timeoutMs: 150 };
+      const calls: (() => Promise<unknown>)[] = [
+        () => raw.get("k", options),
+        () => raw.put("k", "v", options),
+        () => raw.batchGet(["k"], options),
+        () => raw.scan({}, options).toArray(),
+        () => raw.deleteRange({}, options),
+      ];
+      for (const call of calls) {
+        const error = await rejectsKind(call(), "region-unavailable", "timeout", "undetermined");
+        assert.equal(error.retry === "call" || error.kind === "undetermined", true);
+        assert.ok((error.context.attempts ?? 0) > 0);
+      }
+      await control.moveLeader(`${prefix}k`);
+      await stillWorks(raw);
+    },
+  );
 
   contract(backend, "an answer above the limit is too large, and others go on", {
     needs: ["faults"],
@@ -237,7 +247,7 @@ export function troubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-001] [REG-018] [CFG-027] health() tells what answers, warmUp() loads regions",
+    "[RAW-001] [REG-018] [CFG-027] [REG-011] [REG-012] [REG-013] health() tells what answers, warmUp() loads regions",
     {},
     async ({ client, prefix }) => {
       await client.raw.put(prefix, "v");

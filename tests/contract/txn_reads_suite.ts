@@ -194,7 +194,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-001] keyspaces are apart: keys, locks and conflicts",
+    "[TXN-001] [KS-008] keyspaces are apart: keys, locks and conflicts",
     { needs: ["keyspaces"] },
     async (scene) => {
       await scene.control.createKeyspace("elsewhere");

@@ -66,7 +66,7 @@ async function untilPast(client: Client, ts: Timestamp, ms: number): Promise<voi
 export function txnReplicasSuite(backend: Backend): void {
   contract(
     backend,
-    "[TXN-150] every way of reading shows what was committed before, over all regions",
+    "[TXN-150] [REG-071] [REG-077] every way of reading shows what was committed before, over all regions",
     { needs: ["split"], client: { labels: { zone: "elsewhere" } } },
     async (scene) => {
       await write(scene, { a: "0", m: "0", z: "0" });
@@ -168,7 +168,7 @@ export function txnReplicasSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-151] [TXN-009] staleMs is a moment of that long ago, and looks the same for ever",
+    "[TXN-151] [TXN-009] [ORA-007] staleMs is a moment of that long ago, and looks the same for ever",
     {},
     async (scene) => {
       await write(scene, { a: "1" });

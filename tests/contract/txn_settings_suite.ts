@@ -56,7 +56,7 @@ export function txnSettingsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[CFG-007] a commit that misses asyncCommitWindowMs falls back to two phases",
+    "[CFG-007] [TXN-093] [TXN-095] a commit that misses asyncCommitWindowMs falls back to two phases",
     {},
     async (scene) => {
       for (const [asyncCommitWindowMs, path] of [[60_000, "1pc"], [1, "2pc"]] as const) {

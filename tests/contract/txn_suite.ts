@@ -94,7 +94,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-030] [TXN-031] [TXN-032] a transaction sees its own writes over the snapshot, across regions",
+    "[TXN-030] [TXN-031] [TXN-032] [TXN-050] a transaction sees its own writes over the snapshot, across regions",
     { needs: ["split"] },
     async (scene) => {
       await write(scene, { a: "1", b: "2", c: "3", d: "4", e: "5" });
@@ -283,7 +283,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-033] [TXN-076] insert() fails where there is a value, and with it the whole transaction",
+    "[TXN-033] [TXN-076] [TXN-166] [OBS-074] insert() fails where there is a value, and with it the whole transaction",
     {},
     async (scene) => {
       await write(scene, { there: "1" });
@@ -367,7 +367,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-039] [TXN-090] [TXN-091] each way to commit is gone where it can be, and reported",
+    "[TXN-039] [TXN-090] [TXN-091] [TXN-094] each way to commit is gone where it can be, and reported",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");

@@ -100,7 +100,7 @@ export function txnTroubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-075] [T-22] the locks of somebody who vanished are respected for their time",
+    "[TXN-075] [T-22] [ORA-006] [TXN-007] the locks of somebody who vanished are respected for their time",
     {},
     async (scene) => {
       await write(scene, OLD);
@@ -269,7 +269,7 @@ export function txnTroubleSuite(backend: Backend): void {
   for (const how of ["cut", "cut-executed", "epoch-not-match"] as const satisfies readonly FaultName[]) {
     contract(
       backend,
-      `[TXN-077] [T-02] "${how}" in the middle of a commit is got over where the next answer decides`,
+      `[TXN-077] [T-02] [TXN-079] "${how}" in the middle of a commit is got over where the next answer decides`,
       { needs: ["faults", "split"] },
       async (scene) => {
         await splitAt(scene, "m", "y");
@@ -296,7 +296,7 @@ export function txnTroubleSuite(backend: Backend): void {
   for (const { commit, method, skip } of UNDETERMINED) {
     contract(
       backend,
-      `[T-01] [T-03] an abort while ${method} decides (${commit}) leaves it undetermined, and resolve() tells`,
+      `[T-01] [T-03] [TXN-096] an abort while ${method} decides (${commit}) leaves it undetermined, and resolve() tells`,
       { needs: ["faults", "split"] },
       async (scene) => {
         if (commit !== "1pc") await splitAt(scene, "m", "y");

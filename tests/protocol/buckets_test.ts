@@ -44,7 +44,7 @@ test("[REG-015] a checksum of raw data asks for each bucket, and is that of the 
   });
 });
 
-test("[REG-015] work over a range has a task for each bucket if it wants to, and the regions once", async () => {
+test("[REG-015] [KS-010] work over a range has a task for each bucket if it wants to, and the regions once", async () => {
   await withBuckets("txn", async ({ client, clock }) => {
     const seen: string[] = [];
     const work = ({ range: { start, end } }: { range: { start: Uint8Array; end: Uint8Array } }): void => {

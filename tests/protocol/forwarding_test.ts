@@ -9,7 +9,7 @@ import { ManualClock, SeededRandom } from "../../src/testing/mod.ts";
 
 for (const allowForwarding of [true, false]) {
   const what = allowForwarding ? "is asked through another one with" : "stays out of reach without";
-  test(`[RPC-012] [CFG-029] a store that cannot be reached ${what} "allowForwarding"`, async () => {
+  test(`[RPC-012] [CFG-029] [REG-073] a store that cannot be reached ${what} "allowForwarding"`, async () => {
     const clock = new ManualClock();
     const network = new MemoryNetwork({ clock, random: new SeededRandom(1) });
     await using cluster = await Playground.start({ clock, seed: 1, stores: 3, network });

@@ -48,7 +48,7 @@ async function failureOf(clock: ManualClock, work: Promise<unknown>): Promise<Ti
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
   for (let seed = 1; seed <= 5; seed++) {
-    test(`five ${mode} writers get a key that is free after 3 of their 4 seconds (seed ${seed})`, async () => {
+    test(`[TXN-014] five ${mode} writers get a key that is free after 3 of their 4 seconds (seed ${seed})`, async () => {
       await using world = await scene({ seed });
       const { clock, client } = world;
       const { release } = await world.hold("k");
@@ -180,7 +180,7 @@ test("a body whose time is up says which calls had not ended, or that it had not
   );
 });
 
-test("[REG-059] a request whose time is up says what it had waited for before", async () => {
+test("[REG-059] [BO-007] a request whose time is up says what it had waited for before", async () => {
   await using world = await scene();
   const { clock, client, cluster } = world;
   cluster.faults.add({ method: "RawGet", times: 2 }, fault.serverIsBusy({ reason: "compaction" }));

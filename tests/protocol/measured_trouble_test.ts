@@ -188,7 +188,7 @@ for (const [name, body, samples, options] of ROWS) {
   });
 }
 
-test("[REG-043] a store that has moved takes the series of its old address along", async () => {
+test("[REG-043] [CFG-026] [OBS-044] a store that has moved takes the series of its old address along", async () => {
   const clock = new ManualClock();
   const cluster = await Playground.start({ clock });
   const metrics = createMetrics();

@@ -102,7 +102,7 @@ test("[PD-050] [REG-010] a region that PD does not have is undefined, and so is 
   await pd.close();
 });
 
-test("[KS-012] keys go out and come back as the user knows them", async () => {
+test("[KS-012] [KS-001] [KS-002] [KS-005] [KS-015] keys go out and come back as the user knows them", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const rows = [
     [v1Codec("raw"), key("k"), key("k")],

@@ -6,7 +6,7 @@ import { connect } from "../../mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 
-test("[RPC-016] requests of high priority pass by a store that has as many as it may have", async () => {
+test("[RPC-016] [REG-040] [CFG-013] [CFG-017] requests of high priority pass by a store that has as many as it may have", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, seed: 1, stores: 1 });
   const client = await clock.run(connect(cluster, { maxInFlightRequests: 1 }));

@@ -238,7 +238,7 @@ test("a body that never settles ends with the time limit, and its locks with it"
   assert.deepEqual(await scene.lockedKeys(), []);
 });
 
-test("[T-18] an abort ends a body at once, wherever it is; its locks are taken away all the same", async () => {
+test("[T-18] [TXN-013] an abort ends a body at once, wherever it is; its locks are taken away all the same", async () => {
   await using scene = await startScene();
   const { client, cluster, clock, run } = scene;
   const reason = new Error("the caller went away");

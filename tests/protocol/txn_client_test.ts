@@ -254,7 +254,7 @@ for (const [name, error] of Object.entries(FINAL)) {
   });
 }
 
-test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] a plan sends any command to the regions of transactional keys, at any timestamp", async () => {
+test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan sends any command to the regions of transactional keys, at any timestamp", async () => {
   await using scene = await startScene({}, { splitKeys: ["m"] });
   const { client, run } = scene;
   await run(client.transaction((txn) => (txn.put("a", "1"), txn.put("z", "2"))));

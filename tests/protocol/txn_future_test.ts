@@ -10,7 +10,7 @@ import { startScene } from "./txn_call_scene.ts";
 
 const HOUR_MS = 3_600_000;
 
-test("what begins, asks or plans with a timestamp of the future is refused, and no store hears of it", async () => {
+test("[ORA-009] [TXN-010] what begins, asks or plans with a timestamp of the future is refused, and no store hears of it", async () => {
   await using scene = await startScene();
   const { clock, client, cluster } = scene;
   const future = await clock.run(client.pd.timestamp()) + (BigInt(HOUR_MS) << 18n) as Timestamp;

@@ -23,7 +23,7 @@ test("[CFG-023] heartbeats keep the locks of a transaction until maxTransactionT
   await clock.run(client.close());
 });
 
-test("[BO-008] [CFG-036] lockBackoffMs is the first wait of a read that meets a lock", async () => {
+test("[BO-008] [CFG-036] [BO-002] lockBackoffMs is the first wait of a read that meets a lock", async () => {
   for (const [lockBackoffMs, expected] of [[undefined, [5, 10, 20]], [100, [50, 100, 200]]] as const) {
     const clock = new ManualClock();
     await using cluster = await Playground.start({ clock });

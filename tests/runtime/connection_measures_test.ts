@@ -33,7 +33,7 @@ test("[OBS-020] [OBS-024] [OBS-031] the loss of a connection is measured, and th
   assert.deepEqual(ends, [true, false, false]);
 });
 
-test("[OBS-024] a connection that nobody needs any more is no failure", async () => {
+test("[OBS-024] [RPC-007] [RPC-008] a connection that nobody needs any more is no failure", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {}, mode: "raw" });
   const { promise: end, resolve } = Promise.withResolvers<ConnectionEvent>();
   const [store] = cluster.stores();

@@ -29,10 +29,10 @@ class Maker {
   };
 }
 
-test("[RPC-001] a function as transport is told the client's options, and what it makes is closed with the client", async () => {
+test("[RPC-001] [RPC-004] [PD-005] [CFG-002] a function as transport is told the client's options, and what it makes is closed with the client", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const maker = new Maker();
-  const options = { transport: maker.make, keepAliveMs: 7_000 };
+  const options = { transport: maker.make, keepAliveMs: 7_000, keepAliveTimeoutMs: 900 };
   const client = await connect(cluster.pdAddresses, options);
   await client.raw.put("k", "v");
   const pd = await Pd.connect(cluster.pdAddresses, options);
@@ -40,7 +40,10 @@ test("[RPC-001] a function as transport is told the client's options, and what i
   await pd.close();
   await client.close();
   assert.equal(maker.open, 0);
-  assert.deepEqual(maker.given.map(({ pingIntervalMs }) => pingIntervalMs), [7_000, 7_000]);
+  assert.deepEqual(maker.given.map((given) => [given.pingIntervalMs, given.pingTimeoutMs]), [[7_000, 900], [
+    7_000,
+    900,
+  ]]);
 });
 
 test("[KV-001] what a function made as transport is closed when connect() fails", async () => {

@@ -28,7 +28,7 @@ test("PD on ports serves HTTP/1.1 and gRPC on one port", async () => {
   await pd.close();
 });
 
-test("PD with TLS serves HTTP/1.1, HTTP/2 and gRPC on one port, to those with a certificate", async () => {
+test("[RPC-005] PD with TLS serves HTTP/1.1, HTTP/2 and gRPC on one port, to those with a certificate", async () => {
   const authority = createAuthority();
   const server = authority.issue({ ips: ["127.0.0.1"] });
   const client = authority.issue({ commonName: "client" });

@@ -4,7 +4,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Manifest, manifestProblems, type NpmFields } from "../../tools/check_manifests.ts";
-import { idsOf, parseParity } from "../../tools/check_parity.ts";
+import { parseParity } from "../../tools/check_parity.ts";
+import { idsOf, taggedTests } from "../../tools/parity/tagged_tests.ts";
 import {
   brokenPromise,
   fileOf,
@@ -141,4 +142,26 @@ test("missingFiles() finds sources that a page names and that are not there", ()
   assert.deepEqual(missingFiles("a.md", "`txn/retry.ts` `tools/tikv.ts` `txn/run.ts` `state.ts`", exists), [
     'a.md names "txn/run.ts", which does not exist',
   ]);
+});
+
+test("taggedTests() finds the tests that connect, also through helpers and tables", () => {
+  // Assembled, so that this file has no such tags itself.
+  const tag = (number: number): string => `"[${"AB"}-00${number}] name"`;
+  const sources = new Map([
+    [
+      "tests/helper.ts",
+      "export function open() {\n  return connect(pd);\n}\nexport function fake() {\n  net.connect(1);\n}",
+    ],
+    [
+      "tests/unit/a_test.ts",
+      [
+        'import { fake, open } from "../helper.ts";',
+        `test(${tag(1)}, () => open());`,
+        `test(${tag(2)}, () => {\n  // not connect()\n  fake();\n});`,
+        `const ROWS = [${tag(3)}];`,
+        "for (const name of ROWS) test(name, () => Pd.connect(pd));",
+      ].join("\n"),
+    ],
+  ]);
+  assert.deepEqual(taggedTests(sources).map(({ isPublic }) => isPublic), [true, false, true]);
 });

@@ -67,7 +67,7 @@ test("[TXN-150] all replicas show what was committed before", async () => {
   }
 });
 
-test("[TXN-150] [TXN-152] the closest replica answers everything", async () => {
+test("[TXN-150] [TXN-152] [REG-042] [REG-076] the closest replica answers everything", async () => {
   await using world = await World.start({ labels: { zone: "c" } });
   await world.put("k", "v");
   await world.cluster.moveLeader("k", 1n);
@@ -103,7 +103,7 @@ test("[TXN-150] batches and scans go to replicas as well, and so do reads of tra
   assert.equal(await world.get("c", {}), "3");
 });
 
-test("[TXN-151] a stale read stays at a replica that has it all, and costs no timestamp", async () => {
+test("[TXN-151] [ORA-004] [ORA-005] a stale read stays at a replica that has it all, and costs no timestamp", async () => {
   await using world = await World.start({ labels: { zone: "c" } });
   const { clock, cluster } = world;
   await world.put("k", "old");
@@ -139,7 +139,7 @@ test("[TXN-151] a replica that is behind sends stale reads to the leader, which 
   assert.deepEqual(world.takeCounts(), [0, 0, 1]);
 });
 
-test("[TXN-011] [TXN-151] maxStaleMs shows the newest that near replicas have, and no older than wanted", async () => {
+test("[TXN-011] [TXN-151] [KV-007] maxStaleMs shows the newest that near replicas have, and no older than wanted", async () => {
   await using world = await World.start({ labels: { zone: "c" } });
   const { clock, cluster, client } = world;
   await world.put("k", "v");
@@ -219,7 +219,7 @@ test("[TXN-151] a leader is not asked for a stale read: it would let others comm
   assert.equal(await world.read(past, "k"), "old");
 });
 
-test("[TXN-152] a busy leader leaves reads to who has time, and answers when nobody has", async () => {
+test("[TXN-152] [REG-039] a busy leader leaves reads to who has time, and answers when nobody has", async () => {
   await using world = await World.start();
   const { cluster } = world;
   await world.put("k", "v");
@@ -236,7 +236,7 @@ test("[TXN-152] a busy leader leaves reads to who has time, and answers when nob
   assert.equal(await world.get("k", { busyThresholdMs: 100, replicaRead: "follower" }), "v");
 });
 
-test("[TXN-150] [REG-038] prefer-leader leaves a leader whose store says that it is slow, and comes back", async () => {
+test("[TXN-150] [REG-038] [REG-037] [RPC-023] prefer-leader leaves a leader whose store says that it is slow, and comes back", async () => {
   await using world = await World.start();
   const { cluster, clock } = world;
   await world.put("k", "v");
