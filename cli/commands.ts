@@ -9,7 +9,7 @@ import { regions, stores, tso } from "./cluster.ts";
 import type { Commands, GLOBAL_OPTIONS } from "./command.ts";
 import { completionScript } from "./completion.ts";
 import { copy } from "./copy.ts";
-import { cas, get, put, remove, scan, ttl } from "./data.ts";
+import { cas, count, get, put, remove, scan, ttl } from "./data.ts";
 import { doctor } from "./doctor.ts";
 import { dump } from "./dump.ts";
 import { exportTo } from "./export.ts";
@@ -83,6 +83,13 @@ const DECLARED = {
     options: { ...SCAN, "keys-only": "Omit values", ...READ },
     examples: ["scan --prefix user/", "scan --txn --start a --end m --limit 10"],
     run: withClient(scan),
+  },
+  "count": {
+    summary: "Count the keys of a range",
+    details: "The stores count without sending the entries. The default timeout is 10 minutes.",
+    options: { ...RANGE, ...READ },
+    examples: ["count --prefix user/", "count --txn --start a --end m"],
+    run: withClient(count),
   },
   "ttl": {
     summary: "Print the remaining TTL of a raw key",

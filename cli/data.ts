@@ -18,6 +18,7 @@ import { rawOf, storeOf } from "./store.ts";
 export type ExitCode = 0 | 1;
 
 const SCAN_LIMIT = 100;
+const COUNT_TIMEOUT_MS = 600_000;
 const HINT_TIMEOUT_MS = 3_000;
 
 function keyOf(line: CommandLine, text = ""): Uint8Array {
@@ -155,6 +156,17 @@ export async function scan(client: Client, line: CommandLine, print: Print): Pro
   }
   if (rows.length === 0) await tellOtherKind(line, range);
   if (rows.length === limit && !line.isJson) console.error(`(stopped at ${limit} rows: see --limit)`);
+  return 0;
+}
+
+/** `tikv count`. */
+export async function count(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
+  const range = rangeOf(line) ?? {};
+  // The stores read the whole range. Each request still has its own timeout.
+  const timeoutMs = numberOf(line, "timeout-ms") ?? COUNT_TIMEOUT_MS;
+  const keys = await storeOf(client, line).count(range, { timeoutMs });
+  await print(line.isJson ? json({ count: keys }) : String(keys));
+  if (keys === 0) await tellOtherKind(line, range);
   return 0;
 }
 

@@ -1,7 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // Where the data commands read and write: raw data, or what transactions see.
 
-import type { Client, Entry, PutOptions, RangeInput, Raw, ScanResult, Timestamp } from "../mod.ts";
+import type {
+  CallOptions,
+  Client,
+  Entry,
+  PutOptions,
+  RangeInput,
+  Raw,
+  ScanResult,
+  Timestamp,
+} from "../mod.ts";
 import { UsageError } from "./arguments.ts";
 import { type CommandLine, textOf } from "./options.ts";
 import { commitWrites } from "./txn_write.ts";
@@ -28,6 +37,7 @@ export interface DataStore {
   deleteRange(range: RangeInput): Promise<void>;
   scan(range: RangeInput, choice: ScanChoice): Promise<ScanResult<Entry>>;
   scanKeys(range: RangeInput, choice: ScanChoice): Promise<ScanResult<Uint8Array>>;
+  count(range: RangeInput, options: CallOptions): Promise<number>;
 }
 
 /** Raw data, or with `--txn` the data of transactions, at `--ts` if that is given. */
@@ -45,6 +55,7 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
       deleteRange: (range) => raw.deleteRange(range),
       scan: (range, choice) => Promise.resolve(raw.scan(range, choice)),
       scanKeys: (range, choice) => Promise.resolve(raw.scanKeys(range, choice)),
+      count: (range, options) => raw.count(range, options),
     };
   }
   if (columnFamily !== undefined) throw new UsageError("--cf cannot be combined with --txn");
@@ -70,6 +81,7 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
     },
     scan: async (range, choice) => (await client.snapshot({ ts })).scan(range, choice),
     scanKeys: async (range, choice) => (await client.snapshot({ ts })).scanKeys(range, choice),
+    count: async (range, options) => await (await client.snapshot({ ts })).count(range, options),
   };
 }
 

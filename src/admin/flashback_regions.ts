@@ -17,7 +17,7 @@ import { COMMANDS } from "../rpc/commands/table.ts";
 import { scanLocks } from "../txn/locks/lock_scan.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import type { Timestamp } from "../types.ts";
-import { hasLock } from "./range_checksum.ts";
+import { hasLock } from "../txn/snapshot/snapshot_checksum.ts";
 import { hasSameEntries } from "./range_compare.ts";
 import type { TxnLayers } from "./txn_layers.ts";
 
@@ -61,7 +61,8 @@ export async function haveLocks(
 ): Promise<boolean> {
   let isLocked = false;
   await eachRegion(regions, async (region, range, ofRegion) => {
-    const found = isLocked || await hasLock(regions, { region, range, ts }, ofRegion);
+    const found = isLocked ||
+      await hasLock(regions.parts.session, { region, range, keyPrefix: regions.keyPrefix, ts }, ofRegion);
     if (found === STALE) return STALE;
     isLocked ||= found;
     return undefined;

@@ -131,7 +131,8 @@ function rulesOf(indexes: Readonly<Record<string, unknown>>, isUnique: boolean):
         `Index "${name}" is ${nameOf(of)}: expected a function of the value`,
       );
     }
-    if (name in BoundWriter.prototype || name === "then") {
+    // Indexes named "count" predate the method, and hide it.
+    if ((name in BoundWriter.prototype && name !== "count") || name === "then") {
       throw new TypeError(`Index name "${name}" is reserved`);
     }
     return { name, isUnique, of: of as IndexRule["of"] };

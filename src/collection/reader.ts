@@ -51,6 +51,10 @@ export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   scanKeys(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>> {
     return this.#entries.scanKeys(range, options);
   }
+
+  count(range: RawRange<K>, options?: CallOptions): Promise<number> {
+    return this.#entries.count(range, options);
+  }
 }
 
 /** As the types of the definition say it, for an index of any type. */
@@ -110,6 +114,10 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   scanKeys(range: IndexRange<AnyIndex>, options?: ScanOptions): ScanResult<KeyOut<K>> {
     return this.#index.scan(range as RawRange<PartsCodec>, options)
       .mapPages((page) => page.map((entry) => this.#layout.coding.decodeKey(this.#leadOf(entry).own)));
+  }
+
+  count(range: IndexRange<AnyIndex>, options?: CallOptions): Promise<number> {
+    return this.#index.count(range as RawRange<PartsCodec>, options);
   }
 
   #parts(value: TupleItem): readonly TupleItem[] {

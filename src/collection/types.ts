@@ -67,6 +67,8 @@ export interface IndexReader<K extends KeyCodec<unknown>, V extends Codec<unknow
   scan(range: IndexRange<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   /** Scans only the record keys, which needs no second request. */
   scanKeys(range: IndexRange<F>, options?: ScanOptions): ScanResult<KeyOut<K>>;
+  /** Counts the records in a range of the index, as {@linkcode Reader.count}. */
+  count(range: IndexRange<F>, options?: CallOptions): Promise<number>;
 }
 
 /** A unique index. */
@@ -84,7 +86,7 @@ export type IndexReaders<K extends KeyCodec<unknown>, V extends Codec<unknown>, 
 /** The entries of a collection at one timestamp, as {@linkcode Reader} reads them. */
 export type EntryReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> = Pick<
   Reader<K, V>,
-  "get" | "has" | "batchGet" | "scan" | "scanKeys"
+  "get" | "has" | "batchGet" | "scan" | "scanKeys" | "count"
 >;
 
 /** A collection that is read. */

@@ -31,7 +31,7 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
 
   /** `root` has the keys of the layout, at the moment `ts`. */
   constructor(root: Reader, ts: Timestamp, layout: ExpiringLayout<K, V>) {
-    const source = new ExpiringSource(root.sub(layout.prefix, { key: bytes, value: bytes }), ts);
+    const source = new ExpiringSource(root, ts, layout);
     super(source, layout.coding);
     this.layout = layout;
     this.#source = source;

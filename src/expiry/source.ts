@@ -3,6 +3,8 @@
 import { type Clock, systemClock } from "../async/clock.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { KeyMap } from "../bytes/key_map.ts";
+import type { KeyRange } from "../bytes/key_range.ts";
+import { bytes } from "../codec/scalars.ts";
 import { Schema } from "../config/schema.ts";
 import { type CheckedScan, limitFrom, SCAN_OPTIONS, type ScanOptions } from "../plan/scan_options.ts";
 import type { ScanRequest } from "../plan/scan_request.ts";
@@ -17,6 +19,8 @@ import type { Reader } from "../txn/snapshot/reader.ts";
 import { MAX_TS } from "../txn/timestamps.ts";
 import { type CallOptions, type Entry, physicalMsOf, type Timestamp } from "../types.ts";
 import { decodeLasting, type LastingValue } from "./layout.ts";
+import { countLive } from "./live_keys.ts";
+import type { AnyLayout } from "./sweep.ts";
 
 /** Reads the entries that have not expired at a timestamp, in bytes. */
 export class ExpiringSource implements ByteSource {
@@ -25,10 +29,12 @@ export class ExpiringSource implements ByteSource {
   readonly clock: Clock = UNPACED;
   readonly scanOptions = EXPIRING_SCAN;
   readonly #entries: Reader;
+  readonly #index: () => Reader;
   readonly #ts: Timestamp;
 
-  constructor(entries: Reader, ts: Timestamp) {
-    this.#entries = entries;
+  constructor(root: Reader, ts: Timestamp, { prefix, indexPrefix }: AnyLayout) {
+    this.#entries = root.sub(prefix, BYTES);
+    this.#index = () => root.sub(indexPrefix, BYTES);
     this.#ts = ts;
   }
 
@@ -67,6 +73,10 @@ export class ExpiringSource implements ByteSource {
     return (limit) => this.#livePages({ ...scan, limit });
   }
 
+  count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined> {
+    return countLive(this.#entries, this.#index(), { range, nowMs: this.nowMs, options });
+  }
+
   async *#livePages(scan: ScanRequest): Pages {
     const { nowMs } = this;
     let left = scan.limit;
@@ -100,6 +110,7 @@ export class ExpiringSource implements ByteSource {
   }
 }
 
+const BYTES = { key: bytes, value: bytes };
 const NAMES = readNamesOf("expiry");
 // Unlike other scans, these accept a limit of 0.
 const EXPIRING_SCAN = new Schema<ScanOptions<unknown>, CheckedScan>({

@@ -58,6 +58,11 @@ export interface ExpiringReader<K extends KeyCodec<unknown>, V extends Codec<unk
   /** Scans the keys of a range. Values are transferred, because they hold the expiry time, but not decoded. */
   scanKeys(range: RawRange<K>, options?: ExpiringScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
   /**
+   * Counts the entries of a range that have not expired. The stores count all entries, and the client reads
+   * those that are due but not yet swept. `timeoutMs` applies to each of these steps.
+   */
+  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  /**
    * Returns the expiry time in Unix milliseconds: `Infinity` without a TTL, `undefined` for a missing key.
    */
   expiresAtMs(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined>;

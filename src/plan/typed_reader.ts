@@ -3,6 +3,7 @@
 
 import type { Clock } from "../async/clock.ts";
 import type { KeyMap, ReadonlyKeyMap } from "../bytes/key_map.ts";
+import type { KeyRange } from "../bytes/key_range.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import {
   type Coding,
@@ -28,7 +29,7 @@ export type ScanPass = (limit: number, timing: PageTiming) => Pages;
 export type Found = Uint8Array | { readonly value: Uint8Array };
 
 /** The name of each read method in errors, events and spans. */
-export type ReadNames = Readonly<Record<"get" | "has" | "batchGet" | "scan" | "scanKeys", string>>;
+export type ReadNames = Readonly<Record<"get" | "has" | "batchGet" | "scan" | "scanKeys" | "count", string>>;
 
 /**
  * Reads bytes for a {@linkcode TypedReader}. A source checks the options of its reads, so it can accept more than
@@ -48,6 +49,8 @@ export interface ByteSource {
   ): Promise<KeyMap<Found | undefined>>;
   /** Called when the scan is created. Sends nothing. */
   scan(request: ScanRequest): ScanPass;
+  /** Resolves with `undefined` if the stores cannot count for this source; the reader then scans the keys. */
+  count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined>;
   /** Wraps each call that the user awaits, including its encoding and decoding. */
   track?<T>(name: string, work: () => Promise<T>): Promise<T>;
 }
@@ -60,6 +63,7 @@ export function readNamesOf(kind: string): ReadNames {
     batchGet: `${kind}.batchGet`,
     scan: `${kind}.scan`,
     scanKeys: `${kind}.scanKeys`,
+    count: `${kind}.count`,
   };
 }
 
@@ -110,6 +114,25 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const decode = (page: readonly Entry[]): KeyOut<K>[] =>
       page.map(({ key }) => this.#coding.decodeKey(key));
     return this.#scan({ range, options, isKeysOnly: true }, decode);
+  }
+
+  count(range: RawRange<K>, options?: CallOptions): Promise<number> {
+    const source = this.#source;
+    const name = source.names.count;
+    return this.#call(name, async () => {
+      const encoded = this.#coding.encodeRange(range);
+      const counted = await source.count(encoded, options);
+      if (counted !== undefined) return counted;
+      const scan = {
+        ...checkScanOptions(options, source.scanOptions),
+        name,
+        range: encoded,
+        isKeysOnly: true,
+      };
+      let keys = 0;
+      for await (const page of source.scan(scan)(Infinity, "on-demand")) keys += page.length;
+      return keys;
+    });
   }
 
   #scan<T>(

@@ -155,6 +155,15 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
   /** Scans the keys of a range without transferring values. */
   scanKeys(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
 
+  /**
+   * Counts the keys of a range on the stores, with one request per region and without transferring entries.
+   * Expired keys are not counted. There is no snapshot across regions.
+   *
+   * The stores read the whole range, so raise `timeoutMs` for a large one. In a column family other than the
+   * default, the client scans the keys instead, and `timeoutMs` applies per page.
+   */
+  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
+
   /** Reads the first entries of several ranges; one list for each range, in their order. */
   batchScan(
     ranges: Iterable<RawRange<K>>,

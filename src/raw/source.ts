@@ -5,6 +5,7 @@ import type { Clock } from "../async/clock.ts";
 import type { Operation } from "../async/operation.ts";
 import { encodeAll } from "../async/pace.ts";
 import type { KeyMap } from "../bytes/key_map.ts";
+import type { KeyRange } from "../bytes/key_range.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import { assertKeySize } from "../plan/key_size.ts";
 import { runParts } from "../plan/run.ts";
@@ -23,6 +24,7 @@ import { SCAN_RAW_ENTRIES } from "../rpc/commands/entry_scans.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import { getValues } from "./batch.ts";
 import { getValue } from "./point.ts";
+import { checksumOf } from "./range.ts";
 import { type RawScope, runCall, scopeOfScan } from "./scope.ts";
 import { assertNoPairError } from "./server_error.ts";
 
@@ -63,6 +65,18 @@ export class RawSource implements ByteSource {
     const start = { name: scan.name, options: scan, defaults: scope.defaults };
     return (limit, timing) =>
       scanPages({ ...scan, limit }, loaderOf(scope, scan), pageCallsOf(scope.session, start, timing));
+  }
+
+  async count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined> {
+    checkCallOptions(options);
+    const scope = this.#scope;
+    // `RawChecksum` always reads the default column family.
+    if ((scope.columnFamily ?? "") !== "") return undefined;
+    const { totalKeys } = await runCall(scope, NAMES.count, {
+      options,
+      work: (operation) => checksumOf(scope, range, operation),
+    });
+    return Number(totalKeys);
   }
 }
 

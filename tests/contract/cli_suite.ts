@@ -63,6 +63,19 @@ function keysAndDumps(backend: Backend): void {
     await tikvOk(...at, "load", file("dump"));
     assert.deepEqual(await scan(), DATA);
   });
+
+  cliContract(
+    backend,
+    "count",
+    [backend.mode === "txn" ? "txn-checksum" : "checksum"],
+    async ({ at, prefix }) => {
+      for (const key of ["a", "b", "c"]) await tikvOk(...at, "put", prefix + key, "1");
+      assert.equal(await tikvOk(...at, "count", "--prefix", prefix), "3");
+      const range = ["--start", `${prefix}b`, "--end", `${prefix}z`];
+      assert.deepEqual(JSON.parse(await tikvOk(...at, "count", ...range, "--json")), { count: 2 });
+      assert.equal(await tikvOk(...at, "count", "--prefix", `${prefix}x`), "0");
+    },
+  );
 }
 
 /** Registers the tests on raw data. */

@@ -4,6 +4,7 @@
 import type { Backend } from "./backend.ts";
 import { rawCliSuite, txnCliSuite } from "./cli_suite.ts";
 import { collectionSuite, rawCollectionSuite } from "./collection_suite.ts";
+import { rawCountSuite, txnCountSuite } from "./count_suite.ts";
 import { expirySuite } from "./expiry_suite.ts";
 import { feedSafetySuite, rawFeedSuite } from "./feed_safety_suite.ts";
 import { kvSuite } from "./kv_suite.ts";
@@ -47,6 +48,7 @@ const RAW_SUITES: readonly ((backend: Backend) => void)[] = [
   rawFeedSuite,
   rawCollectionSuite,
   scanSuite,
+  rawCountSuite,
   pagingSuite,
   movementSuite,
   troubleSuite,
@@ -68,6 +70,7 @@ const TXN_SUITES: readonly ((backend: Backend) => void)[] = [
   txnChangeSuite,
   collectionSuite,
   expirySuite,
+  txnCountSuite,
   kvSuite,
   txnOptionsSuite,
   txnSettingsSuite,

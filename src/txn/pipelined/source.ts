@@ -48,6 +48,11 @@ export class PipelinedSource implements SnapshotSource {
     return found;
   }
 
+  /** Only for a transaction that has not written: the stores do not count flushed writes. */
+  count(range: KeyRange, operation: Operation): Promise<number> {
+    return this.#below.count(range, operation);
+  }
+
   async *scanPages(scan: SnapshotScan, calls: PageCalls): Pages {
     if (scan.reverse) return yield* this.#scanBackwards(scan, calls);
     const pipeline = this.#pipeline;

@@ -48,6 +48,16 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
   /** Scans the keys of a range without transferring values. */
   scanKeys(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
 
+  /**
+   * Counts the keys that {@linkcode Reader.scanKeys} would return. The stores count, with one request per region
+   * and without transferring entries. They read the whole range, so raise `timeoutMs` for a large one.
+   *
+   * A transaction also reads the keys that it has written or locked in the range, to correct the total. The
+   * client scans the keys instead, with `timeoutMs` per page, in a serializable transaction (which validates
+   * them), in a pipelined one that has written, and with `"read-committed-check-ts"` isolation.
+   */
+  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
+
   /** Returns a view of the keys under `prefix`, with its own codecs and the same read timestamp. */
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,

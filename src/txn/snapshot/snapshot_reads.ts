@@ -3,13 +3,16 @@
 
 import type { Operation } from "../../async/operation.ts";
 import { Pace } from "../../async/pace.ts";
+import { EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import type { PageCalls } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
 import { Moment, type ReadFacts, type SnapshotParts } from "./moment.ts";
 import { batchGetFromStores } from "./snapshot_batch.ts";
 import { SnapshotCache, type Versioned } from "./snapshot_cache.ts";
+import { sumUp } from "./snapshot_checksum.ts";
 import { getFromStore } from "./snapshot_get.ts";
 import type { SnapshotSettings } from "./snapshot_options.ts";
 import { scanSnapshot, type SnapshotScan } from "./snapshot_scan.ts";
@@ -46,6 +49,12 @@ export class SnapshotReads extends Moment {
   /** The pages of a range, read one ahead. */
   scanPages(scan: SnapshotScan, calls: PageCalls): Pages {
     return scanSnapshot(this, scan, calls);
+  }
+
+  /** The number of keys in a range. */
+  async count(range: KeyRange, operation: Operation): Promise<number> {
+    this.assertOneMoment("count");
+    return (await sumUp(this, { range, keyPrefix: EMPTY }, operation)).keys;
   }
 
   /** As {@linkcode SnapshotReads.get}, with the facts that are asked for. */

@@ -4,12 +4,13 @@ import type { Clock } from "../../async/clock.ts";
 import type { Operation } from "../../async/operation.ts";
 import { encodeAll } from "../../async/pace.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { checkCallOptions } from "../../config/checks.ts";
 import { pageCallsOf } from "../../plan/scan.ts";
 import { runOperation } from "../../plan/session.ts";
 import { type ByteSource, type ReadNames, readNamesOf, type ScanPass } from "../../plan/typed_reader.ts";
 import type { CallOptions } from "../../types.ts";
-import { SNAPSHOT_SCAN } from "./snapshot_options.ts";
+import { ISOLATION_LEVELS, SNAPSHOT_SCAN } from "./snapshot_options.ts";
 import type { ReadFacts, SnapshotReads, Versioned } from "./snapshot_reads.ts";
 import type { SnapshotScan } from "./snapshot_scan.ts";
 
@@ -59,6 +60,15 @@ export class SnapshotViewSource implements ByteSource {
     const start = { name: scan.name, options: scan, defaults };
     return (limit, timing) =>
       reads.scanPages({ ...scan, limit }, pageCallsOf(reads.parts.session, start, timing));
+  }
+
+  async count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined> {
+    checkCallOptions(options);
+    // The coprocessor reports a newer version as plain text, not as a write conflict.
+    if (this.reads.settings.context?.isolationLevel === ISOLATION_LEVELS["read-committed-check-ts"]) {
+      return undefined;
+    }
+    return await this.#run(NAMES.count, options, (operation) => this.reads.count(range, operation));
   }
 
   #run<T>(

@@ -2,6 +2,7 @@
 
 import type { Clock } from "../../async/clock.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import type { KeyInput } from "../../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import { type Coding, subCoding, type ViewCodecs } from "../../codec/coding.ts";
@@ -18,6 +19,7 @@ import {
 import type { CallOptions } from "../../types.ts";
 import type { Reader } from "../snapshot/reader.ts";
 import type { TransactionCore } from "./core.ts";
+import { countKeys } from "./count.ts";
 import type { ReadView } from "./reads.ts";
 import { scanTransaction } from "./scan.ts";
 
@@ -66,6 +68,21 @@ export class TransactionSource implements ByteSource {
   scan(scan: ScanRequest): ScanPass {
     this.#core.assertActive(scan.name);
     return scanTransaction(this.#core, scan, this.#view);
+  }
+
+  async count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined> {
+    checkCallOptions(options);
+    const core = this.#core;
+    // Flushed writes are locks in the stores, which only a scan merges.
+    if (core.pipeline?.hasWritten === true) return undefined;
+    const { writes, isUnvalidated } = this.#view;
+    // Validation compares keys, so they have to enter the read set through a scan.
+    if (core.reads.readSet !== undefined && !isUnvalidated) return undefined;
+    return await core.run(
+      NAMES.count,
+      options,
+      (operation) => countKeys(core, range, { operation, writes }),
+    );
   }
 
   track<T>(name: string, work: () => Promise<T>): Promise<T> {

@@ -114,7 +114,7 @@ export class TransactionReads {
     if (pending?.kind === "tombstone") return undefined;
     const log = validates === "nothing" ? undefined : this.log;
     const source = this.isNewerByLock(key)
-      ? this.#atLocks()
+      ? this.atLocks()
       : this.statement === undefined
       ? this.#snapshot
       : await this.source(operation);
@@ -138,7 +138,7 @@ export class TransactionReads {
       else if (pending?.kind !== "tombstone") (this.isNewerByLock(key) ? locked : rest).push(key);
     }
     const parts: BatchPart[] = [];
-    if (locked.length > 0) parts.push({ source: this.#atLocks(), keys: locked });
+    if (locked.length > 0) parts.push({ source: this.atLocks(), keys: locked });
     if (rest.length > 0) parts.push({ source: await this.source(operation), keys: rest });
     const found: KeyMap<Uint8Array>[] = [own];
     await runParts(parts, async (part, ofPart) => {
@@ -173,7 +173,7 @@ export class TransactionReads {
   }
 
   /** What locked keys are read from: nobody has written one since its lock, so the newest of them will do. */
-  #atLocks(): SnapshotSource {
+  atLocks(): SnapshotSource {
     return this.at(this.#parts.locks.forUpdateTs as Timestamp);
   }
 }

@@ -2,6 +2,7 @@
 
 import type { Operation } from "../../async/operation.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import type { PageCalls } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
@@ -15,4 +16,6 @@ export interface SnapshotSource {
   batchGet(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>>;
   /** The pages of a range, read one ahead. */
   scanPages(scan: SnapshotScan, calls: PageCalls): Pages;
+  /** The number of committed keys in a range. */
+  count(range: KeyRange, operation: Operation): Promise<number>;
 }

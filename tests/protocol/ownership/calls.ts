@@ -70,7 +70,7 @@ function replacing(c: Caller): (old: unknown) => Uint8Array {
 
 const BYTES = { key: codec.bytes, value: codec.bytes };
 
-const READS: Calls<Pick<Reader, "get" | "has" | "batchGet" | "scan" | "scanKeys">> = {
+const READS: Calls<Pick<Reader, "get" | "has" | "batchGet" | "scan" | "scanKeys" | "count">> = {
   get: thrice((c, view) => view.get(c.key("a"))),
   has: (c, view) => view.has(c.key("a")),
   batchGet: thrice(async (c, view) => {
@@ -83,6 +83,7 @@ const READS: Calls<Pick<Reader, "get" | "has" | "batchGet" | "scan" | "scanKeys"
     await c.read(view.scan(c.range(), { batchSize: 2, reverse: true, after: c.key("e") }));
   },
   scanKeys: (c, view) => view.scanKeys(c.range(), { batchSize: 1, reverse: true }),
+  count: (c, view) => view.count(c.range()),
   toPage: async (c, view) => {
     const { items, cursor } = await c.call(view.scan(c.range(), { limit: 2 })).toPage();
     c.take(items);

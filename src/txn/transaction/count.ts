@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { copyBytes } from "../../bytes/concat.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
+import type { TransactionData } from "./data.ts";
+import type { TransactionRead } from "./reads.ts";
+
+/**
+ * Counts the keys that a scan of the transaction would return: the stores count its snapshot, and the keys that
+ * the transaction sees differently are taken out and counted separately. It records no reads.
+ */
+export async function countKeys(
+  { buffer, reads }: TransactionData,
+  range: KeyRange,
+  { operation, writes }: Omit<TransactionRead, "validates">,
+): Promise<number> {
+  // Before the first await, so that writes that follow the call do not count.
+  const written: Uint8Array[] = [];
+  const locked: Uint8Array[] = [];
+  let total = 0;
+  for (const { key, write } of writes.entries(range)) {
+    written.push(copyBytes(key));
+    if (write.kind === "value") total++;
+  }
+  for (const { key } of buffer.entries(range, { lockOnly: true })) {
+    if (reads.isNewerByLock(key) && (writes.get(key)?.kind ?? "lock-only") === "lock-only") {
+      locked.push(copyBytes(key));
+    }
+  }
+  const source = await reads.source(operation);
+  total += await source.count(range, operation);
+  for (const keys of batchesOf([...written, ...locked])) {
+    total -= (await source.batchGet(keys, operation)).size;
+  }
+  for (const keys of batchesOf(locked)) total += (await reads.atLocks().batchGet(keys, operation)).size;
+  return total;
+}
+
+/** Values are transferred too, so a batch bounds the memory. */
+function* batchesOf(keys: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
+  for (let at = 0; at < keys.length; at += BATCH_KEYS) yield keys.slice(at, at + BATCH_KEYS);
+}
+
+const BATCH_KEYS = 1_024;

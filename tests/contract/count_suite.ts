@@ -1,0 +1,285 @@
+// SPDX-License-Identifier: Apache-2.0
+// count() agrees with a scan of the keys, and the stores do the counting.
+
+import assert from "node:assert/strict";
+import { codec, type RangeInput, type Reader, type Transaction } from "../../mod.ts";
+import { defineCollection } from "../../src/collection/mod.ts";
+import { defineExpiring } from "../../src/expiry/mod.ts";
+import { physicalMsOf } from "../../src/types.ts";
+import { until } from "../helpers/until.ts";
+import { type Backend, contract, type Scene } from "./backend.ts";
+
+const LETTERS = [..."abcdefgh"];
+const RANGES: readonly RangeInput[] = [
+  { start: "c" },
+  { end: "d" },
+  { start: "b", end: "g" },
+  { start: "d", end: "d" },
+  { prefix: "e" },
+  { prefix: "nothing" },
+];
+
+/** Asserts the count of the whole view, and that every range agrees with a scan. */
+async function assertCounts(view: Pick<Reader, "count" | "scanKeys">, all: number): Promise<void> {
+  assert.equal(await view.count({}), all);
+  for (const range of RANGES) {
+    assert.equal(
+      await view.count(range),
+      (await view.scanKeys(range).toArray()).length,
+      JSON.stringify(range),
+    );
+  }
+}
+
+/** A client that records the methods of its store requests. */
+async function watched({ connect }: Scene): Promise<{ client: Scene["client"]; methods: string[] }> {
+  const methods: string[] = [];
+  const client = await connect({
+    interceptors: [(call, next) => {
+      methods.push(call.method);
+      return next(call);
+    }],
+  });
+  return { client, methods };
+}
+
+/** Registers the tests on raw data. */
+export function rawCountSuite(backend: Backend): void {
+  contract(
+    backend,
+    "count() of raw data adds up the regions",
+    { needs: ["checksum", "split"] },
+    async (scene) => {
+      const { client, methods } = await watched(scene);
+      const raw = client.raw.sub(scene.prefix);
+      await raw.batchPut(LETTERS.map((key) => [key, "old"]));
+      await raw.put("a", "");
+      await raw.delete("b");
+      // After the client has cached the region.
+      await scene.control.split(`${scene.prefix}d`);
+      methods.length = 0;
+      assert.equal(await raw.count({}), 7);
+      assert.deepEqual(new Set(methods), new Set(["RawChecksum"]));
+      await assertCounts(raw, 7);
+      // Other tests own the keys that follow on a shared cluster, so only the lower bound is known.
+      assert.ok(await client.raw.count({ start: scene.prefix }) >= 7);
+      const numbers = raw.sub("n/", { key: codec.uint64 }).atomic();
+      await numbers.batchPut([[1n, "x"], [255n, "x"], [256n, "x"]]);
+      assert.equal(await numbers.count({ start: 2n }), 2);
+    },
+  );
+
+  contract(
+    backend,
+    "count() omits expired raw keys",
+    { needs: ["checksum", "ttl"] },
+    async ({ client, prefix }) => {
+      const raw = client.raw.sub(prefix);
+      await raw.batchPut(LETTERS.map((key) => [key, "1"]));
+      await raw.put("b", "1", { ttlSeconds: 3_600 });
+      // In API V2, the older version without a TTL is still stored.
+      await raw.put("c", "1", { ttlSeconds: 1 });
+      await until(async () => !await raw.has("c"), "the key has expired");
+      await assertCounts(raw, 7);
+    },
+  );
+
+  contract(backend, "count() reads the view's column family", {
+    needs: ["checksum", "column-families"],
+  }, async ({ client, prefix }) => {
+    const raw = client.raw.sub(prefix);
+    await raw.put("a", "1");
+    await raw.columnFamily("lock").batchPut(LETTERS.map((key) => [key, "1"]));
+    await assertCounts(raw.columnFamily("lock"), 8);
+    await assertCounts(raw.columnFamily("default"), 1);
+    await raw.columnFamily("lock").deleteRange({});
+  });
+}
+
+/** Registers the tests on transactional data. */
+export function txnCountSuite(backend: Backend): void {
+  const needs = ["txn-checksum"] as const;
+  const write = ({ client, prefix }: Scene, body: (txn: Transaction) => unknown): Promise<unknown> =>
+    client.transaction((txn) => body(txn.sub(prefix)));
+  const fill = (scene: Scene): Promise<unknown> =>
+    write(scene, (txn) => LETTERS.forEach((key) => txn.put(key, "1")));
+
+  contract(backend, "count() of a snapshot is exact at its timestamp", {
+    needs: [...needs, "split"],
+  }, async (scene) => {
+    const { client, methods } = await watched(scene);
+    await fill(scene);
+    const before = (await client.snapshot()).sub(scene.prefix);
+    await assertCounts(before, 8);
+    await scene.control.split(`${scene.prefix}d`);
+    await write(scene, (txn) => ["a", "e"].forEach((key) => txn.delete(key)));
+    await write(scene, (txn) => txn.put("z", "long".repeat(100)));
+    methods.length = 0;
+    assert.equal(await before.count({}), 8);
+    assert.ok(methods.includes("Coprocessor") && !methods.includes("KvScan"), methods.join());
+    const { ts } = await client.snapshot();
+    for (
+      const options of [{}, { staleRead: true }, { replicaRead: "mixed" }, {
+        isolation: "read-committed",
+      }] as const
+    ) {
+      await assertCounts((await client.snapshot({ ts, ...options })).sub(scene.prefix), 7);
+    }
+    const whole = await client.snapshot();
+    assert.equal(
+      await whole.count({ start: scene.prefix }),
+      (await whole.scanKeys({ start: scene.prefix }).toArray()).length,
+    );
+    const checking = await client.snapshot({ ts: before.ts, isolation: "read-committed-check-ts" });
+    assert.equal(await checking.sub(scene.prefix).count({ start: "f", end: "z" }), 3);
+    await assert.rejects(checking.sub(scene.prefix).count({}), { kind: "write-conflict" });
+    await assert.rejects((await client.snapshot({ ts: "latest" })).count({}), { kind: "misuse" });
+  });
+
+  contract(backend, "count() of a transaction includes its writes", { needs }, async (scene) => {
+    await fill(scene);
+    await using whole = await scene.client.begin();
+    const txn = whole.sub(scene.prefix);
+    await write(scene, (other) => other.put("later", "1"));
+    txn.put("a", "overwritten");
+    txn.put("ee", "new");
+    txn.delete("b");
+    txn.delete("c");
+    txn.delete("missing");
+    await txn.lock(["d", "unwritten"]);
+    whole.put(`${scene.prefix.slice(0, -1)}0`, "outside");
+    await assertCounts(txn, 7);
+    const savepoint = txn.savepoint();
+    const counting = txn.count({});
+    for (let n = 0; n < 1_100; n++) txn.put(`n${n}`, "1");
+    assert.equal(await counting, 7);
+    assert.equal(await txn.count({}), 1_107);
+    txn.rollbackTo(savepoint);
+    await txn.statement(async (before) => {
+      txn.delete("a");
+      await assertCounts(before, 7);
+      await assertCounts(txn, 6);
+    });
+    await txn.rollback();
+    await assert.rejects(txn.count({}), { kind: "misuse" });
+  });
+
+  contract(
+    backend,
+    "count() sees locked keys and current statements as a scan does",
+    { needs },
+    async (scene) => {
+      await fill(scene);
+      await using whole = await scene.client.begin({ mode: "pessimistic" });
+      const txn = whole.sub(scene.prefix);
+      await write(scene, (other) => {
+        other.delete("a");
+        for (const key of ["w", "x", "y", "z"]) other.put(key, "1");
+      });
+      await txn.lock(["a", "b", "w", "x"]);
+      await assertCounts(txn, 9);
+      await txn.statement(() => assertCounts(txn, 11), { current: true });
+    },
+  );
+
+  contract(
+    backend,
+    "count() includes flushed writes for their transaction only",
+    { needs },
+    async (scene) => {
+      await fill(scene);
+      await using whole = await scene.client.begin({ pipelined: { flushBytes: 1 } });
+      const txn = whole.sub(scene.prefix);
+      await assertCounts(txn, 8);
+      for (const key of ["w", "x", "y", "z"]) txn.put(key, "1");
+      txn.delete("a");
+      await txn.ready();
+      await until(
+        async () => (await Array.fromAsync(scene.client.locks.scan({ prefix: scene.prefix }))).length > 0,
+        "a flush",
+      );
+      await assertCounts(txn, 11);
+      // This read meets the locks of a live transaction.
+      assert.equal(await (await scene.client.snapshot()).count({ prefix: scene.prefix }), 8);
+      await txn.commit();
+      assert.equal(await (await scene.client.snapshot()).count({ prefix: scene.prefix }), 11);
+    },
+  );
+
+  contract(
+    backend,
+    "count() in a serializable transaction conflicts with a phantom",
+    { needs },
+    async (scene) => {
+      await fill(scene);
+      const countThenWrite = async (
+        change: (other: Transaction) => void,
+        isExempt = false,
+      ): Promise<void> => {
+        await using whole = await scene.client.begin({ isolation: "serializable" });
+        const txn = whole.sub(scene.prefix);
+        txn.put("total", String(await (isExempt ? txn.unvalidated() : txn).count({ end: "i" })));
+        await write(scene, change);
+        await txn.commit();
+      };
+      const conflict = { kind: "write-conflict", reason: "read-validation" };
+      await assert.rejects(countThenWrite((other) => other.put("bb", "1")), conflict);
+      await assert.rejects(countThenWrite((other) => other.delete("a")), conflict);
+      await countThenWrite((other) => other.put("b", "another value"));
+      await countThenWrite((other) => other.put("outside", "1"));
+      await countThenWrite((other) => other.put("cc", "1"), true);
+      assert.deepEqual(
+        await (await scene.client.snapshot()).get(`${scene.prefix}total`),
+        codec.utf8.encode("8"),
+      );
+    },
+  );
+
+  contract(backend, "count() of a collection and of its indexes", { needs }, async (scene) => {
+    const options = { key: codec.utf8, value: codec.json<{ city: string }>() };
+    const users = defineCollection({ ...options, prefix: "user/", indexes: { byCity: ({ city }) => city } });
+    const named = defineCollection({ ...options, prefix: "named/", indexes: { count: ({ city }) => city } });
+    await write(scene, async (txn) => {
+      for (const key of LETTERS) await users.in(txn).put(key, { city: key < "d" ? "Oslo" : "Osloer" });
+      await named.in(txn).put("a", { city: "Rome" });
+    });
+    const snapshot = (await scene.client.snapshot()).sub(scene.prefix);
+    assert.equal(await users.in(snapshot).count({}), 8);
+    assert.equal(await users.in(snapshot).byCity.count({ prefix: ["Oslo"] }), 3);
+    assert.deepEqual(await named.in(snapshot).count.scanKeys({}).toArray(), ["a"]);
+    await write(scene, async (txn) => {
+      await users.in(txn).put("h", { city: "Oslo" });
+      await users.in(txn).delete("g");
+      assert.equal(await users.in(txn).count({ start: "b" }), 6);
+      assert.equal(await users.in(txn).byCity.count({ prefix: ["Oslo"] }), 4);
+    });
+  });
+
+  contract(backend, "count() omits expired entries that are not swept", { needs }, async (scene) => {
+    const codes = defineExpiring({ prefix: "code/", key: codec.uint64, value: codec.utf8 });
+    await write(scene, (txn) => {
+      // Of 400 entries, 100 never expire and 100 expire later. The others expired long ago, or just now.
+      const times = [Infinity, physicalMsOf(txn.readTs) + 3_600_000, 1, physicalMsOf(txn.readTs)];
+      for (let n = 0; n < 400; n++) codes.in(txn).put(BigInt(n), "", { expiresAtMs: times[n % 4] });
+    });
+    // These leave due index keys behind: of a live entry, of a deleted one, and a second one of an expired one.
+    await write(scene, (txn) => {
+      codes.in(txn).put(2n, "revived");
+      codes.in(txn).delete(6n);
+      codes.in(txn).put(10n, "", { expiresAtMs: 60_000 });
+    });
+    const { client, methods } = await watched(scene);
+    const view = codes.in((await client.snapshot()).sub(scene.prefix));
+    assert.equal(await view.count({}), 201);
+    assert.ok(methods.includes("Coprocessor"));
+    assert.equal(await view.count({ start: 100n }), 150);
+    assert.equal(await view.count({ end: 12n }), 7);
+    assert.equal(await view.count({ start: 400n }), 0);
+    await write(scene, async (txn) => {
+      codes.in(txn).put(0n, "", { ttlMs: 0 });
+      codes.in(txn).put(3n, "");
+      codes.in(txn).put(400n, "");
+      assert.equal(await codes.in(txn).count({}), 202);
+    });
+  });
+}
