@@ -89,7 +89,9 @@ export async function connect(
   const limits = isEmbedded ? limitsInProcess(own) : {};
   const settings = resolveSettings({ ...own, ...limits, keyspace, apiVersion, mode, environment });
   const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, signal);
-  const open = () => assemble({ endpoints: target.endpoints, settings, transport }, deadline);
+  // A cluster in this process has no round trips to save.
+  const prefetches = target.transport === undefined;
+  const open = () => assemble({ endpoints: target.endpoints, settings, transport, prefetches }, deadline);
   const inSpan = settings.tracer?.ofParts && spanFor({ settings }, "connect");
   return new ConnectedClient(await (inSpan === undefined ? open() : inSpan(open)), {});
 }

@@ -4,6 +4,7 @@
 import { loadModule } from "../async/clock.ts";
 import type { Deadline } from "../async/deadline.ts";
 import { Operation } from "../async/operation.ts";
+import { outside } from "../async/outside.ts";
 import { Running } from "../async/running.ts";
 import { Turnstile } from "../async/turnstile.ts";
 import { EMPTY } from "../bytes/concat.ts";
@@ -78,19 +79,23 @@ export interface AssembleOptions {
   readonly settings: Settings;
   /** The client closes only what it makes. */
   readonly transport: Transport | TransportMaker | undefined;
+  /** Loads metadata before it is needed, to save the first call round trips. */
+  readonly prefetches?: boolean | undefined;
 }
 
 /** Connects to PD and makes the layers of a client. What fails leaves nothing behind. */
 export async function assemble(options: AssembleOptions, deadline: Deadline): Promise<ClientParts> {
-  const { settings } = options;
+  const { settings, prefetches = false } = options;
   const endpoints = parsePdAddresses(options.endpoints);
   const isTls = endpoints.isTls ?? settings.tls !== undefined;
   const { transport, close } = await openTransport(settings, isTls, options.transport);
   const running = new Running();
   const pd = await openPdCore({ endpoints, running, settings, transport, onClose: close }, deadline);
   try {
+    // The first timestamp of a keyspace needs it.
+    if (prefetches && settings.keyspace !== undefined) pd.mode.keepFresh(0);
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
-    return layersOf(settings, { pd, running, transport, keyspace });
+    return layersOf(settings, { pd, running, transport, keyspace, prefetches });
   } catch (error) {
     await pd.close();
     throw error;
@@ -217,11 +222,12 @@ function safeTsStoresOf({ pd: { meta } }: Foundation, { targets }: StoreLayers):
 
 function layersOf(
   settings: Settings,
-  { pd: core, running, transport, keyspace }: {
+  { pd: core, running, transport, keyspace, prefetches }: {
     readonly pd: PdCore;
     readonly running: Running;
     readonly transport: Transport;
     readonly keyspace: Keyspace | undefined;
+    readonly prefetches: boolean;
   },
 ): ClientParts {
   const keys = keysOf(settings, keyspace, "raw");
@@ -237,6 +243,18 @@ function layersOf(
   const turnstile = new Turnstile(settings.environment.clock);
   const common = { settings, closing: closing.signal, running, turnstile };
 
+  let isCold = prefetches;
+  const use = (mode: DataMode): void => {
+    guard.use(mode);
+    if (!isCold) return;
+    isCold = false;
+    outside(() => {
+      stores.prefetch();
+      // A raw call looks up its region at once, but a transaction has no key until its timestamp has arrived.
+      if (mode === "txn") txn?.routing.regions.prefetch(closing.signal);
+    });
+  };
+
   const pdOf = (mode: DataMode, service: PdService, routing: OfMode["routing"]): Pd => {
     const sources = (): ModeSources => ({ guard, raw: session, txn: () => (txn ??= openTxn()).layers });
     return createPd(service, {
@@ -247,7 +265,7 @@ function layersOf(
   };
   const rawRouting = routingOf(foundation, ofStores, { api, meta: pd.meta });
   const ofRaw: OfMode = { pd: pdOf("raw", pd, rawRouting), routing: rawRouting };
-  const session: Session = { routing: ofRaw.routing, ...common, onUse: () => guard.use("raw") };
+  const session: Session = { routing: ofRaw.routing, ...common, onUse: () => use("raw") };
 
   let txn: OfMode & { readonly layers: TxnLayers } | undefined;
   const openTxn = (): NonNullable<typeof txn> => {
@@ -262,7 +280,7 @@ function layersOf(
       routing,
       stores: safeTsStoresOf(foundation, ofStores),
       targets: storeTargets,
-      onUse: () => guard.use("txn"),
+      onUse: () => use("txn"),
     });
     return { layers, routing, pd: pdOf("txn", txnPd, routing) };
   };

@@ -34,6 +34,7 @@ export interface PdParts {
 export interface PdCore {
   readonly settings: PdSettings;
   readonly link: PdLink;
+  readonly mode: ServiceMode;
   /** The timestamps of a keyspace, the same for all views of it. */
   timestampsOf(keyspaceId: number): Tso;
   readonly state: ClusterState;
@@ -96,6 +97,7 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
   return {
     settings,
     link,
+    mode,
     timestampsOf,
     state: new ClusterState(link),
     keyspaces: new KeyspaceCalls(link),

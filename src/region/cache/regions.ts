@@ -37,6 +37,7 @@ export class RegionCache {
   readonly #loads = new SingleFlight<string, Region>();
   readonly #scans = new SingleFlight<string, boolean>();
   readonly #batch = new KeyBatch((keys) => this.#loadKeys(keys));
+  #prefetching: Promise<void> | undefined;
 
   constructor(options: RegionCacheOptions) {
     this.#loader = options.loader;
@@ -95,6 +96,7 @@ export class RegionCache {
     operation: Operation,
     { limit = Infinity }: { readonly limit?: number } = {},
   ): Promise<Region[]> {
+    if (this.#prefetching !== undefined) await this.#awaitPrefetch(this.#prefetching, operation);
     const found: Region[] = [];
     let cursor = range.start;
     while (!isEmptyRange({ start: cursor, end: range.end }) && found.length < limit) {
@@ -114,6 +116,7 @@ export class RegionCache {
 
   /** Sorts keys by their regions. Each position is in one group; a group's are in order. */
   async groupKeys(keys: readonly Uint8Array[], operation: Operation): Promise<KeyGroup[]> {
+    if (this.#prefetching !== undefined) await this.#awaitPrefetch(this.#prefetching, operation);
     const groups = new Map<Region, KeyGroup>();
     let missing = this.#group(keys, keys.keys(), groups);
     while (missing.length > 1) {
@@ -127,6 +130,16 @@ export class RegionCache {
       addTo(groups, await this.locate(keys[index] as Uint8Array, operation), index);
     }
     return [...groups.values()];
+  }
+
+  /** Starts loading the first page of regions, before any key is known. Lookups wait for it. */
+  prefetch(signal: AbortSignal): void {
+    const options = { signal, leaderOnly: false, why: "missing" };
+    this.#prefetching = this.#loader.byRanges([{ start: EMPTY, end: EMPTY }], SCAN_LIMIT, options)
+      .then(({ regions }) => regions.forEach((region) => this.#cached.insert(region)))
+      // The lookup that follows reports a lasting error.
+      .catch(() => {})
+      .finally(() => this.#prefetching = undefined);
   }
 
   /**
@@ -190,7 +203,16 @@ export class RegionCache {
     this.#cached.close();
   }
 
+  #awaitPrefetch(prefetching: Promise<void>, operation: Operation): Promise<void> {
+    return operation.during("region", () => operation.deadline.race(prefetching, "load regions"));
+  }
+
   async #miss(lookup: Lookup, operation: Operation): Promise<Region> {
+    if (this.#prefetching !== undefined) {
+      await this.#awaitPrefetch(this.#prefetching, operation);
+      const hit = lookup.peek();
+      if (hit !== undefined) return hit;
+    }
     // It still serves: so it does for this lookup too when it cannot be loaded.
     const fallback = this.#cached.takeFallback(lookup.known);
     let leaderOnly = false;

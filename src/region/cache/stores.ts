@@ -87,18 +87,22 @@ export class StoreCache {
   async resolveMany(storeIds: Iterable<bigint>, deadline: Deadline): Promise<void> {
     const isUnknown = (id: bigint): boolean => this.peek(id) === undefined;
     let ids = [...storeIds].filter(isUnknown);
-    if (ids.length > FEW_STORES) {
-      await this.#listing.run("stores", {
-        deadline,
-        what: "look up the stores",
-        run: async (signal) => {
-          await this.#readAll(signal);
-        },
+    const isMany = ids.length > FEW_STORES;
+    if (isMany || this.#listing.size > 0) {
+      await this.#list(deadline).catch((error) => {
+        // A few can be looked up one by one instead.
+        if (isMany) throw error;
       });
       // Removed ones are not among them.
       ids = ids.filter(isUnknown);
     }
     await Promise.all(ids.map((id) => this.resolve(id, deadline)));
+  }
+
+  /** Starts listing all stores, so that the first region's stores need no round trip of their own. */
+  prefetch(): void {
+    // The lookup that follows reports a lasting error.
+    this.#background.start("list the stores", (signal) => this.#list(this.#deadline(signal)).catch(() => {}));
   }
 
   /** Reads a store again soon, because an answer showed that something about it has changed. */
@@ -215,6 +219,11 @@ export class StoreCache {
 
   #now(): number {
     return this.#options.environment.clock.now();
+  }
+
+  #list(deadline: Deadline): Promise<void> {
+    const run = async (signal: AbortSignal): Promise<void> => void await this.#readAll(signal);
+    return this.#listing.run("stores", { deadline, what: "look up the stores", run });
   }
 
   async #read(storeId: bigint, deadline: Deadline): Promise<CachedStore> {

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+// Counts the sequential round trips from `connect()` to the first result, on a network with a fixed latency in
+// virtual time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect, type ConnectOptions, type Transport } from "../../mod.ts";
+import { fault, ManualClock, Playground } from "../../src/playground/mod.ts";
+
+const LATENCY_MS = 100;
+
+/** Delays every response by one round trip. */
+function withLatency(inner: Transport, clock: ManualClock): Transport {
+  const later = (callback: () => void): void => void clock.timer(LATENCY_MS, callback);
+  return {
+    unary: (...call) => inner.unary(...call).finally(() => new Promise<void>(later)),
+    stream: (endpoint, path, handlers, options) =>
+      inner.stream(endpoint, path, {
+        onMessage(message): void {
+          const copy = message.slice();
+          later(() => handlers.onMessage(copy));
+        },
+        onClose: (status) => later(() => handlers.onClose(status)),
+      }, options),
+    connect: (endpoint, deadline) => inner.connect(endpoint, deadline),
+    closeAddress: (address, version) => inner.closeAddress(address, version),
+    close: () => inner.close(),
+  };
+}
+
+interface Start {
+  readonly mode: "raw" | "txn";
+  readonly keyspace?: string;
+  readonly prepare?: (cluster: Playground) => unknown;
+  readonly read: (client: Client) => Promise<unknown>;
+}
+
+async function roundTrips({ mode, keyspace, prepare, read }: Start): Promise<number> {
+  const clock = new ManualClock();
+  await using cluster = await Playground.start({
+    clock,
+    mode,
+    stores: 3,
+    apiVersion: keyspace ? "v2" : "v1",
+  });
+  if (keyspace !== undefined) cluster.createKeyspace(keyspace);
+  await prepare?.(cluster);
+  const { pd, transport, environment } = cluster.connectOptions();
+  const options: ConnectOptions = { transport: withLatency(transport, clock), environment, keyspace };
+  const run = async (): Promise<number> => {
+    const start = clock.now();
+    await using client = await connect(pd, options);
+    await read(client);
+    return Math.round((clock.now() - start) / LATENCY_MS);
+  };
+  return await clock.run(run(), 60_000);
+}
+
+async function splitInto(cluster: Playground, regions: number): Promise<void> {
+  for (let i = 1; i < regions; i++) await cluster.split(`k${String(i).padStart(3, "0")}`);
+}
+
+const rawGet: Start["read"] = (client) => client.raw.get("z");
+const txnGet: Start["read"] = (client) => client.transaction((txn) => txn.get("z"));
+
+const STARTS: Readonly<Record<string, readonly [number, Start]>> = {
+  "a raw get among 200 regions": [3, {
+    mode: "raw",
+    prepare: (cluster) => splitInto(cluster, 200),
+    read: rawGet,
+  }],
+  "a transactional get among 128 regions": [3, {
+    mode: "txn",
+    prepare: (cluster) => splitInto(cluster, 128),
+    read: txnGet,
+  }],
+  "a snapshot scan": [3, {
+    mode: "txn",
+    read: async (client) => await (await client.snapshot()).scan({}).toArray(),
+  }],
+  "a transactional get beyond the first 128 regions": [4, {
+    mode: "txn",
+    prepare: (cluster) => splitInto(cluster, 129),
+    read: txnGet,
+  }],
+  "a raw get in a keyspace": [4, { mode: "raw", keyspace: "app", read: rawGet }],
+  "a transactional get in a keyspace": [4, { mode: "txn", keyspace: "app", read: txnGet }],
+};
+
+for (const [name, [expected, start]] of Object.entries(STARTS)) {
+  test(`connect() and ${name} take ${expected} round trips`, async () => {
+    assert.equal(await roundTrips(start), expected);
+  });
+}
+
+for (const method of ["GetAllStores", "BatchScanRegions"]) {
+  test(`the first read succeeds if the prefetch with ${method} keeps failing`, async () => {
+    const prepare: Start["prepare"] = (cluster) =>
+      cluster.faults.add({ method, times: 1_000 }, fault.dropRequest());
+    assert.ok(await roundTrips({ mode: "txn", prepare, read: txnGet }) > 3);
+  });
+}
