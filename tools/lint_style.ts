@@ -111,13 +111,15 @@ const plugin: Deno.lint.Plugin = {
     })),
     "no-runtime": rule((context, file) => {
       if (!isSource(file)) return {};
-      const checkSource = (node: { source: Deno.lint.Node | null }): void => {
+      const checkSource = (node: { source: Deno.lint.Node | null; importKind?: string }): void => {
         const source = node.source as { type: string; value?: unknown } | null;
         if (source?.type !== "Literal" || typeof source.value !== "string") return;
-        if (/^(node|bun|deno):/.test(source.value) && !/^src\/(rpc\/http2|server)\//.test(file)) {
+        const isAllowed = file.startsWith("src/server/") ||
+          (file.startsWith("src/rpc/http2/") && node.importKind === "type");
+        if (/^(node|bun|deno):/.test(source.value) && !isAllowed) {
           context.report({
             node: node.source as Deno.lint.Node,
-            message: `"${source.value}" may be imported in src/rpc/http2/ and src/server/ only`,
+            message: `"${source.value}" may be imported in src/server/ only, and its types in src/rpc/http2/`,
           });
         }
       };

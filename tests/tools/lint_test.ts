@@ -118,8 +118,10 @@ for (const { rule, file, bad, good } of STYLE_CASES) {
   });
 }
 
-test("style/no-runtime allows node: modules below src/rpc/http2/", () => {
-  assert.deepEqual(idsOf(style, "src/rpc/http2/session.ts", SPDX + 'import net from "node:net";'), []);
+test("style/no-runtime allows only the types of node: modules below src/rpc/http2/", () => {
+  const file = "src/rpc/http2/session.ts";
+  assert.deepEqual(idsOf(style, file, SPDX + 'import type net from "node:net";'), []);
+  assert.deepEqual(idsOf(style, file, SPDX + 'import net from "node:net";'), ["style/no-runtime"]);
 });
 
 test("layers/no-upward-import fires for an import of a higher layer", () => {

@@ -32,7 +32,7 @@ export const CONTENTS: readonly Chapter[] = [
       "persistent-playground",
     ),
   },
-  { title: "Integrations", files: docs("deno-kv", "stores") },
+  { title: "Integrations", files: docs("deno-kv", "stores", "edge") },
   {
     title: "Recipes",
     files: docs(
