@@ -19,13 +19,14 @@ import { NULL_KEYSPACE_ID } from "../src/codec/keyspace.ts";
 import { UsageError } from "./arguments.ts";
 import { withEntries } from "./checksum.ts";
 import { compareEntries, type Pages, showDifferences } from "./compare.ts";
-import { type CopyState, readCopyState, writeCopyState } from "./copy_state.ts";
+import { assertWritable, type CopyState, readCopyState, writeCopyState } from "./copy_state.ts";
 import { durationOf, showDuration, showMoment } from "./duration.ts";
 import { showBytes } from "./encoding.ts";
 import { heldScan } from "./held_scan.ts";
 import { InputError } from "./input.ts";
 import { InterruptedError, withShutdown } from "./interrupt.ts";
 import { type CommandLine, connectOptionsOf, textOf } from "./options.ts";
+import { otherKindIn } from "./other_kind.ts";
 import { json, type Print } from "./output.ts";
 import { Status } from "./progress.ts";
 import { rangeOf } from "./range.ts";
@@ -99,9 +100,17 @@ class Copy {
   async run(): Promise<number> {
     const { what } = this.#options;
     this.#state = this.#path === undefined ? undefined : await readCopyState(this.#path, what);
+    if (this.#path !== undefined) await assertWritable(this.#path);
     try {
       const code = await withShutdown((signal) => this.#run(signal));
-      if (this.#path !== undefined) console.error(`(${await this.#pause()})`);
+      if (this.#path === undefined) return code;
+      if (code === DIFFERENT) {
+        console.error(
+          `(resuming does not repair the target: correct those keys, or remove "${this.#path}" and start over ` +
+            "with --replace)",
+        );
+      }
+      console.error(`(${await this.#pause()})`);
       return code;
     } catch (error) {
       const how = this.#isTooLate(error)
@@ -142,6 +151,7 @@ class Copy {
   async #run(interrupt: AbortSignal): Promise<number> {
     const { source, what, range, keepMs } = this.#options;
     if (this.#state === undefined) {
+      await this.#assertTransactional();
       await this.#assertFollowable(interrupt);
       await this.#assertFree(interrupt);
     }
@@ -156,6 +166,16 @@ class Copy {
     const signal = AbortSignal.any([interrupt, this.#history.signal]);
     if (this.#state.next !== undefined) await this.#copyMoment(signal);
     return await this.#follow(signal);
+  }
+
+  /** A copy of raw data would be empty and "equal", and in API V1 its subscription could crash the store. */
+  async #assertTransactional(): Promise<void> {
+    const { source, range, line } = this.#options;
+    if ((await (await source.snapshot()).scanKeys(range, { limit: 1 }).toArray()).length > 0) return;
+    if (await otherKindIn({ ...line, values: { ...line.values, txn: true } }, range) === undefined) return;
+    throw new InputError(
+      "the source range has only raw data, which copy does not support: use dump and load",
+    );
   }
 
   /** Not every range, and no old store, can be followed: that is found out before anything is removed or written. */

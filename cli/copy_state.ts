@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // How far a copy is: a file that the next run goes on from.
 
-import { readFile, rename, writeFile } from "node:fs/promises";
+import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { hex, parseHex } from "../src/bytes/hex.ts";
 import type { Timestamp } from "../mod.ts";
 import { InputError } from "./input.ts";
@@ -31,7 +31,7 @@ export async function readCopyState(path: string, what: string): Promise<CopySta
   }
   let fields: Partial<Record<keyof CopyState, unknown>>;
   try {
-    fields = JSON.parse(text) as typeof fields;
+    fields = JSON.parse(text) ?? {};
   } catch {
     throw new InputError(`"${path}" is not a state file of tikv copy`);
   }
@@ -51,6 +51,16 @@ export async function readCopyState(path: string, what: string): Promise<CopySta
   };
 }
 
+/** Throws unless the file can be written. Leaves no file. */
+export async function assertWritable(path: string): Promise<void> {
+  try {
+    await writeFile(`${path}.new`, "\n");
+    await rm(`${path}.new`);
+  } catch (error) {
+    throw new InputError(`cannot write the state file "${path}": ${(error as Error).message}`);
+  }
+}
+
 /** Writes the file in one step, so that it is whole at any time. */
 export async function writeCopyState(path: string, state: CopyState): Promise<void> {
   const { what, ts, next, cursor, doneTs } = state;
@@ -61,6 +71,6 @@ export async function writeCopyState(path: string, state: CopyState): Promise<vo
     cursor,
     doneTs: doneTs && String(doneTs),
   });
-  await writeFile(`${path}.new`, `${text}\n`);
+  await writeFile(`${path}.new`, `${text}\n`, { flush: true });
   await rename(`${path}.new`, path);
 }

@@ -24,9 +24,15 @@ export async function otherKindIn(
   try {
     const client = await connect(pdAddressesOf(line), options);
     try {
-      const reader = isTxn ? client.raw : await client.snapshot();
-      for await (const _ of reader.scanKeys(range, { limit: 1 })) {
-        return isTxn ? "the range has raw data: omit --txn" : "the range has transactional data: pass --txn";
+      if (isTxn) {
+        // Deleted long values of transactions show in a raw scan until GC removes them.
+        const keys = await client.raw.scanKeys(range, { limit: RAW_KEYS }).toArray();
+        if (!isInsideOfTransactions(keys.map((key) => ({ key })))) {
+          return "the range has raw data: omit --txn";
+        }
+      } else {
+        const keys = await (await client.snapshot()).scanKeys(range, { limit: 1 }).toArray();
+        if (keys.length > 0) return "the range has transactional data: pass --txn";
       }
     } finally {
       await client.close();
@@ -43,7 +49,7 @@ export async function otherKindIn(
  * Whether all keys look like those under which API version 1 keeps long values of transactions: encoded,
  * and with a timestamp behind them. A raw scan shows them, and lacks the short ones.
  */
-export function isInsideOfTransactions(entries: readonly Entry[]): boolean {
+export function isInsideOfTransactions(entries: readonly Pick<Entry, "key">[]): boolean {
   return entries.every(({ key }) => {
     try {
       return key.length > TIMESTAMP_BYTES && decodeBytes(key.subarray(0, -TIMESTAMP_BYTES)) !== undefined;
@@ -54,4 +60,5 @@ export function isInsideOfTransactions(entries: readonly Entry[]): boolean {
 }
 
 const UNREADABLE: ReadonlySet<TikvError["kind"]> = new Set(["unsupported", "mixed-mode", "codec", "server"]);
+const RAW_KEYS = 64;
 const TIMESTAMP_BYTES = 8;

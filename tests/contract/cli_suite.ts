@@ -290,8 +290,9 @@ function copyTests(backend: Backend): void {
     await write(scene, { ada: "100", bob: "100" });
     assert.match(await tikvOk(...copy), /^equal/);
     await write(target, { ada: "999", bob: "999" });
-    const { code, out } = await tikv(...copy);
+    const { code, out, err } = await tikv(...copy);
     assert.equal(code, 1);
+    assert.match(err, /resuming does not repair the target/);
     assert.match(out, /^different.* 2 changed \(first: .*ada\)$/);
     await scene.client.transaction((txn) => txn.delete(`${scene.prefix}ada`));
     await target.client.transaction((txn) => txn.delete(`${scene.prefix}bob`));

@@ -2,12 +2,13 @@
 // `tikv changes` and `tikv copy` on playgrounds with ports.
 
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { type Client, connect } from "../../mod.ts";
-import { utf8Decode } from "../../src/bytes/utf8.ts";
+import { encodeBytes } from "../../src/bytes/memcomparable.ts";
+import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { interruptLater, tikv } from "../helpers/command_line.ts";
 import { until } from "../helpers/until.ts";
@@ -172,4 +173,42 @@ test("tikv copy knows keyspaces apart, and never takes one for its own copy", as
   } finally {
     await rm(folder, { recursive: true, force: true });
   }
+});
+
+test("tikv copy --replace deletes nothing if its state file is unusable or the source range is raw", async () => {
+  await using cluster = await Playground.start({ ...QUICK, apiVersion: 2 });
+  await using other = await Playground.start({ ...QUICK, clusterId: 7n, apiVersion: 2 });
+  await using client = await connect(cluster, { mode: "mixed" });
+  await using copied = await connect(other);
+  const folder = await mkdtemp(join(tmpdir(), "tikv-copy-"));
+  try {
+    await put(client, { "a/1": "1" });
+    await client.raw.put("a/2", "raw");
+    await put(copied, { "a/1": "old", "a/2": "old" });
+    await writeFile(join(folder, "null"), "null");
+    const at = ["--pd", cluster.pdAddresses.join(), "--keyspace", "DEFAULT"];
+    const copy = [...at, "copy", "--to", other.pdAddresses.join(), "--once", "--replace", "--prefix"];
+    const cases = [
+      [["a/", "--state", join(folder, "missing", "state")], /cannot write the state file/],
+      [["a/", "--state", join(folder, "null")], /is not a state file/],
+      [["a/2"], /only raw data/],
+    ] as const;
+    for (const [args, message] of cases) {
+      const { code, err } = await tikv(...copy, ...args);
+      assert.deepEqual(await contentOf(copied), ["a/1=old", "a/2=old"]);
+      assert.match(err, message);
+      assert.equal(code, 2);
+    }
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
+});
+
+test("deleted long values of transactions are not taken for raw data", async () => {
+  await using cluster = await Playground.start({ ports: {} });
+  await using client = await connect(cluster, { mode: "raw" });
+  // What a raw scan of TiKV returns for such a value until GC removes it. The playground stores them apart.
+  await client.raw.put(Uint8Array.of(...encodeBytes(utf8Encode("a/1")), ...new Uint8Array(8)), "x");
+  const { code, out, err } = await tikv("--pd", cluster.pdAddresses.join(), "dump", "--txn");
+  assert.deepEqual({ code, out, err }, { code: 0, out: "", err: "" });
 });
