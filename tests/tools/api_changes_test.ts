@@ -130,3 +130,13 @@ test("a generated message that lost a field is listed", () => {
     "proto: kvrpcpb.Put is gone",
   ]);
 });
+
+test("overloads on two generic types that return themselves are compared to an end", async () => {
+  const report = (added: string): string => `
+    export interface Reader<K> { sub<L>(key: L): Reader<L>; get(key: K): void; ${added} }
+    export interface Writer<K> { sub<L>(key: L): Writer<L>; put(key: K): void }
+    export declare function bind(view: Reader<string>): void;
+    export declare function bind(view: Writer<string>): void;
+  `;
+  assert.deepEqual(await changes(report(""), report("count(): number")), ["Reader.count is new, and required"]);
+});

@@ -43,7 +43,7 @@ test("options may precede a command, and wrappers may pass the shared ones to an
 
 test("bash completes commands, subcommands, options and their values", async () => {
   const cases = {
-    "co": "copy completion",
+    "co": "count copy completion",
     "--keyspace scan txn e": "export",
     "txn export a.csv --re": "--resume --replace",
     "txn export --format ''": "json csv binary",

@@ -69,6 +69,8 @@ class Comparison {
   readonly #checker: ts.TypeChecker;
   /** Named types that were looked at, or are being looked at, from one side. */
   readonly #seen = new Set<string>();
+  /** Pairs of differently named types that are being compared. */
+  readonly #openPairs = new Set<string>();
   #problems = new Set<string>();
 
   constructor(program: ts.Program) {
@@ -164,7 +166,13 @@ class Comparison {
       if (this.#isFirst(old, name, way)) this.#compareContent(old, now, way, name);
       return;
     }
+    if (before === undefined || after === undefined) return this.#compareContent(old, now, way, path);
+    // Two generic types with different names can each return new instances of themselves without end.
+    const pair = `${before.symbol.name} ${after.symbol.name} ${way}`;
+    if (this.#openPairs.has(pair)) return;
+    this.#openPairs.add(pair);
     this.#compareContent(old, now, way, path);
+    this.#openPairs.delete(pair);
   }
 
   #compareContent(old: ts.Type, now: ts.Type, way: Way, path: string): void {
