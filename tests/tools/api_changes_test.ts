@@ -138,5 +138,7 @@ test("overloads on two generic types that return themselves are compared to an e
     export declare function bind(view: Reader<string>): void;
     export declare function bind(view: Writer<string>): void;
   `;
-  assert.deepEqual(await changes(report(""), report("count(): number")), ["Reader.count is new, and required"]);
+  assert.deepEqual(await changes(report(""), report("count(): number")), [
+    "Reader.count is new, and required",
+  ]);
 });
