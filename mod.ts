@@ -56,6 +56,7 @@ export type {
   ApiVersion,
   ClientOptions,
   DialTarget,
+  GcScheduleOptions,
   PdCircuitBreakerOptions,
   ResolveAddress,
   ResourceControlOptions,

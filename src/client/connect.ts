@@ -14,7 +14,7 @@ import { resolveSettings } from "../config/settings.ts";
 import { oneKeyspace, splitTikvUrl } from "./url.ts";
 import type { ApiVersionInput } from "../types.ts";
 import type { Client } from "./client.ts";
-import { ConnectedClient } from "./connected_client.ts";
+import { clientWithGc } from "./scheduled_gc.ts";
 
 /** Options of {@linkcode connect}. */
 export interface ConnectOptions extends ClientOptions {
@@ -93,7 +93,7 @@ export async function connect(
   const prefetches = target.transport === undefined;
   const open = () => assemble({ endpoints: target.endpoints, settings, transport, prefetches }, deadline);
   const inSpan = settings.tracer?.ofParts && spanFor({ settings }, "connect");
-  return new ConnectedClient(await (inSpan === undefined ? open() : inSpan(open)), {});
+  return clientWithGc(await (inSpan === undefined ? open() : inSpan(open)));
 }
 
 interface Target {

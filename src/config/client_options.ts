@@ -113,6 +113,27 @@ export interface Version2Weights {
   readonly answerByte: number;
 }
 
+/** Options of {@linkcode ClientOptions.gc}. */
+export interface GcScheduleOptions {
+  /**
+   * Milliseconds of MVCC history to keep. Older transactions are aborted. The safe point is shared, so the
+   * shortest value among a cluster's clients applies to all.
+   */
+  readonly keepMs: number;
+  /**
+   * The interval between runs, from 1 second to 20 days.
+   *
+   * @default {600_000} 10 minutes
+   */
+  readonly everyMs?: number | undefined;
+  /**
+   * As `waitMs` of `client.gc()`. Lower it only in tests.
+   *
+   * @default {100_000}
+   */
+  readonly waitMs?: number | undefined;
+}
+
 /** Options of {@linkcode ClientOptions.resourceControl}. */
 export interface ResourceControlOptions {
   /**
@@ -454,6 +475,13 @@ export interface ClientOptions {
    * @default {false} only busy stores enforce the group's share
    */
   readonly resourceControl?: boolean | ResourceControlOptions | undefined;
+  /**
+   * Runs MVCC garbage collection in the background until the client is closed. Any number of clients can set it.
+   * It does nothing on a cluster that TiDB uses. Failures are reported as warnings.
+   *
+   * @default {undefined} the client collects only when `client.gc()` is called
+   */
+  readonly gc?: GcScheduleOptions | undefined;
   /** Wrap each attempt of each request to a store. */
   readonly interceptors?: readonly Interceptor[] | undefined;
   /**
@@ -513,6 +541,7 @@ interface Converted {
   apiVersion: "v1" | "v1ttl" | "v2" | undefined;
   mode: ClientOptions["mode"];
   pdCircuitBreaker: schema.Checked<PdCircuitBreakerOptions> | undefined;
+  gc: schema.Checked<GcScheduleOptions, { waitMs: number | undefined }> | undefined;
   addressMap: ReadonlyMap<string, string>;
   labels: ReadonlyMap<string, string>;
   /** The weights of version 2 request units, if resource control is enabled. */
@@ -544,6 +573,12 @@ const BREAKER = schema.object<PdCircuitBreakerOptions>({
   minCallsPerSecond: schema.number(0).default(10),
   coolDownMs: schema.duration.default(10_000),
   probes: schema.integer(1).default(1),
+});
+
+const GC = schema.object<GcScheduleOptions, { waitMs: number | undefined }>({
+  keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required(),
+  everyMs: schema.number(1_000, 20 * 86_400_000).default(600_000),
+  waitMs: schema.number(0, 2 ** 31 - 1),
 });
 
 const weight = schema.number(0, Number.MAX_VALUE);
@@ -620,6 +655,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   localLatches: schema.integer(0, 2 ** 20).default(0),
   resourceGroup: schema.text,
   resourceControl: schema.custom(checkResourceControl).default(false),
+  gc: GC.nested(),
   interceptors: schema.custom(checkInterceptors).default([]),
   tracer: schema.methods("startSpan"),
   // `requestTracerOf()` checks it, as it does each result of a function.

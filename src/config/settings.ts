@@ -38,6 +38,9 @@ export function resolveSettings(options: ClientOptions = {}): Settings {
 export function settingsOf(
   { zone, logger, meter, tracer, requestTrace, ...checked }: CheckedClientOptions,
 ): Settings {
+  if (checked.gc !== undefined && checked.mode === "raw") {
+    throw new TypeError('Cannot use "gc" with "mode" "raw": GC needs a client for transactions');
+  }
   const { clock } = checked.environment;
   const dials = checked.slowCallMs === Infinity ? undefined : new DialTimes(clock);
   const observe = observerOf({ ...checked, logger, meter, dials });

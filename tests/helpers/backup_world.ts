@@ -20,15 +20,22 @@ export interface CliProcess extends AsyncDisposable {
   kill(signal?: "SIGKILL" | "SIGTERM"): Promise<number>;
 }
 
+interface CliOptions {
+  readonly runtime?: RuntimeName;
+  /** Options of the runtime. */
+  readonly flags?: readonly string[];
+  readonly env?: Record<string, string>;
+}
+
 /** Starts the CLI in a child process. */
 export async function startCli(
   args: readonly string[],
-  { runtime = "deno", flags = [] }: { readonly runtime?: RuntimeName; readonly flags?: readonly string[] } =
-    {},
+  { runtime = "deno", flags = [], env = {} }: CliOptions = {},
 ): Promise<CliProcess> {
   const program = fileURLToPath(new URL("../../tools/tikv.ts", import.meta.url));
   const child = new Deno.Command(await runtimeBinary(runtime), {
     args: [...SCRIPT_ARGUMENTS[runtime], ...flags, program, ...args],
+    env,
     stdin: "null",
     stdout: "piped",
     stderr: "piped",

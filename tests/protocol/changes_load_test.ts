@@ -7,6 +7,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { type Client, codec, connect } from "../../mod.ts";
+import { toRange } from "../../src/bytes/key_range.ts";
+import { internalsOf } from "../../src/client/internals.ts";
 import { fault, Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
 import { GRPC } from "../../src/rpc/grpc_status.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
@@ -146,6 +148,33 @@ test("a backlog of 100 buffers is fetched once with a spill directory, which sta
     assert.deepEqual(await changesUpTo(resumed, end), written.slice(2));
     assert.deepEqual(warnings, []);
   }).finally(() => rmSync(spillDirectory, { recursive: true }));
+});
+
+test("a transaction above the buffer arrives whole, or in parts for a reader that asks for them", async () => {
+  await withScene({ splitKeys: ["a3", "a6"] }, async ({ client }) => {
+    const { ts: since } = await client.snapshot();
+    await client.transaction((txn) => {
+      for (let i = 0; i < 100; i++) txn.put(`a${i}`, "x".repeat(2_000));
+    });
+    const feeds = await internalsOf(client).feeds?.() ?? assert.fail();
+    for (const splitsTransactions of [false, true]) {
+      const options = { since, maxBufferedBytes: 20_000, spillDirectory: tmpdir(), splitsTransactions };
+      const reader = await feeds.startReader(
+        [toRange({ prefix: "a" })],
+        options,
+        new AbortController().signal,
+      );
+      const keys = new Set<string>();
+      let most = 0;
+      while (keys.size < 100) {
+        const { rows } = await reader.next();
+        most = Math.max(most, rows.length);
+        for (const { key } of rows) keys.add(key.join());
+      }
+      await reader.close();
+      assert.equal(most, splitsTransactions ? 5 : 100);
+    }
+  });
 });
 
 test("a consumer that stops reading does not fill the spill directory", async () => {

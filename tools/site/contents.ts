@@ -50,6 +50,7 @@ export const CONTENTS: readonly Chapter[] = [
   {
     title: "Production",
     files: docs(
+      "laptop-to-production",
       "production",
       "retries-and-timeouts",
       "errors",

@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+// Scheduled GC on the command line, and what `tikv doctor` says about GC.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../mod.ts";
+import { Playground } from "../../src/playground/mod.ts";
+import { startCli } from "../helpers/backup_world.ts";
+import { tikv, tikvOk } from "../helpers/command_line.ts";
+import { until } from "../helpers/until.ts";
+
+test("doctor reports the age of the safe point and the barriers that block it", async () => {
+  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using client = await connect(cluster, { timeoutMs: 120_000 });
+  const doctor = (): Promise<string> => tikvOk("--pd", cluster.pdAddresses.join(), "doctor", "--txn");
+  assert.match(await doctor(), /^WARN +GC safe point .*GC has never run[^]*tikv gc --keep/m);
+  await client.pd.gc.setBarrier({ name: "export\x1b[2J", ts: await client.pd.timestamp(), ttlMs: Infinity });
+  await client.holdHistory({ name: "recent" });
+  await client.gc(await client.pd.timestamp(), { waitMs: 0 });
+  const out = await doctor();
+  assert.match(out, /^ok +GC safe point +\d{4}-.* old$/m);
+  assert.match(out, /^WARN +GC barrier export.* blocks GC, .* old, never expires$/m);
+  assert.ok(!out.includes("recent") && !out.includes("\x1b"), out);
+});
+
+test("serve-kv collects with --gc-keep, and a schedule needs the history to keep", async () => {
+  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using client = await connect(cluster, { timeoutMs: 120_000 });
+  const at = ["--pd", cluster.pdAddresses.join()];
+  for (const args of ["--every 1m", "--every 1m --ts 5", "--keep 1h --every 0s", "--keep 1h --every soon"]) {
+    assert.equal((await tikv(...at, "gc", ...args.split(" "))).code, 2, args);
+  }
+  const env = { DENO_KV_ACCESS_TOKEN: "a-token-for-this-test" };
+  await using server = await startCli([...at, "serve-kv", "--port", "0", "--gc-keep", "1h"], { env });
+  await until(
+    async () => !server.isRunning || (await client.pd.gc.state()).txnSafePoint > 0n,
+    "GC starts",
+    120_000,
+  );
+  assert.equal(await server.kill("SIGTERM"), 0, server.output);
+});
