@@ -22,7 +22,7 @@ test("[OBS-051] tikv trace get shows the steps of a read, and what its time was 
   assert.match(connecting, /^connect .*\n {2}GetMembers +127\.0\.0\.1:\d+ .*\n {4}dial /m);
   assert.match(
     first,
-    /^first read .*[^]*^ {4}find a region .*\n {6}GetRegion .*[^]*^ {4}KvGet .* region \d+ .*[^]*^ {6}dial /m,
+    /^first read .*[^]*^ {4}Tso .*[^]*^ {4}KvGet .* region \d+ .*[^]*^ {6}dial /m,
   );
   assert.match(later, /^later read .*\n {2}snapshot .*\n {4}Tso .*\n {2}snapshot\.get .*\n {4}KvGet /m);
   assert.doesNotMatch(later, /dial|GetRegion/);
@@ -40,6 +40,12 @@ test("[OBS-051] tikv trace get shows the steps of a read, and what its time was 
     (await trace("scan", "--prefix", "user/", "--txn")).out,
     /^ {2}snapshot\.scan .*\n {4}KvScan /m,
   );
+});
+
+test("tikv trace shows the region lookup of a first raw read, which is not prefetched", async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {} });
+  const { out } = await tikv("--pd", cluster.pdAddresses.join(","), "trace", "get", "a");
+  assert.match(out, /^first read .*[^]*^ {4}find a region .*\n {6}GetRegion .*[^]*^ {4}RawGet /m);
 });
 
 test("tikv trace shows what there was when the read fails", async () => {
