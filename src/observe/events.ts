@@ -155,7 +155,7 @@ export type ClientEvent =
     /** A serializable transaction repeated its reads at its commit timestamp. */
     readonly type: "validation";
     readonly startTs: bigint;
-    /** Point reads and scan pages that were repeated. */
+    /** Point reads, and scan pages or counts, that were repeated. */
     readonly keys: number;
     readonly ranges: number;
     /** Size of the read set; see `maxReadSetBytes`. */

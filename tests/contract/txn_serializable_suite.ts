@@ -52,6 +52,15 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
     conflicts: ["+c", "-b"],
     passes: ["+b"],
   },
+  "count() over an own write": {
+    read: (txn) => {
+      txn.put("aa", "1");
+      return txn.count(RANGE);
+    },
+    conflicts: ["+a"],
+    passes: ["+b", "+h"],
+    needs: ["checksum"],
+  },
   "an abandoned scan": {
     read: async (txn) => {
       for await (const _ of txn.scan(RANGE, { batchSize: 1 })) break;
@@ -128,7 +137,7 @@ export function txnSerializableSuite(backend: Backend): void {
           for (const change of [...conflicts, ...passes]) {
             await scene.client.transaction((txn) => {
               const view = txn.sub(scene.prefix);
-              for (const key of "acegh") view.delete(key);
+              for (const key of [..."acegh", "aa"]) view.delete(key);
               for (const [key, value] of Object.entries(ROWS)) view.put(key, value);
             });
             const txn = (await scene.client.begin({ ...SERIALIZABLE, mode })).sub(scene.prefix);

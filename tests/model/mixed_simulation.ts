@@ -16,7 +16,7 @@ export async function simulateMixed(seed: number, isolation: TransactionIsolatio
   const options = { cluster: { apiVersion: seed % 3 === 0 ? 2 : 1 }, limitMs: 3_600_000 } as const;
   await simulate(seed, options, async (sim) => {
     const workload = new MixedWorkload(sim.random, { prefix: "", isolation });
-    const pauseMs = sim.random.pick([5, 60, 200]);
+    const pauseMs = sim.random.pick([5, 20, 100]);
     await Promise.all(Array.from({ length: WORKERS }, async (_, worker) => {
       for (let i = 0; i < TRANSACTIONS_PER_SEED / WORKERS; i++) {
         const simClient = sim.clientOf(worker);

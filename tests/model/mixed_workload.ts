@@ -129,6 +129,12 @@ class RecordedAttempt implements Attempt {
       for (let left = 1 + random.int(2); left > 0; left--) await this.#append();
       return;
     }
+    // The classic write skew.
+    if (shape >= 8) {
+      const found = await this.#txn.batchGet(LISTS);
+      for (const list of LISTS) this.#saw(list, found.get(list));
+      return await this.#append();
+    }
     for (let left = 1 + random.int(2); left > 0; left--) await this.#read();
     if (shape === 2) return;
     if (shape === 3) await this.#undone();
@@ -139,7 +145,7 @@ class RecordedAttempt implements Attempt {
       () => this.writeRow(),
       () => this.#insert(),
     ])();
-    if (random.int(4) === 0) await this.#read();
+    if (random.int(3) === 0) await this.#read();
   }
 
   writeRow(): void {
@@ -170,7 +176,14 @@ class RecordedAttempt implements Attempt {
     const options = { reverse, limit, batchSize: [1, 2][random.int(4)] };
     const keys = reverse ? KEYS.slice(from, to).reverse() : KEYS.slice(from, to);
     const label = `scan ${keys.join("")}, limit ${limit}`;
-    const kind = random.int(6);
+    const kind = random.int(7);
+    if (kind === 6) {
+      return this.#expect(
+        `count ${keys.join("")}`,
+        await txn.count(range),
+        (state) => keys.filter((key) => state.has(key)).length,
+      );
+    }
     if (kind === 0) {
       const found = await txn.scanKeys(range, options).toArray();
       return this.#expect(label, found, (state) => keys.filter((key) => state.has(key)).slice(0, limit));

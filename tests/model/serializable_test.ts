@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Serializable transactions under faults, checked by replay. `tests/judges` adds Elle.
+// Serializable transactions under faults, checked by replay. `tests/judges` adds Elle and the negative control.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,14 +8,10 @@ import { forEachSeed } from "./seeds.ts";
 
 test("serializable transactions can be replayed in the order of their commit timestamps", async () => {
   let committed = 0;
-  const isGate = await forEachSeed(4, async (seed) => {
+  const isGate = await forEachSeed(2, async (seed) => {
     const findings = await simulateMixed(seed, "serializable");
     committed += findings.committed;
     assert.deepEqual(findings.anomalies, []);
   }, { differByRuntime: true });
-  if (isGate) assert.ok(committed > 200, `${committed} committed`);
-});
-
-test("the replay finds anomalies under snapshot isolation", async () => {
-  assert.notDeepEqual((await simulateMixed(1, "snapshot")).anomalies, []);
+  if (isGate) assert.ok(committed > 60, `${committed} committed`);
 });

@@ -7,6 +7,7 @@ import { SpanRecorder } from "../../cli/span_recorder.ts";
 import {
   type BeginOptions,
   type Client,
+  codec,
   connect,
   type ConnectOptions,
   type InterceptedCall,
@@ -15,6 +16,9 @@ import {
   WriteConflictError,
 } from "../../mod.ts";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
+import { defineCollection } from "../../src/collection/mod.ts";
+import { defineExpiring } from "../../src/expiry/mod.ts";
+import { openKv } from "../../src/kv/mod.ts";
 import { createMetrics } from "../../src/metrics/mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { MemoryNetwork } from "../../src/rpc/memory/transport.ts";
@@ -84,7 +88,7 @@ test("a transaction that only reads, or writes all that it reads, is not validat
   inWorld({}, async (world) => {
     for (const mode of ["optimistic", "pessimistic"] as const) {
       const reader = await world.client.begin({ mode, maxReadSetBytes: 1 });
-      await Promise.all([reader.get("a"), reader.scan({}).toArray()]);
+      await Promise.all([reader.get("a"), reader.scan({}).toArray(), reader.count({})]);
       assert.deepEqual(await commitOf(world, reader), ["none"]);
       const writer = await world.client.begin({ mode });
       await writer.update("a", () => mode);
@@ -268,6 +272,30 @@ test("a slow writer of a range is not starved by a stream of fast ones", () =>
     await stream;
     assert.ok(id > 10);
   }));
+
+test("the library's own transactions ignore a serializable default", () => {
+  const events: string[] = [];
+  return inWorld({ observe: ({ type }) => void events.push(type) }, async ({ client }) => {
+    const kv = openKv(client, { sweepEveryMs: 0 });
+    const delivered = Promise.withResolvers<unknown>();
+    const listening = kv.listenQueue(delivered.resolve);
+    await kv.atomic().check({ key: ["a"], versionstamp: null }).sum(["b"], 1n).enqueue("job").commit();
+    assert.equal(await delivered.promise, "job");
+    kv.close();
+    await listening;
+    const text = { key: codec.utf8, value: codec.utf8 };
+    const sessions = defineExpiring({ prefix: "session/", ...text });
+    const users = defineCollection({ prefix: "user/", ...text, indexes: { byCity: (city) => city } });
+    await client.transaction((txn) => {
+      sessions.in(txn).put("ada", "1", { expiresAtMs: 1 });
+      txn.put("user/ada", "London");
+    });
+    assert.deepEqual(await sessions.sweep(client), { removed: 1 });
+    await users.reindex(client);
+    assert.equal(await users.in(await client.snapshot()).byCity.count({}), 1);
+    assert.ok(events.includes("commit") && !events.includes("validation"));
+  });
+});
 
 test("metrics, spans and details show validation", () => {
   const metrics = createMetrics();

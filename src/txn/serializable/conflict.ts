@@ -13,8 +13,11 @@ export interface ReadConflict {
   readonly key: Uint8Array;
   /** The scanned range that contains the key; undefined for a point read. */
   readonly range: KeyRange | undefined;
-  /** What happened to the key, or the start timestamp of the transaction that has locked it. */
-  readonly change: "inserted" | "updated" | "deleted" | bigint;
+  /**
+   * What happened to the key, or the start timestamp of the transaction that has locked it. After a changed
+   * `count` the key is unknown, and the start of the range stands for it.
+   */
+  readonly change: "inserted" | "updated" | "deleted" | "count" | bigint;
 }
 
 /** Creates the retryable error for a conflict. */
@@ -29,7 +32,10 @@ export function readConflictError(
     : ` in the scanned range [${bound(range.start)}, ${bound(range.end)})`;
   const isLocked = typeof change === "bigint";
   const cause = isLocked ? `locked by ${ownerText(change)}` : `${change} by a concurrent transaction`;
-  return new WriteConflictError(`Serialization conflict on key ${shown(key)}${place}: ${cause}`, {
+  const what = change === "count"
+    ? `${place}: a concurrent transaction changed its number of keys`
+    : ` on key ${shown(key)}${place}: ${cause}`;
+  return new WriteConflictError(`Serialization conflict${what}`, {
     key,
     range,
     startTs,

@@ -14,7 +14,7 @@ import type { CommitMutation } from "../commit/mutation.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { scanLocks } from "../locks/lock_scan.ts";
 import { readConflictError } from "./conflict.ts";
-import type { RangeRead } from "./read_set.ts";
+import type { Reads } from "./read_set.ts";
 
 /**
  * The role of an attempt of `client.transaction()`: it `holds` the locks that it has queued for, or it `yields`
@@ -32,13 +32,13 @@ export function hasYielded({ key, range }: WriteConflictError): boolean {
   return range !== undefined && equalBytes(key, queueKeyOf(range));
 }
 
-/** Returns the first few scanned ranges that the mutations, which are in key order, write to. */
+/** Returns the first few scanned or counted ranges that the mutations, which are in key order, write to. */
 export function rangesWrittenTo(
-  reads: readonly RangeRead[],
+  reads: Reads,
   mutations: readonly CommitMutation[],
 ): KeyRange[] {
   const ranges = new KeyMap<KeyRange>();
-  for (const { scan: { range } } of reads) {
+  for (const { range } of [...reads.counts, ...reads.ranges.map(({ scan }) => scan)]) {
     let [low, high] = [0, mutations.length];
     while (low < high) {
       const middle = (low + high) >>> 1;

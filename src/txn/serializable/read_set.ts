@@ -31,10 +31,17 @@ export interface RangeRead {
   readonly except: KeySet | undefined;
 }
 
+/** The number of keys in a range, as the stores counted them. */
+export interface CountRead {
+  readonly range: KeyRange;
+  readonly count: number;
+}
+
 /** Reads that have to be repeated at the commit timestamp. */
 export interface Reads {
   readonly keys: readonly KeyRead[];
   readonly ranges: readonly RangeRead[];
+  readonly counts: readonly CountRead[];
 }
 
 /** What a scan has read from the stores in one step. */
@@ -96,7 +103,11 @@ export class ReadSet {
       );
     }
     const logs = [...this.#logs];
-    return { keys: logs.flatMap((log) => log.keys()), ranges: logs.flatMap((log) => log.ranges) };
+    return {
+      keys: logs.flatMap((log) => log.keys()),
+      ranges: logs.flatMap((log) => log.ranges),
+      counts: logs.flatMap((log) => log.counts),
+    };
   }
 
   /** Frees the memory. */
@@ -121,6 +132,7 @@ export class ReadLog {
   /** A key has several reads if they differ, as before and after a pessimistic lock. */
   readonly #keys = new KeyMap<KeyRead[]>();
   readonly ranges: RangeRead[] = [];
+  readonly counts: CountRead[] = [];
   sizeBytes = 0;
 
   /** @param admit accounts for a read, and returns whether to keep it */
@@ -164,7 +176,13 @@ export class ReadLog {
     this.ranges.push({ scan, range: copyRange(range), rows, except });
   }
 
+  addCount({ range, count }: CountRead, ts: bigint): void {
+    if (!this.#reserve(ts, range.start.length + range.end.length + OVERHEAD_BYTES)) return;
+    this.counts.push({ range: copyRange(range), count });
+  }
+
   clear(): void {
+    this.counts.length = 0;
     this.#keys.clear();
     this.ranges.length = 0;
   }

@@ -26,7 +26,7 @@ import type { LockWaitLimit } from "../locks/lock_settlement.ts";
 import type { SnapshotSource } from "../transaction/source.ts";
 import { readConflictError } from "./conflict.ts";
 import { yieldToQueue } from "./range_queue.ts";
-import type { KeyRead, RangeRead, Reads } from "./read_set.ts";
+import type { CountRead, KeyRead, RangeRead, Reads } from "./read_set.ts";
 
 /** Opens an uncached snapshot on the leaders that ignores the transaction's own locks. */
 export type ValidationSource = (ts: Timestamp, limitLockWait: LockWaitLimit) => SnapshotSource;
@@ -47,7 +47,7 @@ export interface Validation extends Reads {
 export async function validate(validation: Validation, ts: Timestamp, operation: Operation): Promise<void> {
   const { txn: { session, startTs }, sizeBytes } = validation;
   const { observe, environment: { clock } } = session.settings;
-  const [keys, ranges] = [validation.keys.length, validation.ranges.length];
+  const [keys, ranges] = [validation.keys.length, validation.ranges.length + validation.counts.length];
   const beganAt = clock.now();
   const report = (error: ReturnType<typeof kindOf> | undefined): void =>
     observe({
@@ -95,9 +95,10 @@ class Validator {
   }
 
   async run(operation: Operation): Promise<void> {
-    const { txn, keys, ranges, yieldsTo } = this.#validation;
+    const { txn, keys, ranges, counts, yieldsTo } = this.#validation;
     const tasks = ranges.map((read): Task => (part) => this.#shard(read, part));
     if (keys.length > 0) tasks.unshift((part) => this.#checkKeys(keys, part));
+    for (const read of counts) tasks.push((part) => this.#checkCount(read, part));
     for (const range of yieldsTo) tasks.unshift((part) => yieldToQueue(txn, { range, ts: this.#ts }, part));
     const { concurrency } = txn.session.routing;
     await runParts(tasks, (task, part) => task(part), { operation, concurrency });
@@ -111,6 +112,11 @@ class Validator {
       const change = current === undefined ? "deleted" : exists ? "updated" : "inserted";
       throw readConflictError(this.#validation.txn, { key, range: undefined, change });
     }
+  }
+
+  async #checkCount({ range, count }: CountRead, operation: Operation): Promise<undefined> {
+    if (await this.#source.count(range, operation) === count) return;
+    throw readConflictError(this.#validation.txn, { key: range.start, range, change: "count" });
   }
 
   /** A page comes from one region, but may follow many regions without entries. */
@@ -168,12 +174,13 @@ class Validator {
    * has queued also waits briefly for younger ones, which are usually about to yield to it.
    */
   #limitLockWait({ key, lockVersion }: LockInfo): number {
-    const { txn, ranges, hasQueued } = this.#validation;
+    const { txn, ranges, counts, hasQueued } = this.#validation;
     const now = txn.session.settings.environment.clock.now();
     const limitMs = lockVersion < txn.startTs ? MAX_LOCK_WAIT_MS : hasQueued ? YIELD_WAIT_MS : 0;
     const leftMs = (this.#blockedAt ??= now) + limitMs - now;
     if (leftMs > 0) return Math.ceil(leftMs);
-    const range = ranges.find(({ range }) => contains(range, key))?.scan.range;
+    const hasKey = ({ range }: { readonly range: KeyRange }): boolean => contains(range, key);
+    const range = ranges.find(hasKey)?.scan.range ?? counts.find(hasKey)?.range;
     throw readConflictError(txn, { key, range, change: lockVersion });
   }
 }

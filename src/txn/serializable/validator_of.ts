@@ -25,7 +25,7 @@ export function validatorOf(
     txn,
     sourceAt,
     sizeBytes: readSet.sizeBytes,
-    yieldsTo: queueRole === "yields" ? rangesWrittenTo(reads.ranges, mutations) : [],
+    yieldsTo: queueRole === "yields" ? rangesWrittenTo(reads, mutations) : [],
     hasQueued: queueRole === "holds",
   };
   return (ts, operation) =>
@@ -52,15 +52,15 @@ function unprotectedReads(
   }
   // Without writes, the transaction is ordered at the timestamp of its reads.
   if (readSet.isOneSnapshot && mutations.every(({ op }) => op === "check-not-exists")) return undefined;
+  const { keys: all, ranges, counts } = readSet.reads();
   // A commit fails if a key that it locks has a version after this timestamp.
   const unchangedSince = new KeyMap<bigint>();
-  for (const { op, key } of mutations) {
+  for (const { op, key } of all.length === 0 ? [] : mutations) {
     if (op !== "check-not-exists") unchangedSince.set(key, locks.heldLock(key)?.forUpdateTs ?? txn.startTs);
   }
-  const { keys: all, ranges } = readSet.reads();
   const keys = all.filter(({ key, ts }) => {
     const since = unchangedSince.get(key);
     return since === undefined || ts < since;
   });
-  return keys.length === 0 && ranges.length === 0 ? undefined : { keys, ranges };
+  return keys.length + ranges.length + counts.length === 0 ? undefined : { keys, ranges, counts };
 }

@@ -53,8 +53,8 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
    * and without transferring entries. They read the whole range, so raise `timeoutMs` for a large one.
    *
    * A transaction also reads the keys that it has written or locked in the range, to correct the total. The
-   * client scans the keys instead, with `timeoutMs` per page, in a serializable transaction (which validates
-   * them), in a pipelined one that has written, and with `"read-committed-check-ts"` isolation.
+   * client scans the keys instead, with `timeoutMs` per page, in a pipelined transaction that has written, and
+   * with `"read-committed-check-ts"` isolation.
    */
   count(range: RawRange<K>, options?: CallOptions): Promise<number>;
 

@@ -4,15 +4,16 @@ import { copyBytes } from "../../bytes/concat.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import type { TransactionData } from "./data.ts";
 import type { TransactionRead } from "./reads.ts";
+import type { SnapshotSource } from "./source.ts";
 
 /**
  * Counts the keys that a scan of the transaction would return: the stores count its snapshot, and the keys that
- * the transaction sees differently are taken out and counted separately. It records no reads.
+ * the transaction sees differently are taken out and counted separately.
  */
 export async function countKeys(
   { buffer, reads }: TransactionData,
   range: KeyRange,
-  { operation, writes }: Omit<TransactionRead, "validates">,
+  { operation, writes, validates }: TransactionRead,
 ): Promise<number> {
   // Before the first await, so that writes that follow the call do not count.
   const written: Uint8Array[] = [];
@@ -27,13 +28,21 @@ export async function countKeys(
       locked.push(copyBytes(key));
     }
   }
+  const log = validates === "nothing" ? undefined : reads.log;
+  const existing = async (source: SnapshotSource, all: readonly Uint8Array[]): Promise<number> => {
+    let count = 0;
+    for (const keys of batchesOf(all)) {
+      const found = await source.batchGet(keys, operation);
+      for (const key of keys) log?.addKey({ key, exists: found.has(key), value: undefined, ts: source.ts });
+      count += found.size;
+    }
+    return count;
+  };
   const source = await reads.source(operation);
-  total += await source.count(range, operation);
-  for (const keys of batchesOf([...written, ...locked])) {
-    total -= (await source.batchGet(keys, operation)).size;
-  }
-  for (const keys of batchesOf(locked)) total += (await reads.atLocks().batchGet(keys, operation)).size;
-  return total;
+  const count = await source.count(range, operation);
+  log?.addCount({ range, count }, source.ts);
+  total += count - await existing(source, [...written, ...locked]);
+  return locked.length === 0 ? total : total + await existing(reads.atLocks(), locked);
 }
 
 /** Values are transferred too, so a batch bounds the memory. */

@@ -76,12 +76,11 @@ export class TransactionSource implements ByteSource {
     // Flushed writes are locks in the stores, which only a scan merges.
     if (core.pipeline?.hasWritten === true) return undefined;
     const { writes, isUnvalidated } = this.#view;
-    // Validation compares keys, so they have to enter the read set through a scan.
-    if (core.reads.readSet !== undefined && !isUnvalidated) return undefined;
+    const validates = isUnvalidated ? "nothing" : "existence";
     return await core.run(
       NAMES.count,
       options,
-      (operation) => countKeys(core, range, { operation, writes }),
+      (operation) => countKeys(core, range, { operation, writes, validates }),
     );
   }
 
