@@ -41,6 +41,10 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
   if (line.values.resume === true && line.values.replace === true) {
     throw new UsageError("--resume cannot be combined with --replace, which resumes by itself");
   }
+  // As from an unset shell variable.
+  if (line.values["to-prefix"] === "" && line.values.replace === true) {
+    throw new UsageError("--replace with an empty --to-prefix would delete all other keys of the target");
+  }
   const manifest = await readManifest(directory);
   const windows = windowsOf(manifest);
   if (windows.length === 0) {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Backup and restore under a heap limit, with one transaction that the feed cannot hold in memory.
 // TIKV_BACKUP_ROWS and TIKV_BACKUP_VALUE_BYTES set its size; the peak memory of each command is printed.
+// It runs on the playground, or on the TiKV of TIKV_CLUSTER_DIR.
 
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
@@ -9,9 +10,11 @@ import { test } from "node:test";
 import { readManifest } from "../../cli/backup/manifest.ts";
 import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
+import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
 import { type CliProcess, startCli, untilRestorable } from "../helpers/backup_world.ts";
 import { temporaryFiles } from "../helpers/command_line.ts";
 
+const FOLDER = process.env["TIKV_CLUSTER_DIR"];
 const ROWS = Number(process.env["TIKV_BACKUP_ROWS"] ?? 1_000);
 const VALUE_BYTES = Number(process.env["TIKV_BACKUP_VALUE_BYTES"] ?? 40_000);
 const LIMIT_MS = 3_600_000;
@@ -32,11 +35,29 @@ test(
   { timeout: LIMIT_MS },
   async (t) => {
     await using file = await temporaryFiles();
-    await using cluster = await Playground.start({ mode: "txn", ports: {}, splitKeys: ["a/5"] });
-    await using client = await connect(cluster, { timeoutMs: LIMIT_MS, attemptTimeoutMs: LIMIT_MS });
+    const real = FOLDER === undefined ? undefined : new LocalCluster(FOLDER);
+    await using playground = real
+      ? undefined
+      : await Playground.start({ mode: "txn", ports: {}, splitKeys: ["a/5"] });
+    const { pdAddresses } = real ?? playground ?? assert.fail();
+    const apiVersion = real?.spec.apiVersion ?? "v1";
+    await using client = await connect(playground ?? pdAddresses, {
+      apiVersion,
+      mode: "txn",
+      timeoutMs: LIMIT_MS,
+      attemptTimeoutMs: LIMIT_MS,
+    });
     await writeFile(file("sampler.js"), SAMPLER);
     const start = (...args: string[]): Promise<CliProcess> =>
-      startCli(["--pd", cluster.pdAddresses.join(), "--timeout-ms", String(LIMIT_MS), ...args], {
+      startCli([
+        "--pd",
+        pdAddresses.join(),
+        "--api-version",
+        apiVersion,
+        "--timeout-ms",
+        String(LIMIT_MS),
+        ...args,
+      ], {
         flags: ["--v8-flags=--max-old-space-size=128", `--preload=${file("sampler.js")}`],
       });
     const finish = async (step: string, cli: CliProcess, code: number = 0): Promise<string> => {
@@ -61,7 +82,7 @@ test(
 
     await using restore = await start("restore", directory, "--until", String(ts), "--to-prefix", "b/");
     assert.match(await finish("restore", restore), RegExp(`^${ROWS} entries restored`, "m"));
-    await using snapshot = await start("backup", directory, "--once", "--snapshot");
+    await using snapshot = await start("backup", directory, "--once", "--snapshot", "--hold-gc", "0s");
     await finish("snapshot", snapshot);
     assert.deepEqual((await readManifest(directory)).snapshots.map(({ entries }) => entries), [0, ROWS]);
   },

@@ -79,7 +79,8 @@ test("restore writes only to an empty target, unless told", async () => {
   assertRan(await restore(ts, "--resume"), 2, /not a partial restore.*1 changed.*1 extra/);
   assertRan(await restore(ts, "--prefix", "b", "--replace"), 2, /the backup has prefix "a\/"/);
   assertRan(await restore(ts, "--to-prefix", "k".repeat(9_000)), 2, /Nothing is written: the key has/);
-  assertRan(await restore(ts, "--prefix", "a/x/2", "--to-prefix", "", "--replace"), 2, /would be empty/);
+  assertRan(await restore(ts, "--prefix", "a/x/2", "--to-prefix", "", "--resume"), 2, /would be empty/);
+  assertRan(await restore(ts, "--to-prefix", "", "--replace"), 2, /would delete all other keys/);
   assertRan(await restore("2001-01-01T00:00Z"), 2, /outside the backup, which covers/);
   assertRan(await restore("2999-01-01 00:00:00+01:00"), 2, /outside the backup/);
   assert.deepEqual(await stateOf(client, "a/"), bad);
@@ -268,6 +269,17 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
     RegExp(`"writes":${missing}`),
   );
   assert.deepEqual(await stateOf(client, "b/"), await stateOf(client, "a/", pendingTs));
+});
+
+test("the log misses a range deletion, until the next snapshot", async () => {
+  await using w = await world();
+  await w.write({ "a/1": "1", "a/2": "2" });
+  assertRan(await w.backup(), 0);
+  await w.client.ranges.delete({ prefix: "a/1" });
+  assertRan(await w.backup(), 0);
+  assertRan(await w.restore("latest", "--to-prefix", "b/"), 0, /^2 entries/);
+  assertRan(await w.backup("--snapshot"), 0);
+  assertRan(await w.restore("latest", "--to-prefix", "c/"), 0, /^1 entries/);
 });
 
 test("--until needs a time zone and a real date", () => {

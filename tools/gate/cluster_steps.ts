@@ -101,8 +101,8 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
   const drills = (["v1", "v2"] as const).map((apiVersion): Step => {
     const name = `${apiVersion} backup`;
     // The guide is written for a new cluster with the default API version.
-    const guide = apiVersion === "v1" ? ["tools/production_guide_test.ts"] : [];
-    const files = testFiles(...guide, "tools/backup_drill_test.ts");
+    const first = apiVersion === "v1" ? "production_guide" : "backup_memory";
+    const files = testFiles(`tools/${first}_test.ts`, "tools/backup_drill_test.ts");
     const suites: Suite[] = [{ name: "restore drill", runtime: "deno", files }];
     return {
       name,
