@@ -33,6 +33,6 @@ export interface TxnSession extends Session {
   readonly targets?: StoreTargets | undefined;
   /** Finds conflicts between commits of this client. */
   readonly latches?: Latches | undefined;
-  /** Sizes that differ from `COMMIT_LIMITS`, for tests. */
+  /** Sizes that differ from `COMMIT_LIMITS`: the client's options, or a test's. */
   readonly limits?: Partial<CommitLimits> | undefined;
 }

@@ -75,6 +75,31 @@ export function txnSettingsSuite(backend: Backend): void {
       }
     },
   );
+
+  contract(backend, "[CFG-037] commitBatchBytes sets the size of lock requests", {}, async (scene) => {
+    const { client, sent } = await recording(scene, { commitBatchBytes: 1 });
+    await client.transaction((txn) => txn.sub(scene.prefix).lock(["a", "b", "c"]), { mode: "pessimistic" });
+    assert.equal(sent("KvPessimisticLock").length, 3);
+  });
+
+  contract(
+    backend,
+    "[CFG-007] async commit is not used where a value leaves no room for the secondaries",
+    {},
+    async (scene) => {
+      const options = {
+        asyncCommitMaxKeyBytes: 100_000,
+        asyncCommitWindowMs: 60_000,
+        maxEntryBytes: 100_000,
+      };
+      const client = await scene.connect(options);
+      const secondaries = Object.fromEntries(namesOf(40).map((key) => [key.repeat(300), "v"]));
+      for (const [valueBytes, path] of [[40_000, "async"], [70_000, "2pc"]] as const) {
+        const entries = { a: "v".repeat(valueBytes), ...secondaries };
+        assert.equal((await commit({ ...scene, client }, entries, { commit: "async" })).path, path);
+      }
+    },
+  );
 }
 
 /** Connects a client that records the requests that stores served. */

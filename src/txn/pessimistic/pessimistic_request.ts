@@ -150,7 +150,7 @@ async function lockPartsOf(
     regions,
     operation,
     keyOf: ({ key }) => key,
-    cut: (items) => cutByBytes(items, ({ key }) => key.length, BATCH_BYTES),
+    cut: (items) => cutByBytes(items, ({ key }) => key.length, call.txn.session.settings.commitBatchBytes),
   });
   return parts.map(({ region, items }) => ({ region, targets: items, isRetry }));
 }
@@ -371,8 +371,6 @@ export function lockBody(call: LockCall, { targets }: LockPart, waitMs: bigint):
       : PessimisticLockWakeUpMode.WakeUpModeNormal,
   };
 }
-
-const BATCH_BYTES = 16 * 1024;
 
 /** client-go's `skipResolveThresholdMs`. */
 const ACTIVE_MS = 300n;

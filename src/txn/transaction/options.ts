@@ -147,8 +147,8 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
    * that error and writes nothing.
    *
    * Two-phase commit passes the commit timestamp. Async commit and 1PC pass an estimate, which the commit
-   * timestamp exceeds by at most two seconds. After a failed assertion it is called again with the current
-   * time, since it may explain the failure.
+   * timestamp exceeds by at most `asyncCommitWindowMs`. After a failed assertion it is called again with the
+   * current time, since it may explain the failure.
    */
   readonly checkSchema?: ((ts: Timestamp) => void | PromiseLike<void>) | undefined;
   /**

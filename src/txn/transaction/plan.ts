@@ -281,8 +281,13 @@ function isSmall({ txn }: TransactionData, mutations: readonly CommitMutation[])
   }
   // Beside a value that just fits into an entry of a store's log there is none.
   const { maxEntryBytes } = txn.session.settings;
-  return keyBytes <= asyncMaxKeyBytes && largestBytes + LOCK_ROOM_BYTES <= maxEntryBytes;
+  const lockBytes = LOCK_ROOM_BYTES + keyBytes + BYTES_PER_SECONDARY * mutations.length;
+  return keyBytes <= asyncMaxKeyBytes && largestBytes + Math.max(MIN_LOCK_BYTES, lockBytes) <= maxEntryBytes;
 }
 
-/** Of a lock with as many keys as an async commit may have, with some to spare. */
-const LOCK_ROOM_BYTES = 16 * 1024;
+/** Of a primary lock within the default limits of async commit, with some to spare. */
+const MIN_LOCK_BYTES = 16 * 1024;
+/** The keyspace prefix and the length of a key. */
+const BYTES_PER_SECONDARY = 8;
+/** Of a primary lock without its secondaries. */
+const LOCK_ROOM_BYTES = 10 * 1024;
