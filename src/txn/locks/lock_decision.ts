@@ -119,8 +119,8 @@ export type ResolveMode = "keys" | "region" | "nothing";
  * Small transactions are resolved by their keys. Of large ones all locks of the region are, which
  * makes the store look at every key of it.
  */
-export function resolveModeOf(lock: LockInfo, isLite: boolean): ResolveMode {
-  if (!isLite && lock.txnSize >= LITE_THRESHOLD) return "region";
+export function resolveModeOf(lock: LockInfo, liteThreshold: number): ResolveMode {
+  if (lock.txnSize >= liteThreshold) return "region";
   // The question has resolved the lock of the primary.
   return isPrimaryLock(lock) ? "nothing" : "keys";
 }
@@ -132,6 +132,3 @@ export function resolveModeOf(lock: LockInfo, isLite: boolean): ResolveMode {
 export function remainingMs(startTs: bigint, ttlMs: number, now: bigint): number {
   return Number((startTs >> 18n) - (now >> 18n)) + ttlMs + 1;
 }
-
-/** client-go's `ResolveLockLiteThreshold`. */
-const LITE_THRESHOLD = 512n;

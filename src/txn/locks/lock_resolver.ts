@@ -79,6 +79,7 @@ export class LockResolver {
       known: new TxnStatusCache(),
       cleanUp: new CleanUp({ background, environment, observe }),
       concurrency: routing.concurrency,
+      liteThreshold: 512,
     };
   }
 

@@ -59,6 +59,8 @@ export interface ResolverParts {
   readonly known: TxnStatusCache;
   readonly cleanUp: CleanUp;
   readonly concurrency: number;
+  /** Transactions with fewer keys in a region are resolved by key. */
+  readonly liteThreshold: number;
 }
 
 /** What was found out about one transaction. */
@@ -200,7 +202,9 @@ export class LockSettlement {
     const inRegions = [];
     const { isLite = false, resolvesRegion = false } = this.#options;
     for (const lock of locks) {
-      const mode = resolvesRegion ? "region" : resolveModeOf(lock, isLite);
+      const mode = resolvesRegion
+        ? "region"
+        : resolveModeOf(lock, isLite ? Infinity : this.#parts.liteThreshold);
       if (mode === "region") inRegions.push(lock.key);
       else if (mode === "keys" || !finding.isFresh) keys.push(lock.key);
     }

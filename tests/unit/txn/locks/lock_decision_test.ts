@@ -108,11 +108,11 @@ test("[TXN-149] [T-50] a reader looks past what comes after it, and through what
 test("[TXN-163] [T-76] small transactions are resolved by key, large ones by region, primaries not again", () => {
   const primary = { key: bytes("p") };
   const modes = [
-    resolveModeOf(lock({ txnSize: 511n }), false),
-    resolveModeOf(lock({ txnSize: 512n }), false),
-    resolveModeOf(lock({ txnSize: 0xffff_ffff_ffff_ffffn }), true),
-    resolveModeOf(lock({ txnSize: 1n, ...primary }), false),
-    resolveModeOf(lock({ txnSize: 512n, ...primary }), false),
+    resolveModeOf(lock({ txnSize: 511n }), 512),
+    resolveModeOf(lock({ txnSize: 512n }), 512),
+    resolveModeOf(lock({ txnSize: 0xffff_ffff_ffff_ffffn }), Infinity),
+    resolveModeOf(lock({ txnSize: 1n, ...primary }), 512),
+    resolveModeOf(lock({ txnSize: 512n, ...primary }), 512),
   ];
   assert.deepEqual(modes, ["keys", "region", "keys", "nothing", "region"]);
 });
