@@ -426,6 +426,13 @@ export interface ClientOptions {
    */
   readonly lockBackoffMs?: number | undefined;
   /**
+   * Size of a transaction, in keys per region, from which meeting one of its abandoned locks resolves all its
+   * locks in that region. That scans the region's locks; below this size, only the locks that were met are resolved.
+   *
+   * @default {512} `resolve-lock-lite-threshold`
+   */
+  readonly resolveLockLiteThreshold?: number | undefined;
+  /**
    * Target size of a scan page in bytes; the number of keys per request adapts to it.
    *
    * @default {1048576} 1 MiB
@@ -648,6 +655,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   asyncCommitWindowMs: schema.integer(1, 60_000).default(2_000),
   maxTransactionTtlMs: schema.integer(1, 24 * 3_600_000).default(3_600_000),
   lockBackoffMs: schema.integer(2, 3_000).default(10),
+  resolveLockLiteThreshold: schema.integer(0).default(512),
   scanPageBytes: schema.integer(1).default(1024 * 1024),
   zone: schema.text.map(notEmpty("its name, or none")),
   labels: schema.custom(checkLabels).default(new Map()),

@@ -12,7 +12,7 @@ import {
 } from "../../mod.ts";
 import { until } from "../helpers/until.ts";
 import { type Backend, contract, type Scene } from "./backend.ts";
-import { allOf, namesOf, now, untilUnlocked } from "./txn_scene.ts";
+import { allOf, lockedKeys, namesOf, now, settle, untilUnlocked, vanish, write } from "./txn_scene.ts";
 
 /** Registers the tests of these options. */
 export function txnSettingsSuite(backend: Backend): void {
@@ -97,6 +97,27 @@ export function txnSettingsSuite(backend: Backend): void {
       for (const [valueBytes, path] of [[40_000, "async"], [70_000, "2pc"]] as const) {
         const entries = { a: "v".repeat(valueBytes), ...secondaries };
         assert.equal((await commit({ ...scene, client }, entries, { commit: "async" })).path, path);
+      }
+    },
+  );
+
+  contract(
+    backend,
+    "[CFG-016] from resolveLockLiteThreshold on, one lock resolves all of its region",
+    {},
+    async (whole) => {
+      for (const [resolveLockLiteThreshold, left] of [[5, ["c", "d"]], [4, []]] as const) {
+        const scene = { ...whole, prefix: `${whole.prefix}${resolveLockLiteThreshold}/` };
+        const entries = { a: "1", b: "1", c: "1", d: "1" };
+        await vanish(
+          scene,
+          { before: { KvCommit: 0 } },
+          (client) => commit({ ...scene, client }, entries, { commit: "2pc" }),
+        );
+        const client = await scene.connect({ resolveLockLiteThreshold });
+        await write({ ...scene, client }, { b: "2" });
+        assert.deepEqual((await lockedKeys(scene)).filter((key) => key !== "b"), left);
+        await settle(scene);
       }
     },
   );

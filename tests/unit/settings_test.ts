@@ -49,6 +49,7 @@ test("[CFG-001] [CFG-002] [CFG-009] [CFG-012] [CFG-014] [CFG-017] [CFG-022] [CFG
     asyncCommitWindowMs: 2_000,
     maxTransactionTtlMs: 3_600_000,
     lockBackoffMs: 10,
+    resolveLockLiteThreshold: 512,
     scanPageBytes: 1_048_576,
     slowCallMs: Infinity,
     hungRequestMs: 3_000,

@@ -40,7 +40,7 @@ export interface CollectionState {
 /** Options of a new {@linkcode LockResolver}. */
 export interface LockResolverOptions {
   readonly routing: Routing;
-  readonly settings: Pick<Settings, "environment" | "observe" | "revealKeys">;
+  readonly settings: Pick<Settings, "environment" | "observe" | "revealKeys" | "resolveLockLiteThreshold">;
   readonly clock: LockClock;
   readonly background: Pick<Background, "start">;
   readonly safePoint: CollectionState;
@@ -79,7 +79,7 @@ export class LockResolver {
       known: new TxnStatusCache(),
       cleanUp: new CleanUp({ background, environment, observe }),
       concurrency: routing.concurrency,
-      liteThreshold: 512,
+      liteThreshold: settings.resolveLockLiteThreshold,
     };
   }
 
