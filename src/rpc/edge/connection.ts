@@ -3,7 +3,6 @@
 
 import { joinBytes } from "../../bytes/concat.ts";
 import { H2_ERROR, type Http2Peer } from "../http2/connector.ts";
-import { WINDOW_BYTES } from "../http2/dial.ts";
 import type { Metadata } from "../transport.ts";
 import {
   FLAG,
@@ -39,6 +38,7 @@ export class Connection implements Http2Peer, StreamOwner {
   readonly remoteSettings = { maxConcurrentStreams: Infinity, initialWindowSize: INITIAL_WINDOW_BYTES };
   destroyed = false;
   readonly #onOutput: () => void;
+  readonly #windowBytes: number;
   readonly #listeners: Partial<Listeners> = {};
   readonly #reader = new FrameReader();
   readonly #hpack = new HpackDecoder();
@@ -56,15 +56,17 @@ export class Connection implements Http2Peer, StreamOwner {
   #onPong: ((error: null) => void) | undefined;
 
   /** @param onOutput called whenever `takeOutput()` may have more, except for the preface */
-  constructor(onOutput: () => void) {
+  constructor(windowBytes: number, onOutput: () => void) {
+    this.#windowBytes = windowBytes;
     this.#onOutput = () => {};
-    const settings = [[ENABLE_PUSH, 0], [INITIAL_WINDOW_SIZE, WINDOW_BYTES], [
+    const settings = [[ENABLE_PUSH, 0], [INITIAL_WINDOW_SIZE, windowBytes], [
       MAX_HEADER_LIST_SIZE,
       MAX_HEADER_BYTES,
     ]];
     const payload = settings.flatMap(([id = 0, value = 0]) => [0, id, ...uint32Bytes(value)]);
     this.#send({ type: FRAME.SETTINGS, flags: 0, streamId: 0, payload: Uint8Array.from(payload) });
-    this.#grant(0, WINDOW_BYTES - INITIAL_WINDOW_BYTES);
+    // An increment of 0 is a protocol error.
+    if (windowBytes > INITIAL_WINDOW_BYTES) this.#grant(0, windowBytes - INITIAL_WINDOW_BYTES);
     this.#onOutput = onOutput;
   }
 
@@ -204,7 +206,7 @@ export class Connection implements Http2Peer, StreamOwner {
   }
 
   #replenish(streamId: number, bytes: number): number {
-    if (bytes < WINDOW_BYTES / 4) return bytes;
+    if (bytes < this.#windowBytes / 4) return bytes;
     this.#grant(streamId, bytes);
     return 0;
   }

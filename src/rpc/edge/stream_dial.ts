@@ -17,7 +17,7 @@ export class StreamDial implements Dialing {
   readonly #plan: DialPlan;
   readonly #listener: DialListener;
   readonly #ending = new AbortController();
-  readonly #connection = new Connection(() => this.#flushSoon());
+  readonly #connection: Connection;
   #stage: keyof typeof WAITING_FOR = "preparing";
   #channel: Channel | undefined;
   #isFlushing = false;
@@ -29,6 +29,7 @@ export class StreamDial implements Dialing {
     { plan, listener }: { readonly plan: DialPlan; readonly listener: DialListener },
   ) {
     this.#plan = plan;
+    this.#connection = new Connection(plan.limits.windowBytes, () => this.#flushSoon());
     this.#listener = listener;
     this.#connection.on("remoteSettings", () => this.#connected());
     this.#run(dial).catch((error) => this.#fail(error));

@@ -26,6 +26,8 @@ export interface SessionLimits {
   readonly pingIntervalMs: number;
   readonly pingTimeoutMs: number;
   readonly idleCloseMs: number;
+  /** The receive window of the connection and of each stream. */
+  readonly windowBytes: number;
 }
 
 /** What there is to dial. */

@@ -121,7 +121,8 @@ class DialAttempt implements Dialing {
     try {
       link = this.#plan.link(`${scheme}://${this.#plan.address}`, {
         createConnection: () => socket,
-        settings: { enablePush: false, initialWindowSize: WINDOW_BYTES },
+        // The same as for the connection: Bun uses that window for its streams, and never refills a smaller one.
+        settings: { enablePush: false, initialWindowSize: this.#plan.limits.windowBytes },
         maxSessionMemory: SESSION_MEMORY_MB,
         // Otherwise a `grpc-message` that begins or ends with a space, as some of PD do, is dropped unseen.
         strictFieldWhitespaceValidation: false,
@@ -135,7 +136,7 @@ class DialAttempt implements Dialing {
       h2.on("close", () => this.#broken(undefined, target, material));
       h2.once("remoteSettings", () => {
         if (this.#stage !== "settings") return;
-        if (!h2.destroyed) h2.setLocalWindowSize(WINDOW_BYTES);
+        if (!h2.destroyed) h2.setLocalWindowSize(this.#plan.limits.windowBytes);
         this.#stage = "connected";
         this.#listener.connected({ h2, link, socket });
       });
@@ -211,13 +212,6 @@ function lossOfLink(error: unknown): ConnectionLost {
 export function closedByPeer(): ConnectionLost {
   return new ConnectionLost("the peer closed the connection");
 }
-
-/**
- * What a peer may send before it hears from us, on one stream and on the whole connection. The 64 KiB that HTTP/2
- * begins with are 30 MB a second at most where a round trip takes 2 ms. The two have to be equal: Bun takes
- * that of the connection for that of its streams, and never makes room on a smaller one.
- */
-export const WINDOW_BYTES: number = 4 << 20;
 
 /** Memory of a session in MB. The default of 10 resets streams with ENHANCE_YOUR_CALM under load. */
 const SESSION_MEMORY_MB = 4096;

@@ -69,6 +69,9 @@ export interface Http2TransportOptions {
    * minutes and more after which load balancers and firewalls forget a silent connection.
    * @default {180000} */
   readonly idleCloseMs?: number | undefined;
+  /** The HTTP/2 receive window of a connection and of each stream, at least 65,535.
+   * @default {4194304} */
+  readonly windowBytes?: number | undefined;
   /** Calls that may wait for one connection before more are refused with `overloaded`.
    * @default {65536} */
   readonly maxWaitingCalls?: number | undefined;
@@ -158,6 +161,7 @@ class Transport2 implements Http2Transport {
       pingIntervalMs: options.pingIntervalMs ?? 10_000,
       pingTimeoutMs: options.pingTimeoutMs ?? 3000,
       idleCloseMs: options.idleCloseMs ?? 180_000,
+      windowBytes: options.windowBytes ?? 4 * 1024 * 1024,
     };
     this.#pdLimits = {
       ...this.#limits,

@@ -44,7 +44,7 @@ const OK = [0x88];
 
 /** A connection after the exchange of SETTINGS. */
 class Client {
-  readonly connection = new Connection(() => {});
+  readonly connection = new Connection(4 * 1024 * 1024, () => {});
   readonly events: unknown[] = [];
 
   constructor() {
