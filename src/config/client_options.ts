@@ -364,6 +364,14 @@ export interface ClientOptions {
    */
   readonly idleCloseMs?: number | undefined;
   /**
+   * The HTTP/2 flow control window of a connection and of each stream: how much a server may send before the
+   * client acknowledges it. It caps a connection's throughput at one window per round trip, so raise it for scans
+   * over a link with high latency.
+   *
+   * @default {4194304} 4 MiB; `grpc-initial-window-size` and `grpc-initial-conn-window-size` are 128 MiB
+   */
+  readonly windowBytes?: number | undefined;
+  /**
    * Maximum response size. A larger response is rejected before it is buffered, without affecting other
    * requests.
    *
@@ -646,6 +654,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   keepAliveTimeoutMs: schema.duration.default(3_000),
   idleCloseMs: schema.duration.default(180_000),
   // The length prefix of a gRPC frame has 32 bits.
+  windowBytes: schema.integer(65_535, 2 ** 31 - 1).default(4 * 1024 * 1024),
   maxResponseBytes: schema.integer(1, 0xffff_ffff).default(64 * 1024 * 1024),
   maxKeyBytes: schema.integer(1).default(8 * 1024),
   maxEntryBytes: schema.integer(1).default(8 * 1024 * 1024),

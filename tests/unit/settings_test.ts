@@ -40,6 +40,7 @@ test("[CFG-001] [CFG-002] [CFG-009] [CFG-012] [CFG-014] [CFG-017] [CFG-022] [CFG
     keepAliveMs: 10_000,
     keepAliveTimeoutMs: 3_000,
     idleCloseMs: 180_000,
+    windowBytes: 4_194_304,
     maxResponseBytes: 67_108_864,
     maxKeyBytes: 8_192,
     maxEntryBytes: 8_388_608,

@@ -21,6 +21,7 @@ export type TransportSettings = Pick<
   | "keepAliveMs"
   | "keepAliveTimeoutMs"
   | "idleCloseMs"
+  | "windowBytes"
   | "maxResponseBytes"
   | "compression"
   | "tracer"
@@ -65,6 +66,7 @@ function optionsOfSettings(settings: TransportSettings, isTls: boolean): Http2Tr
     pingIntervalMs: settings.keepAliveMs,
     pingTimeoutMs: settings.keepAliveTimeoutMs,
     idleCloseMs: settings.idleCloseMs,
+    windowBytes: settings.windowBytes,
     maxMessageBytes: settings.maxResponseBytes,
     compression: settings.compression,
     watchDial: (address) => watchDial(settings, address),
