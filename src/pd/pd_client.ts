@@ -51,6 +51,12 @@ export interface PdRegionOptions extends CallOptions {
    * @default the leader
    */
   readonly members?: string | readonly string[] | undefined;
+  /**
+   * Includes `buckets`, if the stores report any.
+   *
+   * @default {false}
+   */
+  readonly withBuckets?: boolean | undefined;
 }
 
 /** Options of {@linkcode Pd.regions}. */
@@ -61,6 +67,12 @@ export interface PdRegionsOptions extends CallOptions {
    * @default {256} some 50 kB
    */
   readonly pageSize?: number | undefined;
+  /**
+   * Includes `buckets`, if the stores report any. Requires PD 8.5.
+   *
+   * @default {false}
+   */
+  readonly withBuckets?: boolean | undefined;
 }
 
 /** Options of {@linkcode Pd.stores}. */
@@ -285,9 +297,9 @@ export class Pd {
 
   /** Looks up the region that contains the key; undefined while PD knows none. */
   region(key: KeyInput, options: PdRegionOptions = {}): Promise<PdRegion | undefined> {
-    return this.#run("pd.region", options, (call) => {
+    return this.#run("pd.region", options, (call, { withBuckets }) => {
       const members = options.members === undefined ? undefined : this.#addressesOf(options.members);
-      return this.#meta.regionByKey(toOwnBytes(key), { ...call, members });
+      return this.#meta.regionByKey(toOwnBytes(key), { ...call, members, needBuckets: withBuckets });
     }, REGION);
   }
 
@@ -328,8 +340,8 @@ export class Pd {
     range: RangeInput | readonly RangeInput[],
     options: PdRegionsOptions = {},
   ): AsyncIterable<PdRegion> {
-    const { pageSize, ...page } = REGIONS.ofCall(options);
-    return this.#pages(mergeRanges([range].flat().map((one) => toRange(one))), pageSize, page);
+    const { pageSize: limit, withBuckets: needBuckets, ...page } = REGIONS.ofCall(options);
+    return this.#pages(mergeRanges([range].flat().map((one) => toRange(one))), { limit, needBuckets }, page);
   }
 
   /** Looks up a store; undefined when it was removed or never existed. */
@@ -526,16 +538,20 @@ export class Pd {
     throw new TypeError(`Cannot use PD members at ${members}: this client is configured for ${scheme}`);
   }
 
-  async *#pages(ranges: KeyRange[], limit: number, options: CallOptions): AsyncGenerator<PdRegion, void> {
+  async *#pages(
+    ranges: KeyRange[],
+    scan: { readonly limit: number; readonly needBuckets: boolean },
+    options: CallOptions,
+  ): AsyncGenerator<PdRegion, void> {
     for (let first = ranges[0]; first !== undefined; first = ranges[0]) {
       const [only, some] = [first, ranges.slice(0, MAX_RANGES)];
       const regions = await this.#run(
         "pd.regions",
         options,
         (call) =>
-          some.length === 1
-            ? this.#meta.scanRegions(only, limit, call)
-            : this.#meta.batchScanRegions(some, { limit }, call),
+          some.length === 1 && !scan.needBuckets
+            ? this.#meta.scanRegions(only, scan.limit, call)
+            : this.#meta.batchScanRegions(some, scan, call),
       );
       const last = copyTree(regions.at(-1));
       yield* regions;
@@ -618,9 +634,13 @@ const PLAIN = schema.call<CallOptions>({});
 const VIEW = schema.object<Parameters<Pd["with"]>[0]>({
   keys: schema.methods<ApiKeyCodec>("encodeRegionKey", "decodeRegionRange").required(),
 });
+const withBuckets = schema.boolean.default(false);
 // `parsePdAddresses()` checks the members.
-const REGION = schema.call<PdRegionOptions>({ members: schema.any() });
-const REGIONS = schema.call<PdRegionsOptions>({ pageSize: schema.integer(1, 0x7fff_ffff).default(256) });
+const REGION = schema.call<PdRegionOptions>({ members: schema.any(), withBuckets });
+const REGIONS = schema.call<PdRegionsOptions>({
+  pageSize: schema.integer(1, 0x7fff_ffff).default(256),
+  withBuckets,
+});
 const STORES = schema.call<PdStoresOptions>({ includeRemoved: schema.boolean.default(false) });
 const SPLIT = schema.call<PdSplitOptions>({
   scatter: schema.boolean.default(false).orNull(),

@@ -81,3 +81,15 @@ test("[REG-015] answers keep the buckets of a region fresh", async () => {
     assert.equal(await asked(), 5);
   });
 });
+
+test("[PD-050] [PD-053] [KS-010] pd.region() and regions() return buckets with withBuckets", async () => {
+  await withBuckets("txn", async ({ client: { pd }, clock }) => {
+    for (const [withBuckets, keys] of [[false, undefined], [true, ["", "c", "f", "m"]]] as const) {
+      const one = await clock.run(pd.region("a", { withBuckets }));
+      const [first] = await clock.run(Array.fromAsync(pd.regions({}, { withBuckets })));
+      for (const region of [one, first]) {
+        assert.deepEqual(region?.buckets?.keys.map((key) => utf8Decode(key)), keys);
+      }
+    }
+  });
+});
