@@ -11,7 +11,7 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { TikvError } from "../errors.ts";
-import { checkCallEnd, checkFunction, checkNames, namesOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { maxKeyBytesOf } from "../txn/transaction/composed_call.ts";
 import type { CallOptions } from "../types.ts";
@@ -38,10 +38,7 @@ export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unkno
   client: TransactionRunner,
   options: ReindexOptions = {},
 ): Promise<ReindexResult<KeyOut<K>>> {
-  checkNames("the options of the call", options, REINDEX_NAMES);
-  checkCallEnd(options);
-  const { within = "", signal, timeoutMs, onProgress } = options;
-  checkFunction("onProgress", onProgress);
+  const { within = "", signal, timeoutMs, onProgress } = REINDEX.ofCall(options);
   const call = { signal, timeoutMs };
   let progress: ReindexProgress = { entries: 0, added: 0, removed: 0 };
   const skipped: SkippedRecord<KeyOut<K>>[] = [];
@@ -166,10 +163,5 @@ async function addMissing<K extends KeyCodec<unknown>, V extends Codec<unknown>>
 }
 
 const BYTES = { key: bytes, value: bytes };
-const REINDEX_NAMES: ReadonlySet<string> = namesOf<ReindexOptions>({
-  signal: true,
-  timeoutMs: true,
-  within: true,
-  onProgress: true,
-});
+const REINDEX = schema.call<ReindexOptions>({ within: schema.any(), onProgress: schema.callback() });
 const PAGE_KEYS = 256;

@@ -8,7 +8,8 @@ import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { bytes } from "../codec/scalars.ts";
 import { TikvError } from "../errors.ts";
-import { checkCallEnd, checkNames, namesOf } from "../config/checks.ts";
+import { checkCallEnd } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
 import { decodeLasting, endOfDue, type ExpiringLayout, ownKeyOf, SHARDS } from "./layout.ts";
@@ -22,7 +23,7 @@ export async function sweep(
   client: SweepClient,
   options: SweepOptions = {},
 ): Promise<SweepResult> {
-  checkNames("the options of the call", options, SWEEP_NAMES);
+  SWEEP.ofCall(options);
   return await new IndexSweep(layout, client, options).run();
 }
 
@@ -160,11 +161,9 @@ export class IndexSweep {
   }
 }
 
-/** Names of {@linkcode SweepOptions}. */
-export const SWEEP_NAMES: ReadonlySet<string> = namesOf<SweepOptions>({
-  within: true,
-  signal: true,
-  timeoutMs: true,
+/** The schema of {@linkcode SweepOptions}. */
+export const SWEEP: schema.Of<SweepOptions, schema.Call> = schema.call<SweepOptions>({
+  within: schema.any(),
 });
 
 const BYTES = { key: bytes, value: bytes };

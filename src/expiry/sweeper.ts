@@ -3,18 +3,17 @@
 import type { Timer } from "../async/clock.ts";
 import { internalsOf } from "../client/internals.ts";
 import { kindOf } from "../errors.ts";
-import { checkFunction, checkMethods, checkNames, checkNumber } from "../config/checks.ts";
-import { type AnyLayout, IndexSweep, SWEEP_NAMES } from "./sweep.ts";
+import { checkMethods } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
+import { type AnyLayout, IndexSweep, SWEEP } from "./sweep.ts";
 import type { SweepClient, Sweeper, SweeperOptions } from "./types.ts";
 
 /** Sweeps periodically until the sweeper or its client is closed. */
 export function startSweeper(layout: AnyLayout, client: SweepClient, options: SweeperOptions = {}): Sweeper {
-  checkNames("the options of the sweeper", options, SWEEPER_NAMES);
+  const checked = SWEEPER.read("the options of the sweeper", options);
   checkMethods("client", client, ["transaction"]);
   const { warn, environment: ofClient } = internalsOf(client);
-  const { everyMs = DEFAULT_EVERY_MS, onError, environment = ofClient, ...call } = options;
-  checkNumber("everyMs", everyMs, { min: 1, max: MOST_EVERY_MS });
-  checkFunction("onError", onError);
+  const { everyMs, onError, environment = ofClient, ...call } = checked;
   const { clock, random } = environment;
   const end = new AbortController();
   const signal = call.signal === undefined ? end.signal : AbortSignal.any([call.signal, end.signal]);
@@ -53,9 +52,9 @@ export function startSweeper(layout: AnyLayout, client: SweepClient, options: Sw
   return { close, [Symbol.asyncDispose]: close };
 }
 
-const DEFAULT_EVERY_MS = 30_000;
-const MOST_EVERY_MS = 1_000_000_000;
-const SWEEPER_NAMES: ReadonlySet<string> = new Set([
-  ...SWEEP_NAMES,
-  ...["everyMs", "onError", "environment"] as const satisfies readonly (keyof SweeperOptions)[],
-]);
+const SWEEPER = schema.call<SweeperOptions>({
+  ...SWEEP.fields,
+  everyMs: schema.number(1, 1_000_000_000).default(30_000),
+  onError: schema.callback(),
+  environment: schema.any(),
+});

@@ -2,7 +2,7 @@
 // A part of a transaction that takes effect as a whole, or not at all.
 
 import { TikvError } from "../../errors.ts";
-import { checkBoolean, checkNames, checkNumber } from "../../config/checks.ts";
+import * as schema from "../../config/schema.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { BufferView } from "../buffer/pending_write.ts";
 import { StatementRun } from "./statement_run.ts";
@@ -19,13 +19,9 @@ export async function runStatement<T>(
   body: StatementBody<T>,
   options: StatementOptions = {},
 ): Promise<T> {
-  checkNames("the options of the statement", options, NAMES);
-  const { current = false, maxRuns = DEFAULT_RUNS, waitMs = Infinity } = options;
-  const isCurrent = checkBoolean("current", current);
-  checkNumber("maxRuns", maxRuns, { min: 1, max: Infinity });
-  checkNumber("waitMs", waitMs, { min: 0, max: Infinity });
+  const { current, maxRuns, waitMs } = OPTIONS.read("the options of the statement", options);
   core.assertActive("begin a statement");
-  return isCurrent ? await runCurrent(core, body, { maxRuns, waitMs }) : await runOnce(core, body);
+  return current ? await runCurrent(core, body, { maxRuns, waitMs }) : await runOnce(core, body);
 }
 
 /** Runs it, and undoes its writes when it fails. Statements may be in one another. */
@@ -178,6 +174,9 @@ function assertInnermost(core: TransactionCore, stage: number, cause?: unknown):
   throw error;
 }
 
-const NAMES: ReadonlySet<string> = new Set(["current", "maxRuns", "waitMs"]);
-// TiDB's `pessimistic-txn.max-retry-count`.
-const DEFAULT_RUNS = 256;
+const OPTIONS = schema.object<StatementOptions>({
+  current: schema.boolean.default(false),
+  // TiDB's `pessimistic-txn.max-retry-count`.
+  maxRuns: schema.number(1).default(256),
+  waitMs: schema.number(0).default(Infinity),
+});

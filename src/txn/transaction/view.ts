@@ -17,14 +17,7 @@ import {
   type ValueOut,
   type ViewCodecs,
 } from "../../codec/coding.ts";
-import {
-  CALL_NAMES,
-  checkBoolean,
-  checkCallOptions,
-  checkNames,
-  checkNumber,
-  namesOf,
-} from "../../config/checks.ts";
+import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../../config/checks.ts";
 import { type Changed, type CountOf, countUp, stepOf } from "../../codec/counter.ts";
 import { checkScanOptions } from "../../plan/scan_options.ts";
 import { remainingRange } from "../../plan/scan_request.ts";
@@ -496,9 +489,9 @@ function assertWhole({ pipeline }: TransactionCore, what: string): void {
   throw new TikvError("misuse", `Cannot ${what}: the transaction was begun with "pipelined"`);
 }
 
-const WAIT_NAMES: ReadonlySet<string> = new Set(["timeoutMs"]);
-const INSERT_NAMES: ReadonlySet<string> = new Set(["lazy"]);
-const LOCK_NAMES: ReadonlySet<string> = new Set([...CALL_NAMES, "waitMs", "shared"]);
+const WAIT_NAMES = namesOf<NonNullable<Parameters<Transaction["commitAfter"]>[1]>>({ timeoutMs: true });
+const INSERT_NAMES = namesOf<InsertOptions>({ lazy: true });
+const LOCK_NAMES = namesOf<LockOptions>({ signal: true, timeoutMs: true, waitMs: true, shared: true });
 const READ_LOCK_NAMES: ReadonlySet<string> = namesOf<ReadLockOptions>({
   signal: true,
   timeoutMs: true,
