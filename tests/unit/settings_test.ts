@@ -55,6 +55,8 @@ test("[CFG-001] [CFG-002] [CFG-009] [CFG-012] [CFG-014] [CFG-017] [CFG-022] [CFG
     slowCallMs: Infinity,
     hungRequestMs: 3_000,
     localLatches: 0,
+    gc: undefined,
+    isolation: "snapshot",
     apiVersion: "v1",
     mode: undefined,
     keyspace: undefined,
