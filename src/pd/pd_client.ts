@@ -543,8 +543,10 @@ export class Pd {
     scan: { readonly limit: number; readonly needBuckets: boolean },
     options: CallOptions,
   ): AsyncGenerator<PdRegion, void> {
-    for (let first = ranges[0]; first !== undefined; first = ranges[0]) {
-      const [only, some] = [first, ranges.slice(0, MAX_RANGES)];
+    // The next range is on top, so that a page costs time only for the ranges that it covers.
+    const stack = ranges.toReversed();
+    for (let first = stack.at(-1); first !== undefined; first = stack.at(-1)) {
+      const [only, some] = [first, stack.slice(-MAX_RANGES).reverse()];
       const regions = await this.#run(
         "pd.regions",
         options,
@@ -556,7 +558,7 @@ export class Pd {
       const last = copyTree(regions.at(-1));
       yield* regions;
       if (last === undefined) {
-        ranges.splice(0, some.length);
+        stack.length -= some.length;
         continue;
       }
       // A short page is not the end: PD may not know the regions of a part of the range.
@@ -568,7 +570,9 @@ export class Pd {
         );
       }
       const rest = { start: last.end, end: EMPTY };
-      ranges = ranges.flatMap((range) => intersect(range, rest) ?? []);
+      let next: KeyRange | undefined;
+      while (next === undefined && stack.length > 0) next = intersect(stack.pop() as KeyRange, rest);
+      if (next !== undefined) stack.push(next);
     }
   }
 
