@@ -77,7 +77,7 @@ async function startOf(
 ): Promise<{ readonly start: string; readonly isWhole: boolean }> {
   let start = "";
   try {
-    while (start.length < START_CHARACTERS) {
+    while (start.length < START_CHARACTERS || (start.length < HEADER_CHARACTERS && !/[\r\n]./s.test(start))) {
       const { done, value } = await pieces.next();
       if (done === true) return { start, isWhole: true };
       start += value;
@@ -299,3 +299,4 @@ function leastJsonLength(cell: string): number {
 }
 
 const START_CHARACTERS = 1 << 16;
+const HEADER_CHARACTERS = 1 << 21;

@@ -44,6 +44,14 @@ export function tableFormOf(start: string, isWhole: boolean, hints: TableHints):
     const rows = firstRows(start, from, { form, isLast: isWhole });
     return { form, rows: hints.headerLine === undefined ? rows : rows.slice(0, 1) };
   });
+  if (!isWhole && hints.isHeadless !== true && tried.every(({ rows }) => rows.length === 0)) {
+    throw new InputError(
+      `the first row is longer than ${
+        start.length - from
+      } characters, too long for a header: is a quote left open?`,
+      placeIn(start, from),
+    );
+  }
   if (hints.isHeadless === true) return { ...headless(tried, hints), headerLine: undefined, dataAt: from };
   const { columns } = hints;
   const widest = widestOf(tried);
