@@ -52,7 +52,7 @@ export type CollectionWriter<K extends KeyCodec<unknown>, V extends Codec<unknow
 export type EntryOf<C> = C extends Collection<infer _K, infer V, infer _I, infer _U> ? ValueOf<V> : never;
 export type EntryReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> = Pick<
   Reader<K, V>,
-  "get" | "has" | "batchGet" | "scan" | "scanKeys"
+  "get" | "has" | "batchGet" | "scan" | "scanKeys" | "count"
 >;
 export interface EntryWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   extends EntryReader<K, V> {
@@ -73,6 +73,7 @@ export interface IndexReader<K extends KeyCodec<unknown>, V extends Codec<unknow
   find(value: IndexedBy<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   scan(range: IndexRange<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   scanKeys(range: IndexRange<F>, options?: ScanOptions): ScanResult<KeyOut<K>>;
+  count(range: IndexRange<F>, options?: CallOptions): Promise<number>;
 }
 export type IndexReaders<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> =
   & {
@@ -111,6 +112,7 @@ export interface TransactionRunner {
     body: (txn: Transaction) => Promise<T> | T,
     options?: CallOptions & {
       readonly maxAttempts?: number;
+      readonly isolation?: "snapshot";
     },
   ): Promise<T>;
   snapshot(options?: CallOptions): Promise<Reader>;

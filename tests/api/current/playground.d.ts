@@ -229,6 +229,8 @@ export interface PlaygroundConnectOptions {
   readonly mode: ClusterMode | undefined;
 }
 export interface PlaygroundOptions {
+  readonly dataDir?: string | undefined;
+  readonly onStorageError?: ((error: Error) => void) | undefined;
   readonly stores?: number | undefined;
   readonly replicas?: number | undefined;
   readonly pdMembers?: 1 | 3 | undefined;
@@ -310,7 +312,7 @@ export interface StoreCrash {
 export interface StoreState {
   readonly id: bigint;
   address: string;
-  readonly statusAddress: string;
+  statusAddress: string;
   isRunning: boolean;
   nodeState: "serving" | "removing" | "removed";
   isFull: boolean;
