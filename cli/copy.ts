@@ -26,7 +26,7 @@ import { heldScan } from "./held_scan.ts";
 import { InputError } from "./input.ts";
 import { InterruptedError, withShutdown } from "./interrupt.ts";
 import { type CommandLine, connectOptionsOf, textOf } from "./options.ts";
-import { otherKindIn } from "./other_kind.ts";
+import { hasRawData } from "./other_kind.ts";
 import { json, type Print } from "./output.ts";
 import { Status } from "./progress.ts";
 import { rangeOf } from "./range.ts";
@@ -172,7 +172,7 @@ class Copy {
   async #assertTransactional(): Promise<void> {
     const { source, range, line } = this.#options;
     if ((await (await source.snapshot()).scanKeys(range, { limit: 1 }).toArray()).length > 0) return;
-    if (await otherKindIn({ ...line, values: { ...line.values, txn: true } }, range) === undefined) return;
+    if (!await hasRawData(line, range)) return;
     throw new InputError(
       "the source range has only raw data, which copy does not support: use dump and load",
     );

@@ -16,6 +16,7 @@ import { type ExportInfo, type ExportPlace, infoPathOf, readInfo, showPlace } fr
 import { InputError } from "./input.ts";
 import { InterruptedError, withShutdown } from "./interrupt.ts";
 import { type CommandLine, connectOptionsOf } from "./options.ts";
+import { hasRawData } from "./other_kind.ts";
 import { json, type Print } from "./output.ts";
 import { megabytes, Status } from "./progress.ts";
 import { rangeOf } from "./range.ts";
@@ -133,6 +134,10 @@ async function run(
   // It is whole, also if PD does not hear of it.
   await history[Symbol.asyncDispose]();
   await report({ ...job, info: file.info }, print);
+  // Only a hint: the export is complete even if this check fails.
+  if (file.info.entries === 0 && await hasRawData(job.line, file.info.range).catch(() => false)) {
+    console.error("(the range has raw data, which is not exported: use dump)");
+  }
   return 0;
 }
 

@@ -45,6 +45,11 @@ export async function otherKindIn(
   return undefined;
 }
 
+/** Whether a range has raw data, for commands that always work on transactional data. */
+export async function hasRawData(line: CommandLine, range: RangeInput): Promise<boolean> {
+  return await otherKindIn({ ...line, values: { ...line.values, txn: true } }, range) !== undefined;
+}
+
 /**
  * Whether all keys look like those under which API version 1 keeps long values of transactions: encoded,
  * and with a timestamp behind them. A raw scan shows them, and lacks the short ones.

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { commitWrites } from "../../cli/txn_write.ts";
 import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
+import { temporaryFiles, tikv, tikvOk } from "../helpers/command_line.ts";
 
 test("commitWrites() commits an empty value and more than the default transaction size limit", async () => {
   await using cluster = await Playground.start({ mode: "txn" });
@@ -15,4 +16,14 @@ test("commitWrites() commits an empty value and more than the default transactio
   const snapshot = await client.snapshot();
   assert.equal((await snapshot.scanKeys({}).toArray()).length, 102);
   assert.deepEqual(await snapshot.get(Uint8Array.of(2)), new Uint8Array(0));
+});
+
+test("an empty export of a range with raw data says so", async () => {
+  await using cluster = await Playground.start({ ports: {} });
+  await using file = await temporaryFiles();
+  const at = ["--pd", cluster.pdAddresses.join()];
+  await tikvOk(...at, "put", "a", "1");
+  const { code, err } = await tikv(...at, "txn", "export", file("all.csv"));
+  assert.equal(code, 0);
+  assert.match(err, /has raw data, which is not exported: use dump/);
 });
