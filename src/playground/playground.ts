@@ -58,7 +58,10 @@ export class Playground implements AsyncDisposable {
 
   /** Starts a cluster and resolves when it serves. */
   static async start(options: PlaygroundOptions = {}): Promise<Playground> {
-    const plan = planOf(options);
+    // Whether `keyspaces` and `replicas` are valid depends on the options that a directory has stored.
+    const plan = planOf(
+      options?.dataDir === undefined ? options : { ...options, keyspaces: undefined, replicas: undefined },
+    );
     const { dataDir, environment } = plan;
     // Loaded only here, so that a playground in memory needs no file system.
     const persistence = dataDir === undefined ? undefined : await loadModule(

@@ -130,8 +130,8 @@ export class SortedMap<V> {
   #chunkIndexOf(key: Uint8Array): number {
     let low = 0;
     let high = this.#chunks.length;
-    while (low + 1 < high) {
-      const middle = (low + high) >> 1;
+    // Tries the end first, which is where a sorted load inserts.
+    for (let middle = high - 1; low + 1 < high; middle = (low + high) >> 1) {
       const first = this.#chunks[middle]?.[0];
       if (first !== undefined && compareBytes(first.key, key) <= 0) low = middle;
       else high = middle;
@@ -144,8 +144,7 @@ export class SortedMap<V> {
 function lowerBound<V>(chunk: readonly SortedEntry<V>[], key: Uint8Array): number {
   let low = 0;
   let high = chunk.length;
-  while (low < high) {
-    const middle = (low + high) >> 1;
+  for (let middle = high - 1; low < high; middle = (low + high) >> 1) {
     const entry = chunk[middle];
     if (entry !== undefined && compareBytes(entry.key, key) < 0) low = middle + 1;
     else high = middle;

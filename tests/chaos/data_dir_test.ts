@@ -215,7 +215,7 @@ for (const runtime of RUNTIMES) {
     await client.close();
     const { code, stderr } = await ended;
     assert.equal(code, 1);
-    assert.match(stderr, /^Cannot write to the data directory ".*": EFBIG/);
+    assert.match(stderr, /^Cannot write to the data directory ".*": .*file too large/im);
     await using cluster = await Playground.start({ dataDir });
     await using reader = await connect(cluster, { timeoutMs: 60_000 });
     assert.deepEqual(await reader.raw.get(`key/${written - 1}`), slotValue(written - 1));

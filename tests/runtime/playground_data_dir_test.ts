@@ -20,7 +20,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { crc32 } from "node:zlib";
-import { type Client, codec, connect } from "../../mod.ts";
+import { type Client, codec, connect, Kv } from "../../mod.ts";
 import { ManualClock, Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
 import { lockSocketFile } from "../../src/server/directory_lock.ts";
 import { WalFile } from "../../src/server/wal_file.ts";
@@ -171,13 +171,14 @@ test("each directory has its own cluster ID, and refuses other fixed options", S
   const options = { apiVersion: 2, stores: 3, seed: 1, splitKeys: ["m"], keyspaces: ["one"] } as const;
   const id = await session({ ...options, dataDir }, (_, cluster) => cluster.clusterId);
   assert.notEqual(await session({ ...options, dataDir: file("other") }, (_, one) => one.clusterId), id);
+  assert.equal(await session({ ...options, dataDir }, (_, cluster) => cluster.clusterId), id);
   await assertRefused({ dataDir, apiVersion: 1 }, /^RangeError: .*created with API version v2, not v1/);
   await assertRefused({ dataDir, stores: 1 }, /store count 3, not 1/);
   await assertRefused({ dataDir, stores: 3, replicas: 1 }, /replica count 3, not 1/);
   await assertRefused({ dataDir, clusterId: 5n }, new RegExp(`cluster ID ${id}, not 5`));
   const { code, err } = await tikv("playground", "--data-dir", dataDir, "--api-version", "v1");
   assert.deepEqual([code, err.includes("created with API version v2, not v1")], [2, true]);
-  await session({ ...options, dataDir, keyspaces: ["two", "one"] }, async ({ pd }) => {
+  await session({ dataDir, replicas: 3, keyspaces: ["two", "one"] }, async ({ pd }) => {
     assert.deepEqual(await Array.fromAsync(pd.keyspaces.list(), ({ name }) => name), [
       "DEFAULT",
       "one",
@@ -348,4 +349,22 @@ test("a failed compaction leaves the old log complete", SLOW, async () => {
   assert.throws(() => wal.rewrite(interrupted()), /No space left/);
   wal.close();
   assert.deepEqual(contentsOf(dataDir), before);
+});
+
+test("a keyspace's GC collects old versions although raw data was used first", SLOW, async () => {
+  await using file = await temporaryFiles();
+  const dataDir = file("data");
+  await session({ dataDir, apiVersion: 2 }, async ({ raw }, cluster) => {
+    await raw.put("a", "1");
+    cluster.createKeyspace("own", { config: { gc_management_type: "keyspace_level" } });
+  });
+  await using cluster = await Playground.start({ dataDir });
+  await using client = await connect(cluster, { keyspace: "own", mode: "txn", timeoutMs: 60_000 });
+  for (const value of ["1", "2"]) await client.transaction((txn) => txn.put("a", value));
+  await client.gc(await client.pd.timestamp(), { waitMs: 0 });
+  const [found] = await client.plan(Kv.mvccGetByKey, {}).toKeys(
+    ["a"],
+    ([key]) => ({ key: key ?? assert.fail() }),
+  ).run();
+  assert.equal(found?.info?.writes.length, 1);
 });

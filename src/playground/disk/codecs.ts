@@ -31,6 +31,9 @@ export const BYTES: Codec<Uint8Array> = {
   read: (reader) => reader.ownBytes(),
 };
 
+/** Like `BYTES`, but returns a view, which loads faster but keeps its part of the file in memory. */
+export const VALUE: Codec<Uint8Array> = { ...BYTES, read: (reader) => reader.bytes() };
+
 /** The key of a table that has one row. */
 export const NOTHING: Codec<null> = { write: () => {}, read: () => null };
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { systemRandom } from "../../async/clock.ts";
+import { checkApiVersion } from "../../config/checks.ts";
 import type { PlaygroundOptions, PlaygroundPlan } from "../options.ts";
 import { planOf } from "../options.ts";
 import type { Codec } from "./codecs.ts";
@@ -25,7 +26,7 @@ export function newPlan(options: PlaygroundOptions): PlaygroundPlan {
 
 /** The plan for an existing directory. Omitted options take the stored value; others must equal it. */
 export function resumedPlan(options: PlaygroundOptions, stored: Identity): PlaygroundPlan {
-  const asked = planOf(options);
+  const asked = { ...options, apiVersion: checkApiVersion(options.apiVersion) };
   for (const [name, label] of Object.entries(LABELS) as [keyof Identity, string][]) {
     if (options[name] === undefined || asked[name] === stored[name]) continue;
     throw new RangeError(

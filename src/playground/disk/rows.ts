@@ -13,7 +13,7 @@ import type { StoredRaw } from "../state/raw_engine.ts";
 import type { RawChange } from "../state/raw_log.ts";
 import type { Peer, Region } from "../state/regions.ts";
 import type { Codec } from "./codecs.ts";
-import { BOOL, BYTES, choice, converted, json, list, optional, struct, U64, UINT } from "./codecs.ts";
+import { BOOL, BYTES, choice, converted, json, list, optional, struct, U64, UINT, VALUE } from "./codecs.ts";
 
 /** The scalar state of a cluster. */
 export interface Counters {
@@ -57,7 +57,7 @@ const LOCK: Codec<Lock> = struct<Lock>({
   primary: BYTES,
   startTs: U64,
   ttlMs: U64,
-  shortValue: optional(BYTES),
+  shortValue: optional(VALUE),
   forUpdateTs: U64,
   txnSize: U64,
   minCommitTs: U64,
@@ -89,18 +89,18 @@ export const VERSION_KEY: Codec<VersionKey> = struct<VersionKey>({ key: BYTES, t
 export const WRITE: Codec<Write> = struct<Write>({
   kind: choice({ put: 0, delete: 1, lock: 2, rollback: 3 }),
   startTs: U64,
-  shortValue: optional(BYTES),
+  shortValue: optional(VALUE),
   hasOverlappedRollback: BOOL,
   gcFence: optional(U64),
   lastChange: optional(LAST_CHANGE),
   txnSource: U64,
 });
 
-export const RAW_VALUE: Codec<StoredRaw> = struct<StoredRaw>({ value: BYTES, expiresAt: optional(U64) });
+export const RAW_VALUE: Codec<StoredRaw> = struct<StoredRaw>({ value: VALUE, expiresAt: optional(U64) });
 
 export const RAW_CHANGE: Codec<RawChange> = struct<RawChange>({
   key: BYTES,
-  value: optional(BYTES),
+  value: optional(VALUE),
   expiresAt: U64,
   ts: U64,
 });

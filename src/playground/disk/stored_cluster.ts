@@ -12,7 +12,7 @@ import type { GcBarrier } from "../state/gc_states.ts";
 import type { ColumnFamily, StoredRaw } from "../state/raw_engine.ts";
 import type { SavedScheduling } from "../state/scheduling.ts";
 import type { WatchedMap } from "../watched_map.ts";
-import { BYTES, json, NOTHING, U64, UINT } from "./codecs.ts";
+import { BYTES, json, NOTHING, U64, UINT, VALUE } from "./codecs.ts";
 import type { BarrierKey, Counters, StoredStore } from "./rows.ts";
 import * as rows from "./rows.ts";
 import type { Rows, Table } from "./table.ts";
@@ -45,7 +45,7 @@ export class StoredCluster {
         restore: ({ key, ts }, write) => tables.apply([{ column: "write", key, commitTs: ts, write }]),
         watch: (listener) => tables.onWrite = listener,
       }),
-      table(4, [rows.VERSION_KEY, BYTES], {
+      table(4, [rows.VERSION_KEY, VALUE], {
         entries: () => tables.valuesIn(ALL_KEYS),
         restore: ({ key, ts }, value) => tables.apply([{ column: "default", key, startTs: ts, value }]),
         watch: (listener) => tables.onValue = listener,

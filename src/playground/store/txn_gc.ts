@@ -18,6 +18,6 @@ export function collectKeyspace(cluster: Cluster, keyspaceId: number, safePoint:
 }
 
 function rangeOf(cluster: Cluster, id: number): SortedRange {
-  const prefix = cluster.keyspacePrefix(id);
+  const prefix = cluster.keyspacePrefix(id, "txn");
   return { start: encodeBytes(prefix), end: encodeBytes(prefixEnd(prefix)) };
 }
