@@ -57,6 +57,17 @@ test("[KV-012] a range is destroyed only between two keys: without one of them s
   assert.equal(cluster.calls.get("UnsafeDestroyRange"), 0);
 });
 
+test("a command built from the public properties keeps the guard of its RPC", async () => {
+  await using stage = await scene();
+  const { cluster, client } = stage;
+  const { name, path, batchTag, hasContext, isWrite, isIdempotent, encode, decode } = Kv.unsafeDestroyRange;
+  const own = { name, path, batchTag, hasContext, isWrite, isIdempotent, encode, decode };
+  await rejectsKind(client.plan(own, { startKey: key("a") }).toStores().run(), "misuse");
+  assert.equal(cluster.calls.get("UnsafeDestroyRange"), 0);
+  await client.plan(own, { startKey: key("a"), endKey: key("b") }).toStores().run();
+  assert.equal(cluster.calls.get("UnsafeDestroyRange"), 3);
+});
+
 test("[KV-012] raw data of API version 1 is not destroyed where stores would misread the range", async () => {
   await using stage = await scene();
   const { cluster, client } = stage;
