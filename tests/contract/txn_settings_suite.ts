@@ -57,7 +57,7 @@ export function txnSettingsSuite(backend: Backend): void {
   contract(
     backend,
     "[CFG-007] [TXN-093] [TXN-095] a commit that misses asyncCommitWindowMs falls back to two phases",
-    { needs: ["memory-locks"] },
+    {},
     async (scene) => {
       for (const [asyncCommitWindowMs, path] of [[60_000, "1pc"], [1, "2pc"]] as const) {
         // Before the prewrite arrives, somebody reads the key at least 50 ms later.
