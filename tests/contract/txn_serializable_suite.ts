@@ -23,7 +23,12 @@ interface Dependency {
 
 const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
   "get()": { read: (txn) => txn.get("b"), conflicts: ["+b", "-b"], passes: ["+c"] },
-  "get() of an absent key": { read: (txn) => txn.get("c"), conflicts: ["+c"], passes: ["-c"] },
+  "get() of an absent key": {
+    read: (txn) => txn.get("c"),
+    conflicts: ["+c"],
+    passes: ["-c"],
+    needs: ["missing-keys"],
+  },
   "has()": { read: (txn) => txn.has("b"), conflicts: ["-b"], passes: ["+b"] },
   "batchGet()": { read: (txn) => txn.batchGet(["b", "e"]), conflicts: ["+b", "+e"], passes: ["+d"] },
   "a scan": {
@@ -158,7 +163,9 @@ export function txnSerializableSuite(backend: Backend): void {
     );
   }
 
-  contract(backend, "serializable: index lookups and expiring entries are validated", {}, async (scene) => {
+  contract(backend, "serializable: index lookups and expiring entries are validated", {
+    needs: ["missing-keys"],
+  }, async (scene) => {
     const text = { key: codec.utf8, value: codec.utf8 };
     const rooms = defineCollection({ prefix: "booking/", ...text, indexes: { byRoom: (room) => room } });
     const leases = defineExpiring({ prefix: "lease/", ...text });

@@ -144,6 +144,7 @@ async function runOnCluster(
       await restartStores(cluster);
     }
     await verdicts.add(elle, await workload.check(client));
+    console.log(`round ${round + 1}: ${verdicts}; ${JSON.stringify(faults)}`);
   }
   console.log(`${isolation} on TiKV: ${count} transactions, ${verdicts}; ${JSON.stringify(faults)}`);
   assert.ok(faults.transfers > 0 && faults.kills > 0);
