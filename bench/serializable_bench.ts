@@ -66,6 +66,8 @@ for (const [name, workload] of Object.entries(WORKLOADS)) {
   for (const [contention, rows] of Object.entries(CONTENTION)) {
     const body = (txn: Transaction): Promise<void> => workload(txn, () => Math.floor(Math.random() * rows));
     const [snapshot, serializable] = [new Totals(), new Totals()];
+    // Warm-up.
+    await measure(body, "serializable", new Totals());
     for (let round = 0; round < Number(options.rounds); round++) {
       await measure(body, "snapshot", snapshot);
       await measure(body, "serializable", serializable);
