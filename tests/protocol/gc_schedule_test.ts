@@ -65,6 +65,20 @@ test("many clients collect about once per interval, and the last one alive conti
     assert.deepEqual(warnings, []);
   }));
 
+test("short jobs that start runs and exit do not keep a service from collecting", () =>
+  withScene({}, async ({ open, pass }) => {
+    const gc = { ...GC, everyMs: 3 * MINUTE };
+    const reader = await open();
+    for (let round = 0; round < 7; round++) {
+      // All that such a job does before it exits.
+      const stop = new AbortController();
+      await assert.rejects(reader.gc(GC, { signal: stop.signal, onProgress: () => stop.abort() }));
+      if (round === 0) await open({ gc });
+      await pass(2);
+    }
+    assert.ok(await ageInMinutes(reader) < 75);
+  }));
+
 test("a barrier stops scheduled GC, and a failed run is reported and repeated", () =>
   withScene({}, async ({ cluster, warnings, open, pass }) => {
     cluster.faults.add({ method: "AdvanceGCSafePoint", times: 1 }, fault.grpcStatus(GRPC.PERMISSION_DENIED));

@@ -6,7 +6,7 @@ import type { Clock, Environment } from "../../async/clock.ts";
 import { utf8Decode } from "../../bytes/utf8.ts";
 import { keyAfter, toRange } from "../../bytes/key_range.ts";
 import type { Pd } from "../../pd/pd_client.ts";
-import { physicalMsOf } from "../../types.ts";
+import { physicalMsOf, type Timestamp } from "../../types.ts";
 import type { GcKeep, GcOptions, GcResult } from "./collect.ts";
 
 /** The part of a client that a schedule uses. */
@@ -31,12 +31,14 @@ export interface GcSchedule extends GcKeep {
 export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Promise<void> {
   const { keepMs, everyMs, waitMs, environment: { clock, random }, signal } = schedule;
   let hasDeferred = false;
+  /** The oldest announced safe point that no run has completed, and when this process first saw it. */
+  let pending: { readonly ts: Timestamp; readonly seenAt: number } | undefined;
   for (let { delayMs } = schedule; await pause(clock, delayMs, signal);) {
     // The jitter lets one of many processes go first, so that the others skip.
     const jitterMs = random.next() * everyMs / 10;
     delayMs = everyMs + jitterMs;
     try {
-      const { keyspaceId, txnSafePoint } = await client.pd.gc.state({ signal });
+      const { keyspaceId, txnSafePoint, gcSafePoint } = await client.pd.gc.state({ signal });
       if (await isManagedByTidb(client.pd, { keyspaceId, signal })) {
         if (!hasDeferred) {
           schedule.warn("Scheduled GC is skipped: TiDB uses this cluster and runs its own GC");
@@ -45,7 +47,12 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
         continue;
       }
       const ageMs = physicalMsOf(await client.pd.timestamp({ signal })) - physicalMsOf(txnSafePoint);
-      if (ageMs < keepMs + everyMs) {
+      if (pending === undefined || gcSafePoint >= pending.ts) {
+        pending = gcSafePoint < txnSafePoint ? { ts: txnSafePoint, seenAt: clock.now() } : undefined;
+      }
+      // Short-lived processes can keep the announced safe point fresh, and exit before they collect anything.
+      const isAbandoned = pending !== undefined && clock.now() - pending.seenAt >= ABANDONED_MS;
+      if (ageMs < keepMs + everyMs && !isAbandoned) {
         delayMs = Math.min(everyMs, keepMs + everyMs - ageMs) + jitterMs;
         continue;
       }
@@ -99,3 +106,5 @@ async function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<boo
 const SCHEMA_VERSION = "/tidb/ddl/global_schema_version";
 const KEYSPACES = "/keyspaces/tidb/";
 const PAGE_ENTRIES = 256;
+/** Three times the wait of a run. Overtaking a slower run only repeats its work. */
+const ABANDONED_MS = 300_000;
