@@ -219,6 +219,7 @@ const DECLARED = {
       ...RANGE,
       "to-prefix KEY": "Write under this prefix in place of the restored one",
       "resume": "Continue an interrupted restore",
+      "skip-damaged": "Start from an older snapshot if the newest is missing or damaged",
       "replace": "OVERWRITE and DELETE keys of the target range until it equals the backup",
     },
     examples: [

@@ -22,6 +22,7 @@ import { spillDirectory } from "../spill_directory.ts";
 import type { ClientWork } from "../work.ts";
 import { BackupDirectory, prepareDirectory } from "./directory.ts";
 import { faultsOf } from "./files.ts";
+import { warnOfIndexes } from "./indexes.ts";
 import { DirectoryLock } from "./lock.ts";
 import { LogWriter } from "./log_writer.ts";
 import { findManifest, type Manifest } from "./manifest.ts";
@@ -68,6 +69,7 @@ async function manifestFor(
   const input = rangeOf(line);
   const range = toRange(input ?? found?.range ?? {});
   if (found === undefined) {
+    await warnOfIndexes(client, range, "are not backed up: call reindex() after a restore");
     const ts = await client.pd.timestamp();
     const prefix = input !== undefined && isPrefixInput(input) ? toBytes(input.prefix) : EMPTY;
     const barrier = `tikv-backup-${randomBytes(8).toString("hex")}`;

@@ -55,17 +55,20 @@ export const DATA_FILE: RegExp = /^(?:snapshot-\d+\.tikv|log-\d+\.tikvlog)$/;
 /** Reads the manifest; undefined if there is none. */
 export async function findManifest(directory: string): Promise<Manifest | undefined> {
   const path = join(directory, MANIFEST);
-  let text: string;
+  let bytes: Uint8Array;
   try {
-    text = await readFile(path, "utf8");
+    bytes = await readFile(path);
   } catch (cause) {
     const { code } = cause as { code?: string };
     if (code === "ENOTDIR") throw new InputError(`"${directory}" is not a directory`);
     if (code === "ENOENT") return undefined;
     throw cause;
   }
+  // Windows tools save UTF-16 with a byte order mark. The decoder strips the mark.
+  const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8";
+  const text = new TextDecoder(encoding).decode(bytes);
   try {
-    const { sha256, ...stored } = JSON.parse(text.trimStart()) as Stored & { readonly sha256: string };
+    const { sha256, ...stored } = JSON.parse(text) as Stored & { readonly sha256: string };
     if (stored.tikvBackup > VERSION) {
       throw new InputError(
         `"${path}" has format version ${stored.tikvBackup}, and this release reads version ${VERSION}: upgrade it`,

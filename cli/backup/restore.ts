@@ -22,13 +22,15 @@ import { heldScan } from "../held_scan.ts";
 import { InputError } from "../input.ts";
 import { InterruptedError, withShutdown } from "../interrupt.ts";
 import { faultOf, limitsOf } from "../load_check.ts";
-import { type CommandLine, textOf } from "../options.ts";
+import { type CommandLine, connectOptionsOf, textOf } from "../options.ts";
 import { json } from "../output.ts";
 import { Status } from "../progress.ts";
 import { rangeOf, showRange } from "../range.ts";
 import { commitPages, type Write } from "../txn_write.ts";
 import type { ClientWork } from "../work.ts";
-import { type Backup, faultsOf } from "./files.ts";
+import type { Backup } from "./files.ts";
+import { warnOfIndexes } from "./indexes.ts";
+import { intactChain } from "./intact_chain.ts";
 import { type Manifest, readManifest } from "./manifest.ts";
 import { RestoredState } from "./restored_state.ts";
 import { parseUntil, timestampFor } from "./until.ts";
@@ -46,6 +48,7 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
     throw new UsageError("--replace with an empty --to-prefix would delete all other keys of the target");
   }
   const manifest = await readManifest(directory);
+  await assertKeyspaceChosen(line, manifest);
   const windows = windowsOf(manifest);
   if (windows.length === 0) {
     throw new InputError(`"${directory}" has no complete snapshot yet: rerun tikv backup`);
@@ -58,9 +61,15 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
       : "outside";
     throw new InputError(`${showMoment(ts)} is ${where} the backup, which covers ${showWindows(windows)}`);
   }
-  const job = { line, backup: { directory, manifest }, chain, ...mappingOf(line, manifest) };
+  const job = { line, backup: { directory, manifest }, ...mappingOf(line, manifest) };
+  const skipsDamaged = line.values["skip-damaged"] === true;
   return async (client, print) => {
-    const counts = await withShutdown((signal) => new RestoreRun({ ...job, client, signal }).run());
+    const counts = await withShutdown(async (signal) => {
+      const options = { ...job, client, signal };
+      if (line.values.replace !== true && line.values.resume !== true) await assertEmpty(options);
+      const intact = await intactChain(job.backup, chain, { skipsDamaged, signal });
+      return await new RestoreRun({ ...options, chain: intact }).run();
+    });
     await print(
       line.isJson
         ? json({ timestamp: ts, ...counts })
@@ -68,6 +77,15 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
     );
     return 0;
   };
+}
+
+/** A forgotten `--keyspace` must not select DEFAULT, whose data `--replace` would delete. */
+async function assertKeyspaceChosen(line: CommandLine, { keyspace = "DEFAULT" }: Manifest): Promise<void> {
+  const target = await connectOptionsOf(line);
+  if (keyspace === "DEFAULT" || target.keyspace !== undefined || target.apiVersion !== 2) return;
+  throw new UsageError(
+    `"${line.operands[0]}" is a backup of keyspace "${keyspace}": pass --keyspace with this name or another`,
+  );
 }
 
 interface Mapping {
@@ -103,6 +121,17 @@ interface RunOptions extends Mapping {
   readonly signal: AbortSignal;
 }
 
+async function assertEmpty({ client, line, target, signal }: Omit<RunOptions, "chain">): Promise<void> {
+  for await (const key of (await client.snapshot()).scanKeys(target, { limit: 1, signal })) {
+    throw new InputError(
+      `Nothing is written: the target range has data, such as ${
+        showBytes(key, line.keys)
+      }; pass --to-prefix to ` +
+        "restore elsewhere, --replace to overwrite and delete it, or --resume after an interrupted restore",
+    );
+  }
+}
+
 class RestoreRun {
   readonly #options: RunOptions;
   readonly #state: RestoredState;
@@ -115,14 +144,12 @@ class RestoreRun {
 
   /** Returns the number of entries in the restored state, and of the puts and deletes that it took. */
   async run(): Promise<{ readonly entries: number; readonly writes: number }> {
-    const { line, backup, chain, signal } = this.#options;
+    const { client, line, target, signal } = this.#options;
     try {
-      if (line.values.replace !== true && line.values.resume !== true) await this.#assertEmpty();
-      const faults = await faultsOf(backup, [chain.snapshot, ...chain.logs], { signal });
-      if (faults.size > 0) throw new InputError([...faults.values(), "Nothing is written"].join("\n"));
       await this.#state.load(signal);
       const entries = this.#entries = await this.#checkKeys();
       if (line.values.resume === true) await this.#assertPartial();
+      await warnOfIndexes(client, target, "are not restored: restore them too, or call reindex()");
       return { entries, writes: await this.#write() };
     } finally {
       this.#state.close();
@@ -149,18 +176,6 @@ class RestoreRun {
   #actual(): Pages {
     const { client, target, signal } = this.#options;
     return heldScan(client, target, { signal });
-  }
-
-  async #assertEmpty(): Promise<void> {
-    const { client, line, target, signal } = this.#options;
-    for await (const key of (await client.snapshot()).scanKeys(target, { limit: 1, signal })) {
-      throw new InputError(
-        `Nothing is written: the target range has data, such as ${
-          showBytes(key, line.keys)
-        }; pass --to-prefix to ` +
-          "restore elsewhere, --replace to overwrite and delete it, or --resume after an interrupted restore",
-      );
-    }
   }
 
   /** Another prefix or keyspace can make a key invalid. Returns the number of entries. */

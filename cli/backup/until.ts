@@ -17,7 +17,7 @@ export function parseUntil(text: string | undefined): Until {
   if (/^\d{15,19}$/.test(text)) return BigInt(text) as Timestamp;
   const ageMs = parseDuration(text);
   if (ageMs !== undefined) return Math.floor(Date.now() - ageMs);
-  const [, date, time, hours, minutes = "00"] = ISO_TIME.exec(text.toUpperCase()) ?? [];
+  const [, date, time, hours, minutes = "00"] = ISO_TIME.exec(text.toUpperCase().replace(",", ".")) ?? [];
   const ms = Date.parse(`${date}T${time}${hours === undefined ? "Z" : `${hours}:${minutes}`}`);
   // `Date.parse` rolls 30 February over into March.
   if (Number.isNaN(ms) || new Date(`${date}T00:00Z`).toISOString().slice(0, 10) !== date) {

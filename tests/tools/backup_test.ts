@@ -2,6 +2,7 @@
 // `tikv backup` and `tikv restore` on the playground. backup_drill_test.ts has the crashes under load.
 
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { appendFile, cp, mkdir, readdir, readFile, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,8 +12,9 @@ import { readManifest, writeManifest } from "../../cli/backup/manifest.ts";
 import { parseUntil } from "../../cli/backup/until.ts";
 import { showMoment } from "../../cli/duration.ts";
 import { readInfo } from "../../cli/export_info.ts";
-import { type Client, connect, type Timestamp } from "../../mod.ts";
+import { type Client, codec, connect, type Timestamp } from "../../mod.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
+import { defineCollection } from "../../src/collection/mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 import { startCli, stateOf, untilRestorable } from "../helpers/backup_world.ts";
@@ -148,7 +150,13 @@ test("a gap, or a missing or damaged file, is reported before anything is writte
   assertRan(await w.backup(), 2, /gap/);
   assert.deepEqual(await stateOf(w.client, "b/"), []);
 
-  // Neither a torn tail nor Windows line endings are damage.
+  // Neither a torn tail nor the line endings and encodings of Windows are damage.
+  await repair();
+  const utf16 = Buffer.from(`\ufeff${await readFile(manifestPath, "utf8")}`, "utf16le");
+  for (const bytes of [utf16.toString("utf16le"), utf16, Buffer.from(utf16).swap16()]) {
+    await writeFile(manifestPath, bytes);
+    assertRan(await tikv("backup", "verify", directory), 0);
+  }
   await repair();
   await appendFile(last, "torn");
   await edit(manifestPath, "\n", "\r\n");
@@ -160,6 +168,58 @@ test("a gap, or a missing or damaged file, is reported before anything is writte
   for (const { name } of (await readManifest(directory)).logs) await rm(join(directory, name));
   assertRan(await w.backup("--snapshot"), 0);
   assertRan(await w.restore("latest", "--to-prefix", "c/"), 0, /^4 entries/);
+});
+
+test("--skip-damaged restores from an older snapshot what verify calls restorable", async () => {
+  await using w = await world();
+  const { client, directory } = w;
+  for (const key of ["a/1", "a/2", "a/3"]) {
+    await w.write({ [key]: "value" });
+    assertRan(await w.backup("--snapshot"), 0);
+  }
+  const { snapshots, logs } = await readManifest(directory);
+  for (const { name } of snapshots.slice(1)) await truncate(join(directory, name), 1);
+  const restore = (...args: string[]): Promise<Ran> => w.restore("latest", "--to-prefix", "b/", ...args);
+  assertRan(await restore(), 2, /is damaged[^]*Nothing is written; pass --skip-damaged/);
+  assertRan(await restore("--skip-damaged"), 0, /^3 entries[^]*is damaged[^]*is damaged[^]*older snapshot/);
+  assert.deepEqual(await stateOf(client, "b/"), await stateOf(client, "a/"));
+  for (const { name } of logs) await rm(join(directory, name));
+  assertRan(await restore("--skip-damaged", "--replace"), 2, /is missing[^]*Nothing is written$/);
+});
+
+test("the backup of a keyspace is not restored to DEFAULT unless that is named", async () => {
+  await using file = await temporaryFiles();
+  await using cluster = await Playground.start({ apiVersion: 2, keyspaces: ["shop"], ports: {} });
+  await using client = await connect(cluster, { keyspace: "DEFAULT", timeoutMs: 120_000 });
+  await client.transaction((txn) => txn.put("live", "1"));
+  const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000", "--api-version", "v2"];
+  await tikvOk(...at, "backup", file("shop"), "--keyspace", "shop", "--once");
+  const restore = [...at, "restore", file("shop"), "--until", "latest", "--replace"];
+  assertRan(await tikv(...restore), 2, /is a backup of keyspace "shop": pass --keyspace/);
+  assert.deepEqual(await stateOf(client, ""), ["live=31"]);
+  await tikvOk(...restore, "--keyspace", "DEFAULT");
+  assert.deepEqual(await stateOf(client, ""), []);
+});
+
+test("the indexes of a collection are outside its prefix: both commands warn, and reindex() repairs them", async () => {
+  await using w = await world();
+  const { client } = w;
+  const users = defineCollection({
+    prefix: "a/",
+    key: codec.utf8,
+    value: codec.utf8,
+    unique: { byEmail: (email) => email },
+  });
+  await client.transaction((txn) => users.in(txn).insert("ada", "a@example.org"));
+  assertRan(await w.backup(), 0, /warning: .*"index\/a\/".* not backed up/);
+  await client.transaction(async (txn) => {
+    await users.in(txn).delete("ada");
+    await users.in(txn).insert("eve", "a@example.org");
+  });
+  assertRan(await w.restore("latest", "--replace"), 0, /warning: .*"index\/a\/".*reindex\(\)/);
+  await users.reindex(client);
+  assert.equal((await users.in(await client.snapshot()).byEmail.get("a@example.org"))?.key, "ada");
+  assertRan(await w.restore("latest", "--to-prefix", "b/"), 0, /^(?![^]*warning)/);
 });
 
 test("the barrier outlasts a stopped backup; without it the log has a gap, which needs --snapshot", async () => {
@@ -284,7 +344,14 @@ test("the log misses a range deletion, until the next snapshot", async () => {
 
 test("--until needs a time zone and a real date", () => {
   const noon = Date.UTC(2026, 0, 31, 12);
-  for (const text of ["2026-01-31T12:00Z", "2026-01-31 13:00:00+01", "2026-01-31t06:30:00.000-0530"]) {
+  for (
+    const text of [
+      "2026-01-31T12:00Z",
+      "2026-01-31 13:00:00+01",
+      "2026-01-31t06:30:00.000-0530",
+      "2026-01-31T12:00:00,000000001+00:00",
+    ]
+  ) {
     assert.equal(parseUntil(text), noon, text);
   }
   for (const text of [undefined, "", "2026-01-31", "2026-01-31T12:00", "2026-02-30T12:00Z", "1769860800"]) {
