@@ -19,11 +19,12 @@ export type SendKeys = (part: KeysPart, operation: Operation) => Promise<Stale |
 
 /** How keys are cut into requests. */
 function partsOf({ session }: Pick<TxnIdentity, "session">): Omit<ItemsSourceOptions<Uint8Array>, "items"> {
+  const most = session.limits?.batchBytes ?? COMMIT_LIMITS.batchBytes;
   return {
     regions: session.routing.regions,
     keyOf: (key) => key,
-    most: session.limits?.batchBytes ?? COMMIT_LIMITS.batchBytes,
-    sizeOf: (key) => key.length,
+    most,
+    sizeOf: (key) => Math.max(key.length, most / MAX_KEYS),
   };
 }
 
@@ -89,3 +90,8 @@ export function around<T>(items: readonly T[], at: number): readonly T[] {
 }
 
 const NEAR_ITEMS = 512;
+/**
+ * Per request. A commit copies each value of up to 255 bytes into its write record, so a request with short keys
+ * becomes a far larger Raft entry, which a store refuses above 8 MiB.
+ */
+const MAX_KEYS = 4_096;

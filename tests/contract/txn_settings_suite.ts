@@ -84,6 +84,21 @@ export function txnSettingsSuite(backend: Backend): void {
 
   contract(
     backend,
+    "[CFG-037] with any commitBatchBytes, a commit request fits into a Raft entry",
+    {},
+    async (scene) => {
+      const { client, sent } = await recording(scene, { commitBatchBytes: 1024 * 1024, timeoutMs: 120_000 });
+      const entries = Object.fromEntries(Array.from({ length: 5_200 }, (_, index) => [`${index}`, "v"]));
+      await commit({ ...scene, client }, entries, { commit: "2pc" });
+      const sizes = (): number[] => sent<{ keys: unknown[] }>("KvCommit").map(({ keys }) => keys.length);
+      await until(() => sizes().reduce((sum, size) => sum + size) >= 5_200, "all keys are committed");
+      // Each write record can contain a value of 255 bytes, which the size of the request does not show.
+      assert.ok(Math.max(...sizes()) <= 4_096, `${sizes()}`);
+    },
+  );
+
+  contract(
+    backend,
     "[CFG-007] async commit is not used where a value leaves no room for the secondaries",
     {},
     async (scene) => {
