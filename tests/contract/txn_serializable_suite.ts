@@ -204,6 +204,32 @@ export function txnSerializableSuite(backend: Backend): void {
     assert.equal(await conflictOf(scene, txn), "b");
   });
 
+  contract(backend, "serializable: locking an insert is a read, also if it is undone", {}, async (scene) => {
+    const begin = async (): Promise<Transaction> =>
+      (await scene.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(scene.prefix);
+    // A failed statement releases its locks, so nothing keeps the key absent.
+    const writer = await begin();
+    const dryRun = writer.statement(async () => {
+      writer.insert("b", "1");
+      await writer.lock(["b"]);
+      throw new RangeError("dry run");
+    }, { current: true });
+    await assert.rejects(dryRun, RangeError);
+    await write(scene, ROWS);
+    writer.put("z", "b is absent");
+    assert.equal(await conflictOf(scene, writer), "b");
+
+    // Without writes: "b" and "d" were never absent and present at the same time.
+    const reader = await begin();
+    assert.equal(await reader.has("d"), true);
+    await scene.client.transaction((other) => ["b", "d"].forEach((key) => other.delete(scene.prefix + key)));
+    const savepoint = reader.savepoint();
+    reader.insert("b", "1");
+    await reader.lock(["b"]);
+    reader.rollbackTo(savepoint);
+    assert.equal(await conflictOf(scene, reader), "d");
+  });
+
   contract(
     backend,
     "serializable: reads at an earlier startTs are validated at the commit",

@@ -107,8 +107,10 @@ async function lockNow(
   }
   statement?.onLocked(locked);
   const result = new KeyMap<LockedValue>();
-  for (const { target: { key }, exists = false, value, forUpdateTs: ts } of locked) {
+  for (const { target: { key, shouldNotExist }, exists = false, value, forUpdateTs: ts } of locked) {
     result.set(key, { exists, value });
+    // The absence of `key-exists` is a result too, which outlives the insert and the lock.
+    if (shouldNotExist) log?.addKey({ key, exists: false, value: undefined, ts });
     if (validates === "nothing" || log === undefined || isWritten(data, key)) continue;
     log.addKey({ key, exists, value: validates === "values" ? value : undefined, ts });
   }
