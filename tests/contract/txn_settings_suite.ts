@@ -118,6 +118,28 @@ export function txnSettingsSuite(backend: Backend): void {
 
   contract(
     backend,
+    "[TXN-082] a commit that fails on a key that it only checks is not recovered as committed",
+    {},
+    async (scene) => {
+      await write(scene, { z: "1" });
+      await untilUnlocked(scene);
+      // Each key has its own request, in order. The client crashes before it can roll back "a".
+      const client = { commitBatchBytes: 1, maxConcurrentParts: 1, asyncCommitWindowMs: 60_000 };
+      await vanish(scene, { before: { KvBatchRollback: 0 }, client }, async (client) => {
+        const txn = (await client.begin()).sub(scene.prefix);
+        txn.put("a", "1");
+        txn.insert("z", "2");
+        txn.delete("z");
+        await txn.commit();
+      });
+      assert.deepEqual(await lockedKeys(scene), ["a"]);
+      assert.deepEqual(await allOf(scene), { z: "1" });
+      await write(scene, { a: "2" });
+    },
+  );
+
+  contract(
+    backend,
     "[CFG-016] from resolveLockLiteThreshold on, one lock resolves all of its region",
     {},
     async (whole) => {

@@ -216,22 +216,22 @@ for (const commit of ["async", "1pc"] as const) {
     world.fault("KvPrewrite", fault.dropReply());
     await assert.rejects(world.run(assertion.commit()), { kind: "assertion-failed" });
   });
-
-  test(`[TXN-096] [T-03] unless it is at a key that was only checked: somebody may have come since (${commit})`, async () => {
-    await using world = await CommitWorld.start(IMPATIENT);
-    const txn = await world.writing(["b"], { commit });
-    txn.insert("a", "1");
-    txn.delete("a");
-    world.fault("KvPrewrite", fault.dropReply());
-    const committing = failureOf(txn.commit());
-    await world.settle(500);
-    await world.world.put("a");
-    const error = await world.run(committing);
-    assert.ok(error instanceof UndeterminedError);
-    const fate = await world.run(error.resolve());
-    assert.equal(fate.state, "committed");
-  });
 }
+
+test("[TXN-096] [T-03] a conflict at the second try on a key that was only checked leaves a 1PC undetermined", async () => {
+  await using world = await CommitWorld.start(IMPATIENT);
+  const txn = await world.writing(["b"], { commit: "1pc" });
+  txn.insert("a", "1");
+  txn.delete("a");
+  world.fault("KvPrewrite", fault.dropReply());
+  const committing = failureOf(txn.commit());
+  await world.settle(500);
+  await world.world.put("a");
+  const error = await world.run(committing);
+  assert.ok(error instanceof UndeterminedError);
+  const fate = await world.run(error.resolve());
+  assert.equal(fate.state, "committed");
+});
 
 test("[TXN-096] [T-03] a pessimistic lock that is not found at the second try may be there for the first", async () => {
   await using world = await CommitWorld.start(IMPATIENT);

@@ -219,8 +219,11 @@ test("[TXN-035] [TXN-082] [T-13] [T-15] a key that is only checked is not the pr
       [Op.Put, Op.Put, Op.Put, Op.CheckNotExists].sort(),
     );
     assert.deepEqual(new Set(prewrites.map(({ primaryLock }) => textOf([primaryLock])[0])), new Set(["b"]));
-    const [secondaries = [], ...others] = prewrites.map((one) => textOf(one.secondaries));
-    assert.deepEqual([secondaries, others], [commit === "async" ? ["c", "x"] : [], [[]]]);
+    // Recovery could not see whether the check has passed.
+    assert.deepEqual(prewrites.map((one) => [one.useAsyncCommit, one.secondaries]), [[false, []], [
+      false,
+      [],
+    ]]);
     assert.deepEqual(world.bodies("Commit").flatMap(({ keys }) => textOf(keys)).sort(), ["b", "c", "x"]);
     assert.deepEqual(await world.locked(), []);
   }

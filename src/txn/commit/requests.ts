@@ -72,10 +72,9 @@ function prewriteTtl(run: CommitRun): bigint {
   return BigInt(Math.max(ttlMs, windowMs));
 }
 
-/** What was only checked leaves no lock: whoever recovers the transaction must not look for one. */
 function secondariesOf({ options }: CommitRun): Uint8Array[] {
   return options.mutations
-    .filter(({ op, key }) => op !== "check-not-exists" && !equalBytes(key, options.primary))
+    .filter(({ key }) => !equalBytes(key, options.primary))
     .map(({ key }) => key);
 }
 

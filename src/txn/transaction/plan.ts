@@ -79,12 +79,15 @@ export async function planOf(data: TransactionData, operation: Operation): Promi
   const validate = validatorOf(data, mutations);
   const isDecidable = !isShared && acceptsCommitTs === undefined && stashedError === undefined &&
     validate === undefined;
+  // A failed check leaves no trace, so recovery would find all locks of an async commit and commit it.
+  const isRecoverable = mutations.every(({ op }) => op !== "check-not-exists");
   const primary = primaryOf(data, mutations);
   if (data.commitsLocked) data.locks.usePrimary(primary);
   return {
     mutations,
     primary,
-    canUseAsyncCommit: isDecidable && isSmall(data, mutations) && (commit === "auto" || commit === "async"),
+    canUseAsyncCommit: isDecidable && isRecoverable && isSmall(data, mutations) &&
+      (commit === "auto" || commit === "async"),
     canUseOnePc: isDecidable && (commit === "auto" || commit === "1pc"),
     stashedError,
     validate,
