@@ -70,7 +70,7 @@ const ADVICE: readonly { readonly when: (facts: Facts) => boolean; readonly advi
   {
     when: ({ code }) => code === "ERR_TLS_CERT_ALTNAME_INVALID" || code === "HOSTNAME_MISMATCH",
     advice:
-      "compare the name in the certificate with the address that is dialled; --server-name says which to expect",
+      "compare the name in the certificate with the address that is dialled; --server-name overrides it",
   },
   {
     when: ({ kind, code, hasCertificate }) => kind === "tls" && code.includes("_ALERT_") && !hasCertificate,

@@ -194,7 +194,7 @@ class Examination {
     if (answer === undefined) return undefined;
     const advice = dialled === says
       ? "is the process running, and does this network reach it? --address-map dials another address for it"
-      : "is the address on the right of --address-map right?";
+      : "is the target address in --address-map correct?";
     return { ...bad, answer, advice };
   }
 
@@ -229,10 +229,10 @@ class Examination {
     const other = tried === 2 ? 1 : 2;
     if (await this.#readError(seeds, other) !== undefined) return undefined;
     if (kind === "keyspace-not-found") {
-      return "the stores use API version 1, without keyspaces: leave --keyspace out";
+      return "the stores use API version 1, without keyspaces: omit --keyspace";
     }
-    const option = other === 2 ? "v2" : "v1, or v1ttl if they keep a time to live";
-    return `does --api-version fit storage.api-version of the stores? They answer to ${option}`;
+    const option = other === 2 ? "v2" : "v1, or v1ttl if storage.enable-ttl is set";
+    return `--api-version does not match storage.api-version of the stores: use ${option}`;
   }
 
   async #readError(seeds: readonly string[], apiVersion: ApiVersion): Promise<unknown> {

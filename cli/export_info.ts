@@ -95,7 +95,7 @@ export async function readInfo(path: string): Promise<ExportInfo | undefined> {
   const version = fields?.["tikvExport"];
   if (typeof version === "number" && version !== VERSION) {
     throw new InputError(
-      `"${target}" is of version ${version}, and this program reads version ${VERSION}: use the one that wrote it`,
+      `"${target}" has format version ${version}, and this program reads version ${VERSION}: use the one that wrote it`,
     );
   }
   try {
@@ -110,12 +110,12 @@ function infoOf(fields: Partial<Record<string, unknown>>): ExportInfo {
   const text = (name: string): string => {
     const value = fields[name];
     if (typeof value === "string") return value;
-    throw new TypeError(`"${name}" is no text`);
+    throw new TypeError(`"${name}" is not a string`);
   };
   const count = (name: string): number => {
     const value = fields[name];
     if (Number.isSafeInteger(value) && (value as number) >= 0) return value as number;
-    throw new TypeError(`"${name}" is no number`);
+    throw new TypeError(`"${name}" is not a non-negative integer`);
   };
   const form = (["json", "csv", "binary"] as const).find((known) => known === fields["format"]);
   if (form === undefined || fields["tikvExport"] !== VERSION) throw new TypeError("unknown form");

@@ -27,7 +27,7 @@ import type { ClientWork } from "./work.ts";
 export function gc(line: CommandLine): ClientWork {
   const keepMs = durationOf(line, "keep");
   const ts = timestampOf(line);
-  if (keepMs !== undefined && ts !== undefined) throw new UsageError("--keep does not go with --ts");
+  if (keepMs !== undefined && ts !== undefined) throw new UsageError("--keep cannot be combined with --ts");
   const schedule = textOf(line, "every") === undefined ? undefined : gcScheduleOf(line, "keep", "every");
   if (schedule !== undefined) {
     return (client, print) =>
@@ -98,7 +98,7 @@ async function collect(
         status.end();
       }
     },
-    "nothing is removed before all locks are gone; the same command does what is left",
+    "no data is removed until all locks are resolved; rerun the command to finish",
   );
   for (const text of line.isJson ? [json(done)] : resultLines(done)) await print(text);
 }

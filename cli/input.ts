@@ -232,7 +232,9 @@ function misfit(bytes: Uint8Array, encoding: string, asked: string | undefined):
     " ",
   );
   const seen = `the bytes ${shown} are not valid ${encoding.toUpperCase()}`;
-  if (asked !== undefined) return `${seen}, which --encoding says; expected the encoding that the file is in`;
+  if (asked !== undefined) {
+    return `${seen}, the value of --encoding; expected the encoding that the file is in`;
+  }
   if (encoding !== "utf-8") return `${seen}, with which the file begins: it is damaged, or two files in one`;
   return `${seen}, expected UTF-8 or UTF-16; if it was saved by an older Excel or Notepad, pass ` +
     "--encoding windows-1252 (or the code page of its country)";

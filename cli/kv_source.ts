@@ -27,7 +27,7 @@ export async function* entriesOfFile(path: string): AsyncGenerator<SourceEntry, 
       .iterate();
   } catch (error) {
     throw new InputError(
-      `"${path}" is no KV database of Deno: ${error instanceof Error ? error.message : error}`,
+      `"${path}" is not a Deno KV database: ${error instanceof Error ? error.message : error}`,
     );
   }
   for (const { k, v, encoding, ends } of rows) {
@@ -91,7 +91,7 @@ async function post(
 ): Promise<Uint8Array> {
   const reply = await fetch(url, { method: "POST", body: body as BodyInit, headers });
   if (reply.ok) return new Uint8Array(await reply.arrayBuffer());
-  throw new InputError(`${url} answered ${reply.status}: ${await reply.text()}`);
+  throw new InputError(`${url} returned ${reply.status}: ${await reply.text()}`);
 }
 
 function pageRequest(start: Uint8Array): Uint8Array {

@@ -150,7 +150,7 @@ async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
   return leftMs > 0
     ? {
       state: "lives",
-      says: `lives: others wait for ${showDuration(leftMs)} more, or longer if it renews that`,
+      says: `lives: the lock TTL expires in ${showDuration(leftMs)} unless a heartbeat extends it`,
     }
     : {
       state: "left behind",
@@ -179,7 +179,7 @@ async function resolve(client: Client, line: CommandLine, print: Print): Promise
   const resolved = Math.max(0, found - left);
   if (line.isJson) await print(json({ resolved, left }));
   else {await print(
-      `${resolved} locks resolved${left === 0 ? "" : `, ${left} left: their transactions live`}`,
+      `${resolved} locks resolved${left === 0 ? "" : `, ${left} left: their transactions are still running`}`,
     );}
   return left === 0 ? 0 : 1;
 }
@@ -187,7 +187,7 @@ async function resolve(client: Client, line: CommandLine, print: Print): Promise
 const KINDS: ReadonlyMap<Op, { readonly name: string; readonly says: string }> = new Map([
   [Op.Put, { name: "put", says: "a value is about to be written" }],
   [Op.Del, { name: "delete", says: "the key is about to be removed" }],
-  [Op.Lock, { name: "lock", says: "nobody else may write until the commit" }],
-  [Op.PessimisticLock, { name: "pessimistic", says: "nobody else may write; nothing is written yet" }],
-  [Op.SharedLock, { name: "shared", says: "nobody may write, others may lock it in the same way" }],
+  [Op.Lock, { name: "lock", says: "blocks other writers until the commit" }],
+  [Op.PessimisticLock, { name: "pessimistic", says: "blocks other writers; no value is written yet" }],
+  [Op.SharedLock, { name: "shared", says: "blocks all writers; other shared locks are allowed" }],
 ]);

@@ -24,7 +24,7 @@ export function printToStdout(text: string): Promise<void> {
   return new Promise((resolve, reject) => {
     process.stdout.write(`${text}\n`, (error?: Error & { code?: string } | null) => {
       if (error === undefined || error === null) resolve();
-      else reject(error.code === "EPIPE" ? new OutputClosedError("nobody reads the output") : error);
+      else reject(error.code === "EPIPE" ? new OutputClosedError("the output pipe is closed") : error);
     });
   });
 }

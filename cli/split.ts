@@ -32,10 +32,10 @@ export function split(line: CommandLine): ClientWork {
   }
   if (range === undefined) throw new UsageError("split needs a range: --prefix, or --start and --end");
   if (line.values.txn !== true) {
-    throw new UsageError("split looks for the middle of data of transactions only: say --txn, or name KEYs");
+    throw new UsageError("split can divide only a transactional range: pass --txn, or name KEYs");
   }
   if (regions !== undefined && megabytes !== undefined) {
-    throw new UsageError("--regions does not go with --region-mb");
+    throw new UsageError("--regions cannot be combined with --region-mb");
   }
   const into = regions === undefined ? { regionBytes: (megabytes ?? 0) * 1e6 } : { regions };
   return async (client, print) => {
@@ -57,7 +57,7 @@ async function splitAt(client: Client, line: CommandLine, print: Print): Promise
   if (missing.length > 0) {
     const shown = missing.slice(0, 3).map((key) => showBytes(key, line.keys)).join(", ");
     throw new Error(
-      `PD has not split regions at ${missing.length} of ${keys.length} keys, such as ${shown}: say it again later`,
+      `PD has not split regions at ${missing.length} of ${keys.length} keys, such as ${shown}: retry later`,
     );
   }
   await report(line, keys, print);

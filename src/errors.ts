@@ -123,14 +123,14 @@ const BRAND = Symbol.for("@tikv/client/TikvError");
  * The base class of every error that leaves the library, except for wrong arguments
  * (`TypeError`, `RangeError`) and the caller's own abort reason, which is rethrown untouched.
  *
- * `kind` says what happened, `retry` what may be done about it, `context` where.
+ * `kind` classifies the failure, `retry` names what can be retried, and `context` has the diagnostics.
  */
 export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
-  /** What happened. */
+  /** The category of the failure. */
   readonly kind: K;
-  /** Whether trying again can help, and what has to be tried again. */
+  /** What can be retried: the call, the whole transaction, or nothing. */
   readonly retry: RetryAdvice;
-  /** Facts about the failed operation; keys in it are redacted. */
+  /** Diagnostics of the failed operation; keys in it are redacted. */
   readonly context: ErrorContext;
 
   /** Creates an error of the given kind. */

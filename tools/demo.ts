@@ -171,7 +171,7 @@ async function expire(client: Client, report: Report): Promise<void> {
   const left = await client.raw.ttl("session/1");
   check(
     left !== undefined && left <= TTL_SECONDS,
-    `the time to live is ${left}, want at most ${TTL_SECONDS}`,
+    `the TTL is ${left}, want at most ${TTL_SECONDS}`,
   );
   while (await client.raw.has("session/1")) {
     check(performance.now() - started < TTL_LIMIT_MS, `the key is there after ${TTL_LIMIT_MS} ms`);

@@ -4,7 +4,7 @@
  * A session store for express-session. {@linkcode defineSessionStore} derives its class from your copy of the
  * package.
  *
- * @example Sessions of an Express application
+ * @example Store Express sessions
  * ```ts ignore
  * import express from "express";
  * import session from "express-session";
@@ -51,7 +51,7 @@ export interface SessionStoreOptions extends StoreOptions {
   readonly touchAfterMs?: number | undefined;
 }
 
-/** The fields of a session that the store looks at. */
+/** The fields of a session that the adapter reads. */
 export interface StoredSession {
   readonly cookie?: { readonly expires?: Date | string | null | undefined } | undefined;
 }

@@ -4,7 +4,7 @@
  * A storage adapter for Keyv, and so for `cacheable`, `cache-manager` and the cache of NestJS.
  * {@linkcode createKeyvStore} makes one.
  *
- * @example A cache that all processes share
+ * @example Share a cache between processes
  * ```ts ignore
  * import Keyv from "keyv";
  * import { connect } from "@tikv/client";
@@ -15,7 +15,7 @@
  * await cache.set("/", "<html>", 60_000);
  * ```
  *
- * @example What Keyv does with it
+ * @example Call the adapter directly
  * ```ts
  * import assert from "node:assert/strict";
  * import { connect } from "@tikv/client";

@@ -4,7 +4,7 @@
  * A database of the Level family: ordered keys, snapshots, atomic batches,
  * sublevels. {@linkcode defineLevel} makes its class, on the `abstract-level` of your program.
  *
- * @example A database with the interface of `level`
+ * @example Open a Level database
  * ```ts ignore
  * import * as abstractLevel from "abstract-level";
  * import { connect } from "@tikv/client";

@@ -4,7 +4,7 @@
  * A handler for `cacheHandlers` in Next.js: all servers share `'use cache'` entries and tag invalidations.
  * {@linkcode createNextCacheHandler} creates one.
  *
- * @example `cache-handler.mjs`, which `next.config.js` names as `cacheHandlers: { default }`
+ * @example `cache-handler.mjs`, registered in `next.config.js` as `cacheHandlers: { default }`
  * ```ts ignore
  * import { connect } from "@tikv/client";
  * import { createNextCacheHandler } from "@tikv/client/next-cache";
@@ -38,9 +38,9 @@ export interface NextCacheOptions extends StoreOptions {
   readonly maxTtlMs?: number | undefined;
 }
 
-/** An entry as Next.js has it. */
+/** A Next.js cache entry. */
 export interface NextCacheEntry {
-  /** What was rendered, or returned. */
+  /** The rendered output or return value. */
   value: ReadableStream<Uint8Array>;
   /** The tags that invalidate it. */
   tags: string[];

@@ -4,7 +4,7 @@
  * A store for rate-limiter-flexible: limits that all servers
  * share, counted in transactions. {@linkcode defineRateLimiter} makes its class, on the package of your program.
  *
- * @example Five logins a minute
+ * @example Limit logins to five per minute
  * ```ts ignore
  * import * as limiters from "rate-limiter-flexible";
  * import { connect } from "@tikv/client";
@@ -164,7 +164,9 @@ function baseOf(
 ): RateLimiterPackage["RateLimiterStoreAbstract"] {
   if (RateLimiterStoreAbstract !== undefined) return RateLimiterStoreAbstract;
   if (RateLimiterRedis !== undefined) return Object.getPrototypeOf(RateLimiterRedis);
-  throw new TypeError('Cannot define the limiter: expected what the package "rate-limiter-flexible" exports');
+  throw new TypeError(
+    'Cannot define the limiter: expected the exports of the package "rate-limiter-flexible"',
+  );
 }
 
 function ifLegacy(counter: Counter | undefined): Counter | undefined {

@@ -4,7 +4,7 @@
  * A driver for unstorage, and so for the storage and the cache of Nitro, Nuxt and h3.
  * {@linkcode createUnstorageDriver} makes one.
  *
- * @example A storage that all servers share
+ * @example Share storage between servers
  * ```ts ignore
  * import { createStorage } from "unstorage";
  * import { connect } from "@tikv/client";
@@ -15,7 +15,7 @@
  * await storage.setItem("users:ada", { city: "London" });
  * ```
  *
- * @example What unstorage does with it
+ * @example Call the driver directly
  * ```ts
  * import assert from "node:assert/strict";
  * import { connect } from "@tikv/client";

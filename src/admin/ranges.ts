@@ -44,7 +44,7 @@ export interface Ranges {
    * The latest progress cursor resumes an interrupted run. Parts that had started run again, so the callback
    * must be idempotent.
    *
-   * @example Count the users, and go on where it has stopped
+   * @example Process a range and resume from a cursor
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -106,7 +106,7 @@ export interface Ranges {
    * return only a sample, one key in 64 for a large range. PD merges small regions again after
    * `split-merge-interval`, one hour by default.
    *
-   * @example Spread what one store has
+   * @example Split a hotspot
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -132,7 +132,7 @@ export interface Ranges {
    *
    * Equal checksums do not prove equal data: an even number of identical changes cancels out.
    *
-   * @example Compare a range with what it was
+   * @example Compare checksums at two timestamps
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -163,7 +163,7 @@ export interface Ranges {
    * A failure before any data has changed reopens the range. A later one is an
    * {@linkcode UnfinishedFlashbackError}, whose `cursor` resumes the flashback within a day.
    *
-   * @example Undo what a faulty program did
+   * @example Revert bad writes
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";

@@ -37,7 +37,7 @@ export async function untilScattered(
   operation: Operation,
 ): Promise<void> {
   for (;;) {
-    operation.deadline.throwIfOver("wait until regions are on different stores");
+    operation.deadline.throwIfOver("wait for regions to be scattered");
     const current = await operatorOf(id);
     if (current?.description !== "scatter-region" || current.status !== "running") return;
     const cause = new TikvError("timeout", `Region ${id} is still being moved`);

@@ -6,12 +6,12 @@ import { ownSignal } from "./own_signal.ts";
 import { TimeoutError } from "../errors.ts";
 
 /**
- * The end of an operation: a point in time, a signal, or both. It is made once per public call
+ * The deadline of an operation: a time, an abort signal, or both. It is created once per public call
  * and handed down by value; inner steps may only make it earlier.
  */
 export class Deadline {
   readonly clock: Clock;
-  /** Point on the clock's own scale; `Infinity` when only the signal ends the operation. */
+  /** The expiry time on the clock's scale; `Infinity` if there is no timeout. */
   readonly at: number;
   readonly signal: AbortSignal | undefined;
   /** When the operation began, for messages. */
@@ -41,7 +41,7 @@ export class Deadline {
     return at >= this.at ? this : new Deadline(this.clock, at, this.signal, this.startedAt);
   }
 
-  /** The same point in time, ended by another signal as well. */
+  /** The same deadline with an additional abort signal. */
   withSignal(signal: AbortSignal): Deadline {
     const both = this.signal === undefined ? signal : AbortSignal.any([this.signal, signal]);
     return new Deadline(this.clock, this.at, both, this.startedAt);
@@ -60,8 +60,8 @@ export class Deadline {
   }
 
   /**
-   * Tells whether an error is only what the signal was aborted with. That can be anything, errors of this
-   * library included, and never says what became of the work.
+   * Returns whether an error is the signal's abort reason. That can be any value, errors of this
+   * library included, and does not indicate the outcome of the work.
    */
   isAbortReason(error: unknown): boolean {
     return this.signal !== undefined && this.signal.aborted && error === this.signal.reason;
@@ -71,13 +71,13 @@ export class Deadline {
     return this.isAborted || this.clock.now() >= this.at;
   }
 
-  /** Throws the signal's own reason, or a {@linkcode TimeoutError}, when the operation has to end. */
+  /** Throws the signal's reason if it is aborted, or a {@linkcode TimeoutError} if the deadline has passed. */
   throwIfOver(what: string): void {
     if (this.signal?.aborted) throw this.signal.reason;
     if (this.clock.now() >= this.at) throw this.timeoutError(what);
   }
 
-  /** The error for an operation that ran out of time while doing `what`. */
+  /** The error for an operation that timed out while doing `what`. */
   timeoutError(what: string, cause?: unknown): TimeoutError {
     const elapsedMs = Math.round(this.elapsedMs());
     return new TimeoutError(`Timed out after ${elapsedMs} ms trying to ${what}`, {

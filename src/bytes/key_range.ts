@@ -14,9 +14,9 @@ export interface KeyRange {
   readonly end: Uint8Array;
 }
 
-/** All keys that begin with some bytes. An empty prefix means every key. */
+/** All keys with a prefix. An empty prefix means every key. */
 export interface PrefixInput<P = KeyInput> {
-  /** What the keys begin with. */
+  /** The common prefix. */
   readonly prefix: P;
   /** Not allowed with a prefix. */
   readonly start?: never;
@@ -111,7 +111,7 @@ export function prefixEnd(prefix: Uint8Array): Uint8Array {
 /**
  * Returns the immediate successor of a key.
  *
- * @example Go on behind the last key that was read
+ * @example Resume after the last key read
  * ```ts
  * import assert from "node:assert/strict";
  * import { connect, keyAfter } from "@tikv/client";

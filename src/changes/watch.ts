@@ -21,7 +21,7 @@ import type { ChangeReader, FeedStart } from "./reader.ts";
 export interface WatchOptions<V extends Codec<unknown> = ByteValues> {
   /** Codec of the values. */
   readonly value?: V | undefined;
-  /** Ends the watch when aborted; it then fails with the signal's own reason. */
+  /** Cancels the watch, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
 

@@ -75,7 +75,7 @@ export interface Client extends AsyncDisposable {
    * Costs one timestamp plus the callback's reads. Writes add another timestamp and, for a small commit, one
    * round trip.
    *
-   * @example Move money
+   * @example Transfer between accounts
    * ```ts
    * import assert from "node:assert/strict";
    * import { codec, connect } from "@tikv/client";
@@ -106,7 +106,7 @@ export interface Client extends AsyncDisposable {
    *
    * `signal` and `timeoutMs` apply to this call only. Costs one timestamp.
    *
-   * @example Commit by hand
+   * @example Commit manually
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -128,7 +128,7 @@ export interface Client extends AsyncDisposable {
    *
    * Costs one timestamp, or nothing when given one that this client has already seen.
    *
-   * @example Two reads of one moment
+   * @example Consistent reads from one snapshot
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -141,7 +141,7 @@ export interface Client extends AsyncDisposable {
    * await client.close();
    * ```
    *
-   * @example What was there a second ago, from whichever replica has it
+   * @example A stale read from any replica
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -165,7 +165,7 @@ export interface Client extends AsyncDisposable {
    * Changes arrive a second or two after their commit. Requires TiKV 7.5 or later. In API V1, the cluster
    * must have no raw data and the range no keys that start with `r`.
    *
-   * @example Follow the orders
+   * @example Stream the changes under a prefix
    * ```ts
    * import assert from "node:assert/strict";
    * import { codec, connect } from "@tikv/client";
@@ -177,7 +177,7 @@ export interface Client extends AsyncDisposable {
    *
    * for await (const { changes } of client.changes({ prefix: "order/" }, { since: ts }).sub("order/", orders)) {
    *   const [order] = changes;
-   *   if (order === undefined) continue; // a moment, without changes
+   *   if (order === undefined) continue; // a resolved timestamp has no changes
    *   assert.deepEqual(order, { key: "1", value: { total: 3 }, oldValue: undefined });
    *   break;
    * }
@@ -194,7 +194,7 @@ export interface Client extends AsyncDisposable {
    *
    * For more than a few keys, use a prefix. All watched entries are kept in memory.
    *
-   * @example Flags that take effect at once
+   * @example Watch feature flags
    * ```ts
    * import assert from "node:assert/strict";
    * import { codec, connect } from "@tikv/client";
@@ -221,7 +221,7 @@ export interface Client extends AsyncDisposable {
    * The GC barrier in PD is renewed automatically and expires if the process crashes. A timestamp older than
    * the safe point is a `snapshot-too-old` error.
    *
-   * @example A report that may take its time
+   * @example Protect a long-running read from GC
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -233,7 +233,7 @@ export interface Client extends AsyncDisposable {
    *   const users = await snapshot.scanKeys({ prefix: "user/" }, { signal: history.signal }).toArray();
    *   assert.equal(users.length, 0);
    * } finally {
-   *   await history.release(); // `await using history = …` does this by itself
+   *   await history.release(); // `await using history = …` releases it automatically
    * }
    * await client.close();
    * ```
@@ -244,7 +244,7 @@ export interface Client extends AsyncDisposable {
    * Returns a transactional key's lock and its uncollected MVCC versions, with their start and commit
    * timestamps. For debugging values and lock waits.
    *
-   * @example Who has written this
+   * @example List the MVCC versions of a key
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -262,21 +262,21 @@ export interface Client extends AsyncDisposable {
   keyHistory(key: KeyInput, options?: CallOptions): Promise<KeyHistory>;
 
   /**
-   * Runs MVCC garbage collection; without TiDB, call it regularly. PD grants the safe point, or an earlier
-   * one if a barrier holds history. Transactions that started before it are ended, even running ones, and the
-   * stores then remove old versions in the background.
+   * Runs MVCC garbage collection; to run it regularly, set the client option `gc`. PD grants the safe point,
+   * or an earlier one if a barrier holds history. Transactions that started before it are aborted, even running
+   * ones, and the stores then remove old versions in the background.
    *
    * A timestamp in the future or before the current safe point is a `RangeError` and changes nothing; `{
    * keepMs }` is always valid. A failed call can be repeated. A run takes at least 100 seconds, so that all
    * readers learn the safe point first.
    *
-   * @example Keep the history of a day
+   * @example Retain one day of history
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
    *
    * const client = await connect("http://127.0.0.1:2379");
-   * const { blocker } = await client.gc({ keepMs: 86_400_000 }, { waitMs: 0 }); // no waiting in this example only
+   * const { blocker } = await client.gc({ keepMs: 86_400_000 }, { waitMs: 0 }); // skip the wait only in tests
    * assert.equal(blocker, undefined);
    * await client.close();
    * ```
@@ -330,7 +330,7 @@ export interface Client extends AsyncDisposable {
    * At the timeout, remaining calls fail with `closed`, and writes in flight with `undetermined`. Idempotent;
    * a later call can shorten the timeout.
    *
-   * @example The end of a service
+   * @example Graceful shutdown
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";

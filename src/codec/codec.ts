@@ -32,7 +32,7 @@ export interface KeyCodec<T> extends Codec<T> {
  */
 export interface PrefixKeyCodec<T, P = T> extends KeyCodec<T> {
   /**
-   * The keys that begin with `prefix`, and no others. Its `start` is also the bound that stands
+   * The keys that begin with `prefix`, and no others. Its `start` is also the bound used
    * for `prefix` in `{ start, end }`.
    */
   rangeOfPrefix(prefix: P): KeyRange;

@@ -6,7 +6,7 @@
  * A typed view takes a key codec and a value codec. This entry point exports them without the client, for
  * tools that handle the same data. Order-preserving key codecs support range scans over typed keys.
  *
- * @example Keys that sort like the values they were made of
+ * @example Order-preserving key encoding
  * ```ts
  * import assert from "node:assert/strict";
  * import { json, tuple } from "@tikv/client/codec";

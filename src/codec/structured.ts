@@ -17,7 +17,7 @@ import type { Codec } from "./codec.ts";
  * declared lengths are checked against the input before allocating. Nesting beyond 1,000 levels is a
  * `RangeError`.
  *
- * @example Keep dates, sets and large numbers
+ * @example Round-trip dates, sets and bigints
  * ```ts
  * import assert from "node:assert/strict";
  * import { structured } from "@tikv/client/codec";

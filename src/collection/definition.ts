@@ -21,7 +21,7 @@ import { BoundWriter } from "./writer.ts";
  * Defines a collection: typed records under a prefix, with secondary indexes. The definition holds no
  * connection and can be shared by the whole program; `in()` binds it to a transaction or a snapshot.
  *
- * @example Users by their address
+ * @example Look up users by email
  * ```ts
  * import assert from "node:assert/strict";
  * import { codec, connect } from "@tikv/client";

@@ -10,7 +10,7 @@
  *   same as a view `sub(prefix, codecs)`, so what such a view has written can become a collection.
  * - Keys of indexes begin with `indexPrefix`, which is `index/` + `prefix` unless it is given. A tuple follows, in
  *   the bytes of `codec.tuple()`: the name of the index, and the result of its function, item by item.
- * - In an index of `indexes` the last item of the tuple are the bytes of the entry's own key, without `prefix`. The
+ * - In an index of `indexes` the last item of the tuple is the entry's encoded key, without `prefix`. The
  *   value is one byte, 1.
  * - In an index of `unique` the value is a byte 1, and then the bytes of the entry's own key.
  *

@@ -25,7 +25,7 @@ export interface KvEntry<T> {
 
 /** An entry, or nulls for a missing key. */
 export type KvEntryMaybe<T> = KvEntry<T> | {
-  /** The key that was asked for. */
+  /** The requested key. */
   key: KvKey;
   value: null;
   versionstamp: null;

@@ -4,7 +4,7 @@
  * Serves a KV database on TiKV to `Deno.openKv("http://…")` and to `@deno/kv` in Node, by the KV Connect protocol.
  * {@linkcode serveKv} starts a server. `@tikv/client/kv` uses the same data in process.
  *
- * @example A server until Ctrl-C
+ * @example Run a KV Connect server
  * ```ts
  * import assert from "node:assert/strict";
  * import { connect } from "@tikv/client";

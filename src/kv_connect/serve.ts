@@ -34,7 +34,7 @@ export interface KvServer extends AsyncDisposable {
  * Serves a KV database to `Deno.openKv("http://…")` and to `@deno/kv`. It keeps no state: run as many as you like for
  * one database, behind any load balancer. It does not own the client.
  *
- * @example Serve it, and read through it
+ * @example Start and stop a server
  * ```ts
  * import assert from "node:assert/strict";
  * import { connect } from "@tikv/client";

@@ -32,7 +32,7 @@ export interface Metrics {
  * Creates Prometheus metrics with client-go's names and labels, so that its dashboards work. The `store`
  * label is the store's address.
  *
- * @example A page that Prometheus reads
+ * @example A Prometheus scrape endpoint
  * ```ts
  * import assert from "node:assert/strict";
  * import { connect } from "@tikv/client";

@@ -3,7 +3,7 @@
 /**
  * Prometheus metrics with client-go's names. For OpenTelemetry, use the client's `meter` option instead.
  *
- * @example What a client has done so far
+ * @example Collect a client's metrics
  * ```ts
  * import assert from "node:assert/strict";
  * import { connect } from "@tikv/client";

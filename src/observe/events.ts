@@ -225,7 +225,7 @@ export type ClientEvent =
     readonly address: string;
     /** `none` means that the store has no safe timestamp. */
     readonly result: "newer" | "same" | "none" | "failed";
-    /** How far it is behind the clock of this process. */
+    /** Its lag behind the local clock. */
     readonly lagMs?: number | undefined;
   }
   | {
@@ -358,7 +358,7 @@ export type ClientEvent =
      * it.
      */
     readonly state: "alive" | "committed" | "rolled-back" | "released" | "mismatch" | "missing";
-    /** What is done about the locks. */
+    /** The action taken on the locks. */
     readonly action: "wait" | "resolve" | "release";
     /** The holder's remaining TTL; 0 unless the client waits for it. */
     readonly waitMs: number;

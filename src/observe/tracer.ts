@@ -41,7 +41,7 @@ export interface SpanStart {
   kind?: number;
   /** Initial attributes. */
   attributes?: Record<string, SpanValue>;
-  /** When it began, in milliseconds since 1970. */
+  /** The start time, in milliseconds since 1970. */
   startTime?: number;
 }
 

@@ -18,10 +18,10 @@ export interface PdConfigLoadOptions extends CallOptions {
 
 /** Options of {@linkcode PdConfig.watch}. */
 export interface PdConfigWatchOptions {
-  /** Ends the watch when aborted: it then throws the signal's own reason. */
+  /** Cancels the watch, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Begins with the first change after this revision, such as that of {@linkcode PdConfig.load}.
+   * Starts with the first change after this revision, such as that of {@linkcode PdConfig.load}.
    *
    * @default the latest revision when iteration starts
    */

@@ -8,7 +8,7 @@ import type { PdCall, PdLink } from "./pd_link.ts";
 /** Whether a keyspace can be used. It can go forward from one state to the next, and back to `"enabled"` once. */
 export type PdKeyspaceState = "enabled" | "disabled" | "archived" | "tombstone";
 
-/** A keyspace as PD knows it. */
+/** Keyspace metadata from PD. */
 export interface PdKeyspace {
   /** The last three bytes of the prefix of its keys. */
   readonly id: number;

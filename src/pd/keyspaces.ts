@@ -6,7 +6,7 @@ import type { KeyspaceCalls, PdKeyspace, PdKeyspaceState } from "./keyspace_call
 import type { PdRun } from "./pd_link.ts";
 
 /**
- * The keyspaces of a cluster of API version 2. A cluster without them answers with `unsupported`
+ * The keyspaces of an API V2 cluster. On a cluster without keyspaces, calls fail with `unsupported`
  * or a `server` error.
  */
 export class PdKeyspaces {
@@ -19,17 +19,17 @@ export class PdKeyspaces {
     this.#run = run;
   }
 
-  /** Looks up a keyspace by its name, in whatever state; undefined when there is none. */
+  /** Looks up a keyspace by name, in any state; undefined if it does not exist. */
   get(name: string, options: CallOptions = {}): Promise<PdKeyspace | undefined> {
     return this.#run("pd.keyspaces.get", options, (call) => this.#calls.byName(name, call));
   }
 
-  /** Looks up a keyspace by its id, in whatever state; undefined when there is none. */
+  /** Looks up a keyspace by ID, in any state; undefined if it does not exist. */
   getById(id: number, options: CallOptions = {}): Promise<PdKeyspace | undefined> {
     return this.#run("pd.keyspaces.getById", options, (call) => this.#calls.byId(checkKeyspaceId(id), call));
   }
 
-  /** Looks up a keyspace that can be used; any other is a `keyspace-not-found` error that says why. */
+  /** Looks up an enabled keyspace; fails with `keyspace-not-found` if it is missing or in another state. */
   getEnabled(name: string, options: CallOptions = {}): Promise<PdKeyspace> {
     return this.#run("pd.keyspaces.getEnabled", options, (call) => this.#calls.enabled(name, call));
   }

@@ -23,7 +23,7 @@ export class PdLabels {
   /**
    * Creates or replaces a rule. A `misuse` error while the client's `mode` is unknown.
    *
-   * @example Keeps PD from moving, splitting and merging regions for a while
+   * @example Pause scheduling for a range
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";

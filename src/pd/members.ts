@@ -99,7 +99,7 @@ export class Members {
             });
           }
         }),
-        "ask PD for its members",
+        "load the PD members",
       );
     } catch (error) {
       // Time is up: what has come in tells why. An abort is the caller's.
@@ -125,7 +125,7 @@ export class Members {
   async refresh(deadline: Deadline, suspect?: string): Promise<Membership> {
     return await this.#flights.run("members", {
       deadline,
-      what: "ask PD for its members",
+      what: "load the PD members",
       run: (signal) => this.#ask(signal, suspect),
     });
   }

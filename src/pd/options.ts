@@ -36,7 +36,7 @@ export type PdConnectionOptions = Pick<
 
 /** Options of {@linkcode Pd.connect}. */
 export interface PdOptions extends PdConnectionOptions {
-  /** Ends connecting when aborted; it has no effect afterwards. */
+  /** Cancels connecting; it has no effect afterwards. */
   readonly signal?: AbortSignal | undefined;
   /**
    * The key codec of the API version and keyspace. Region calls accept and return user keys.

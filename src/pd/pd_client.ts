@@ -171,7 +171,7 @@ export class Pd {
    * All addresses must belong to one cluster (`cluster-mismatch`). A starting cluster is awaited for
    * `connectTimeoutMs`. A user name in an address is a `TypeError`: TiKV authenticates only by mTLS.
    *
-   * @example A look at the cluster without a whole client
+   * @example Inspect a cluster with a standalone PD client
    * ```ts
    * import assert from "node:assert/strict";
    * import { Pd } from "@tikv/client/pd";
@@ -213,7 +213,7 @@ export class Pd {
    * Changes options while the client runs, for all its views and transactions. Options that are not given keep
    * their values, and requests in flight finish as they began. If a value is invalid, nothing changes.
    *
-   * @example Relieve the PD leader
+   * @example Reduce load on the PD leader
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -295,7 +295,7 @@ export class Pd {
     return this.#run("pd.clusterInfo", options, (call) => askClusterInfo(this.#core.link, call));
   }
 
-  /** Looks up the region that contains the key; undefined while PD knows none. */
+  /** Looks up the region that contains the key; undefined if PD has no such region yet. */
   region(key: KeyInput, options: PdRegionOptions = {}): Promise<PdRegion | undefined> {
     return this.#run("pd.region", options, (call, { withBuckets }) => {
       const members = options.members === undefined ? undefined : this.#addressesOf(options.members);
@@ -303,7 +303,7 @@ export class Pd {
     }, REGION);
   }
 
-  /** Looks up the region before the one that has the key; undefined when there is none. */
+  /** Looks up the region before the one that contains the key; undefined when there is none. */
   previousRegion(key: KeyInput, options: CallOptions = {}): Promise<PdRegion | undefined> {
     return this.#run(
       "pd.previousRegion",
@@ -312,7 +312,7 @@ export class Pd {
     );
   }
 
-  /** Looks up a region by its id; undefined when it is not there, or has no key that this client sees. */
+  /** Looks up a region by ID; undefined if it does not exist or is outside this client's keyspace. */
   regionById(id: RegionId, options: CallOptions = {}): Promise<PdRegion | undefined> {
     return this.#run("pd.regionById", options, (call) => this.#meta.regionById(checkId("id", id), call));
   }

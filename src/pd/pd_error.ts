@@ -59,7 +59,7 @@ export class PdHttpError extends TikvError {
 
 /** The requested revision was compacted. PD keeps its storage history for an hour. */
 export class PdCompactedError extends TikvError<"server"> {
-  /** The earliest revision that can still be read; undefined when PD did not say. */
+  /** The earliest revision that can still be read; undefined if PD did not report it. */
   readonly oldestRevision: bigint | undefined;
 
   constructor(message: string, oldestRevision: bigint | undefined, cause?: unknown) {

@@ -242,7 +242,7 @@ export class PdLink {
 
   /** Asks the members who is in PD, and who leads it. */
   askMembers({ deadline, operation: whole }: PdCall): Promise<Membership> {
-    return this.scope.run(deadline, "ask PD for its members", async (deadline) => {
+    return this.scope.run(deadline, "load the PD members", async (deadline) => {
       const operation = whole?.fork({ deadline }) ?? this.operation("pd.members", deadline);
       for (;;) {
         operation.attempts++;
@@ -395,7 +395,7 @@ export class PdLink {
       const deadline = Deadline.after(clock, PROBE_MS);
       this.scope.run(
         deadline,
-        "look for the leader of PD",
+        "find the PD leader",
         (inner) => this.channel.unary(address, PD.method.getMembers, {}, { deadline: inner }),
       ).then(
         () => this.#stopProbe(),

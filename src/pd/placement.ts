@@ -25,7 +25,7 @@ export class PdPlacement {
    * `mode`, is a `misuse` error. Ranges of raw data in API V1 require `key-type = "raw"` in PD's
    * configuration.
    *
-   * @example Two more copies of some keys, which take no part in votes
+   * @example Add two learner replicas to a range
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";

@@ -18,7 +18,7 @@ export interface PdPeer {
   readonly isWitness: boolean;
 }
 
-/** A region as PD knows it. */
+/** Region metadata from PD. */
 export interface PdRegion {
   /** Of the two parts of a split, one keeps it. */
   readonly id: bigint;
@@ -38,11 +38,11 @@ export interface PdRegion {
   readonly downPeers: readonly bigint[];
   /** IDs of peers whose Raft log is lagging. */
   readonly pendingPeers: readonly bigint[];
-  /** Keys that cut the region into pieces of about the same size. */
+  /** Bucket boundaries, which divide the region into parts of similar size. */
   readonly buckets?: { readonly version: bigint; readonly keys: readonly Uint8Array[] } | undefined;
 }
 
-/** A store as PD knows it. */
+/** Store metadata from PD. */
 export interface PdStore {
   /** Stays the same when the store moves to another address. */
   readonly id: bigint;

@@ -61,7 +61,7 @@ export class PdResourceGroups {
   /**
    * Creates a group. An existing name is a `misuse` error; of concurrent creations, the last wins.
    *
-   * @example Reports may use 500 request units a second
+   * @example Limit a group to 500 request units per second
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";

@@ -60,7 +60,7 @@ export interface PdStoragePutOptions extends PdStorageWriteOptions {
 
 /** Options of {@linkcode PdStorage.watch}. */
 export interface PdStorageWatchOptions {
-  /** Ends the watch when aborted: it then throws the signal's own reason. */
+  /** Cancels the watch, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
   /**
    * Starts with the first change after this revision.
@@ -83,7 +83,7 @@ export type StorageWatcher = (watch: StorageWatch) => AsyncIterable<PdStorageRev
  * PD's metadata store, for a few small shared values, with a revision per change. Do not write under `/pd/`,
  * where PD keeps its own state.
  *
- * @example Read a configuration, and follow it
+ * @example List and watch a configuration
  * ```ts
  * import assert from "node:assert/strict";
  * import { connect } from "@tikv/client";

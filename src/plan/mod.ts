@@ -4,7 +4,7 @@
  * Plans send RPCs that have no client method to the regions of a range, the regions of given keys, or all
  * stores, with the client's routing and retries. The client encodes and decodes keys for the API version.
  *
- * @example The digest of a range, region by region
+ * @example Send a checksum request to each region of a range
  * ```ts
  * import assert from "node:assert/strict";
  * import { Kv } from "@tikv/client/plan";

@@ -41,7 +41,7 @@ export interface PlanStart<I, O> {
 /** A plan with a target: `O` is the reply of each part, `A` the result. Immutable. */
 export interface Plan<O, A> {
   /**
-   * Looks a region up again, and sends that part again, when it has split or moved. Without this
+   * Reloads a region that has split or moved, and retries its part of the plan. Without this,
    * the plan fails with `region-unavailable`.
    */
   retryRegionErrors(): Plan<O, A>;

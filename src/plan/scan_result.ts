@@ -25,9 +25,9 @@ export class ScanResult<T> implements AsyncIterable<T> {
   /**
    * Created by the scan methods.
    *
-   * @param start begins one pass over the range: a page ahead of the caller, or each when it is asked for
-   * @param parts `readPage` reads as many as the limit allows; `run` does the work of a call that reads
-   * several pages, where somebody has to know of it
+   * @param start begins one pass over the range: prefetching one page, or reading on demand
+   * @param parts `readPage` reads up to the limit; `run` wraps a call that reads several pages, so that it is
+   * tracked as one
    */
   constructor(
     start: (timing: "ahead" | "on-demand") => AsyncGenerator<readonly T[], void, undefined>,
@@ -67,7 +67,7 @@ export class ScanResult<T> implements AsyncIterable<T> {
    * Returns up to `limit` entries and a cursor for the next page. The cursor is a URL-safe string; anyone who
    * has it can decode the last key.
    *
-   * @example Page by page
+   * @example Pagination
    * ```ts
    * import assert from "node:assert/strict";
    * import { codec, connect } from "@tikv/client";

@@ -43,7 +43,7 @@ export const fault = {
     isExecuted: isExecuted(options) ?? false,
   }),
 
-  /** The request is executed twice; on a batch stream it is also answered twice. */
+  /** The request is executed twice; on a batch stream it also gets two responses. */
   duplicate: (): FaultEffect => ({ type: "duplicate" }),
 
   /** The call ends with a gRPC status. A command of a batch ends its whole stream with it. */
@@ -62,7 +62,7 @@ export const fault = {
   /** The response to a batched command carries an unknown request ID. */
   unknownId: (): FaultEffect => ({ type: "unknown-id" }),
 
-  /** The command fails with this text in `error`, as TiKV does for what has no code. */
+  /** The command fails with this string in `error`, as TiKV does for errors without a code. */
   requestError: (message: string, options: FaultExecution = {}): FaultEffect => ({
     type: "request-error",
     message,
@@ -84,14 +84,14 @@ export const fault = {
     message,
   }),
 
-  /** The store returns this region error, whatever it is. */
+  /** The store returns the given region error. */
   regionError: (error: RegionErrorInit, options: FaultExecution = {}): FaultEffect => ({
     type: "region-error",
     error,
     isExecuted: isExecuted(options),
   }),
 
-  /** `epoch_not_match`; without regions it only says that the epoch is wrong. */
+  /** `epoch_not_match`; without regions it reports only the mismatch. */
   epochNotMatch: (
     currentRegions: NonNullable<NonNullable<RegionErrorInit["epochNotMatch"]>["currentRegions"]> = [],
   ): FaultEffect => regionError("epoch not match", () => ({ epochNotMatch: { currentRegions } })),

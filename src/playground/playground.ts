@@ -325,8 +325,8 @@ export class Playground implements AsyncDisposable {
   }
 
   /**
-   * Makes the named, or the next running, member lead PD. With `electionMs` there is no leader for
-   * that long, as in a real election; the promise resolves when it is over.
+   * Transfers PD leadership to the named or the next running member. With `electionMs` there is no leader for
+   * that long, as in a real election; the promise resolves when it completes.
    */
   async movePdLeader(name?: string, options: { readonly electionMs?: number } = {}): Promise<void> {
     checkNames("the options of the election", options, ELECTION_NAMES);
@@ -374,7 +374,7 @@ export class Playground implements AsyncDisposable {
     this.#cluster.oracle.jump(ms);
   }
 
-  /** Makes a keyspace, with regions of its own as PD splits them. API V2 only. */
+  /** Creates a keyspace and splits regions at its boundaries, as PD does. API V2 only. */
   createKeyspace(
     name: string,
     options: { readonly id?: number; readonly config?: Readonly<Record<string, string>> } = {},

@@ -8,7 +8,7 @@ import type { KeyspaceGroup, ServiceServer } from "./state/services.ts";
 /** Options of an election. */
 export interface ElectionOptions {
   /**
-   * How long there is no primary; the promise resolves when the election is over.
+   * How long there is no primary; the promise resolves when the election completes.
    *
    * @default {0}
    */

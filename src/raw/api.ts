@@ -23,7 +23,7 @@ import type { BatchScanOptions, PutOptions } from "./options.ts";
 import type { RawChecksum } from "./range.ts";
 import type { ViewOptions } from "./scope.ts";
 
-/** One write of a batch: a pair, or an object that may have a TTL of its own. */
+/** One write of a batch: a pair, or an object with an optional TTL. */
 export type PutEntry<K, V> =
   | readonly [key: KeyIn<K>, value: ValueIn<V>]
   | { readonly key: KeyIn<K>; readonly value: ValueIn<V>; readonly ttlSeconds?: number | undefined };
@@ -133,7 +133,7 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
    * Small keys and values of a page share 8 KiB buffers, so `bytes.buffer` may be larger than `bytes`. Copy
    * with `slice()` before transferring to another thread.
    *
-   * @example Read until something is found
+   * @example Stop a scan early
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -233,7 +233,7 @@ export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unk
    * Calls a coprocessor plugin once per region that overlaps the ranges. Responses are in range order.
    *
    * @param plugin name of the plugin
-   * @param request what to ask; `version` is a SemVer range that the plugin has to meet
+   * @param request the plugin request; `version` is a SemVer range that the plugin must satisfy
    */
   coprocessor(
     plugin: string,
@@ -250,7 +250,7 @@ export interface AtomicRaw<K extends KeyCodec<unknown> = ByteKeys, V extends Cod
    *
    * Rejects with `undetermined` if the response is lost: a retry could observe the first attempt's write.
    *
-   * @example Count without losing a step
+   * @example Compare and swap a counter
    * ```ts
    * import assert from "node:assert/strict";
    * import { codec, connect } from "@tikv/client";

@@ -3,7 +3,7 @@
 /**
  * The types of `client.raw`. Create a client with `connect` from the main entry point.
  *
- * @example A function over raw data
+ * @example A function that takes a raw view
  * ```ts
  * import assert from "node:assert/strict";
  * import type { Raw } from "@tikv/client/raw";

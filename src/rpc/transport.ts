@@ -28,7 +28,7 @@ export interface WireStatus {
   readonly code: number;
   readonly message: string;
   readonly trailers: Metadata;
-  /** Who ended it: the peer by a status, the transport by losing it, or the caller. */
+  /** What ended the call: a status from the peer, a transport failure, or the caller. */
   readonly origin: "peer" | "transport" | "caller";
   /** False only when the peer certainly never saw the request. */
   readonly isMaybeExecuted: boolean;
@@ -44,7 +44,7 @@ export interface WireStatus {
 /** Stream callbacks, always invoked asynchronously. `onClose` is called exactly once, last. */
 export interface StreamHandlers {
   onHeaders?(headers: Metadata): void;
-  /** One whole message. It may be a view on a larger buffer: copy what is kept. */
+  /** One whole message. It may be a view on a larger buffer: copy it to retain it. */
   onMessage(message: Uint8Array): void;
   /**
    * Called when a message exceeds the size limit. The returned sink receives all `size` bytes as they arrive.

@@ -4,7 +4,7 @@
  * A fake clock and a seeded RNG for deterministic tests. Pass them to the client or the playground as
  * `environment`.
  *
- * @example A timer fires when the clock is moved
+ * @example Advance a fake clock to fire a timer
  * ```ts
  * import { ManualClock } from "@tikv/client/testing";
  * import assert from "node:assert/strict";

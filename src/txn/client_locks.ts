@@ -39,7 +39,7 @@ export interface ResolveLocksOptions extends CallOptions {
 /** Options of {@linkcode Locks.scan}. */
 export interface ScanLocksOptions extends CallOptions {
   /**
-   * Leaves out the locks of transactions that began later.
+   * Omits the locks of transactions that started after this timestamp.
    *
    * @default {undefined} a new timestamp
    */
@@ -71,7 +71,7 @@ export interface Locks {
    * record on its primary key is rolled back to make the result final, so do not query one that has yet to
    * write. Once GC has passed a transaction, the outcome is `unknown` unless its commit record remains.
    *
-   * @example What became of a transaction
+   * @example Query a transaction's outcome
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -102,7 +102,7 @@ export interface Locks {
    * Lists the locks in a range in key order. A key locked in share mode appears once, with its locks in
    * `sharedLockInfos`. `timeoutMs` applies per page of up to 1024 locks.
    *
-   * @example Who holds locks here
+   * @example List the locks in a range
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";

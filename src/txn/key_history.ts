@@ -28,7 +28,7 @@ export interface KeyVersion {
   readonly startTs: Timestamp;
   /** The commit timestamp; undefined for a `rollback`. */
   readonly commitTs: Timestamp | undefined;
-  /** What was written by a `put`. */
+  /** The value of a `put`. */
   readonly value: Uint8Array | undefined;
 }
 

@@ -4,7 +4,7 @@
  * The types of `client.transaction()`, `client.begin()` and `client.snapshot()`. Create a client with
  * `connect` from the main entry point.
  *
- * @example A function over whatever reads, and one that also writes
+ * @example Functions that take a `Reader` or a `Transaction`
  * ```ts
  * import assert from "node:assert/strict";
  * import type { Reader, Transaction } from "@tikv/client/txn";

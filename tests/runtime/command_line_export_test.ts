@@ -221,7 +221,7 @@ test("what is wrong with a file, or with where it goes, is told before anything 
       await refuses(/SHA-256 mismatch: it was changed since the export; nothing is written/);
       await writeFile(path, whole);
       await writeFile(`${path}.info`, info.replace('"tikvExport": 1', '"tikvExport": 2'));
-      await refuses(/is of version 2, and this program reads version 1/);
+      await refuses(/has format version 2, and this program reads version 1/);
       await writeFile(`${path}.info`, info.slice(0, 100));
       await refuses(/is damaged/);
       await rm(`${path}.info`);

@@ -54,7 +54,10 @@ test("tikv locks lists and explains locks, and resolves only those that were lef
     assert.equal((await run("locks", "--json")).out.split("\n").length, 2);
 
     const resolved = await run("locks", "resolve");
-    assert.deepEqual([resolved.code, resolved.out], [1, "1 locks resolved, 1 left: their transactions live"]);
+    assert.deepEqual([resolved.code, resolved.out], [
+      1,
+      "1 locks resolved, 1 left: their transactions are still running",
+    ]);
     assert.equal((await run("locks", "resolve", "--prefix", "z")).out, "0 locks resolved");
     await living.commit();
     assert.deepEqual(await run("locks"), { code: 0, out: "", err: "(no locks)" });

@@ -87,7 +87,7 @@ test("tikv doctor says ok for what is well and names the cause of what is not", 
     assert.equal((await tikv("--pd", pd, "--api-version", "v2", "doctor")).code, 0);
     const wrongVersion = await tikv("--pd", pd, "doctor");
     assert.equal(wrongVersion.code, 3);
-    assert.match(wrongVersion.out, /does --api-version fit/);
+    assert.match(wrongVersion.out, /--api-version does not match/);
   } finally {
     await cluster.close();
   }

@@ -77,16 +77,16 @@ test("doctor finds the API version in which the stores answer", async () => {
   await using first = await Playground.start({ apiVersion: "v1", ports: {} });
   await using second = await Playground.start({ apiVersion: "v2", ports: {}, clusterId: 2n });
   const [v1 = "", v2 = ""] = [first, second].map((cluster) => cluster.pdAddresses[0]);
-  assertAdvice(await diagnose(v2), ["read (API version 1)"], /does --api-version fit .* answer to v2$/);
+  assertAdvice(await diagnose(v2), ["read (API version 1)"], /--api-version does not match .* use v2$/);
   assertAdvice(
     await diagnose(v1, "--api-version", "v2"),
     ["read (API version 2)"],
-    /does --api-version fit .* answer to v1, or v1ttl/,
+    /--api-version does not match .* use v1, or v1ttl/,
   );
   assertAdvice(
     await diagnose(v1, "--keyspace", "orders"),
     ["read (API version 2)"],
-    /leave --keyspace out$/,
+    /omit --keyspace$/,
   );
   assertAdvice(
     await diagnose(v2, "--keyspace", "orders"),
@@ -132,7 +132,7 @@ test("[PD-014] doctor looks at the servers of timestamps where PD has none itsel
   const [tso] = cluster.services.servers();
   const map = `${tso?.address}=127.0.0.1:1`;
   const seen = await diagnose(pd, "--address-map", map);
-  assertAdvice(seen, ["server of timestamps"], /is the address on the right of --address-map right/);
+  assertAdvice(seen, ["server of timestamps"], /is the target address in --address-map correct/);
 });
 
 test("doctor tells a region without a leader from a store that is down", async () => {

@@ -55,7 +55,7 @@ export class ServiceMode {
     this.#askedAt = clock.now();
     return this.#flights.run("mode", {
       deadline,
-      what: "ask PD for its services",
+      what: "discover the PD services",
       run: (signal) => this.#ask(Deadline.after(clock, options.pdTimeoutMs, signal)),
     });
   }

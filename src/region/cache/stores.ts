@@ -144,7 +144,7 @@ export class StoreCache {
     if (store.liveness !== "reachable") return store.liveness;
     const liveness = await this.#probing.run(store, {
       deadline,
-      what: `ask store ${store.id} whether it is alive`,
+      what: `check the liveness of store ${store.id}`,
       run: (signal) => this.#probe(store, signal),
     });
     if (liveness !== "reachable" && store.liveness === "reachable") this.#lose(store, liveness, keepsEpoch);
@@ -166,7 +166,7 @@ export class StoreCache {
     if (!slowness.isSlow(now)) return false;
     const { askSlowness } = this.#options;
     if (askSlowness !== undefined && store.liveness === "reachable" && slowness.takeQuestion(now)) {
-      this.#background.start(`ask store ${store.id} how slow it is`, async (signal) => {
+      this.#background.start(`load the slow score of store ${store.id}`, async (signal) => {
         slowness.report(await askSlowness(store, this.#deadline(signal)), this.#now());
         this.#tellSlowness(store, slowness);
       });

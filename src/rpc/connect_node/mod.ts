@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * The client over the HTTP/2 sessions of `@connectrpc/connect-node`, which has to be installed beside it. For Node
+ * A transport over the HTTP/2 sessions of `@connectrpc/connect-node`, which must be installed separately. For Node
  * and Bun.
  *
- * {@linkcode createConnectNodeTransport} goes into the option `transport` of `connect()`. All calls then run
- * over sessions that `Http2SessionManager` opens, pings and ends: those to PD, single requests to stores, and
- * the streams that carry most of them.
+ * Pass {@linkcode createConnectNodeTransport} as the `transport` option of `connect()`. `Http2SessionManager`
+ * then manages the sessions of all calls: PD calls, unary store requests and batch streams.
  *
  * @example Connect
  * ```ts over_connect_node.ts

@@ -313,7 +313,7 @@ export class Session {
     if (this.#pingTimer !== undefined) return;
     const { pingTimeoutMs } = this.#plan.limits;
     const expire = (): void => {
-      this.close(new ConnectionLost(`the peer did not answer a ping within ${pingTimeoutMs} ms`));
+      this.close(new ConnectionLost(`the peer did not respond to a ping within ${pingTimeoutMs} ms`));
     };
     // When the program kept the event loop busy for that long, the answer may lie in the socket
     // unread: timers fire before input is read, so the verdict waits for one more turn.

@@ -49,14 +49,14 @@ export function describePeer(bytes: Uint8Array): string | undefined {
     if (byte < 0x20 || byte > 0x7e) break;
     text += String.fromCharCode(byte);
   }
-  if (text.startsWith("HTTP/")) return `the peer answered with "${text}": it is not a gRPC server`;
+  if (text.startsWith("HTTP/")) return `the peer responded with "${text}": it is not a gRPC server`;
   // RFC 8446 5.1: a record of type alert (21) with a version that begins with 3.
   if (bytes[0] === 0x15 && bytes[1] === 0x03) return "the peer expects TLS, and the client uses none";
   // RFC 9113 6.5: nine bytes of header with type 4 on stream 0 are SETTINGS: it does speak HTTP/2.
   if (bytes.length >= 9 && bytes[3] === 0x04) return undefined;
   const hex = Array.from(bytes.subarray(0, 8), (byte) => byte.toString(16).padStart(2, "0")).join(" ");
   const shown = text === "" ? `the bytes ${hex}` : `"${text}"`;
-  return `the peer answered with ${shown}: it is not a gRPC server`;
+  return `the peer responded with ${shown}: it is not a gRPC server`;
 }
 
 /** How long the peer may take to say something. */

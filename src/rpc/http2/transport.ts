@@ -38,7 +38,7 @@ import { SocketCount } from "./socket_count.ts";
 import type { TlsOptions } from "./tls.ts";
 import { type TlsSource, tlsSourceOf } from "./tls.ts";
 
-/** Turns an advertised address into what is dialled. Asked again for each dial. */
+/** Resolves an advertised address to an endpoint. Called for each dial. */
 export type ResolveEndpoint = (
   address: string,
   about: { readonly kind: Endpoint["kind"] },

@@ -37,7 +37,7 @@ export class Secondaries {
     if (locks.length < count) {
       // A key without a lock tells how it ended, or was kept from ever having one.
       if (this.#decidedTs !== undefined && this.#decidedTs !== commitTs) {
-        throw this.#broken(`one key says ${endText(this.#decidedTs)}, another ${endText(commitTs)}`);
+        throw this.#broken(`one key reports ${endText(this.#decidedTs)}, another ${endText(commitTs)}`);
       }
       this.#decidedTs = commitTs;
     }

@@ -97,7 +97,7 @@ export class LateLocks {
     if (owed.length > 0) {
       const moment = operation.deadline.within(PATIENCE_MS);
       // Without the answer it goes on all the same, unless its own time is over.
-      await moment.race(Promise.all(owed), "hear of a lock").catch(() => {});
+      await moment.race(Promise.all(owed), "wait for a lock response").catch(() => {});
       operation.deadline.throwIfOver("lock keys");
     }
     await this.releases.wait(keys, operation);
@@ -140,7 +140,10 @@ export class LateLocks {
     try {
       // A client that is closed does not wait; what it gives up may be refused.
       const { deadline } = operation;
-      const reply = await deadline.withSignal(this.#txn.session.closing).race(answer, "hear a request out");
+      const reply = await deadline.withSignal(this.#txn.session.closing).race(
+        answer,
+        "wait for a pending response",
+      );
       // It is also given to what was proposed already.
       if (reply.regionError !== undefined) throw reply.regionError;
       ts = lockedAt(reply, forUpdateTs);

@@ -13,7 +13,7 @@ import { execDetailsOf, type MeasuredReply } from "../../rpc/commands/exec_detai
 export interface RequestTally {
   /** Attempts, including retries. */
   readonly count: number;
-  /** Total latency, including waits between attempts. */
+  /** Total latency, including backoff. */
   readonly totalMs: number;
 }
 

@@ -189,7 +189,7 @@ function commitError(ts: Timestamp, seen: string): string {
 }
 
 const NAME = "txn.safePoint";
-const WHAT = "read the safe point of garbage collection";
+const WHAT = "read the GC safe point";
 /**
  * As often as client-go polls (`pollTxnSafePointInterval`), and as long as it relies on one
  * (`gcSafePointCacheInterval` less one poll): nobody collects before that long after it was set.

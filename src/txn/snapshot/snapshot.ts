@@ -61,7 +61,7 @@ export interface Snapshot<K extends KeyCodec<unknown> = ByteKeys, V extends Code
    *
    * Fails with `unsupported` if the store does not return commit timestamps.
    *
-   * @example Which of two values is newer
+   * @example Compare commit timestamps
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";

@@ -210,7 +210,7 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    * With `skipLocked`, concurrent workers claim different entries without waiting. Costs one request per page
    * of keys, one for the locks, and one per skipped key.
    *
-   * @example Two workers, two jobs
+   * @example Claim jobs with `skipLocked`
    * ```ts
    * import assert from "node:assert/strict";
    * import { type Client, codec, connect } from "@tikv/client";
@@ -260,7 +260,7 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    * a numeric codec such as `codec.uint64`; a sum outside its range is a `RangeError`. Transactions that
    * increment the same key wait for each other or are retried.
    *
-   * @example Count in the same transaction
+   * @example Increment a counter
    * ```ts
    * import assert from "node:assert/strict";
    * import { codec, connect } from "@tikv/client";
@@ -291,7 +291,7 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    *
    * With `current`, a conflict in a pessimistic transaction retries only the statement.
    *
-   * @example Copies that are not copied again
+   * @example Write while scanning
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -330,7 +330,7 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   ): Promise<T>;
 
   /**
-   * A view of the keys that begin with `prefix`, with codecs of its own. It is the same transaction.
+   * Returns a view of the same transaction for the keys under `prefix`, with its own codecs.
    *
    * @example Typed keys and values
    * ```ts
@@ -356,7 +356,7 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    * Returns a view whose reads a serializable transaction does not validate, so that later changes to what they
    * returned cause no conflict. Its writes and locks work as usual. No effect under snapshot isolation.
    *
-   * @example Read a busy counter without depending on it
+   * @example Exempt a contended counter from validation
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
@@ -379,7 +379,7 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    *
    * Rejects with errors from earlier flushes, such as `write-conflict`. Flushed writes are not yet committed.
    *
-   * @example More than fits into memory
+   * @example Backpressure in a pipelined transaction
    * ```ts
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";

@@ -324,9 +324,9 @@ function assertPipelined(
   { mode, startTs, filter, commit }: Pick<BeginOptions, "mode" | "startTs" | "filter" | "commit">,
 ): void {
   const seen = mode === "pessimistic"
-    ? ['mode: "pessimistic"', "it locks what it writes by itself"]
+    ? ['mode: "pessimistic"', "it takes no pessimistic locks"]
     : startTs !== undefined
-    ? ["startTs", "it finds conflicts since its start only"]
+    ? ["startTs", "it detects only conflicts after its own start timestamp"]
     : filter !== undefined
     ? ["filter", "its writes are sent before the commit"]
     : commit === "1pc" || commit === "async"
