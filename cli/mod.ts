@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * The `tikv` CLI: reads, writes, loads and exports data, diagnoses clusters, and starts an in-memory
+ * The `tikv` CLI: reads, writes, loads and exports data, diagnoses clusters, and starts an
  * emulator. Run it with `npx @tikv/client` or `deno run -A jsr:@tikv/client/cli`; `--help`
  * lists the commands. Programs can run it in process with `main()`.
  *

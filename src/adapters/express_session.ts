@@ -59,7 +59,7 @@ export interface StoredSession {
 /** What a method calls back with: an error, or what it has done. */
 type Callback<T> = (error: unknown, result?: T) => void;
 
-/** What express-session does with a store. */
+/** The store interface of express-session. */
 export interface SessionStore {
   /** Reads a session; null if there is none. */
   get(sid: string, callback: Callback<StoredSession | null>): void;

@@ -41,7 +41,7 @@ import { type MarkedValue, markedValues } from "./marked_value.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
 
-/** A storage adapter of Keyv, by its structure. */
+/** The structural type of a Keyv storage adapter. */
 export interface KeyvStore {
   /** Set by Keyv 5; the scope of `clear()`. */
   namespace?: string | undefined;

@@ -2,7 +2,7 @@
 
 /**
  * A database of the Level family: ordered keys, snapshots, atomic batches,
- * sublevels. {@linkcode defineLevel} makes its class, on the `abstract-level` of your program.
+ * sublevels. {@linkcode defineLevel} derives its class from your copy of `abstract-level`.
  *
  * @example Open a Level database
  * ```ts ignore

@@ -46,7 +46,7 @@ export interface NextCacheEntry {
   tags: string[];
   /** Seconds for which a browser may keep it. */
   stale: number;
-  /** When it was made, in milliseconds since 1970. */
+  /** The creation time, in milliseconds since 1970. */
   timestamp: number;
   /** Seconds after which it expires. */
   expire: number;
@@ -54,7 +54,7 @@ export interface NextCacheEntry {
   revalidate: number;
 }
 
-/** A handler of `cacheHandlers`, by its structure. */
+/** The structural type of a Next.js cache handler. */
 export interface NextCacheHandler {
   /** Reads an entry, unless it or one of its tags has expired. */
   get(key: string, softTags: string[]): Promise<NextCacheEntry | undefined>;

@@ -2,7 +2,7 @@
 
 /**
  * A store for rate-limiter-flexible: limits that all servers
- * share, counted in transactions. {@linkcode defineRateLimiter} makes its class, on the package of your program.
+ * share, counted in transactions. {@linkcode defineRateLimiter} derives its class from your copy of the package.
  *
  * @example Limit logins to five per minute
  * ```ts ignore
@@ -26,7 +26,7 @@ import type { Transaction } from "../txn/transaction/api.ts";
 import { EntryStore } from "./entry_store.ts";
 import { type MarkedValue, markedValues } from "./marked_value.ts";
 
-/** What {@linkcode defineRateLimiter} needs of the package `rate-limiter-flexible`: all that it exports will do. */
+/** What {@linkcode defineRateLimiter} needs of the package `rate-limiter-flexible`: pass its module namespace. */
 export interface RateLimiterPackage {
   /** The types of the package export it, and the package does not: then it is found by `RateLimiterRedis`. */
   // deno-lint-ignore no-explicit-any

@@ -46,7 +46,7 @@ export interface ItemOptions {
   readonly ttl?: number | undefined;
 }
 
-/** A driver of unstorage, by its structure. */
+/** The structural type of an unstorage driver. */
 export interface UnstorageDriver {
   /** Its name. */
   readonly name: string;
@@ -66,7 +66,7 @@ export interface UnstorageDriver {
   setItems(items: { key: string; value: string; options?: ItemOptions }[]): Promise<void>;
   /** Reads what `setItemRaw()` has written, or the text of an item. */
   getItemRaw(key: string): Promise<unknown>;
-  /** Writes any data, bytes among them. */
+  /** Writes a raw value, such as bytes. */
   setItemRaw(key: string, value: unknown, options?: ItemOptions): Promise<void>;
   /** Removes an item. */
   removeItem(key: string): Promise<void>;

@@ -13,7 +13,7 @@ import type { Codec } from "./codec.ts";
  * not its whole buffer. `T` is not validated at runtime.
  *
  * The format is the same in every runtime: the version byte 0x01, then one definite-length CBOR item (RFC
- * 8949) with registered tags; see "Structured values" in `docs/data.md`. Other input is a `codec` error, and
+ * 8949) with registered tags; see `docs/structured-values.md`. Other input is a `codec` error, and
  * declared lengths are checked against the input before allocating. Nesting beyond 1,000 levels is a
  * `RangeError`.
  *

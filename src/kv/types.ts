@@ -137,7 +137,7 @@ export interface Kv extends Disposable {
   ): Promise<{ [K in keyof T]: KvEntryMaybe<T[K]> }>;
   /** Writes a value, with an optional TTL of `expireIn` whole milliseconds. */
   set(key: KvKey, value: unknown, options?: { expireIn?: number | undefined }): Promise<KvCommitResult>;
-  /** Removes an entry, whether it is there or not. */
+  /** Removes an entry, if it exists. */
   delete(key: KvKey): Promise<void>;
   /** Reads entries in key order from one snapshot. */
   list<T = unknown>(selector: KvListSelector, options?: KvListOptions): KvListIterator<T>;

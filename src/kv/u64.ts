@@ -32,7 +32,7 @@ export class KvU64 {
     return this.value;
   }
 
-  /** The integer as text. */
+  /** The integer as a string. */
   toString(): string {
     return String(this.value);
   }

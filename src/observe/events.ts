@@ -141,7 +141,7 @@ export type ClientEvent =
     readonly keys: number;
     /** Total size of keys and values. */
     readonly sizeBytes: number;
-    /** Regions that it wrote to; 0 when it did not get there. */
+    /** Regions that it wrote to; 0 if it failed earlier. */
     readonly regions: number;
     /** Keys that were asserted to exist, and not to. */
     readonly asserted: readonly [exist: number, notExist: number];

@@ -52,7 +52,7 @@ export class PdConfig {
     this.#watch = watch;
   }
 
-  /** Reads entries under a path, such as `"/global/config"`. Those that are not there are left out. */
+  /** Reads entries under a path, such as `"/global/config"`. Missing entries are omitted. */
   load(
     path: string,
     options: PdConfigLoadOptions = {},

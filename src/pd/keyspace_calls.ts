@@ -5,7 +5,7 @@ import { TikvError } from "../errors.ts";
 import { isPdText, isUnimplemented, PdError } from "./pd_error.ts";
 import type { PdCall, PdLink } from "./pd_link.ts";
 
-/** Whether a keyspace can be used. It can go forward from one state to the next, and back to `"enabled"` once. */
+/** The state of a keyspace. It advances one state at a time, and can return from `"disabled"` to `"enabled"`. */
 export type PdKeyspaceState = "enabled" | "disabled" | "archived" | "tombstone";
 
 /** Keyspace metadata from PD. */
@@ -20,7 +20,7 @@ export interface PdKeyspace {
   readonly createdAtSeconds: number;
   /** Seconds since 1970. */
   readonly stateChangedAtSeconds: number;
-  /** What it was created with. */
+  /** Its configuration. */
   readonly config: ReadonlyMap<string, string>;
   /** Whether it uses keyspace-level GC instead of cluster-wide GC. */
   readonly hasOwnGc: boolean;

@@ -34,7 +34,7 @@ export class PdKeyspaces {
     return this.#run("pd.keyspaces.getEnabled", options, (call) => this.#calls.enabled(name, call));
   }
 
-  /** Lists all keyspaces in order of their ids, a page at a time; `timeoutMs` is the time for a page. */
+  /** Lists all keyspaces in order of their ids, a page at a time; `timeoutMs` applies per page. */
   async *list(options: CallOptions = {}): AsyncGenerator<PdKeyspace, void> {
     for (let startId = 0; startId <= MAX_ID;) {
       const from = startId;

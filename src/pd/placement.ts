@@ -43,7 +43,7 @@ export class PdPlacement {
     return this.#run("pd.placement.set", options, (call) => this.#calls.setRule(rule, call));
   }
 
-  /** Deletes a rule, if it is there. PD refuses to when some keys would then have no rule (`server`). */
+  /** Deletes a rule if it exists. PD refuses if that would leave keys without a rule (`server`). */
   delete(group: string, id: string, options: CallOptions = {}): Promise<void> {
     return this.#run("pd.placement.delete", options, (call) => this.#calls.deleteRule(group, id, call));
   }

@@ -20,7 +20,7 @@ export interface PdPeer {
 
 /** Region metadata from PD. */
 export interface PdRegion {
-  /** Of the two parts of a split, one keeps it. */
+  /** The region ID, which one half of a split keeps. */
   readonly id: bigint;
   /** Counts changes of the peers. */
   readonly confVer: bigint;
@@ -82,7 +82,7 @@ export interface PdStoreReport {
   readonly queries: number;
   /** Whether the store reports itself as busy. */
   readonly isBusy: boolean;
-  /** 1 is healthy, 100 is as slow as it gets. */
+  /** 1 is healthy, 100 is the slowest. */
   readonly slowScore: number;
 }
 

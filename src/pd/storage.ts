@@ -114,7 +114,7 @@ export class PdStorage {
     this.#watch = watch;
   }
 
-  /** Reads a key; undefined when it is not there. */
+  /** Reads a key; undefined if it does not exist. */
   get(key: KeyInput, options: PdStorageGetOptions = {}): Promise<Uint8Array | undefined> {
     return this.#run("pd.storage.get", options, async (call, { revision = 0n }) => {
       const range = { key: storageKey(key), rangeEnd: new Uint8Array(0) };

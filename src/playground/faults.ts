@@ -80,9 +80,9 @@ export interface FaultRule extends Disposable {
 
 /** The faults to inject into one call. */
 export interface FaultPlan {
-  /** How much later the call arrives. */
+  /** The delay before the call arrives. */
   readonly delayMs: number;
-  /** What else happens to it. */
+  /** The effect applied after the delay. */
   readonly effect: FaultEffect | undefined;
 }
 

@@ -264,7 +264,7 @@ export class Playground implements AsyncDisposable {
     this.#save();
   }
 
-  /** Removes a store for good: its peers go, it stops, and PD shows it as a tombstone. */
+  /** Removes a store permanently: its peers are removed, it stops, and PD shows it as a tombstone. */
   async removeStore(id: bigint): Promise<void> {
     const store = this.#cluster.storeOf(id);
     this.#cluster.evacuate(id);
@@ -279,13 +279,13 @@ export class Playground implements AsyncDisposable {
     this.#nodes.store(id).cut();
   }
 
-  /** Makes a store refuse writes because its disk is full, or take them again. */
+  /** Makes a store refuse writes because its disk is full, or accept them again. */
   fillDisk(id: bigint, isFull: boolean = true): void {
     this.#cluster.storeOf(id).isFull = isFull;
   }
 
   /**
-   * Loses the pessimistic locks of a region, as when its leader dies: TiKV keeps them in memory
+   * Loses the pessimistic locks of a region, as when its leader crashes: TiKV keeps them in memory
    * only. Their transactions find out at prewrite.
    */
   losePessimisticLocks(region: KeyInput | bigint, options: KeyOptions = {}): void {

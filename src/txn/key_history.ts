@@ -36,8 +36,8 @@ export interface KeyVersion {
 export interface KeyLock {
   /**
    * - `put`, `delete`: it is about to write `value`, or to remove the key.
-   * - `lock`: it keeps others from writing until its commit.
-   * - `pessimistic`: it keeps others from writing while it runs; nothing is written yet.
+   * - `lock`: it blocks other writers until its commit.
+   * - `pessimistic`: it blocks other writers while it runs; nothing is written yet.
    * - `shared`: several may have locked the key to read it; this is one of them.
    */
   readonly kind: "put" | "delete" | "lock" | "pessimistic" | "shared";

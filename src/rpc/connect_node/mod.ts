@@ -43,8 +43,8 @@ export type { Transport } from "../transport.ts";
  *
  * It rejects with `unsupported` as well when `@connectrpc/connect-node` is not installed.
  *
- * @param options what `connect()` fills in; to be given where several clients share one transport, which is then
- * closed by its maker
+ * @param options what `connect()` fills in; to be given where several clients share one transport, which its
+ * creator must close
  */
 export async function createConnectNodeTransport(options: Http2TransportOptions = {}): Promise<Transport> {
   return createHttp2Transport(options, await loadSessionKeeper());

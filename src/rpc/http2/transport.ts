@@ -66,7 +66,7 @@ export interface Http2TransportOptions {
   /** @default {3000} */
   readonly pingTimeoutMs?: number | undefined;
   /** A connection without calls is closed after this long. As client-go does; well below the five
-   * minutes and more after which load balancers and firewalls forget a silent connection.
+   * minutes and more after which load balancers and firewalls drop an idle connection.
    * @default {180000} */
   readonly idleCloseMs?: number | undefined;
   /** The HTTP/2 receive window of a connection and of each stream, at least 65,535.

@@ -41,7 +41,7 @@ export interface ScanTally {
 export interface TimeTally {
   /** Waiting for a thread. */
   readonly waitMs: number;
-  /** Working. */
+  /** Processing time. */
   readonly processMs: number;
   /** Processing time spent reading. */
   readonly kvReadMs: number;
@@ -65,7 +65,7 @@ export interface PoolTally {
   readonly queueMs: number;
   /** The longest queue time. */
   readonly maxQueueMs: number;
-  /** Computing. */
+  /** CPU time. */
   readonly cpuMs: number;
 }
 

@@ -121,7 +121,7 @@ export type Savepoint = BufferCheckpoint;
  * Writes are synchronous and buffered until commit. Reads and locks must be awaited; commit fails while one
  * is pending. Reads see the transaction's own writes, and the latest value of pessimistically locked keys.
  *
- * If two concurrent transactions write the same key, the later one fails with `write-conflict`. Under snapshot
+ * If two concurrent optimistic transactions write the same key, the later one fails with `write-conflict`. Under snapshot
  * isolation, keys that are only read may change (write skew); lock them or use `isolation: "serializable"` where
  * that matters. After the transaction ends, further calls fail with `misuse` and report how it ended.
  */
@@ -145,7 +145,7 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   readonly isolation: TransactionIsolation;
   /** The lifecycle state. */
   readonly state: TransactionStateName;
-  /** Whether it has written and locked nothing so far: there would be nothing to commit. */
+  /** Whether the transaction has no writes or locks so far. */
   readonly isReadOnly: boolean;
   /**
    * Memory used by the write buffer in bytes, which drops when the transaction ends; see `onMemoryChange`.
