@@ -6,7 +6,12 @@ import type { Clock, Timer } from "../async/clock.ts";
 import type { DialTarget } from "../config/client_options.ts";
 import { RELAY_CLOSE } from "../rpc/edge/relay_protocol.ts";
 import { codeOf, isNetworkCode, lossOfError } from "../rpc/http2/connection_lost.ts";
-import { describeTlsFailure, type PemMaterial, tlsConnectOptions } from "../rpc/http2/tls.ts";
+import {
+  describeTlsFailure,
+  isLateRejection,
+  type PemMaterial,
+  tlsConnectOptions,
+} from "../rpc/http2/tls.ts";
 import { encodeClose, encodeFrame, OPCODE, WebSocketReader } from "./websocket.ts";
 
 /** Options of a new {@linkcode Tunnel}. */
@@ -53,10 +58,10 @@ export class Tunnel {
     const server = this.#server = material === undefined
       ? net.connect({ host: target.host, port: target.port })
       : tls.connect({ ...tlsConnectOptions(target, material), ALPNProtocols: [protocol] });
-    let hasAnswered = false;
+    let isConnected = false;
     server.on("error", (error) => {
-      // A server rejects a client certificate only after the handshake.
-      if (material !== undefined && !hasAnswered && !isNetworkCode(codeOf(error))) {
+      // The client takes this close code to mean that the server has read nothing.
+      if (material !== undefined && (isConnected ? isLateRejection(error) : !isNetworkCode(codeOf(error)))) {
         const { message } = describeTlsFailure(error, target, { material, wallMs: clock.wallNow() });
         return this.close(RELAY_CLOSE.tls, message);
       }
@@ -66,7 +71,6 @@ export class Tunnel {
     server.on("close", () => this.close(RELAY_CLOSE.ended, ""));
     server.on("data", (chunk: Uint8Array) => {
       if (this.#isClosed) return;
-      hasAnswered = true;
       this.#activeAt = clock.now();
       if (!client.write(encodeFrame(OPCODE.BINARY, chunk))) server.pause();
     });
@@ -74,6 +78,7 @@ export class Tunnel {
     server.on("drain", () => client.resume());
     server.once(material === undefined ? "connect" : "secureConnect", () => {
       if (this.#isClosed) return;
+      isConnected = true;
       server.setNoDelay(true);
       this.#timer.cancel();
       this.#activeAt = clock.now();

@@ -9,6 +9,7 @@ import { Pd } from "../../src/pd/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import type { RpcError } from "../../src/rpc/grpc_status.ts";
 import type { TlsOptions } from "../../src/rpc/http2/tls.ts";
+import { startBrokenTlsServer } from "../helpers/broken_tls_server.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { isOverStreams } from "../helpers/socket_dialer.ts";
 import { failureOf, within, withTransport } from "../helpers/wire.ts";
@@ -94,6 +95,15 @@ test("[PD-080] a request without an answer says whether it may have been carried
       assert.deepEqual([cut.kind, cut.isMaybeExecuted], ["connection", true], answer);
     });
   }
+});
+
+test("[PD-080] a request may be executed if TLS fails after the handshake", async () => {
+  await using server = await startBrokenTlsServer();
+  await withTransport({ tls: { ca: server.ca } }, async (transport) => {
+    const call = transport.http?.({ address: server.address, kind: "pd" }, GET, within());
+    const { kind, isMaybeExecuted } = await failureOf(call ?? assert.fail());
+    assert.deepEqual([server.requests, kind, isMaybeExecuted], [1, "connection", true]);
+  });
 });
 
 test("[PD-080] a request ends in time while its address is looked up, and with the transport", async () => {

@@ -7,6 +7,7 @@ import { Deadline } from "../../src/async/deadline.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import { listenHttp2 } from "../../src/server/server.ts";
 import type { ServerCall } from "../../src/rpc/server.ts";
+import type { WireStatus } from "../../src/rpc/transport.ts";
 import { isOverConnectNode } from "../helpers/connect_node.ts";
 import { isOverStreams } from "../helpers/socket_dialer.ts";
 import { FRAME, startPeer } from "../helpers/h2_peer.ts";
@@ -197,6 +198,31 @@ test("a refused stream is not executed, a stream that is reset otherwise may be"
     await peer.close();
   }
 });
+
+for (const denial of ["REFUSED_STREAM", "GOAWAY"] as const) {
+  test(`a stream with a response may be executed, even if ${denial} denies it afterwards`, async () => {
+    const peer = await startPeer();
+    try {
+      await withTransport({}, async (transport) => {
+        const closed = Promise.withResolvers<WireStatus>();
+        const answered = Promise.withResolvers<unknown>();
+        const handlers = { onHeaders: answered.resolve, onMessage: () => {}, onClose: closed.resolve };
+        transport.stream(store(peer.address), "/test/A", handlers, within()).send(ONE);
+        await until(() => peer.connections.length === 1, "the connection");
+        const connection = peer.connections[0] ?? assert.fail();
+        const { streamId } = await connection.next(FRAME.HEADERS);
+        connection.headers(streamId, { ":status": "200", "content-type": "application/grpc" });
+        await answered.promise;
+        if (denial === "GOAWAY") connection.goaway(0);
+        else connection.reset(streamId, 7);
+        connection.socket.end();
+        assert.equal((await closed.promise).isMaybeExecuted, true);
+      });
+    } finally {
+      await peer.close();
+    }
+  });
+}
 
 for (const how of ["fin", "rst"] as const) {
   test(`a connection that ends by ${how} in mid-call loses its calls in one form, and the next call dials`, async () => {

@@ -14,12 +14,15 @@ import { Pd } from "../../src/pd/mod.ts";
 import { ManualClock, Playground } from "../../src/playground/mod.ts";
 import { type Duplex, streamTransport, webSocketDialer } from "../../src/rpc/edge/mod.ts";
 import { parseAddress } from "../../src/rpc/http2/address.ts";
+import { tlsSourceOf } from "../../src/rpc/http2/tls.ts";
 import { listenRelay, type Relay, type RelayOptions } from "../../src/server/relay.ts";
 import { OPCODE, type Piece, WebSocketReader } from "../../src/server/websocket.ts";
+import { startBrokenTlsServer } from "../helpers/broken_tls_server.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { temporaryFiles, tikv } from "../helpers/command_line.ts";
 import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
 import { until } from "../helpers/until.ts";
+import { failureOf, within } from "../helpers/wire.ts";
 
 function through(url: string, token: string = RELAY_TOKEN): ConnectOptions {
   return { transport: streamTransport(webSocketDialer(url, { token })) };
@@ -118,6 +121,20 @@ test("a client without certificates reaches a cluster with mTLS and microservice
     kind: "unsupported",
     message: /give it the certificates/,
   });
+});
+
+test("a request may be executed if the relay's TLS connection fails after the handshake", async () => {
+  await using server = await startBrokenTlsServer();
+  await using relay = await relayTo(server.address, { tls: tlsSourceOf({ ca: server.ca }) });
+  const transport = streamTransport(webSocketDialer(`ws://${relay.address}`, { token: RELAY_TOKEN }))();
+  const call = transport.http?.(
+    { address: server.address, kind: "pd" },
+    { method: "POST", target: "/" },
+    within(),
+  );
+  const { kind, isMaybeExecuted } = await failureOf(call ?? assert.fail());
+  await transport.close();
+  assert.deepEqual([server.requests, kind, isMaybeExecuted], [1, "connection", true]);
 });
 
 test("the relay refuses a wrong token and an address that PD does not list, without dialling", async () => {
@@ -254,5 +271,7 @@ test("the relay needs a token, and the dialer a valid token and URL", async () =
   const { code, err } = await tikv("relay", "--pd", cluster.pdAddresses.join(), "--port", "0");
   assert.deepEqual([code, /needs TIKV_RELAY_TOKEN/.test(err)], [2, true]);
   assert.throws(() => webSocketDialer("ws://127.0.0.1:4513", { token: "short" }), /16 to 512 characters/);
-  assert.throws(() => webSocketDialer("127.0.0.1:4513", { token: RELAY_TOKEN }), /expected "ws:/);
+  for (const url of ["127.0.0.1:4513", "ws://127.0.0.1:4513/#fragment"]) {
+    assert.throws(() => webSocketDialer(url, { token: RELAY_TOKEN }), /expected "ws:/);
+  }
 });

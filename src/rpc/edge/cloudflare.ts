@@ -2,7 +2,7 @@
 
 import { TikvError } from "../../errors.ts";
 import { ConnectionLost } from "../http2/connection_lost.ts";
-import type { Dialer, Duplex } from "./dialer.ts";
+import { assertDialled, type Dialer, type Duplex } from "./dialer.ts";
 
 /** The part of a `cloudflare:sockets` socket that the dialer uses. */
 export interface CloudflareSocket extends Duplex {
@@ -26,7 +26,9 @@ export function cloudflareDialer(connect: (address: string) => CloudflareSocket)
   if (typeof connect !== "function") {
     throw new TypeError('Cannot create the dialer: expected the function "connect" of "cloudflare:sockets"');
   }
-  return async (address, { tls, signal }) => {
+  return async (address, options) => {
+    assertDialled(address);
+    const { tls, signal } = options;
     if (tls !== undefined) {
       throw new TikvError(
         "unsupported",

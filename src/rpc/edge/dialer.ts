@@ -88,7 +88,7 @@ export async function openChannel(dial: Dialer, plan: ChannelPlan): Promise<Chan
     signal.addEventListener("abort", close, { once: true });
     return {
       // A plain view, because slice() of a Node Buffer does not copy.
-      read: () => reader.read().then(({ value }) => value && plain(value), rethrow),
+      read: () => reader.read().then(({ value }) => value && plain(value)).catch(rethrow),
       write: (chunk) => writer.write(chunk).catch(rethrow),
     };
   } catch (error) {
@@ -96,8 +96,15 @@ export async function openChannel(dial: Dialer, plan: ChannelPlan): Promise<Chan
   }
 }
 
-function plain({ buffer, byteOffset, byteLength }: Uint8Array): Uint8Array {
-  return new Uint8Array(buffer, byteOffset, byteLength);
+/** Throws if `connect()` has called a dialer as its `transport`, with options instead of an address. */
+export function assertDialled(address: unknown): void {
+  if (typeof address === "string") return;
+  throw new TypeError('Cannot use a dialer as "transport": pass streamTransport(dialer)');
+}
+
+function plain(chunk: Uint8Array): Uint8Array {
+  if (ArrayBuffer.isView(chunk)) return new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength);
+  throw new TikvError("unsupported", 'the chunks of the dialer\'s "readable" must be Uint8Arrays');
 }
 
 function rethrow(error: unknown): never {

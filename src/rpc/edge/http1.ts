@@ -52,13 +52,17 @@ class ResponseReader {
   }
 
   async read(): Promise<HttpReply> {
-    const status = Number(await this.#lineOf(/^HTTP\/1\.[01] (\d{3})\b/));
+    let status = 0;
     let head = "";
-    for (let line; (line = await this.#line()) !== "";) {
-      head += `${line}\n`;
-      if (head.length > MAX_HEAD_BYTES) throw invalid();
+    for (let heads = 0; status < 200; heads++) {
+      if (heads > MAX_INFORMATIONAL_RESPONSES) throw invalid();
+      status = Number(await this.#lineOf(/^HTTP\/1\.[01] (\d{3})\b/));
+      head = "";
+      for (let line; (line = await this.#line()) !== "";) {
+        head += `${line}\n`;
+        if (head.length > MAX_HEAD_BYTES) throw invalid();
+      }
     }
-    if (status < 200) return await this.read();
     if (/^transfer-encoding:.*chunked/im.test(head)) {
       for (let size; (size = parseInt(await this.#lineOf(/^([0-9a-f]+)/i), 16)) > 0;) {
         await this.#take(size);
@@ -79,7 +83,8 @@ class ResponseReader {
       const part = chunk.subarray(0, left);
       this.#unread = chunk.subarray(part.length);
       assertBodyWithin(this.#bodyBytes += part.length, this.#maxBodyBytes);
-      this.#body.push(part);
+      // A view would pin the whole chunk, which the limit does not count.
+      this.#body.push(part.slice());
       left -= part.length;
     }
   }
@@ -113,3 +118,4 @@ function truncated(): ConnectionLost {
 }
 
 const MAX_HEAD_BYTES = 64 * 1024;
+const MAX_INFORMATIONAL_RESPONSES = 16;

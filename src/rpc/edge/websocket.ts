@@ -4,7 +4,7 @@ import { systemClock } from "../../async/clock.ts";
 import { checkNames, namesOf } from "../../config/checks.ts";
 import { TikvError } from "../../errors.ts";
 import { ConnectionLost } from "../http2/connection_lost.ts";
-import type { Dialer, Duplex } from "./dialer.ts";
+import { assertDialled, type Dialer, type Duplex } from "./dialer.ts";
 import {
   isRelayToken,
   RELAY_CLOSE,
@@ -31,10 +31,12 @@ export function webSocketDialer(url: string | URL, options: WebSocketDialerOptio
   checkNames("the options of the dialer", options, NAMES);
   const { token } = options;
   if (!isRelayToken(token)) throw new TypeError(`Cannot use "token": expected ${RELAY_TOKEN_FORM}`);
-  if (!/^wss?:\/\//i.test(String(url)) || !URL.canParse(url)) {
+  if (!/^wss?:\/\/[^#]+$/i.test(String(url)) || !URL.canParse(url)) {
     throw new TypeError('Cannot use the URL of the relay: expected "ws://host:port" or "wss://host"');
   }
-  return (address, { protocol, tls = {}, signal }) => {
+  return (address, dialOptions) => {
+    assertDialled(address);
+    const { protocol, tls = {}, signal } = dialOptions;
     if (Object.values(tls).some((value) => value !== undefined)) {
       throw new TikvError(
         "unsupported",

@@ -307,6 +307,8 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   #isMaybeExecuted(): boolean {
     const stream = this.#stream;
     if (stream === undefined) return false;
+    // A response proves that the stream was processed, whatever the peer or a proxy claims later.
+    if (this.#hasHeaders) return true;
     if (stream.rstCode === H2_ERROR.REFUSED_STREAM) return false;
     return this.#session?.isBeyondGoaway(stream.id) !== true;
   }

@@ -14,7 +14,7 @@ import { builtin } from "./builtin.ts";
 import { codeOf, ConnectionLost, isNetworkCode, lossOfError } from "./connection_lost.ts";
 import type { Connector, ExchangePlan } from "./connector.ts";
 import type { PemMaterial, TlsSource } from "./tls.ts";
-import { describeTlsFailure, tlsConnectOptions } from "./tls.ts";
+import { describeTlsFailure, isLateRejection, tlsConnectOptions } from "./tls.ts";
 
 /** Whom to ask, and what of the transport applies. */
 export interface HttpPlan {
@@ -96,7 +96,8 @@ function headersOf({ headers, address }: HttpPlan, { body }: HttpRequest): Metad
 /** Sends a request with the runtime's `node:http`. */
 export async function exchangeOverSocket(plan: ExchangePlan, request: HttpRequest): Promise<HttpReply> {
   const response = await open(plan, request);
-  return { status: response.statusCode ?? 0, body: await read(response, plan.maxBodyBytes) };
+  const body = await read(response, plan.maxBodyBytes).catch((error) => Promise.reject(lossOfError(error)));
+  return { status: response.statusCode ?? 0, body };
 }
 
 function open(
@@ -109,7 +110,9 @@ function open(
     const request = tls === undefined
       ? builtin("node:http").request({ ...options, host: target.host, port: target.port })
       : builtin("node:https").request({ ...options, ...tls });
-    request.on("error", reject);
+    let isSecured = false;
+    request.once("socket", (socket) => socket.once("secureConnect", () => isSecured = true));
+    request.on("error", (error) => reject(isSecured && !isLateRejection(error) ? lossOfError(error) : error));
     request.on("response", resolve);
     request.end(body);
   });

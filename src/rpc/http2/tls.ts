@@ -158,6 +158,14 @@ export function describeTlsFailure(
   return new ConnectionLost(message, { cause: error, isTlsFailure: true });
 }
 
+/**
+ * Whether an error after the client's handshake is the server's rejection of it, which TLS 1.3 sends that late.
+ * After any other error, the server may have read the request.
+ */
+export function isLateRejection(error: unknown): boolean {
+  return Object.hasOwn(ALERTS, ALERT.exec(codeOf(error) ?? "")?.[1] ?? "");
+}
+
 /** Names the own certificates that are out of date, which the other side or the runtime need not tell. */
 export function describeValidity(material: PemMaterial, wallMs: number): string {
   const notes = (["cert", "ca"] as const).flatMap((name) => {

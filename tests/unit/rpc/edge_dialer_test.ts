@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+// The edge transport with dialers and HTTP/1.1 peers that misbehave. Nothing here opens a socket.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../../mod.ts";
+import {
+  cloudflareDialer,
+  type Dialer,
+  streamTransport,
+  webSocketDialer,
+} from "../../../src/rpc/edge/mod.ts";
+import { within } from "../../helpers/wire.ts";
+
+const PD = { address: "pd.invalid:2379", kind: "pd" } as const;
+
+/** A peer that ignores its input and sends these chunks. */
+function sending(chunks: readonly unknown[]): Dialer {
+  return () => ({
+    readable: new ReadableStream({
+      start(controller): void {
+        for (const chunk of chunks) controller.enqueue(chunk as Uint8Array);
+        controller.close();
+      },
+    }),
+    writable: new WritableStream(),
+  });
+}
+
+test("a dialer whose chunks are not Uint8Arrays fails with unsupported", async () => {
+  for (const chunk of [new ArrayBuffer(9), "text"]) {
+    const transport = streamTransport(sending([chunk]))();
+    await assert.rejects(transport.unary(PD, "/test/A", new Uint8Array(0), within()), {
+      kind: "unsupported",
+      message: /Uint8Array/,
+    });
+    await transport.close();
+  }
+});
+
+test("a dialer that is passed as the transport is refused with the remedy", async () => {
+  const token = "a-token-for-the-tests";
+  for (
+    const dial of [
+      webSocketDialer("ws://relay.invalid", { token }),
+      cloudflareDialer(() => assert.fail()),
+    ]
+  ) {
+    await assert.rejects(connect(PD.address, { transport: dial as never }), /streamTransport\(dialer\)/);
+  }
+});
+
+test("informational HTTP responses are skipped, but not without end", async () => {
+  const responseAfter = async (count: number): Promise<unknown> => {
+    const text = "HTTP/1.1 100 Continue\r\n\r\n".repeat(count) + "HTTP/1.1 204 No Content\r\n\r\n";
+    const transport = streamTransport(sending([new TextEncoder().encode(text)]))();
+    return await transport.http?.(PD, { method: "GET", target: "/" }, within());
+  };
+  assert.deepEqual(await responseAfter(2), { status: 204, body: new Uint8Array(0) });
+  await assert.rejects(responseAfter(100), { message: /not valid HTTP/, isMaybeExecuted: true });
+});
