@@ -23,19 +23,19 @@ export class Running {
 
   /** Lets nothing new begin. What runs goes on. */
   shut(): void {
-    this.#assertInScope();
+    this.assertInScope();
     this.#isShut = true;
   }
 
   /** Throws where a new call must not begin. */
   assertOpen(name: string): void {
     if (this.#isShut) throw new TikvError("closed", `Cannot run ${name}: the client is closed`);
-    this.#assertInScope();
+    this.assertInScope();
   }
 
   /** Counts a call until {@linkcode Running.leave}. */
   enter(): void {
-    this.#assertInScope();
+    this.assertInScope();
     this.#size++;
   }
 
@@ -56,7 +56,8 @@ export class Running {
     }
   }
 
-  #assertInScope(): void {
+  /** Throws in another Worker request than the one that created the client. */
+  assertInScope(): void {
     if (this.#isInScope?.() !== false) return;
     throw new TikvError(
       "misuse",

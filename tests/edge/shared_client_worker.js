@@ -12,7 +12,9 @@ let shared;
 async function open(address) {
   const client = await connect(address, { transport, mode: "txn" });
   const pd = await Pd.connect(address, { transport });
-  return { client, pd, snapshot: await client.snapshot(), txn: await client.begin() };
+  const locking = await client.begin({ mode: "pessimistic" });
+  await locking.getForUpdate("locked");
+  return { client, pd, locking, snapshot: await client.snapshot(), txn: await client.begin() };
 }
 
 // deno-lint-ignore style/explicit-exports -- the platform requires a default export
@@ -21,7 +23,8 @@ export default {
     const key = new URL(request.url).pathname;
     const outcomeOf = (call) => call().then(() => "ok", ({ kind, message }) => `${kind}: ${message}`);
     if (key === "/default") return Response.json([await outcomeOf(() => connect(PD_ADDRESS))]);
-    const { client, pd, snapshot, txn } = await (shared ??= open(PD_ADDRESS));
+    const isOwner = shared === undefined;
+    const { client, pd, locking, snapshot, txn } = await (shared ??= open(PD_ADDRESS));
     const outcomes = [];
     for (
       const call of [
@@ -31,6 +34,8 @@ export default {
         () => snapshot.get(key),
         () => Array.fromAsync(snapshot.scan({ prefix: key })),
         () => txn.get(key),
+        // Ending a transaction releases its locks in the background, even if the call itself fails.
+        ...isOwner ? [] : [() => locking.commit(), () => locking.rollback()],
       ]
     ) outcomes.push(await outcomeOf(call));
     return Response.json(outcomes);

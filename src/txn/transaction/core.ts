@@ -242,6 +242,7 @@ export class TransactionCore implements TransactionData {
     // A commit that has failed has done it already.
     if (this.#state.name === "rolled-back") return Promise.resolve();
     if (this.#state.name !== "active") return Promise.reject(overError("roll back", this.#state));
+    this.txn.session.running?.assertInScope();
     this.#move(states.rollingBack());
     const start = { name: "txn.rollback", options, defaults: this.#defaults };
     return this.#rollback = this.#release(

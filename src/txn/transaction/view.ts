@@ -341,6 +341,8 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   commit(options?: CallOptions): Promise<CommitResult> {
     try {
       checkCallOptions(options);
+      // Before the state changes: a failed commit releases the locks in the background.
+      this.#core.txn.session.running?.assertInScope();
     } catch (error) {
       return Promise.reject(error);
     }
