@@ -107,6 +107,18 @@ test("whatever status ends a stream, its commands may be tried again, unless the
   }
 });
 
+test("a write may have been executed if authentication fails on a stream that has had responses", async () => {
+  const store = new ScriptedStore();
+  const first = store.get(1);
+  await store.settle();
+  store.stream(0).answer(store.stream(0).batches.flat());
+  await first;
+  const write = rpcError(store.send("RawPut", PAIR));
+  await store.settle();
+  store.stream(0).end({ code: GRPC.UNAUTHENTICATED, message: "token expired" });
+  assert.equal((await write).isMaybeExecuted, true);
+});
+
 test("a batch that cannot be read breaks its stream as a protocol error", async () => {
   const answers: ((store: ScriptedStore) => void)[] = [
     // Garbage, an id too many, an answer too many, an id that no number holds.

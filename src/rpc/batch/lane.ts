@@ -216,7 +216,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     this.#outdated.delete(stream);
     const lane = this.#streams.indexOf(stream);
     if (lane >= 0) this.#streams[lane] = undefined;
-    const failed = brokenBy(status);
+    const failed = brokenBy(status, stream);
     if (status.code === GRPC.UNIMPLEMENTED && status.origin === "peer") {
       // A single one is the one to blame. Of several, others may have been executed meanwhile.
       const again: Entry[] = [];
@@ -362,8 +362,13 @@ export class BatchLanes implements EntryOwner, StreamOwner {
  * What the end of a stream means for what it carried: the connection is lost, whatever status the
  * peer gave, unless it refuses this client altogether.
  */
-function brokenBy(status: WireStatus): (entry: Entry, address: string) => RpcError {
-  const isRefusal = status.code === GRPC.UNAUTHENTICATED || status.code === GRPC.PERMISSION_DENIED;
+function brokenBy(
+  status: WireStatus,
+  { hasAnswered }: BatchStream,
+): (entry: Entry, address: string) => RpcError {
+  // A proxy can revoke access in the middle of a stream, after it has forwarded commands.
+  const isRefusal = !hasAnswered &&
+    (status.code === GRPC.UNAUTHENTICATED || status.code === GRPC.PERMISSION_DENIED);
   const end: WireStatus = {
     ...status,
     code: status.code === GRPC.OK ? GRPC.UNAVAILABLE : status.code,
