@@ -35,6 +35,9 @@ export class LocalCluster {
       await cluster.#waitUntil("PD has a leader", (pd) => pd.http("GET", "/pd/api/v1/leader"));
       await (spec.binaries.engine === "tikv" ? cluster.#startTikv() : cluster.#startUnistore());
       await cluster.ready();
+      if (spec.apiVersion === "v2") {
+        await cluster.#waitUntil("the default keyspace exists", (pd) => pd.keyspaces.getEnabled("DEFAULT"));
+      }
       return cluster;
     } catch (error) {
       await cluster.destroy();
