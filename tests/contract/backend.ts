@@ -28,6 +28,7 @@ export const CAPABILITIES = {
   "column-families": "there is more than one column family",
   "atomic": "compare-and-swap is linearizable",
   "checksum": "the stores digest ranges as TiKV does",
+  "txn-size": "a lock records the size of its transaction",
   "txn-checksum": "the coprocessor computes checksums of transactional data",
   "coprocessor": "coprocessor requests are answered, if only by an error",
   "keyspaces": "keyspaces can be made",

@@ -26,6 +26,7 @@ export const SERVER_PROFILES: Readonly<Record<string, Readonly<Partial<Record<Ca
     "flushed-keys": "an insert looks at what is committed only, and not at earlier flushes",
     "shared-locks": "it takes a shared lock for an exclusive one",
     "missing-keys": "it has no empty values, and tells of a key that is not there as if it had one",
+    "txn-size": "its locks do not record the size of their transaction",
     "txn-checksum": "its coprocessor returns a constant checksum",
     "change-feed": "it does not tell of changes",
     "commit-ts": "it does not tell when a value was committed",

@@ -64,7 +64,7 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
     },
     conflicts: ["+a"],
     passes: ["+b", "+h"],
-    needs: ["checksum"],
+    needs: ["txn-checksum"],
   },
   "an abandoned scan": {
     read: async (txn) => {

@@ -141,7 +141,7 @@ export function txnSettingsSuite(backend: Backend): void {
   contract(
     backend,
     "[CFG-016] from resolveLockLiteThreshold on, one lock resolves all of its region",
-    {},
+    { needs: ["txn-size"] },
     async (whole) => {
       for (const [resolveLockLiteThreshold, left] of [[5, ["c", "d"]], [4, []]] as const) {
         const scene = { ...whole, prefix: `${whole.prefix}${resolveLockLiteThreshold}/` };

@@ -108,6 +108,19 @@ func (s *storeServer) get(cf string, k []byte) []byte {
 	return s.raw.RawGet(cf, k)
 }
 
+// deleteExpired removes expired keys from the engine, whose checksum does not know of TTLs.
+func (s *storeServer) deleteExpired() {
+	s.ttl.mu.Lock()
+	defer s.ttl.mu.Unlock()
+	for name, at := range s.ttl.m {
+		if time.Until(at) <= 0 {
+			cf, key, _ := bytes.Cut([]byte(name), []byte{0})
+			s.raw.RawDelete(string(cf), key)
+			delete(s.ttl.m, name)
+		}
+	}
+}
+
 func (s *storeServer) RawGet(_ context.Context, q *kvrpcpb.RawGetRequest) (*kvrpcpb.RawGetResponse, error) {
 	if _, e := s.at(q.Context, q.Key); e != nil {
 		return &kvrpcpb.RawGetResponse{RegionError: e}, nil
@@ -279,6 +292,7 @@ func (s *storeServer) RawChecksum(_ context.Context, q *kvrpcpb.RawChecksumReque
 		if len(hi) > 0 && (len(en) == 0 || bytes.Compare(en, hi) > 0) {
 			en = hi
 		}
+		s.deleteExpired()
 		c, n, b, err := s.raw.RawChecksum("", st, en)
 		if err != nil {
 			resp.Error = err.Error()
