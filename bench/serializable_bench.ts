@@ -14,6 +14,8 @@ const { values: options } = parseArgs({
   args: process.argv.slice(2),
   options: {
     pd: { type: "string" },
+    /** For a cluster with API V2. */
+    keyspace: { type: "string" },
     callers: { type: "string", default: "8" },
     rounds: { type: "string", default: "3" },
     seconds: { type: "string", default: "2" },
@@ -51,7 +53,11 @@ class Totals {
 }
 
 const playground = options.pd === undefined ? await Playground.start({ mode: "txn" }) : undefined;
-const client = await connect(playground ?? options.pd ?? "", { mode: "txn", timeoutMs: 120_000 });
+const client = await connect(playground ?? options.pd ?? "", {
+  mode: "txn",
+  keyspace: options.keyspace,
+  timeoutMs: 120_000,
+});
 const prefix = `bench-serializable/${Date.now()}/`;
 for (let first = 0; first < CONTENTION.low; first += 1_000) {
   await client.transaction((txn) => {
