@@ -28,7 +28,7 @@ const IMPURE_GLOBALS: ReadonlySet<string> = new Set([
 const IMPURE_MEMBERS: ReadonlySet<string> = new Set(["Date.now", "Math.random", "AbortSignal.timeout"]);
 
 const VAGUE_FILE = /\/(index|utils|util|helpers|helper|common|misc)\.ts$/;
-const FILE_NAME = /^[a-z0-9]+(_[a-z0-9]+)*(_test|_bench|_pb)?\.(ts|d\.ts)$/;
+const FILE_NAME = /^[a-z0-9]+(_[a-z0-9]+)*(_test|_bench|_pb)?\.(js|ts|d\.ts)$/;
 
 type Context = Deno.lint.RuleContext;
 type Visitor = Deno.lint.LintVisitor;
