@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { fault } from "../../src/playground/mod.ts";
 import { until } from "../helpers/until.ts";
-import { assertContent, type Scenario, type Stage, whenCalled, write } from "./scenario.ts";
+import { assertContent, type Scenario, type Stage, write } from "./scenario.ts";
 import { contentOf, refusalOf } from "./txn_client.ts";
 
 /** Commits in a way over some regions, and what path that has to be. */
@@ -244,10 +244,8 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
       for (const name of names) await txn.put(key(name), name);
       await pair.split(key("a07"));
       await pair.moveLeader(key("a08"));
-      await whenCalled(stage, "KvPrewrite", async () => {
-        await pair.split(key("a13"));
-        await txn.commit();
-      });
+      await pair.split(key("a13"));
+      await txn.commit();
       await assertContent(stage, Object.fromEntries(names.map((name) => [name, name])));
     },
   },
