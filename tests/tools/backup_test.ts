@@ -286,20 +286,18 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
   const { cluster, client, directory, at } = w;
   await w.write(numbered("a/", 3_000));
   await cluster.split("a/102000");
-  const hang = (method: string): { remove(): void } =>
-    cluster.faults.add({ method, skip: 1 }, fault.dropRequest());
-  let rule = hang("KvScan");
+  let rule = cluster.faults.add({ method: "KvScan", key: "a/102000" }, fault.dropRequest());
   const command = [...at, "backup", directory, "--prefix", "a/"];
   await using stopped = await startCli(command);
-  await until(() => cluster.calls.get("KvScan") > 1, "the snapshot hangs", 120_000);
+  await until(() => rule.hits > 0, "the snapshot hangs", 120_000);
   const { pendingTs = assert.fail() } = await readManifest(directory);
   const snapshot = join(directory, `snapshot-${pendingTs}.tikv`);
   await until(async () => (await stat(snapshot)).size > 0, "a page is written", 120_000);
   await stopped.kill("SIGTERM");
   assert.ok(((await readInfo(snapshot))?.entries ?? 0) > 0);
-  const scans = cluster.calls.get("KvScan");
+  const { hits } = rule;
   await using killed = await startCli(command);
-  await until(() => cluster.calls.get("KvScan") > scans, "the snapshot hangs again", 120_000);
+  await until(() => rule.hits > hits, "the snapshot hangs again", 120_000);
   await killed.kill();
   await appendFile(snapshot, "torn");
   rule.remove();
@@ -307,7 +305,7 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
   await w.write({ "a/100000": undefined });
   assertRan(await w.backup(), 0, /^(?![^]*starting it again)/);
 
-  rule = hang("KvPrewrite");
+  rule = cluster.faults.add({ method: "KvPrewrite", skip: 1 }, fault.dropRequest());
   await using restore = await startCli([
     ...at,
     "restore",
