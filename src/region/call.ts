@@ -325,7 +325,7 @@ export class RegionCall<I, O> {
     return {
       isWrite: request.command.isWrite,
       isTimedRead: request.command.mayReadReplica === true,
-      isReplicaRead: target.kind !== "plain" && target.replica !== this.#selector.leader,
+      isFollower: target.replica !== this.#selector.leader,
       hasBusyThreshold: target.busyThresholdMs > 0,
       isLeaderUntried: this.#selector.leader.attempts === 0,
       hint: this.#hintOf(error),

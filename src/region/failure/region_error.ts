@@ -50,8 +50,8 @@ export interface RegionErrorFacts {
   readonly isWrite: boolean;
   /** A transactional read, which may be sent to a follower after a replica took too long. */
   readonly isTimedRead: boolean;
-  /** The request was one that a replica may answer from its own data. */
-  readonly isReplicaRead: boolean;
+  /** The request went to a replica other than the cached leader. */
+  readonly isFollower: boolean;
   /** The request said for how long it is willing to wait. */
   readonly hasBusyThreshold: boolean;
   /** No request went to the leader so far. */
@@ -215,8 +215,10 @@ export const REGION_ERRORS = {
     next: "relocate",
     kind: "region-unavailable",
   },
+  // TiKV checks the flashback state before leadership (`validate_request` in raftstore's `worker/read.rs`), so a
+  // lagging follower reports a finished flashback, also when it is only probed for the leader.
   flashbackOnReplica: {
-    is: (e, f) => e.FlashbackInProgress !== undefined && f.isReplicaRead,
+    is: (e, f) => e.FlashbackInProgress !== undefined && f.isFollower,
     effect: "leader-mode",
     next: "next-replica",
     kind: "region-unavailable",

@@ -328,7 +328,7 @@ describe("Decision table (b), row by row", () => {
     const facts = {
       isWrite: false,
       isTimedRead: false,
-      isReplicaRead: false,
+      isFollower: false,
       hasBusyThreshold: false,
       isLeaderUntried: false,
       hint: "none",
@@ -528,3 +528,12 @@ describe("What rows leave behind", () => {
     }),
   );
 });
+
+it(
+  "a probed follower that reports a flashback does not fail the request",
+  inWorld(async (world) => {
+    const flashback = regionError({ FlashbackInProgress: { regionId: 1n } });
+    const { result } = await send(world, [regionError({ notLeader: {} }), flashback]);
+    assert.deepEqual(result, OK);
+  }),
+);
