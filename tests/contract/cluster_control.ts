@@ -81,10 +81,13 @@ export function clusterControl(target: readonly string[], options: ConnectOption
   };
 }
 
-async function regionOf(client: Client, key: KeyInput): Promise<PdRegion> {
+/** After a split, PD has a gap until it has received the heartbeats of both halves. */
+function regionOf(client: Client, key: KeyInput): Promise<PdRegion> {
   const start = toBytes(key);
-  for await (const region of client.pd.regions({ start, end: keyAfter(start) })) return region;
-  throw new Error("PD knows no region of the key");
+  return poll("PD knows the region of the key", async () => {
+    for await (const region of client.pd.regions({ start, end: keyAfter(start) })) return region;
+    return undefined;
+  });
 }
 
 function ignoreTimeouts(error: unknown): void {
