@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { clone, create, type MessageInitShape } from "@bufbuild/protobuf";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import {
   BackgroundSettingsSchema,
   type Consumption,
@@ -150,12 +150,11 @@ export class ResourceGroupCalls {
     { settings, scope }: { readonly settings: Partial<PdResourceGroupSettings>; readonly scope: GroupScope },
     call: PdOperationCall,
   ): Promise<void> {
-    const seen = await this.#load(name, scope, call);
-    if (seen === undefined) {
+    const group = await this.#load(name, scope, call);
+    if (group === undefined) {
       throw new TikvError("misuse", `Resource group "${name}" does not exist`);
     }
     // PD replaces all settings, so those that have no name here go back as they came.
-    const group = clone(ResourceGroupSchema, seen);
     applySettings(group, settings);
     group.keyspaceId = create(KeyspaceIDValueSchema, keyspaceOf(scope));
     group.RUStats = undefined;

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { bundle } from "./workerd.ts";
 
 /** Slightly above the current size, which docs/recipes/bundling.md states. */
-const MAX_BYTES = 900_000;
+const MAX_BYTES = 870_000;
 
 test("a program with one transaction bundles without Node built-ins, within the size limit", async () => {
   const code = await bundle("tests/edge/one_transaction.ts");
