@@ -17,7 +17,7 @@ import {
 } from "../codec/coding.ts";
 import type { Timestamp } from "../types.ts";
 import { type ChangesOptions, checkChangesOptions } from "./changes_options.ts";
-import { LazyIterator } from "./lazy_iterator.ts";
+import { LazyIterator, type ScopeGuard } from "./lazy_iterator.ts";
 import type { FeedStart } from "./reader.ts";
 
 /** The change of one key by a transaction. */
@@ -59,16 +59,20 @@ export interface Changes<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
 
 /** Checks the arguments of `client.changes()`. */
 export function createChanges(
-  load: (mode: ChangesOptions["mode"]) => Promise<FeedStart>,
+  { load, guard }: {
+    readonly load: (mode: ChangesOptions["mode"]) => Promise<FeedStart>;
+    readonly guard: ScopeGuard;
+  },
   range: RangeInput = {},
   options: ChangesOptions = {},
 ): Changes {
   checkChangesOptions(options);
-  return new ChangesView({ load: () => load(options.mode), options }, toRange(range), ROOT_CODING);
+  return new ChangesView({ load: () => load(options.mode), guard, options }, toRange(range), ROOT_CODING);
 }
 
 interface ViewParts {
   readonly load: () => Promise<FeedStart>;
+  readonly guard: ScopeGuard;
   readonly options: ChangesOptions;
 }
 
@@ -96,9 +100,9 @@ class ChangesView<K extends KeyCodec<unknown>, V extends Codec<unknown>> impleme
   }
 
   [Symbol.asyncIterator](): AsyncIterableIterator<ChangeEvent<KeyOut<K>, ValueOut<V>>> {
-    const { load, options } = this.#parts;
+    const { load, guard, options } = this.#parts;
     const coding = this.#coding;
-    return new LazyIterator(async (leaving) => {
+    return new LazyIterator(guard, async (leaving) => {
       const { startReader } = await load();
       return startReader([this.#range], options, leaving);
     }, ({ kind, ts, startTs, rows, cursor }) =>

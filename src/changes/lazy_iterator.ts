@@ -1,6 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { withCallerFrames } from "../async/caller_frames.ts";
+import type { Running } from "../async/running.ts";
+
+/** Rejects use from another Worker request than the client's. */
+export type ScopeGuard = Pick<Running, "assertInScope">;
 
 /** What is read one by one until it is closed. */
 export interface Source<T> {
@@ -11,6 +15,7 @@ export interface Source<T> {
 
 /** Reads a source that never ends by itself, which is opened by the first call. */
 export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
+  readonly #guard: ScopeGuard;
   readonly #open: (leaving: AbortSignal) => Promise<Source<S>>;
   readonly #leaving = new AbortController();
   readonly #map: (item: S) => T;
@@ -20,7 +25,8 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
   #isOver = false;
 
   /** @param open is told by the signal that nobody waits for the source any more */
-  constructor(open: (leaving: AbortSignal) => Promise<Source<S>>, map: (item: S) => T) {
+  constructor(guard: ScopeGuard, open: (leaving: AbortSignal) => Promise<Source<S>>, map: (item: S) => T) {
+    this.#guard = guard;
     this.#open = open;
     this.#map = map;
   }
@@ -30,13 +36,16 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
   }
 
   /** One after the other, also when the caller does not wait for the item before. */
-  next(): Promise<IteratorResult<T>> {
+  async next(): Promise<IteratorResult<T>> {
+    // Outside `#next()`, whose errors would end the iteration for its owner too.
+    this.#guard.assertInScope();
     const next = this.#last.then(() => this.#next());
     this.#last = next.catch(() => {});
-    return next;
+    return await next;
   }
 
   async return(): Promise<IteratorResult<T>> {
+    this.#guard.assertInScope();
     this.#isOver = true;
     this.#leaving.abort();
     // One that could not be opened has told so.

@@ -14,7 +14,7 @@ import { checkMethods, checkNames, checkSignal, namesOf } from "../config/checks
 import { eitherOf } from "../plan/session.ts";
 import type { Timestamp } from "../types.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
-import { LazyIterator, type Source } from "./lazy_iterator.ts";
+import { LazyIterator, type ScopeGuard, type Source } from "./lazy_iterator.ts";
 import type { ChangeReader, FeedStart } from "./reader.ts";
 
 /** Options of `client.watch()`. */
@@ -38,6 +38,7 @@ export interface WatchedState<V = Uint8Array> {
 /** What states are read with. */
 export interface WatchContext {
   readonly load: () => Promise<FeedStart>;
+  readonly guard: ScopeGuard;
   readonly snapshot: (
     options: { readonly ts: Timestamp | undefined; readonly signal?: AbortSignal | undefined },
   ) => Promise<Snapshot>;
@@ -58,11 +59,15 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
     (value === undefined ? unshareEmpty(bytes) : value.decode(bytes)) as ValueOut<V>;
   return {
     [Symbol.asyncIterator]: () =>
-      new LazyIterator<WatchedState<ValueOut<V>>, WatchedState<ValueOut<V>>>(async (leaving) => {
-        const { startReader } = await context.load();
-        const reader = await startReader(watched.ranges, { signal, canPoll: true }, leaving);
-        return new Watch({ reader, watched, decode, context, signal });
-      }, (state) => state),
+      new LazyIterator<WatchedState<ValueOut<V>>, WatchedState<ValueOut<V>>>(
+        context.guard,
+        async (leaving) => {
+          const { startReader } = await context.load();
+          const reader = await startReader(watched.ranges, { signal, canPoll: true }, leaving);
+          return new Watch({ reader, watched, decode, context, signal });
+        },
+        (state) => state,
+      ),
   };
 }
 

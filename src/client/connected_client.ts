@@ -98,7 +98,8 @@ export class ConnectedClient implements Client {
   }
 
   changes(range?: RangeInput, options?: ChangesOptions): Changes {
-    return createChanges((mode) => this.#startFeeds(mode), range, options);
+    const load = (mode: ChangesOptions["mode"]): Promise<FeedStart> => this.#startFeeds(mode);
+    return createChanges({ load, guard: this.#parts.running }, range, options);
   }
 
   watch<V extends Codec<unknown> = ByteValues>(
@@ -107,6 +108,7 @@ export class ConnectedClient implements Client {
   ): AsyncIterable<WatchedState<ValueOut<V>>> {
     const context = {
       load: () => this.#startFeeds("txn"),
+      guard: this.#parts.running,
       snapshot: (of: SnapshotOptions) => this.snapshot(of),
     };
     return createWatch(context, target, options);

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // gRPC's per-message gzip encoding (doc/compression.md of grpc). Synchronous, which keeps messages in order.
 
+import { HAS_REQUEST_SCOPES } from "../async/request_scope.ts";
 import { runtimeModule } from "../async/runtime_module.ts";
 import { TikvError } from "../errors.ts";
 
@@ -52,5 +53,5 @@ const MIN_BYTES = 1024;
 /** TiKV's default `grpc-gzip-compression-level`. */
 const LEVEL = 2;
 
-/** The largest `maxOutputLength` that all runtimes accept. */
-const MAX_BUFFER_BYTES = 2 ** 31 - 1;
+/** The largest `maxOutputLength` that the runtime accepts: 128 MiB in Cloudflare Workers. */
+const MAX_BUFFER_BYTES = HAS_REQUEST_SCOPES ? 2 ** 27 : 2 ** 31 - 1;

@@ -14,7 +14,21 @@ async function open(address) {
   const pd = await Pd.connect(address, { transport });
   const locking = await client.begin({ mode: "pessimistic" });
   await locking.getForUpdate("locked");
-  return { client, pd, locking, snapshot: await client.snapshot(), txn: await client.begin() };
+  const watch = client.watch({ prefix: "/" })[Symbol.asyncIterator]();
+  const { value: { ts: since } } = await watch.next();
+  const changes = client.changes({ prefix: "/" }, { since });
+  const feed = changes[Symbol.asyncIterator]();
+  await feed.next();
+  const [snapshot, txn] = [await client.snapshot(), await client.begin()];
+  return { client, pd, locking, snapshot, txn, watch, changes, feed };
+}
+
+/** Reads until the iterator reports a write. */
+async function nextChange(iterator) {
+  for (;;) {
+    const { value: { changes, changed } } = await iterator.next();
+    if ((changes ?? changed).length > 0) return;
+  }
 }
 
 // deno-lint-ignore style/explicit-exports -- the platform requires a default export
@@ -24,7 +38,7 @@ export default {
     const outcomeOf = (call) => call().then(() => "ok", ({ kind, message }) => `${kind}: ${message}`);
     if (key === "/default") return Response.json([await outcomeOf(() => connect(PD_ADDRESS))]);
     const isOwner = shared === undefined;
-    const { client, pd, locking, snapshot, txn } = await (shared ??= open(PD_ADDRESS));
+    const { client, pd, locking, snapshot, txn, watch, changes, feed } = await (shared ??= open(PD_ADDRESS));
     const outcomes = [];
     for (
       const call of [
@@ -34,6 +48,10 @@ export default {
         () => snapshot.get(key),
         () => Array.fromAsync(snapshot.scan({ prefix: key })),
         () => txn.get(key),
+        () => nextChange(feed),
+        () => nextChange(watch),
+        () => nextChange(changes[Symbol.asyncIterator]()),
+        ...isOwner ? [] : [() => feed.return(), () => watch.return()],
         // Ending a transaction releases its locks in the background, even if the call itself fails.
         ...isOwner ? [] : [() => locking.commit(), () => locking.rollback()],
       ]

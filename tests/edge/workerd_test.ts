@@ -10,6 +10,7 @@ import { Playground } from "../../src/playground/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
 import { processControl } from "../contract/process_control.ts";
 import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
+import { startTcpProxy } from "../helpers/tcp_proxy.ts";
 import { until } from "../helpers/until.ts";
 import { bundle, type RunningWorker, startWorker } from "./workerd.ts";
 
@@ -134,3 +135,29 @@ for (const compatibilityDate of [BARE, CURRENT]) {
     assert.match(withoutTransport, /^unsupported: .*no HTTP\/2 client.*"@tikv\/client\/edge"/);
   });
 }
+
+test("gzip works in a Worker with Node.js compatibility, and is refused without it", async () => {
+  await using cluster = await Playground.start({ stores: 1, mode: "txn", ports: {} });
+  const store = cluster.stores()[0]?.address ?? "";
+  const proxy = await startTcpProxy(store);
+  try {
+    const code = await bundle("tests/edge/gzip_worker.js");
+    const variables = {
+      PD_ADDRESS: cluster.pdAddresses.join(),
+      STORE_ADDRESS: store,
+      PROXY_ADDRESS: proxy.address,
+    };
+    await using bare = await startWorker(code, { variables, compatibilityDate: BARE });
+    assert.match((await call<{ error: string }>(bare, "/50000")).error, /^unsupported: .*"node:zlib"/);
+    await using worker = await startWorker(code, { variables, compatibilityDate: CURRENT });
+    // A batched request and a unary one.
+    for (const size of [50_000, 500_000]) {
+      assert.deepEqual(await call(worker, `/${size}`), { isIntact: true });
+    }
+    for (const bytes of [proxy.sentBytes, proxy.receivedBytes]) {
+      assert.ok(bytes > 0 && bytes < 25_000, `${bytes}`);
+    }
+  } finally {
+    await proxy.close();
+  }
+});

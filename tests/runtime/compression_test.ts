@@ -8,9 +8,11 @@ import { gzipSync } from "node:zlib";
 import { type Client, type ClientOptions, connect } from "../../mod.ts";
 import { concatBytes } from "../../src/bytes/concat.ts";
 import { Playground } from "../../src/playground/mod.ts";
+import { streamTransport } from "../../src/rpc/edge/mod.ts";
 import { encodeFrame, FrameDecoder } from "../../src/rpc/grpc_frame.ts";
 import { loadGzip } from "../../src/rpc/grpc_gzip.ts";
 import { rejectsKind, throwsKind } from "../helpers/error_kind.ts";
+import { isOverStreams, socketDialer } from "../helpers/socket_dialer.ts";
 import { startTcpProxy, type TcpProxy } from "../helpers/tcp_proxy.ts";
 
 const gzip = loadGzip();
@@ -35,7 +37,8 @@ async function withProxy(
   const proxy = await startTcpProxy(address);
   try {
     const addressMap = { [address]: proxy.address };
-    await using client = await connect([...cluster.pdAddresses], { ...options, addressMap });
+    const transport = isOverStreams ? streamTransport(socketDialer) : undefined;
+    await using client = await connect([...cluster.pdAddresses], { ...options, addressMap, transport });
     await work(client, proxy);
   } finally {
     await proxy.close();

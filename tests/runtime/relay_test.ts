@@ -180,6 +180,28 @@ test("on SIGTERM the relay refuses new connections, serves the open ones, and ex
   assert.equal(await exited, 0);
 });
 
+test("a transaction that needs a new connection during the drain commits through the next relay", async () => {
+  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  const route: RelayOptions["route"] = (address) => Promise.resolve(parseAddress(address));
+  await using old = await relayTo("", { route });
+  let isRefused = false;
+  await using client = await connect(cluster.pdAddresses, {
+    ...through(`ws://${old.address}`),
+    observe: ({ type }) => void (isRefused ||= type === "retry"),
+  });
+  // It has no connection to a store yet.
+  const txn = await client.begin();
+  await txn.put("k", "v");
+  void old.close(600_000);
+  const committed = txn.commit();
+  await until(() => isRefused, "the commit retries");
+  await using next = await relayTo("", { route, port: parseAddress(old.address).port });
+  await committed;
+  assert.ok(old.connections > 0 && next.connections > 0);
+  assert.deepEqual(await (await client.snapshot()).get("k"), new TextEncoder().encode("v"));
+  await client.close();
+});
+
 test("the relay limits its connections, and closes idle ones and those left after the drain", async () => {
   const clock = new ManualClock();
   await using server = await startServer();

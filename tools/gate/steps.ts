@@ -212,6 +212,7 @@ export const ALL_STEPS: readonly Step[] = [
     files: testFiles(
       ...HTTP2.filter((file) => !file.includes("tls")),
       "runtime/http1_call_test.ts",
+      "runtime/compression_test.ts",
       "contract/edge_test.ts",
     ),
     env: { TIKV_TRANSPORT: "edge", TIKV_SHARD: shardOf(0) },
