@@ -90,10 +90,12 @@ export async function assemble(options: AssembleOptions, deadline: Deadline): Pr
   const isTls = endpoints.isTls ?? settings.tls !== undefined;
   const { transport, close } = await openTransport(settings, isTls, options.transport);
   const running = new Running();
-  const pd = await openPdCore({ endpoints, running, settings, transport, onClose: close }, deadline);
+  const prefetchKeyspace = prefetches ? settings.keyspace : undefined;
+  const parts = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
+  const pd = await openPdCore(parts, deadline);
   try {
     // The first timestamp of a keyspace needs it.
-    if (prefetches && settings.keyspace !== undefined) pd.mode.keepFresh(0);
+    if (prefetchKeyspace !== undefined) pd.mode.keepFresh(0);
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
     return layersOf(settings, { pd, running, transport, keyspace, prefetches });
   } catch (error) {

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { Keyspace } from "../../gen/keyspacepb_pb.ts";
+import { PD } from "../../gen/pdpb_pb.ts";
 import { withCallerFrames } from "../async/caller_frames.ts";
 import type { Deadline } from "../async/deadline.ts";
 import type { Running } from "../async/running.ts";
@@ -12,7 +14,7 @@ import type { PdSupport } from "./meta.ts";
 import type { PdSettings } from "./options.ts";
 import type { PdAddresses } from "./pd_address.ts";
 import { StorageCalls } from "./storage_calls.ts";
-import { PdLink } from "./pd_link.ts";
+import { headerOf, PdLink } from "./pd_link.ts";
 import { ResourceGroupCalls } from "./resource_group_calls.ts";
 import { ServiceMode } from "./services/service_mode.ts";
 import { RESOURCE_MANAGERS, ROUTERS, ServiceNodes } from "./services/service_nodes.ts";
@@ -26,6 +28,8 @@ export interface PdParts {
   readonly transport: Transport;
   /** Counts the public calls, for whoever waits for them; they are refused when it lets nothing begin. */
   readonly running?: Running | undefined;
+  /** The caller looks up this keyspace and the service mode as soon as the client is open. */
+  readonly prefetchKeyspace?: string | undefined;
   /** Runs last when the client closes, and when it cannot be opened. */
   readonly onClose?: (() => Promise<void> | undefined) | undefined;
 }
@@ -78,7 +82,10 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
   const operation = link.operation("connect", deadline);
   try {
     deadline.throwIfOver("connect to PD");
+    sendEarly(link, parts, deadline);
     link.members.start(await discover(link.members, operation, settings));
+    // They may predate the election of this leader.
+    if (operation.attempts > 1) link.early.clear();
   } catch (error) {
     link.close();
     await parts.onClose?.();
@@ -119,4 +126,17 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
         await parts.onClose?.();
       })(),
   };
+}
+
+/**
+ * `LoadKeyspace` needs the cluster ID (`server/keyspace_service.go` of PD at a186e0cc), so it can accompany member
+ * discovery only if the user has given it. The HTTP lookup needs none, but it also returns a keyspace whose regions
+ * are not split yet, which PD hides from clients on purpose.
+ */
+function sendEarly(link: PdLink, parts: PdParts, deadline: Deadline): void {
+  const { prefetchKeyspace: name, endpoints, settings: { expectClusterId, pdTimeoutMs } } = parts;
+  if (name === undefined || expectClusterId === undefined) return;
+  const options = { seeds: endpoints.addresses, deadline: deadline.within(pdTimeoutMs) };
+  link.early.send(PD.method.getClusterInfo, {}, options);
+  link.early.send(Keyspace.method.loadKeyspace, { header: headerOf(expectClusterId), name }, options);
 }

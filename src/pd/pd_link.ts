@@ -18,6 +18,7 @@ import type { CallOptions } from "../types.ts";
 import type { Observer } from "../observe/events.ts";
 import type { HttpRequest, Metadata } from "../rpc/transport.ts";
 import { CallScope } from "./call_scope.ts";
+import { EarlyReplies } from "./early_replies.ts";
 import { Members, type Membership } from "./members.ts";
 import type { MemberUrl, PdAddresses } from "./pd_address.ts";
 import { nameOfHttp, PdChannel, type PdChannelOptions } from "./pd_channel.ts";
@@ -106,6 +107,11 @@ export interface PdHeader {
   readonly callerId: string;
 }
 
+/** Returns the request header for a cluster. */
+export function headerOf(clusterId: bigint): PdHeader {
+  return { clusterId, callerId: CALLER_ID };
+}
+
 /**
  * Calls whoever leads PD, through leader changes and lost connections, until the deadline. All
  * calls are repeatable: PD's writes set a value, they do not add to one.
@@ -114,6 +120,7 @@ export class PdLink {
   readonly channel: PdChannel;
   readonly members: Members;
   readonly scope: CallScope = new CallScope();
+  readonly early: EarlyReplies;
   readonly environment: Environment;
   readonly observe: Observer;
   /** Replaced by `Pd.updateOptions()`, so read it for each request. */
@@ -131,6 +138,7 @@ export class PdLink {
     this.environment = options.environment;
     this.observe = options.observe;
     this.channel = new PdChannel(options);
+    this.early = new EarlyReplies(this.channel, this.scope);
     this.members = new Members({
       channel: this.channel,
       environment: options.environment,
@@ -150,7 +158,7 @@ export class PdLink {
 
   /** The header that a request carries. */
   get header(): PdHeader {
-    return { clusterId: this.members.current.clusterId, callerId: CALLER_ID };
+    return headerOf(this.members.current.clusterId);
   }
 
   /** Calls a method of PD. Rejects when the deadline passes or trying again cannot help. */
@@ -162,8 +170,10 @@ export class PdLink {
     return this.#call({
       name: method.name,
       operation: `pd.${method.localName}`,
-      send: ({ address, metadata }, deadline) =>
-        this.channel.unary(address, method, request, { deadline, metadata }),
+      send: ({ address, metadata }, deadline) => {
+        const send = () => this.channel.unary(address, method, request, { deadline, metadata });
+        return this.early.take(method, address)?.then((reply) => reply ?? send()) ?? send();
+      },
     }, call);
   }
 

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import type { Deadline } from "../async/deadline.ts";
+import type { CallScope } from "./call_scope.ts";
+import type { PdChannel } from "./pd_channel.ts";
+
+/**
+ * Reads that are sent to every seed in parallel with member discovery, which saves a round trip if one of them is
+ * the leader. The next call of the same method uses the response, so it must have the same request.
+ */
+export class EarlyReplies {
+  readonly #channel: PdChannel;
+  readonly #scope: CallScope;
+  readonly #replies = new Map<DescMethodUnary, ReadonlyMap<string, Promise<unknown>>>();
+
+  constructor(channel: PdChannel, scope: CallScope) {
+    this.#channel = channel;
+    this.#scope = scope;
+  }
+
+  /** Sends one attempt to each seed. */
+  send<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    request: MessageInitShape<I>,
+    { seeds, deadline }: { readonly seeds: readonly string[]; readonly deadline: Deadline },
+  ): void {
+    const ask = (address: string): Promise<unknown> =>
+      this.#scope.run(
+        deadline,
+        `call ${method.name} of PD`,
+        (deadline) => this.#channel.unary(address, method, request, { deadline }),
+      )
+        // Followers refuse. The regular call repeats the request and reports a lasting error.
+        .catch(() => undefined);
+    this.#replies.set(method, new Map(seeds.map((address) => [address, ask(address)])));
+  }
+
+  /** Returns the leader's response, once, and discards the others. It resolves to undefined after a failure. */
+  take<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    leader: string,
+  ): Promise<MessageShape<O> | undefined> | undefined {
+    const reply = this.#replies.get(method)?.get(leader);
+    this.#replies.delete(method);
+    return reply as Promise<MessageShape<O> | undefined> | undefined;
+  }
+
+  /** Discards all responses. */
+  clear(): void {
+    this.#replies.clear();
+  }
+}
