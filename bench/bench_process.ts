@@ -18,8 +18,12 @@ export interface BenchServer {
 }
 
 /** Starts a cluster that says where it serves on its first line. */
-export async function startServer(program: string, args: readonly string[]): Promise<BenchServer> {
-  const child = spawn(program, args, { cpu: SERVER_CPU, env: { GOMAXPROCS: "1" }, stdin: "null" });
+export async function startServer(
+  program: string,
+  args: readonly string[],
+  env: Readonly<Record<string, string>> = {},
+): Promise<BenchServer> {
+  const child = spawn(program, args, { cpu: SERVER_CPU, env: { ...env, GOMAXPROCS: "1" }, stdin: "null" });
   const lines = child.stdout.pipeThrough(new TextDecoderStream()).pipeThrough(new TextLineStream())
     .getReader();
   const { value = "" } = await lines.read();

@@ -40,6 +40,9 @@ export const BATCH_GET_KEYS = 16;
 export const SCAN_ROWS = 100;
 export const VALUE: Uint8Array = new Uint8Array(Number(process.env.BENCH_VALUE_BYTES ?? 100)).fill(0x76);
 
+/** The operations that `bare_stream.ts` implements. */
+export const BARE_OPERATIONS: readonly string[] = ["get", "put", "scan", "snapshotBatchGet"];
+
 /** The mixes of YCSB: how many of a hundred calls are the first one, and what the others are. */
 const MIXES: Readonly<Record<string, readonly [share: number, first: string, ...others: string[]]>> = {
   "ycsb-a": [50, "get", "put"],

@@ -10,7 +10,8 @@ import process from "node:process";
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
 import { connect, type ConnectOptions } from "../mod.ts";
-import { createConnectNodeTransport } from "../src/rpc/connect_node/mod.ts";
+import { SCAN_RAW_ENTRIES } from "../src/rpc/commands/entry_scans.ts";
+import { COMMANDS } from "../src/rpc/commands/table.ts";
 import { BareStream } from "./bare_stream.ts";
 import {
   BATCH_GET_KEYS,
@@ -37,16 +38,18 @@ function key(turn: number): Uint8Array {
   return keys[turn % KEY_COUNT] ?? VALUE;
 }
 
+function someKeys(turn: number): Uint8Array[] {
+  const from = turn * BATCH_GET_KEYS % (KEY_COUNT - BATCH_GET_KEYS);
+  return keys.slice(from, from + BATCH_GET_KEYS);
+}
+
 async function publicClient(pd: string, transport: ConnectOptions["transport"]): Promise<Subject> {
   const client = await connect(pd, { mode: "mixed", transport });
   const { raw } = client;
   const calls: Readonly<Record<string, Call>> = {
     get: (turn) => raw.get(key(turn)),
     put: (turn) => raw.put(key(turn), VALUE),
-    batchGet: (turn) => {
-      const from = turn * BATCH_GET_KEYS % (KEY_COUNT - BATCH_GET_KEYS);
-      return raw.batchGet(keys.slice(from, from + BATCH_GET_KEYS));
-    },
+    batchGet: (turn) => raw.batchGet(someKeys(turn)),
     scan: (turn) => raw.scan({ start: key(turn) }, { limit: SCAN_ROWS }).toArray(),
     firstGet: async (turn) => {
       const fresh = await connect(pd, { transport });
@@ -66,8 +69,14 @@ async function publicClient(pd: string, transport: ConnectOptions["transport"]):
 
 async function bareStream(store: string): Promise<Subject> {
   const stream = await BareStream.open(store);
+  const calls: Readonly<Record<string, Call>> = {
+    get: (turn) => stream.call(COMMANDS.RawGet, { key: key(turn) }),
+    put: (turn) => stream.call(COMMANDS.RawPut, { key: key(turn), value: VALUE }),
+    scan: (turn) => stream.call(SCAN_RAW_ENTRIES, { startKey: key(turn), limit: SCAN_ROWS }),
+    snapshotBatchGet: (turn) => stream.call(COMMANDS.KvBatchGet, { keys: someKeys(turn), version: 1n }),
+  };
   return {
-    call: (operation) => operation === "get" ? (turn) => stream.get(key(turn)) : unknownOperation(operation),
+    call: (operation) => calls[operation] ?? unknownOperation(operation),
     close: () => stream.close(),
   };
 }
@@ -90,7 +99,9 @@ const { values: options } = parseArgs({
 });
 const subject = options.client === "bare" ? await bareStream(options.pd) : await publicClient(
   options.pd,
-  options.client === "connect-node" ? createConnectNodeTransport : undefined,
+  options.client === "connect-node"
+    ? (await import("../src/rpc/connect_node/mod.ts")).createConnectNodeTransport
+    : undefined,
 );
 try {
   for await (const line of createInterface({ input: process.stdin })) {

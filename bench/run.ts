@@ -4,20 +4,20 @@
 
 import { parseArgs } from "node:util";
 import { goProgram } from "../tools/go_program.ts";
-import { rustProgram } from "../tools/rust_program.ts";
-import { runtimeBinary, type RuntimeName } from "../tools/runtimes.ts";
-import { BenchProcess, startServer } from "./bench_process.ts";
-import type { Phase, Result } from "./load.ts";
+import type { RuntimeName } from "../tools/runtimes.ts";
+import { type BenchServer, startServer } from "./bench_process.ts";
 import { runBuffers } from "./buffer_run.ts";
+import { buildContenders, compare, type Measured, type Schedule } from "./compare.ts";
 import { runPipelined } from "./pipelined_run.ts";
-import { briefTable, type Figure, FIGURES, table } from "./table.ts";
+import { briefTable, type Figure, FIGURES, summaryTable, table } from "./table.ts";
 import { runTurns } from "./turns_run.ts";
+import { GOALS, labelOf, MIXES, RAW_OPERATIONS, TXN_OPERATIONS, type Workload } from "./workloads.ts";
 
 const USAGE = `Usage: deno task bench [options]
 
 What is measured (default: raw calls next to client-go):
   --quick              only "get" at 256 callers
-  --goals              the eight loads that have a goal, raw and transactional
+  --goals              the workloads that have a goal; --operations and --callers select some
   --full               every operation at every number of callers
   --txn                snapshots and transactions
   --mixes              the mixes of YCSB, A to F
@@ -42,6 +42,7 @@ What is measured (default: raw calls next to client-go):
   --playground         measures against the embedded cluster instead of the stub
   --pd HOST:PORT       measures against a cluster that runs already
   --brief LIST         a small table for each of these figures: ${Object.keys(FIGURES).join(", ")}
+  --summary            one row per workload: CPU, p99 latency and memory of all clients
   --json               prints every round as a line`;
 
 const { values: options } = parseArgs({
@@ -52,6 +53,7 @@ const { values: options } = parseArgs({
     "delay-ms": { type: "string", default: "0" },
     peer: { type: "string", multiple: true, default: [] },
     brief: { type: "string" },
+    summary: { type: "boolean", default: false },
     full: { type: "boolean", default: false },
     txn: { type: "boolean", default: false },
     mixes: { type: "boolean", default: false },
@@ -89,68 +91,31 @@ const figures = options.brief?.split(",").map((name): Figure => {
 });
 
 const ALL_CALLERS = [1, 16, 256, 2048] as const;
-const ALL_OPERATIONS = ["get", "put", "batchGet", "scan"] as const;
 
-const MIXES = ["ycsb-a", "ycsb-b", "ycsb-c", "ycsb-d", "ycsb-e", "ycsb-f"] as const;
-
-const TXN_OPERATIONS = [
-  "snapshotGet",
-  "snapshotBatchGet",
-  "snapshotScan",
-  ...["1pc", "async", "2pc", "pessimistic"].flatMap((path) => [`txn1-${path}`, `txn10-${path}`]),
-] as const;
-
-const GOALS = [
-  ...ALL_OPERATIONS.map((operation) => ({ operation, callers: 256 })),
-  ...["snapshotBatchGet", "snapshotScan", "txn1-1pc", "txn1-pessimistic"]
-    .map((operation) => ({ operation, callers: 64 })),
-] as const;
-
-/** All callers for `get`, 256 for the rest; `--quick` is the line that the goal is set for. */
-function phases(): Phase[] {
-  const seconds = Number(options.seconds);
-  const rate = Number(options.rate);
-  if (options.goals) return GOALS.map((goal) => ({ ...goal, seconds, rate }));
-  const all = options.txn ? TXN_OPERATIONS : options.mixes ? MIXES : ALL_OPERATIONS;
-  const operations = options.operations?.split(",") ?? (options.quick ? ["get"] : [...all]);
+/** By default `get` runs at every number of callers, and the other operations at 256. */
+function workloads(): Workload[] {
+  const operations = options.operations?.split(",");
   const chosen = options.callers?.split(",").map(Number);
-  return operations.flatMap((operation) => {
+  if (options.goals) {
+    return GOALS.filter(({ operation, callers }) =>
+      operations?.includes(operation) !== false && chosen?.includes(callers) !== false
+    );
+  }
+  const all = options.txn ? TXN_OPERATIONS : options.mixes ? MIXES : RAW_OPERATIONS;
+  return (operations ?? (options.quick ? ["get"] : all)).flatMap((operation) => {
     const callers = chosen ?? (options.quick || (operation !== "get" && !options.full) ? [256] : ALL_CALLERS);
-    return callers.map((count) => ({ operation, callers: count, seconds, rate }));
+    return callers.map((count) => ({
+      operation,
+      callers: count,
+      valueBytes: Number(options["value-bytes"]),
+    }));
   });
 }
 
 const isStub = options.pd === undefined && !options.playground;
+const runtimes = options.runtimes.split(",") as RuntimeName[];
 
-const RUN_FLAGS: Readonly<Record<string, readonly string[]>> = {
-  deno: ["run", "-A", "--no-check"],
-  bun: ["run"],
-};
-
-async function startClients(go: string, pd: string): Promise<BenchProcess[]> {
-  const clients = [
-    new BenchProcess("client-go", go, ["load", "--operation", "-", "--pd", pd], { GOMAXPROCS: "1" }),
-  ];
-  const hasRust = !options.quick && !options["no-rust"];
-  const rust = hasRust ? await rustProgram("bench/rust", "tikv-bench") : undefined;
-  if (rust?.state === "built") clients.push(new BenchProcess("tikv-client rust", rust.path, [pd]));
-  for (const peer of options.peer) clients.push(new BenchProcess(peer, peer, [pd]));
-  for (const runtime of options.runtimes.split(",") as RuntimeName[]) {
-    const binary = await runtimeBinary(runtime);
-    const flags = RUN_FLAGS[runtime] ?? ["--no-warnings"];
-    // The ceiling knows the region of the stub only.
-    for (const kind of isStub && figures === undefined ? ["public", "bare"] : ["public"]) {
-      const args = [...flags, "bench/raw_bench.ts", "--client", kind, "--pd", pd];
-      clients.push(new BenchProcess(`${kind} ${runtime}`, binary, args));
-      if (options.against === undefined || kind === "bare") continue;
-      const before = [...flags, `${options.against}/bench/raw_bench.ts`, "--client", kind, "--pd", pd];
-      clients.push(new BenchProcess(`before ${runtime}`, binary, before));
-    }
-  }
-  return clients;
-}
-
-// Server and clients have it from here.
+// For the modes that start their own programs.
 Deno.env.set("BENCH_VALUE_BYTES", options["value-bytes"]);
 const go = await goProgram("bench/go");
 if (go.state === "absent") {
@@ -160,56 +125,66 @@ if (go.state === "absent") {
   Deno.exit(1);
 }
 if (options.buffer) {
-  await runBuffers(go.path, options.runtimes.split(",") as RuntimeName[]);
+  await runBuffers(go.path, runtimes);
   Deno.exit(0);
 }
 if (options.pipelined) {
-  const runtimes = options.runtimes.split(",") as RuntimeName[];
   await runPipelined(go.path, { runtimes, keys: options.keys });
   Deno.exit(0);
 }
-const server = options.pd !== undefined
-  ? undefined
-  : options.playground
-  ? await startServer(Deno.execPath(), ["run", "-A", "--no-check", "bench/playground_server.ts"])
-  : await startServer(go.path, ["serve", "--delay", `${options["delay-ms"]}ms`]);
-const pd = server?.address ?? options.pd ?? "";
-if (options.turns) {
-  try {
-    await runTurns({
-      pd,
-      runtimes: options.runtimes.split(",") as RuntimeName[],
-      operations: options.operations?.split(","),
-      rounds: Number(options.rounds),
-      against: options.against,
+
+const { path: goPath } = go;
+
+/** Runs work against the selected server. The stub returns values of `valueBytes`. */
+async function withServer(valueBytes: number, work: (pd: string) => Promise<void>): Promise<void> {
+  if (options.pd !== undefined) return await work(options.pd);
+  const server: BenchServer = options.playground
+    ? await startServer(Deno.execPath(), ["run", "-A", "--no-check", "bench/playground_server.ts"])
+    : await startServer(goPath, ["serve", "--delay", `${options["delay-ms"]}ms`], {
+      BENCH_VALUE_BYTES: `${valueBytes}`,
     });
+  try {
+    await work(server.address);
   } finally {
-    await server?.close();
+    await server.close();
   }
+}
+
+const rounds = Number(options.rounds);
+if (options.turns) {
+  const turns = { runtimes, operations: options.operations?.split(","), rounds, against: options.against };
+  await withServer(Number(options["value-bytes"]), (pd) => runTurns({ pd, ...turns }));
   Deno.exit(0);
 }
-const clients = await startClients(go.path, pd);
-const results: Result[] = [];
-try {
-  for (const asked of phases()) {
-    const hasCeiling = asked.operation === "get" && !options["half-load"];
-    const measured = clients.filter(({ name }) => hasCeiling || !name.startsWith("bare"));
-    // Compilers need longer than a round to see what a service does all day.
-    const warmUp = { ...asked, seconds: Number(options["warm-up"]) };
-    if (warmUp.seconds > 0) { for (const client of measured) await client.run(warmUp); }
-    const full = options["half-load"] ? await measured[0]?.run(asked) : undefined;
-    const phase = full === undefined ? asked : { ...asked, rate: full.opsPerSecond / 2 };
-    for (let round = 0; round < Number(options.rounds); round++) {
-      for (const client of measured) {
-        const result = await client.run(phase);
-        // The program of the other sources does not know that it is the other one.
-        results.push(client.name.startsWith("before") ? { ...result, client: "before" } : result);
-      }
+
+const contenders = await buildContenders({
+  go: goPath,
+  runtimes,
+  hasRust: !options.quick && !options["no-rust"],
+  // The bare stream has the stub's region built in.
+  hasBare: isStub && figures === undefined && !options["half-load"],
+  peers: options.peer,
+  against: options.against,
+});
+const schedule: Schedule = {
+  rounds,
+  seconds: Number(options.seconds),
+  warmUpSeconds: Number(options["warm-up"]),
+  rate: options["half-load"] ? "half" : Number(options.rate),
+};
+const measured: Measured[] = [];
+for (const [valueBytes, ofSize] of Map.groupBy(workloads(), (workload) => workload.valueBytes)) {
+  await withServer(valueBytes, async (pd) => {
+    for (const workload of ofSize) {
+      console.error(`Measuring ${labelOf(workload)}`);
+      const one = await compare(workload, { contenders, pd, schedule });
+      measured.push(one);
+      if (!options.json) continue;
+      for (const result of one.results) console.log(JSON.stringify({ ...result, valueBytes }));
     }
-  }
-} finally {
-  await Promise.all(clients.map((client) => client.close()));
-  await server?.close();
+  });
 }
-if (options.json) { for (const result of results) console.log(JSON.stringify(result)); }
-else console.log(figures?.map((figure) => briefTable(results, figure)).join("\n\n") ?? table(results));
+if (options.summary) console.log(summaryTable(measured));
+else if (!options.json) {
+  console.log(figures?.map((figure) => briefTable(measured, figure)).join("\n\n") ?? table(measured));
+}

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Results as a Markdown table: the median of the rounds, and what it is of client-go's.
 
+import type { Measured } from "./compare.ts";
 import type { Result } from "./load.ts";
+import { labelOf } from "./workloads.ts";
 
 const REFERENCE = "client-go";
 
@@ -23,17 +25,53 @@ export interface Figure {
 }
 
 /** One figure: a row for each operation, a column for each client. */
-export function briefTable(results: readonly Result[], { title, isRatio, of }: Figure): string {
-  const phases = grouped(results, ({ operation, callers }) => `${operation}, ${callers}`);
-  const rows = Array.from(phases, ([phase, ofPhase]) => {
-    const figures = Array.from(grouped(ofPhase, clientOf).values(), (rounds) => median(rounds.map(of)));
+export function briefTable(measured: readonly Measured[], { title, isRatio, of }: Figure): string {
+  const rows = measured.map(({ workload, results }) => {
+    const figures = Array.from(Map.groupBy(results, clientOf).values(), (rounds) => median(rounds.map(of)));
     const cell = (figure: number, column: number): string =>
       isRatio && column > 0
         ? `× ${(figure / (figures[0] ?? NaN)).toFixed(2)}`
         : Math.round(figure).toLocaleString("en-US");
-    return [phase, ...figures.map(cell)];
+    return [labelOf(workload), ...figures.map(cell)];
   });
-  return aligned([[title, ...new Set(results.map(clientOf))], ...rows]);
+  return aligned([[title, ...new Set(measured[0]?.results.map(clientOf))], ...rows]);
+}
+
+/** One row per workload. A cell of this client has one figure per runtime. */
+export function summaryTable(measured: readonly Measured[]): string {
+  const names = [...new Set(measured.flatMap(({ results }) => results.map(({ client }) => client)))];
+  const compared = names.filter((name) => name !== REFERENCE);
+  const others = names.filter((name) => !["public", "bare", "before"].includes(name));
+  const hasGoals = measured.some(({ workload }) => workload.goal !== undefined);
+  const rows = measured.map(({ workload, results }) => {
+    const medians = (name: string, { of }: Figure): number[] => {
+      const byRuntime = Map.groupBy(results.filter(({ client }) => client === name), clientOf);
+      return Array.from(byRuntime.values(), (rounds) => median(rounds.map(of)));
+    };
+    const withOthers = (figure: Figure, format: (value: number) => string): string => {
+      const cell = (name: string): string => medians(name, figure).map(format).join(" / ");
+      return `${cell("public")} (${others.map(cell).join(", ")})`;
+    };
+    const [reference = NaN] = medians(REFERENCE, FIGURES.cpu);
+    return [
+      labelOf(workload),
+      reference.toFixed(0),
+      ...hasGoals ? [`${workload.goal ?? ""}`] : [],
+      ...compared.map((name) =>
+        medians(name, FIGURES.cpu).map((cpu) => (cpu / reference).toFixed(2)).join(" / ")
+      ),
+      withOthers(FIGURES.p99, (us) => (us / 1000).toFixed(us < 9_950 ? 1 : 0)),
+      withOthers(FIGURES.rss, (mb) => mb.toFixed(0)),
+    ];
+  });
+  return aligned([[
+    "operation, callers",
+    `${REFERENCE}, CPU µs`,
+    ...hasGoals ? ["goal"] : [],
+    ...compared.map((name) => name === "public" ? "this client" : name),
+    `p99 ms (${others.join(", ")})`,
+    `RSS MB (${others.join(", ")})`,
+  ], ...rows]);
 }
 
 function clientOf({ client, runtime }: Result): string {
@@ -41,10 +79,9 @@ function clientOf({ client, runtime }: Result): string {
 }
 
 /** One table over all results, in the order in which they were measured. */
-export function table(results: readonly Result[]): string {
+export function table(measured: readonly Measured[]): string {
   const rows = [[
-    "operation",
-    "callers",
+    "operation, callers",
     "client",
     "CPU µs/op (min–max)",
     "of client-go",
@@ -55,12 +92,10 @@ export function table(results: readonly Result[]): string {
     "RSS MB",
     "collector %",
   ]];
-  for (const [phase, ofPhase] of grouped(results, (result) => `${result.operation} ${result.callers}`)) {
-    const byClient = grouped(ofPhase, clientOf);
-    const reference = ofPhase.filter((result) => result.client === REFERENCE);
-    const [operation = "", callers = ""] = phase.split(" ");
-    for (const [client, rounds] of byClient) {
-      rows.push([operation, callers, client, ...columns(rounds, reference)]);
+  for (const { workload, results } of measured) {
+    const reference = results.filter((result) => result.client === REFERENCE);
+    for (const [client, rounds] of Map.groupBy(results, clientOf)) {
+      rows.push([labelOf(workload), client, ...columns(rounds, reference)]);
     }
   }
   return aligned(rows);
@@ -92,16 +127,6 @@ export function median(values: readonly number[]): number {
   const middle = sorted.length >> 1;
   const upper = sorted[middle] ?? 0;
   return sorted.length % 2 === 1 ? upper : (upper + (sorted[middle - 1] ?? 0)) / 2;
-}
-
-function grouped<T>(items: readonly T[], name: (item: T) => string): Map<string, T[]> {
-  const groups = new Map<string, T[]>();
-  for (const item of items) {
-    const group = groups.get(name(item));
-    if (group === undefined) groups.set(name(item), [item]);
-    else group.push(item);
-  }
-  return groups;
 }
 
 /** Rows as a Markdown table; the first one is the head. */

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+// Runs one workload on all clients, in interleaved rounds and in new processes.
+
+import { join } from "node:path";
+import { CACHE_DIR, runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../tools/runtimes.ts";
+import { rustProgram } from "../tools/rust_program.ts";
+import { BenchProcess } from "./bench_process.ts";
+import { bundleLoadGenerator } from "./bundle.ts";
+import { BARE_OPERATIONS, type Result } from "./load.ts";
+import type { Workload } from "./workloads.ts";
+
+/** A client program. Its last argument is the address of PD. */
+export interface Contender {
+  /** The column of its results. This client's are `public`, `bare` and `before`, once per runtime. */
+  readonly name: string;
+  readonly program: string;
+  readonly args: readonly string[];
+  readonly env?: Readonly<Record<string, string>>;
+}
+
+/** Selects the clients. */
+export interface ContenderOptions {
+  readonly go: string;
+  readonly runtimes: readonly RuntimeName[];
+  readonly hasRust: boolean;
+  readonly hasBare: boolean;
+  readonly peers: readonly string[];
+  /** Another checkout of this repository. */
+  readonly against: string | undefined;
+}
+
+/** How long each workload runs, and how fast. */
+export interface Schedule {
+  readonly rounds: number;
+  readonly seconds: number;
+  readonly warmUpSeconds: number;
+  /** Calls per second; 0 for no limit, and `"half"` for half of the first client's peak. */
+  readonly rate: number | "half";
+}
+
+/** All rounds of one workload. */
+export interface Measured {
+  readonly workload: Workload;
+  readonly results: readonly Result[];
+}
+
+/** Builds the clients. The first is client-go. */
+export async function buildContenders(options: ContenderOptions): Promise<Contender[]> {
+  const goArgs = ["load", "--operation", "-", "--pd"];
+  const all: Contender[] = [{
+    name: "client-go",
+    program: options.go,
+    args: goArgs,
+    env: { GOMAXPROCS: "1" },
+  }];
+  const rust = options.hasRust ? await rustProgram("bench/rust", "tikv-bench") : undefined;
+  if (rust?.state === "built") all.push({ name: "Rust", program: rust.path, args: [] });
+  for (const peer of options.peers) all.push({ name: peer, program: peer, args: [] });
+  const current = await bundleLoadGenerator(".", join(CACHE_DIR, "bench/current"));
+  const before = options.against &&
+    await bundleLoadGenerator(options.against, join(CACHE_DIR, "bench/before"));
+  for (const runtime of options.runtimes) {
+    const program = await runtimeBinary(runtime);
+    const add = (name: string, script: string, kind: string): void => {
+      all.push({ name, program, args: [...SCRIPT_ARGUMENTS[runtime], script, "--client", kind, "--pd"] });
+    };
+    add("public", current, "public");
+    if (before) add("before", before, "public");
+    if (options.hasBare) add("bare", current, "bare");
+  }
+  return all;
+}
+
+/** Measures a workload against the server at `pd`. */
+export async function compare(
+  workload: Workload,
+  { contenders, pd, schedule }: {
+    readonly contenders: readonly Contender[];
+    readonly pd: string;
+    readonly schedule: Schedule;
+  },
+): Promise<Measured> {
+  const { operation, callers, valueBytes } = workload;
+  const clients = contenders
+    .filter(({ name }) => name !== "bare" || BARE_OPERATIONS.includes(operation))
+    .map(({ name, program, args, env }) =>
+      new BenchProcess(name, program, [...args, pd], { ...env, BENCH_VALUE_BYTES: `${valueBytes}` })
+    );
+  const results: Result[] = [];
+  try {
+    const asked = { operation, callers, seconds: schedule.seconds, rate: 0 };
+    const fixedRate = schedule.rate === "half" ? 0 : schedule.rate;
+    // The JIT compilers need longer than a round.
+    const warmUp = { ...asked, seconds: schedule.warmUpSeconds, rate: fixedRate };
+    if (warmUp.seconds > 0) { for (const client of clients) await client.run(warmUp); }
+    const peak = schedule.rate === "half" ? await clients[0]?.run(asked) : undefined;
+    const phase = { ...asked, rate: peak === undefined ? fixedRate : peak.opsPerSecond / 2 };
+    for (let round = 0; round < schedule.rounds; round++) {
+      for (const client of clients) results.push({ ...await client.run(phase), client: client.name });
+    }
+  } finally {
+    await Promise.all(clients.map((client) => client.close()));
+  }
+  return { workload, results };
+}
