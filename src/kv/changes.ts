@@ -4,7 +4,7 @@
 import { internalsOf } from "../client/internals.ts";
 import { decodeLasting } from "../expiry/layout.ts";
 import { physicalMsOf } from "../types.ts";
-import { Pause } from "./pause.ts";
+import { Pause } from "../async/pause.ts";
 import { following, retrying } from "./retry.ts";
 import { type KvRow, ROW } from "./row.ts";
 import type { KvStore } from "./store.ts";

@@ -8,7 +8,7 @@
 import type { Clock } from "../async/clock.ts";
 import { type ClientInternals, internalsOf } from "../client/internals.ts";
 import { physicalMsOf } from "../types.ts";
-import { Pause } from "./pause.ts";
+import { Pause } from "../async/pause.ts";
 import { type Lease, LEASE_MS, type LeaseAction, type Poll } from "./queue.ts";
 import { following, retrying, type Task } from "./retry.ts";
 import type { KvStore } from "./store.ts";

@@ -4,7 +4,7 @@
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import { type ErrorKind, kindOf } from "../errors.ts";
-import { Pause } from "./pause.ts";
+import { Pause } from "../async/pause.ts";
 
 /** A background task. */
 export interface Task {

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs GC periodically. There is no election: concurrent runs are safe, and the safe point in PD tells each process
+// Runs GC periodically. There is no election: concurrent runs are safe, and the safe point in PD determines
 // when the next run is due, whoever did the last one.
 
-import type { Clock, Environment } from "../../async/clock.ts";
+import type { Environment } from "../../async/clock.ts";
+import { Pause } from "../../async/pause.ts";
 import { utf8Decode } from "../../bytes/utf8.ts";
 import { keyAfter, toRange } from "../../bytes/key_range.ts";
 import type { Pd } from "../../pd/pd_client.ts";
@@ -33,7 +34,10 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
   let hasDeferred = false;
   /** The oldest announced safe point that no run has completed, and when this process first saw it. */
   let pending: { readonly ts: Timestamp; readonly seenAt: number } | undefined;
-  for (let { delayMs } = schedule; await pause(clock, delayMs, signal);) {
+  const pause = new Pause(clock, { background: true });
+  for (let { delayMs } = schedule;;) {
+    await pause.wait(delayMs, signal);
+    if (signal.aborted) return;
     // The jitter lets one of many processes go first, so that the others skip.
     const jitterMs = random.next() * everyMs / 10;
     delayMs = everyMs + jitterMs;
@@ -85,21 +89,6 @@ export async function isManagedByTidb(
     if (!hasMore || last === undefined) return false;
     start = keyAfter(last.key);
   }
-}
-
-/** Returns false if the signal ended it. */
-async function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<boolean> {
-  if (signal.aborted) return false;
-  await new Promise<void>((resolve) => {
-    const end = (): void => {
-      timer.cancel();
-      signal.removeEventListener("abort", end);
-      resolve();
-    };
-    const timer = clock.timer(ms, end, { background: true });
-    signal.addEventListener("abort", end);
-  });
-  return !signal.aborted;
 }
 
 /** `DDLGlobalSchemaVersion` of TiDB, and the etcd namespace of a TiDB in a keyspace (`absolute_key_path.go` of PD). */

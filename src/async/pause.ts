@@ -1,15 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "../async/clock.ts";
+import type { Clock } from "./clock.ts";
 
 /** The interruptible sleep of one loop. */
 export class Pause {
   readonly #clock: Clock;
+  readonly #background: boolean;
   #interrupt: (() => void) | undefined;
   #isWoken = false;
 
-  constructor(clock: Clock) {
+  /** With `background`, a wait does not keep the process alive. */
+  constructor(clock: Clock, { background = false }: { readonly background?: boolean } = {}) {
     this.#clock = clock;
+    this.#background = background;
   }
 
   /** Sleeps until the timeout, {@linkcode Pause.wake} or an abort. Returns whether it was woken. */
@@ -17,7 +20,9 @@ export class Pause {
     if (!this.#isWoken && signal?.aborted !== true) {
       const { promise, resolve } = Promise.withResolvers<void>();
       const done = this.#interrupt = (): void => resolve();
-      const timer = ms === Infinity ? undefined : this.#clock.timer(ms, done);
+      const timer = ms === Infinity
+        ? undefined
+        : this.#clock.timer(ms, done, { background: this.#background });
       signal?.addEventListener("abort", done);
       await promise;
       timer?.cancel();
