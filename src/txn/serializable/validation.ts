@@ -122,9 +122,10 @@ class Validator {
   /** A page comes from one region, but may follow many regions without entries. */
   async #shard(read: RangeRead, operation: Operation): Promise<Task[] | undefined> {
     const parts = await shardRange(read.range, this.#validation.txn.session.routing.regions, operation);
+    const all = read.rows.unpack();
     const check = (range: KeyRange): Task => (part) => {
-      const rows = read.rows.unpack().filter(({ key }) => contains(range, key));
-      return this.#checkRange({ ...read, range, rows }, part);
+      const end = range.end.length === 0 ? all.length : countBefore(all, range.end);
+      return this.#checkRange({ ...read, range, rows: all.slice(countBefore(all, range.start), end) }, part);
     };
     return parts.length === 1 ? await check(read.range)(operation) : parts.map(({ range }) => check(range));
   }
@@ -170,7 +171,7 @@ class Validator {
 
   /**
    * TiKV's deadlock detector does not see these waits. Waiting only for older transactions, as prewrites do,
-   * prevents cycles among commits. The time limit breaks cycles that include a pessimistic lock. An attempt that
+   * prevents cycles among commits. The timeout breaks cycles that include a pessimistic lock. An attempt that
    * has queued also waits briefly for younger ones, which are usually about to yield to it.
    */
   #limitLockWait({ key, lockVersion }: LockInfo): number {
@@ -188,3 +189,14 @@ class Validator {
 /** Readers of the written keys are blocked meanwhile, so a retry is better than a long wait. */
 const MAX_LOCK_WAIT_MS = 1_000;
 const YIELD_WAIT_MS = 250;
+
+/** Returns how many of the sorted rows precede a key. */
+function countBefore(rows: readonly Entry[], key: Uint8Array): number {
+  let [low, high] = [0, rows.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (compareBytes((rows[middle] as Entry).key, key) < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
