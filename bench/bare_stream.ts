@@ -6,7 +6,8 @@ import { microtask, systemClock } from "../src/async/clock.ts";
 import { Deadline } from "../src/async/deadline.ts";
 import { Reader } from "../src/bytes/reader.ts";
 import { Writer } from "../src/bytes/writer.ts";
-import { BATCH_COMMANDS_PATH } from "../src/rpc/batch/stream.ts";
+import { returnBuffer, takeBuffer } from "../src/rpc/batch/spare_buffers.ts";
+import { BATCH_COMMANDS_PATH, sendMessage } from "../src/rpc/batch/stream.ts";
 import { BatchAnswers, type BatchItem, writeBatchRequest } from "../src/rpc/batch/wire.ts";
 import { encodeRegionContext } from "../src/rpc/commands/context.ts";
 import type { Descriptor } from "../src/rpc/commands/descriptor.ts";
@@ -20,6 +21,8 @@ const CONTEXT: Uint8Array = encodeRegionContext({
   regionId: 4n,
   confVer: 1n,
   version: 1n,
+  apiVersion: 0,
+  keyspaceId: 0,
   peer: { id: 5n, storeId: 1n, role: "voter" },
 });
 
@@ -37,6 +40,7 @@ export class BareStream {
   readonly #answers = new BatchAnswers();
   readonly #sent: Waiting[][] = [];
   #queue: Waiting[] = [];
+  #assembled: Uint8Array | undefined;
   #lastId = 0;
 
   constructor(transport: Http2Transport, address: string) {
@@ -44,6 +48,7 @@ export class BareStream {
     const deadline = Deadline.never(systemClock);
     this.#stream = transport.stream({ address, kind: "store" }, BATCH_COMMANDS_PATH, {
       onMessage: (message) => this.#answer(message),
+      allocate: (size) => this.#assembled = takeBuffer(size),
       onClose: (status) => {
         const error = new Error(`the stream ended: ${status.message}`);
         for (const { reject } of this.#sent.flat()) reject(error);
@@ -78,7 +83,7 @@ export class BareStream {
     for (let from = 0; from < queue.length; from += MAX_BATCH) {
       const batch = queue.slice(from, from + MAX_BATCH);
       this.#sent.push(batch);
-      this.#stream.send(writeBatchRequest(this.#writer, batch, 0));
+      sendMessage(this.#stream, writeBatchRequest(this.#writer, batch, 0));
     }
   }
 
@@ -93,5 +98,6 @@ export class BareStream {
       reader.enter();
       resolve(command.decodeFrom?.(reader));
     });
+    if (message === this.#assembled) returnBuffer(message);
   }
 }

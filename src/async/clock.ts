@@ -9,6 +9,8 @@ import { runtimeModule } from "./runtime_module.ts";
 export interface Timer {
   /** Prevents the callback; does nothing when it has run or was cancelled. */
   cancel(): void;
+  /** Sets whether the timer keeps the process alive. Absent where the runtime or clock cannot change that. */
+  readonly keepAlive?: ((isKept: boolean) => void) | undefined;
 }
 
 /** The time source. Simulations and tests pass their own. */
@@ -84,15 +86,19 @@ function systemTimer(ms: number, callback: () => void, options?: { readonly back
   const isBackground = options?.background === true;
   const start = (): unknown => setTimeout(callback, Math.max(0, ms));
   const handle: unknown = isBackground ? outside(start) : start();
-  if (isBackground && isUnrefable(handle)) handle.unref();
+  const keepAlive = isUnrefable(handle)
+    ? (isKept: boolean): void => isKept ? handle.ref() : handle.unref()
+    : undefined;
+  if (isBackground) keepAlive?.(false);
   return {
+    keepAlive,
     cancel(): void {
       clearTimeout(handle as Parameters<typeof clearTimeout>[0]);
     },
   };
 }
 
-function isUnrefable(handle: unknown): handle is { unref(): void } {
+function isUnrefable(handle: unknown): handle is { ref(): void; unref(): void } {
   return typeof handle === "object" && handle !== null && "unref" in handle &&
     typeof handle.unref === "function";
 }

@@ -11,6 +11,7 @@ export class DeadlineWatch {
   readonly #expire: (now: number) => number;
   #timer: Timer | undefined;
   #at = Infinity;
+  #isPaused = false;
 
   /** `expire` ends what is due and returns the earliest deadline that is left. */
   constructor(clock: Clock, expire: (now: number) => number) {
@@ -20,13 +21,22 @@ export class DeadlineWatch {
 
   /** Wakes up at this time, or earlier if something is due before. */
   watch(at: number): void {
+    if (this.#isPaused) this.#timer?.keepAlive?.(true);
+    this.#isPaused = false;
     if (at >= this.#at) return;
     this.#timer?.cancel();
     this.#at = at;
     this.#timer = this.#clock.timer(at - this.#clock.now(), this.#fire);
   }
 
-  /** Nothing is left to wait for. */
+  /** Nothing waits for now. The timer stays for the next wait, which saves a single caller one timer per call. */
+  pause(): void {
+    if (this.#timer?.keepAlive === undefined) return this.stop();
+    this.#timer.keepAlive(false);
+    this.#isPaused = true;
+  }
+
+  /** Cancels the timer. */
   stop(): void {
     this.#timer?.cancel();
     this.#timer = undefined;

@@ -32,7 +32,7 @@ export class SharedDeadlines {
       wait.isDone = true;
       stopListening?.();
       this.#waits.noteDone();
-      if (this.#waits.size === 0) this.#watch.stop();
+      if (this.#waits.size === 0) this.#watch.pause();
     };
     const end = (reason: unknown): void => {
       stop();
@@ -43,6 +43,11 @@ export class SharedDeadlines {
     this.#waits.add(wait);
     this.#watch.watch(deadline.at);
     return stop;
+  }
+
+  /** Cancels the timer. No wait may be left. */
+  close(): void {
+    this.#watch.stop();
   }
 
   /** Ends what is due, and returns the earliest deadline that is left. */

@@ -21,31 +21,44 @@ export function briefBytes(prefix: Uint8Array, text: string): Uint8Array | undef
     block[start + from + i] = code;
   }
   used += length;
-  return new Uint8Array(block.buffer, start, length);
+  return new Uint8Array(memory, start, length);
 }
 
 /** Copies a prefix and bytes into the same blocks; long ones get an array of their own. */
 export function briefCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
   const length = prefix.length + bytes.length;
-  if (length > LONGEST_COPY) return concatBytes(prefix, bytes);
+  // The constructor does not zero the memory first.
+  if (length > LONGEST_COPY) return prefix.length === 0 ? new Uint8Array(bytes) : concatBytes(prefix, bytes);
   const start = reserve(length);
   copyInto(block, start, prefix);
   copyInto(block, start + prefix.length, bytes);
   used += length;
-  return new Uint8Array(block.buffer, start, length);
+  return new Uint8Array(memory, start, length);
+}
+
+/** Returns `length` bytes of the same blocks for the caller to fill; a long array has its own memory. */
+export function briefArray(length: number): Uint8Array {
+  if (length > LONGEST_ARRAY) return new Uint8Array(length);
+  const start = reserve(length);
+  used += length;
+  return new Uint8Array(memory, start, length);
 }
 
 /** Returns the offset of `length` free bytes in the block. */
 function reserve(length: number): number {
   if (used + length >= block.length) {
-    block = new Uint8Array(BLOCK_BYTES);
+    memory = new ArrayBuffer(BLOCK_BYTES);
+    block = new Uint8Array(memory);
     used = 0;
   }
   return used;
 }
 
 const BLOCK_BYTES = 8 * 1024;
+const LONGEST_ARRAY = 4 * 1024;
 const LONGEST_COPY = 2 * 1024;
 const LONGEST = 256;
-let block = new Uint8Array(0);
+// `block.buffer` is a call into the engine.
+let memory = new ArrayBuffer(0);
+let block = new Uint8Array(memory);
 let used = 0;

@@ -12,6 +12,7 @@ import { utf8Encode } from "./utf8.ts";
  */
 export class Writer {
   readonly #chunkBytes: number;
+  #memory: ArrayBuffer;
   #buf: Uint8Array;
   #view: DataView | undefined;
   // The message under way is [#start, #pos) of the chunk.
@@ -21,7 +22,8 @@ export class Writer {
   /** `chunkBytes` is the least size of a chunk. */
   constructor(chunkBytes: number = 16 * 1024) {
     this.#chunkBytes = chunkBytes;
-    this.#buf = new Uint8Array(chunkBytes);
+    this.#memory = new ArrayBuffer(chunkBytes);
+    this.#buf = new Uint8Array(this.#memory);
   }
 
   /** Bytes written since the last `finish()` or `reset()`. */
@@ -183,7 +185,7 @@ export class Writer {
 
   /** The message, in a view that stays as it is. The writer starts the next one behind it. */
   finish(): Uint8Array {
-    const message = this.#buf.subarray(this.#start, this.#pos);
+    const message = new Uint8Array(this.#memory, this.#start, this.length);
     this.#start = this.#pos;
     return message;
   }
@@ -218,7 +220,8 @@ export class Writer {
 
   #grow(bytes: number): void {
     const length = this.length;
-    const next = new Uint8Array(Math.max(this.#chunkBytes, 2 * length, length + bytes + SLACK));
+    this.#memory = new ArrayBuffer(Math.max(this.#chunkBytes, 2 * length, length + bytes + SLACK));
+    const next = new Uint8Array(this.#memory);
     next.set(this.#buf.subarray(this.#start, this.#pos));
     this.#buf = next;
     this.#view = undefined;
@@ -227,7 +230,7 @@ export class Writer {
   }
 
   #dataView(): DataView {
-    return this.#view ??= new DataView(this.#buf.buffer, this.#buf.byteOffset, this.#buf.byteLength);
+    return this.#view ??= new DataView(this.#memory);
   }
 }
 

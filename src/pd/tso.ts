@@ -135,6 +135,7 @@ export class Tso {
     this.#takeBack();
     this.#dropStream(closedError());
     this.#rejectAll(() => closedError());
+    this.#deadlines.close();
   }
 
   #schedule(): void {

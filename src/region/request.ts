@@ -5,6 +5,7 @@ import type { Environment } from "../async/clock.ts";
 import { Deadline } from "../async/deadline.ts";
 import type { Operation } from "../async/operation.ts";
 import type { ActiveSpan } from "../async/tracing.ts";
+import type { Encoding } from "../bytes/chunks.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import type { Observer } from "../observe/events.ts";
 import type { RequestTraceFields, RequestTracer } from "../observe/request_trace.ts";
@@ -72,7 +73,7 @@ export interface RegionRequest<I, O> {
   readonly body: I;
   readonly options: RequestOptions;
   /** The body as bytes, once it was sent. */
-  encoded: Uint8Array | undefined;
+  encoded: Encoding | undefined;
   /** It went out before, whatever came of it. */
   isRetry: boolean;
   /** When it went out last, on the clock. */
@@ -153,7 +154,8 @@ export function attempt<I, O>(
   const first = request.isRetry ? undefined : request.options.firstAttemptTimeoutMs;
   const timeoutMs = first ?? timeoutOf(options, command);
   const endsFirst = now + timeoutMs < deadline.at;
-  const body = request.encoded ??= command.encode(request.body);
+  const body = request.encoded ??= command.quirks.encodeInChunks?.(request.body) ??
+    command.encode(request.body);
   const { requestTrace } = options.settings;
   const fields = fieldsOf(request, region.leader === peer ? "leader" : "follower", kind);
   const context = contextOf(options, {

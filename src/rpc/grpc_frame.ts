@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // gRPC's length-prefixed messages: one byte of flags, four bytes of length, then the message.
 
+import { briefArray } from "../bytes/brief_bytes.ts";
 import { TikvError } from "../errors.ts";
 import type { Gzip } from "./grpc_gzip.ts";
 
@@ -26,8 +27,8 @@ export function frameHeader(length: number): Uint8Array {
 /** One frame: the header and the message in one piece, compressed if `gzip` makes it smaller. */
 export function encodeFrame(message: Uint8Array, gzip?: Gzip): Uint8Array {
   const body = gzip?.compress(message) ?? message;
-  const frame = new Uint8Array(FRAME_HEADER_BYTES + body.byteLength);
-  if (body !== message) frame[0] = COMPRESSED;
+  const frame = briefArray(FRAME_HEADER_BYTES + body.byteLength);
+  frame[0] = body === message ? 0 : COMPRESSED;
   writeLength(frame, body.byteLength);
   frame.set(body, FRAME_HEADER_BYTES);
   return frame;
@@ -41,6 +42,8 @@ export type LargeHandler = (size: number) => (chunk: Uint8Array) => void;
  * anything of the message is buffered, so it never holds more than one message within the limit.
  */
 export class FrameDecoder {
+  /** Provides the memory for a message that spans chunks. */
+  allocate: (size: number) => Uint8Array = (size) => new Uint8Array(size);
   readonly #maxMessageBytes: number;
   readonly #onMessage: (message: Uint8Array) => void;
   readonly #onLarge: LargeHandler | undefined;
@@ -108,7 +111,7 @@ export class FrameDecoder {
         this.#deliver(chunk.subarray(offset, offset + length));
         offset += length;
       } else {
-        this.#body = new Uint8Array(length);
+        this.#body = this.allocate(length);
         this.#bodyBytes = 0;
       }
     }

@@ -46,6 +46,8 @@ export interface StreamHandlers {
   onHeaders?(headers: Metadata): void;
   /** One whole message. It may be a view on a larger buffer: copy it to retain it. */
   onMessage(message: Uint8Array): void;
+  /** Returns `size` bytes in which the transport may assemble the next message. They are not zeroed. */
+  allocate?(size: number): Uint8Array;
   /**
    * Called when a message exceeds the size limit. The returned sink receives all `size` bytes as they arrive.
    * Without this handler, such a message ends the call.
@@ -69,6 +71,8 @@ export interface WireStream {
    * After the close it does nothing and returns false.
    */
   send(message: Uint8Array): boolean;
+  /** Like `send`, for a message that is the concatenation of the chunks. Without it, the client joins them. */
+  sendChunks?(chunks: readonly Uint8Array[]): boolean;
   /** Half-closes: no message follows. */
   end(): void;
   /** Ends the call on both sides; `onClose` follows with `origin: "caller"` and this cause. */

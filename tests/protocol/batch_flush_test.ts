@@ -113,16 +113,20 @@ test("[RPC-002] when all connections are full the one with the least to do is ne
   await Promise.all(calls);
 });
 
-test("a command that is larger than the window of a stream is called alone", async () => {
+test("large commands have their own stream, and those above 1 MiB are unary calls", async () => {
   const store = new ScriptedStore({ answers: true });
   const put = (length: number) =>
     store.send("RawPut", { key: new Uint8Array(1), value: new Uint8Array(length) });
-  await Promise.all([put(10), put(600_000), put(2_000_000), put(10)]);
-  assert.deepEqual(sizes(store.stream(0).batches), [2]);
-  assert.deepEqual(store.singles.map(({ call }) => call.path), [
-    "/tikvpb.Tikv/RawPut",
-    "/tikvpb.Tikv/RawPut",
-  ]);
+  await Promise.all([put(10), put(600_000), put(2_000_000), put(70_000), put(600_000), put(10)]);
+  assert.deepEqual(store.streams.map(({ batches }) => sizes(batches)), [[2], [2, 1]]);
+  assert.deepEqual(store.singles.map(({ call }) => call.path), ["/tikvpb.Tikv/RawPut"]);
+});
+
+test("large commands that do not fit in the queue are unary calls instead of failing", async () => {
+  const store = new ScriptedStore({ answers: true, settings: { maxQueuedBytes: 250_000 } });
+  const body = { key: new Uint8Array(1), value: new Uint8Array(100_000) };
+  await Promise.all(range(5).map(() => store.send("RawPut", body)));
+  assert.deepEqual([sizes(store.stream(0).batches), store.singles.length], [[2], 3]);
 });
 
 test("a message takes as many commands as fit in 1 MiB", async () => {

@@ -45,8 +45,8 @@ async function withProxy(
   }
 }
 
-// A request above 64 KiB is a unary call, and so is every request without batching.
-for (const [size, maxBatchSize] of [[50_000, 128], [500_000, 128], [50_000, 0]] as const) {
+// A request above 1 MiB is a unary call, and so is every request without batching.
+for (const [size, maxBatchSize] of [[50_000, 128], [500_000, 128], [1_500_000, 128], [50_000, 0]] as const) {
   test(`[RPC-006] [CFG-003] gzip shrinks ${size} bytes both ways with maxBatchSize ${maxBatchSize}`, async () => {
     for (const compression of ["gzip", undefined] as const) {
       await withProxy({ compression, maxBatchSize }, async ({ raw }, proxy) => {

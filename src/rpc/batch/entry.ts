@@ -2,6 +2,7 @@
 
 import { type AbortListener, listenToAbort, noteListenerDone } from "../../async/abort_listeners.ts";
 import type { Deadline } from "../../async/deadline.ts";
+import type { Encoding } from "../../bytes/chunks.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestPurpose } from "./request_purpose.ts";
@@ -24,7 +25,7 @@ export interface EntryHolder {
 export interface EntryRequest {
   readonly command: Descriptor<unknown, unknown>;
   readonly context: Uint8Array;
-  readonly body: Uint8Array;
+  readonly body: Encoding;
   readonly plain?: unknown;
   readonly deadline: Deadline;
   /** Priority in the queue; higher goes first. */
@@ -41,7 +42,7 @@ export class Entry implements BatchItem, AbortListener {
   readonly command: Descriptor<unknown, unknown>;
   readonly tag: number;
   readonly context: Uint8Array;
-  readonly body: Uint8Array;
+  readonly body: Encoding;
   /** What the body was encoded from. */
   readonly plain: unknown;
   /** Bytes of it in a batch, about. */

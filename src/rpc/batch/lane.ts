@@ -131,6 +131,11 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     return this.#everything();
   }
 
+  /** Whether the queue accepts a command with a context and body of this size. */
+  hasRoomFor(bytes: number): boolean {
+    return this.#queue.bytes + bytes + 2 * ENVELOPE_BYTES <= this.#limits.maxQueuedBytes;
+  }
+
   /** Takes a command; `resolve` and `reject` are those of its caller's promise. */
   submit(request: EntryRequest, resolve: (reply: unknown) => void, reject: (reason: unknown) => void): void {
     const now = this.#target.clock.now();
@@ -162,6 +167,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     for (const stream of this.#streams) stream?.retire();
     for (const stream of this.#outdated) stream.cancel(undefined);
     this.#streams.length = 0;
+    this.#watch.stop();
   }
 
   /** Ends everything with this error as the cause. */
@@ -175,12 +181,13 @@ export class BatchLanes implements EntryOwner, StreamOwner {
       else stream?.cancel(cause);
     }
     this.#streams.length = 0;
+    this.#watch.stop();
   }
 
   onSettled(entry: Entry, isError: boolean, outcome: unknown): void {
     this.#live--;
     if (this.#live === 0) {
-      this.#watch.stop();
+      this.#watch.pause();
       this.#wait?.cancel();
     } else if (isError && this.#queue.length > 0) this.#flushSoon();
     this.#owner.onSettled(entry, isError, outcome);
@@ -395,7 +402,7 @@ const GATHER_STEPS = 16;
 const FULL_LANE = 1024;
 
 /** One message should not keep the answers to others waiting; a larger command goes alone. */
-const MAX_BATCH_BYTES = 1024 * 1024;
+export const MAX_BATCH_BYTES = 1024 * 1024;
 
 /** Tags, lengths and the id around a command. */
 const ENVELOPE_BYTES = 24;

@@ -2,14 +2,17 @@
 
 import type { Clock } from "../../async/clock.ts";
 import { Deadline } from "../../async/deadline.ts";
+import { Chunks, type Encoding, flatten } from "../../bytes/chunks.ts";
 import { Reader } from "../../bytes/reader.ts";
 import type { Writer } from "../../bytes/writer.ts";
 import { TikvError } from "../../errors.ts";
 import type { Endpoint, Metadata, Transport, WireStatus, WireStream } from "../transport.ts";
+import { deliver, deliverInSlices, PendingResponse, SLICE_BYTES } from "./delivery.ts";
 import type { Entry, EntryHolder } from "./entry.ts";
 import { EntryTable } from "./entry_table.ts";
 import { GivenUp } from "./given_up.ts";
 import { LargeBatch } from "./large_batch.ts";
+import { returnBuffer, takeBuffer } from "./spare_buffers.ts";
 import { BatchAnswers, writeBatchRequest } from "./wire.ts";
 
 /** What a stream tells the lanes that it belongs to. */
@@ -64,6 +67,8 @@ export class BatchStream implements EntryHolder {
   readonly #pending = new EntryTable();
   readonly #givenUp = new GivenUp();
   readonly #answers = new BatchAnswers();
+  /** The memory of the message that the transport is assembling. Only this one may be read after `onMessage`. */
+  #assembled: Uint8Array | undefined;
   #isBlocked = false;
   #isOver = false;
   // Ends with the last command that it carries.
@@ -78,6 +83,7 @@ export class BatchStream implements EntryHolder {
     this.#maxAnswerBytes = target.maxMessageBytes;
     this.#wire = target.transport.stream(target.endpoint, BATCH_COMMANDS_PATH, {
       onMessage: (message) => this.#receive(message),
+      allocate: (size) => this.#assembled = takeBuffer(size),
       onLargeMessage: (size) => this.#receiveLarge(size),
       onDrain: () => {
         this.#isBlocked = false;
@@ -131,7 +137,7 @@ export class BatchStream implements EntryHolder {
       entry.purpose?.onSent?.();
       this.#pending.add(entry);
     }
-    this.#isBlocked = !this.#wire.send(writeBatchRequest(writer, entries, this.#clock.wallNow()));
+    this.#isBlocked = !sendMessage(this.#wire, writeBatchRequest(writer, entries, this.#clock.wallNow()));
   }
 
   /** Stops waiting for a command that was settled without its answer. */
@@ -184,6 +190,9 @@ export class BatchStream implements EntryHolder {
       return;
     }
     this.#hasAnswered = true;
+    const isOwn = message === this.#assembled;
+    this.#assembled = undefined;
+    const sliced: PendingResponse[] | undefined = isOwn && message.length > SLICE_BYTES ? [] : undefined;
     for (let index = 0; index < answers.count; index++) {
       const id = answers.ids[index] as number;
       const entry = this.#pending.get(id);
@@ -200,10 +209,13 @@ export class BatchStream implements EntryHolder {
       }
       reader.pos = answers.starts[index] as number;
       reader.end = answers.ends[index] as number;
-      deliver(entry, reader);
+      if (sliced === undefined) deliver(entry, reader);
+      else sliced.push(new PendingResponse(entry, reader));
     }
+    if (sliced !== undefined) void deliverInSlices(sliced, reader).then(() => returnBuffer(message));
     this.#endIfDone();
     this.#owner.onAnswers(answers);
+    if (isOwn && sliced === undefined) returnBuffer(message);
   }
 
   // What was not understood may have held any of the answers: nothing can be trusted here.
@@ -238,39 +250,9 @@ export class BatchStream implements EntryHolder {
   }
 }
 
-/** Reads a `BatchCommandsResponse.Response`, whose only field is the answer. */
-function deliver(entry: Entry, reader: Reader): void {
-  const expected = (entry.tag << 3 | BYTES) >>> 0;
-  let reply: unknown;
-  let hasReply = false;
-  const isEmpty = reader.pos === reader.end;
-  try {
-    while (reader.pos < reader.end) {
-      const tag = reader.tag();
-      if (tag !== expected) {
-        reader.skip(tag);
-        continue;
-      }
-      const { decodeFrom } = entry.command;
-      if (decodeFrom === undefined) {
-        const bytes = reader.bytes();
-        entry.answerBytes = bytes.length;
-        reply = entry.command.decode(bytes);
-      } else {
-        const outer = reader.enter();
-        entry.answerBytes = reader.end - reader.pos;
-        reply = decodeFrom(reader);
-        reader.leave(outer);
-      }
-      hasReply = true;
-    }
-  } catch (cause) {
-    entry.garble("the response cannot be decoded", cause);
-    return;
-  }
-  if (hasReply) entry.resolve(reply);
-  else if (isEmpty && entry.command.since !== undefined) entry.decline(entry.command.since);
-  else entry.garble("the response is empty or belongs to another command");
+/** Sends a message, without joining its chunks if the transport can. Returns false if the stream is full. */
+export function sendMessage(wire: WireStream, message: Encoding): boolean {
+  return message instanceof Chunks && wire.sendChunks !== undefined
+    ? wire.sendChunks(message.list)
+    : wire.send(flatten(message));
 }
-
-const BYTES = 2;

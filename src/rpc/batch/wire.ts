@@ -3,6 +3,7 @@
 // other, answers are found without being decoded. Field numbers are those of tikvpb.proto.
 
 import { TikvError } from "../../errors.ts";
+import { Chunks, chunksOf, type Encoding, flatten, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
 import { concatBytes } from "../../bytes/concat.ts";
 import { Reader } from "../../bytes/reader.ts";
 import { varintSize, Writer } from "../../bytes/writer.ts";
@@ -14,33 +15,35 @@ export interface BatchItem {
   readonly tag: number;
   /** The bytes of its `Context`; none when it has no context. */
   readonly context: Uint8Array;
-  readonly body: Uint8Array;
+  readonly body: Encoding;
 }
 
 /** Bytes of a request's message: its context as field 1, then the body. */
-export function messageSize(context: Uint8Array, body: Uint8Array): number {
+export function messageSize(context: Uint8Array, body: Encoding): number {
   return context.length === 0 ? body.length : 1 + varintSize(context.length) + context.length + body.length;
 }
 
 /** A request's message on its own, for an RPC that carries nothing else. */
-export function wholeMessage(context: Uint8Array, body: Uint8Array): Uint8Array {
-  if (context.length === 0) return body;
+export function wholeMessage(context: Uint8Array, body: Encoding): Uint8Array {
+  if (context.length === 0) return flatten(body);
   const head = new Writer(1 + 10 + context.length);
   head.varint(CONTEXT).bytes(context);
-  return concatBytes(head.finish(), body);
+  return concatBytes(head.finish(), ...chunksOf(body));
 }
 
-/** Writes `requests` 1, `request_ids` 2 and `client_send_time_ns` 3. */
-export function writeBatchRequest(writer: Writer, items: readonly BatchItem[], wallMs: number): Uint8Array {
+/** Writes `requests` 1, `request_ids` 2 and `client_send_time_ns` 3. Large bodies are not copied. */
+export function writeBatchRequest(writer: Writer, items: readonly BatchItem[], wallMs: number): Encoding {
   writer.reset();
-  writer.expect(items.reduce((sum, { context, body }) => sum + context.length + body.length + ITEM_BYTES, 0));
+  writer.expect(items.reduce((sum, item) => sum + copiedBytes(item), 0));
+  const chunks: Uint8Array[] = [];
   let idBytes = 0;
   for (const { id, tag, context, body } of items) {
     const size = messageSize(context, body);
     const field = (tag << 3 | BYTES) >>> 0;
     writer.varint(REQUESTS).varint(varintSize(field) + varintSize(size) + size).varint(field).varint(size);
     if (context.length > 0) writer.varint(CONTEXT).bytes(context);
-    writer.raw(body);
+    if (isCopied(body)) writer.raw(body);
+    else chunks.push(writer.finish(), ...chunksOf(body));
     idBytes += varintSize(id);
   }
   if (items.length > 0) {
@@ -48,7 +51,15 @@ export function writeBatchRequest(writer: Writer, items: readonly BatchItem[], w
     for (const { id } of items) writer.varint(id);
   }
   if (wallMs > 0) writer.varint(SEND_TIME).varint64(BigInt(wallMs) * 1_000_000n);
-  return writer.finish();
+  return chunks.length === 0 ? writer.finish() : new Chunks([...chunks, writer.finish()]);
+}
+
+function isCopied(body: Encoding): body is Uint8Array {
+  return body.length < MIN_CHUNK_BYTES && !(body instanceof Chunks);
+}
+
+function copiedBytes({ context, body }: BatchItem): number {
+  return ITEM_BYTES + context.length + (isCopied(body) ? body.length : 0);
 }
 
 /** What a store says of its own health along with answers. */

@@ -4,6 +4,7 @@
 import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { GenMessage } from "@bufbuild/protobuf/codegenv2";
+import type { Chunks } from "../../bytes/chunks.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import type { Reader } from "../../bytes/reader.ts";
 import type { ApiKeyCodec, ApiVersion } from "../../codec/keyspace.ts";
@@ -109,6 +110,8 @@ export interface Quirks<I, O> {
   readonly returnsBucketsVersion?: boolean;
   /** Its error strings come from a plugin, and must not be interpreted. */
   readonly hasOpaqueErrors?: boolean;
+  /** Encodes a request with a large value without copying the value. Returns undefined for other requests. */
+  encodeInChunks?(body: I): Chunks | undefined;
   /** Concurrent requests to a region that have the same key share one RPC. */
   collapseKey?(body: I): string | undefined;
   /** Returns the sizes that the `rpc` event reports. */

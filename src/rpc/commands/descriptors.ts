@@ -309,6 +309,7 @@ export const RawPut: Descriptor<hot.RawPutBody, hot.RawReply> = define("RawPut",
   cost: { writesData: true, endsLocks: false },
   origin: undefined,
   quirks: {
+    encodeInChunks: raw.encodeLargePut,
     entrySizes: ({ key, value }) => ({ keyBytes: key?.length ?? 0, valueBytes: value?.length ?? 0 }),
   },
 });

@@ -2,8 +2,10 @@
 // The hot raw requests and their replies, by hand. Tests hold them equal to the generated code.
 
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
+import { Chunks, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import type { Reader } from "../../bytes/reader.ts";
+import type { Writer } from "../../bytes/writer.ts";
 import type * as hot from "./bodies.ts";
 import type { MessageCodec } from "./descriptor.ts";
 import {
@@ -28,12 +30,26 @@ export const rawGet: MessageCodec<hot.RawGetBody, hot.RawGetReply> = handCodec((
   writeText(writer, 3 << 3 | BYTES, body.cf);
 }, readRawGet);
 
-export const rawPut: MessageCodec<hot.RawPutBody, hot.RawReply> = handCodec((writer, body) => {
+export const rawPut: MessageCodec<hot.RawPutBody, hot.RawReply> = handCodec(writePut, readRawReply);
+
+function writePut(writer: Writer, body: hot.RawPutBody): void {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeBytes(writer, 3 << 3 | BYTES, body.value);
   writeText(writer, 4 << 3 | BYTES, body.cf);
   writeUint64(writer, 5 << 3 | VARINT, body.ttl);
   writeFlag(writer, 6 << 3 | VARINT, body.forCas);
+}
+
+/** The value comes last, which protobuf allows. */
+export function encodeLargePut(body: hot.RawPutBody): Chunks | undefined {
+  const { value = EMPTY } = body;
+  if (value.length < MIN_CHUNK_BYTES) return undefined;
+  return new Chunks([putHead.encode(body), value]);
+}
+
+const putHead: MessageCodec<hot.RawPutBody, hot.RawReply> = handCodec((writer, body) => {
+  writePut(writer, { ...body, value: EMPTY });
+  writer.varint(3 << 3 | BYTES).varint(body.value?.length ?? 0);
 }, readRawReply);
 
 export const rawDelete: MessageCodec<hot.RawDeleteBody, hot.RawReply> = handCodec((writer, body) => {

@@ -2,6 +2,7 @@
 
 import { microtask } from "../../async/clock.ts";
 import { type CallFrom, here, outside } from "../../async/outside.ts";
+import { Chunks, chunksOf, type Encoding, flatten, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
 import { encodeFrame, FRAME_HEADER_BYTES, FrameDecoder, frameHeader } from "../grpc_frame.ts";
 import type { Gzip } from "../grpc_gzip.ts";
@@ -42,7 +43,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   readonly #decoder: FrameDecoder;
   readonly #stopDeadline: () => void;
   /** Messages from before there was a stream. */
-  #backlog: Uint8Array[] = [];
+  #backlog: Encoding[] = [];
   #backlogBytes = 0;
   #session: Session | undefined;
   #stream: Http2Stream | undefined;
@@ -74,6 +75,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
       onLarge,
       plan.gzip,
     );
+    if (handlers.allocate !== undefined) this.#decoder.allocate = handlers.allocate.bind(handlers);
     let isBuilt = false;
     const stop = options.deadline.onOver(`call ${plan.path}`, (reason) => {
       // An operation that is over before it begins is reported later, like everything else.
@@ -88,12 +90,16 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     return this.#isHalfClosed && this.#options.deadline.at === Infinity;
   }
 
-  send(message: Uint8Array): boolean {
+  sendChunks(chunks: readonly Uint8Array[]): boolean {
+    return this.send(new Chunks(chunks));
+  }
+
+  send(message: Encoding): boolean {
     if (this.#isOver || this.#isHalfClosed) return false;
     const stream = this.#stream;
     if (stream === undefined) {
       this.#backlog.push(message);
-      this.#backlogBytes += message.byteLength + FRAME_HEADER_BYTES;
+      this.#backlogBytes += message.length + FRAME_HEADER_BYTES;
       if (this.#backlogBytes <= this.#plan.sendBufferBytes) return true;
     } else {
       // The stream says "drain" only after a write to which it said no, which it does early.
@@ -196,7 +202,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     const first = backlog[0];
     if (backlog.length === 1 && first !== undefined && this.#isHalfClosed) {
       // A unary call: headers, message and end in one turn.
-      if (first.byteLength <= COALESCE_BYTES) stream.end(encodeFrame(first, this.#plan.gzip));
+      if (first.length <= COALESCE_BYTES) stream.end(encodeFrame(flatten(first), this.#plan.gzip));
       else {
         writeFrame(stream, first, this.#plan.gzip);
         stream.end();
@@ -367,13 +373,13 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
 }
 
 /** Small messages go out in one write with their header; large ones are not copied for it. */
-function writeFrame(stream: Http2Stream, message: Uint8Array, gzip: Gzip | undefined): boolean {
-  if (message.byteLength <= COALESCE_BYTES || gzip !== undefined) {
-    return stream.write(encodeFrame(message, gzip));
+function writeFrame(stream: Http2Stream, message: Encoding, gzip: Gzip | undefined): boolean {
+  if (message.length <= COALESCE_BYTES || gzip !== undefined) {
+    return stream.write(encodeFrame(flatten(message), gzip));
   }
   stream.cork();
-  stream.write(frameHeader(message.byteLength));
-  const hasRoom = stream.write(message);
+  let hasRoom = stream.write(frameHeader(message.length));
+  for (const chunk of chunksOf(message)) hasRoom = stream.write(chunk);
   stream.uncork();
   return hasRoom;
 }
@@ -382,7 +388,7 @@ function nameOfReset(code: number): string {
   return RESET_NAMES[code] ?? `code ${code}`;
 }
 
-const COALESCE_BYTES = 64 * 1024;
+const COALESCE_BYTES = MIN_CHUNK_BYTES;
 const MISSING_STATUS = "Invalid response: it ended without a gRPC status";
 const NO_STATUS = { code: -1, message: "" };
 

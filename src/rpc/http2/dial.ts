@@ -11,6 +11,7 @@ import type { Socket } from "node:net";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 import { builtin, missingBuiltin } from "./builtin.ts";
+import { coalesceFrames } from "./coalesce.ts";
 import { codeOf, ConnectionLost, isNetworkCode, lossOfError } from "./connection_lost.ts";
 import type { Dialing, DialListener, DialPlan } from "./connector.ts";
 import type { Http2Link, LinkMaker } from "./link.ts";
@@ -117,6 +118,7 @@ class DialAttempt implements Dialing {
   #speak(socket: Socket, target: DialTarget, material: PemMaterial | undefined): void {
     this.#stage = "settings";
     const scheme = material === undefined ? "http" : "https";
+    coalesceFrames(socket);
     let link: Http2Link;
     try {
       link = this.#plan.link(`${scheme}://${this.#plan.address}`, {

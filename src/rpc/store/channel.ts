@@ -1,9 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { Deadline } from "../../async/deadline.ts";
+import type { Encoding } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
 import type { Entry } from "../batch/entry.ts";
-import { BatchLanes, type LaneLimits, type LanesOwner, type UnexplainedEnd } from "../batch/lane.ts";
+import {
+  BatchLanes,
+  type LaneLimits,
+  type LanesOwner,
+  MAX_BATCH_BYTES,
+  type UnexplainedEnd,
+} from "../batch/lane.ts";
 import type { BatchAnswers, HealthReport } from "../batch/wire.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
 import { messageSize, readHealthReport, wholeMessage } from "../batch/wire.ts";
@@ -27,7 +34,7 @@ export interface ChannelShared extends Recorders {
 export interface ChannelRequest {
   readonly command: Descriptor<unknown, unknown>;
   readonly context: Uint8Array;
-  readonly body: Uint8Array;
+  readonly body: Encoding;
   /** What the body was encoded from. */
   readonly plain?: unknown;
   readonly deadline: Deadline;
@@ -57,7 +64,7 @@ export interface ChannelStats {
 export class StoreChannel implements LanesOwner {
   readonly address: string;
   readonly #shared: ChannelShared;
-  /** By the store that commands are passed on to; "" is the address itself. */
+  /** By size class and by the store that commands are forwarded to; "" is for small, direct commands. */
   readonly #lanes = new Map<string, BatchLanes>();
   readonly #direct: BatchLanes;
   #isUnsupported = false;
@@ -77,7 +84,7 @@ export class StoreChannel implements LanesOwner {
   constructor(address: string, shared: ChannelShared) {
     this.address = address;
     this.#shared = shared;
-    this.#direct = this.#newLanes("");
+    this.#direct = this.#lanesOf("", undefined);
   }
 
   /** Sends a command the best way there is. */
@@ -87,12 +94,8 @@ export class StoreChannel implements LanesOwner {
     if (size > this.#shared.maxRequestBytes) return Promise.reject(this.#tooLarge(request));
     const isBatched = command.batchTag !== undefined && this.#shared.limits.maxBatchSize > 0 &&
       !command.quirks.isUnary && !this.#unbatched.has(command.name);
-    // Nothing is gained for a large one, and everything behind it in the stream would wait for it.
-    if (!isBatched || this.#isUnsupported || (size > ALONE_BYTES && command.path !== "")) {
-      return this.#sendAlone(request);
-    }
-    const { forwardedHost } = request;
-    const lanes = forwardedHost === undefined ? this.#direct : this.#lanesTo(forwardedHost);
+    const lanes = isBatched && !this.#isUnsupported ? this.#lanesFor(request, size) : undefined;
+    if (lanes === undefined) return this.#sendAlone(request);
     return new Promise((resolve, reject) => lanes.submit(request, resolve, reject));
   }
 
@@ -251,15 +254,24 @@ export class StoreChannel implements LanesOwner {
     }
   }
 
-  #lanesTo(forwardedHost: string): BatchLanes {
-    return this.#lanes.get(forwardedHost) ?? this.#newLanes(forwardedHost);
+  /** Selects the batch streams for a request of `size` bytes; undefined if it should be a unary call. */
+  #lanesFor({ command, forwardedHost }: ChannelRequest, size: number): BatchLanes | undefined {
+    if (size <= MAX_SMALL_BYTES || command.path === "") {
+      return forwardedHost === undefined ? this.#direct : this.#lanesOf(forwardedHost, forwardedHost);
+    }
+    if (size > MAX_BATCH_BYTES) return undefined;
+    // Large requests have their own streams, so that small ones never queue behind them.
+    const lanes = this.#lanesOf(`large ${forwardedHost ?? ""}`, forwardedHost);
+    return lanes.hasRoomFor(size) ? lanes : undefined;
   }
 
-  #newLanes(forwardedHost: string): BatchLanes {
-    const { transport, clock, limits } = this.#shared;
-    const target = { address: this.address, transport, clock };
-    const lanes = new BatchLanes(forwardedHost === "" ? target : { ...target, forwardedHost }, limits, this);
-    this.#lanes.set(forwardedHost, lanes);
+  #lanesOf(name: string, forwardedHost: string | undefined): BatchLanes {
+    let lanes = this.#lanes.get(name);
+    if (lanes === undefined) {
+      const { transport, clock, limits } = this.#shared;
+      lanes = new BatchLanes({ address: this.address, transport, clock, forwardedHost }, limits, this);
+      this.#lanes.set(name, lanes);
+    }
     return lanes;
   }
 
@@ -377,5 +389,5 @@ const NO_BYTES = new Uint8Array(0);
 /** Time for a store to say why it does not take batches from this client. */
 const EXPLAIN_MS = 1_000;
 
-/** The window of a stream that no peer makes smaller: above it a message waits for room in the middle. */
-const ALONE_BYTES = 65_535;
+/** HTTP/2's initial stream window. A larger request may block its stream while it waits for a window update. */
+const MAX_SMALL_BYTES = 65_535;

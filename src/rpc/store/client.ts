@@ -3,6 +3,7 @@
 import type { Environment, Timer } from "../../async/clock.ts";
 import { Deadline } from "../../async/deadline.ts";
 import { SingleFlight } from "../../async/single_flight.ts";
+import type { Encoding } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
@@ -13,6 +14,7 @@ import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
 import { intercept, type InterceptedCall, type Interceptor } from "../interceptor.ts";
 import { type ChannelRequest, type ChannelShared, type ChannelStats, StoreChannel } from "./channel.ts";
+import { isRecorded } from "./ended_request.ts";
 import { type Liveness, probeStore } from "./probe.ts";
 import { assertReached, type ClusterTime } from "./timestamps.ts";
 import { TtlChecks } from "./ttl_checks.ts";
@@ -62,7 +64,7 @@ export interface StoreRequest<I> {
   /** The encoded `Context`, see `context.ts`; not used by commands without one. */
   readonly context: Uint8Array;
   /** What `command.encode(plain)` made; it may be kept and sent again. */
-  readonly body: Uint8Array;
+  readonly body: Encoding;
   /** What the body was made of, for interceptors. */
   readonly plain: I;
 }
@@ -213,7 +215,8 @@ export class StoreClient {
       deadline: options.deadline,
       priority: options.priority ?? 0,
       forwardedHost: options.forwardedHost,
-      purpose: options,
+      // Retained for the whole request, V8 would pretenure it.
+      purpose: isRecorded(this.#shared, options) || options.onSent !== undefined ? options : undefined,
     };
     if (command.quirks.needsTtl && this.#settings.apiVersion === "v1ttl") {
       return this.#sendTtlQuestion(store.address, sent) as Promise<O>;

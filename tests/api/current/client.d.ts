@@ -1367,6 +1367,7 @@ export declare class TimeoutError extends TikvError<"timeout"> {
 }
 export interface Timer {
   cancel(): void;
+  readonly keepAlive?: ((isKept: boolean) => void) | undefined;
 }
 export type Timestamp = bigint & {
   readonly __brand: "Timestamp";

@@ -108,6 +108,7 @@ export interface RpcErrorOptions extends TikvErrorOptions {
 export interface StreamHandlers {
   onHeaders?(headers: Metadata): void;
   onMessage(message: Uint8Array): void;
+  allocate?(size: number): Uint8Array;
   onLargeMessage?(size: number): (chunk: Uint8Array) => void;
   onDrain?(): void;
   onOutdated?(): void;
@@ -139,6 +140,7 @@ export interface WireStatus {
 }
 export interface WireStream {
   send(message: Uint8Array): boolean;
+  sendChunks?(chunks: readonly Uint8Array[]): boolean;
   end(): void;
   cancel(cause: unknown): void;
 }

@@ -572,6 +572,7 @@ export interface Quirks<I, O> {
   readonly returnsRegions?: boolean;
   readonly returnsBucketsVersion?: boolean;
   readonly hasOpaqueErrors?: boolean;
+  encodeInChunks?(body: I): Chunks | undefined;
   collapseKey?(body: I): string | undefined;
   entrySizes?(body: I): {
     readonly keyBytes: number;
@@ -610,3 +611,4 @@ export interface KvPairBody {
 export type Callback2<A extends unknown[], R> = {
   call(...parameters: A): R;
 }["call"];
+export declare class Chunks {}

@@ -7,6 +7,7 @@ import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import * as fc from "fast-check";
 import * as kvrpc from "../../../../gen/kvrpcpb_pb.ts";
 import * as tikv from "../../../../gen/tikvpb_pb.ts";
+import { chunksOf, flatten } from "../../../../src/bytes/chunks.ts";
 import { concatBytes } from "../../../../src/bytes/concat.ts";
 import { Reader } from "../../../../src/bytes/reader.ts";
 import { Writer } from "../../../../src/bytes/writer.ts";
@@ -17,6 +18,7 @@ import {
   wholeMessage,
   writeBatchRequest,
 } from "../../../../src/rpc/batch/wire.ts";
+import { encodeLargePut } from "../../../../src/rpc/commands/wire_raw.ts";
 import { arbitraryMessage, unknownFields } from "../../../helpers/arbitrary_message.ts";
 import { throwsKind } from "../../../helpers/error_kind.ts";
 
@@ -68,8 +70,38 @@ test("[RPC-014] a batch is written as the generated code writes it, for every co
     ) {
       return;
     }
-    assert.deepEqual(written, toBinary(tikv.BatchCommandsRequestSchema, message));
+    assert.deepEqual(flatten(written), toBinary(tikv.BatchCommandsRequestSchema, message));
   }));
+});
+
+test("large values are in a batch by reference, between the small ones", () => {
+  const puts = [10, 20_000, 3_000_000, 0, 16_384].map((length, index) => ({
+    key: Uint8Array.of(index),
+    value: new Uint8Array(length).fill(index + 1),
+    cf: "write",
+    ttl: 7n,
+    forCas: true,
+  }));
+  const encode = (put: typeof puts[0]) =>
+    toBinary(kvrpc.RawPutRequestSchema, create(kvrpc.RawPutRequestSchema, put));
+  const context = toBinary(kvrpc.ContextSchema, create(kvrpc.ContextSchema, { regionId: 4n }));
+  const items = puts.map((put, id) => ({ id, tag: 15, context, body: encodeLargePut(put) ?? encode(put) }));
+  const written = writeBatchRequest(new Writer(64), items, 1);
+  assert.deepEqual(puts.map(({ value }) => chunksOf(written).includes(value)), [
+    false,
+    true,
+    true,
+    false,
+    true,
+  ]);
+  const expected = puts.map((put) =>
+    create(kvrpc.RawPutRequestSchema, { ...put, context: { regionId: 4n } })
+  );
+  const { requests, requestIds } = fromBinary(tikv.BatchCommandsRequestSchema, flatten(written));
+  assert.deepEqual(requestIds, [0n, 1n, 2n, 3n, 4n]);
+  assert.deepEqual(requests.map(({ cmd }) => cmd.value), expected);
+  const alone = items.map(({ body }) => fromBinary(kvrpc.RawPutRequestSchema, wholeMessage(context, body)));
+  assert.deepEqual(alone, expected);
 });
 
 test("wholeMessage() puts the context in front of the body", () => {

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+// Decodes the responses of a batch and settles their entries.
+
+import type { Reader } from "../../bytes/reader.ts";
+import type { Entry } from "./entry.ts";
+
+/** The position of an entry's response in a message. */
+export class PendingResponse {
+  readonly entry: Entry;
+  readonly start: number;
+  readonly end: number;
+
+  constructor(entry: Entry, { pos, end }: Reader) {
+    this.entry = entry;
+    this.start = pos;
+    this.end = end;
+  }
+}
+
+/** A message has about this much decoded at a time. */
+export const SLICE_BYTES = 256 * 1024;
+
+/**
+ * Lets the callers of each slice resume before the next one is decoded. Decoded all at once, the rows of a hundred
+ * scans survive a scavenge, and V8 then pretenures what refers to them. Only microtasks run in between.
+ */
+export async function deliverInSlices(responses: readonly PendingResponse[], reader: Reader): Promise<void> {
+  let sliceStart = 0;
+  for (const { entry, start, end } of responses) {
+    if (start - sliceStart >= SLICE_BYTES) {
+      for (let step = 0; step < RESUME_STEPS; step++) await undefined;
+      sliceStart = start;
+    }
+    reader.pos = start;
+    reader.end = end;
+    deliver(entry, reader);
+  }
+}
+
+/** Reads a `BatchCommandsResponse.Response`, whose only field is the answer. */
+export function deliver(entry: Entry, reader: Reader): void {
+  const expected = (entry.tag << 3 | BYTES) >>> 0;
+  let reply: unknown;
+  let hasReply = false;
+  const isEmpty = reader.pos === reader.end;
+  try {
+    while (reader.pos < reader.end) {
+      const tag = reader.tag();
+      if (tag !== expected) {
+        reader.skip(tag);
+        continue;
+      }
+      const { decodeFrom } = entry.command;
+      if (decodeFrom === undefined) {
+        const bytes = reader.bytes();
+        entry.answerBytes = bytes.length;
+        reply = entry.command.decode(bytes);
+      } else {
+        const outer = reader.enter();
+        entry.answerBytes = reader.end - reader.pos;
+        reply = decodeFrom(reader);
+        reader.leave(outer);
+      }
+      hasReply = true;
+    }
+  } catch (cause) {
+    entry.garble("the response cannot be decoded", cause);
+    return;
+  }
+  if (hasReply) entry.resolve(reply);
+  else if (isEmpty && entry.command.since !== undefined) entry.decline(entry.command.since);
+  else entry.garble("the response is empty or belongs to another command");
+}
+
+const BYTES = 2;
+
+/** About the microtasks between a scan's response and its caller. */
+const RESUME_STEPS = 24;

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+// Large values are sent by reference and received into reused memory. Neither may be visible to a caller.
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { test } from "node:test";
+import { connect } from "../../mod.ts";
+import { equalBytes } from "../../src/bytes/compare.ts";
+import { Playground } from "../../src/playground/mod.ts";
+
+/** Around the limits for sending by reference, for the stream of large requests, and for batching. */
+const SIZES = [1, 16_383, 16_384, 65_400, 65_536, 70_000, 300_000, 1_048_400, 1_048_576, 100];
+
+function someValues(): Uint8Array[] {
+  return [...SIZES, ...SIZES.toReversed()].map((size) => new Uint8Array(randomBytes(size)));
+}
+
+function assertAllEqual(actual: readonly (Uint8Array | undefined)[], expected: readonly Uint8Array[]): void {
+  const differing = expected.filter((value, index) => !equalBytes(value, actual[index] ?? new Uint8Array()));
+  assert.deepEqual(differing.map(({ length }) => length), []);
+}
+
+test("raw values keep their content while the caller's buffer and the receive buffer are reused", async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {}, apiVersion: "v2" });
+  await using client = await connect([...cluster.pdAddresses], { apiVersion: "v2" });
+  const raw = client.raw.atomic();
+  const values = someValues();
+  const keys = values.map((_, index) => `key${String(index).padStart(2, "0")}`);
+  const reused = new Uint8Array(Math.max(...SIZES));
+  const puts = values.map((value, index) => {
+    reused.set(value);
+    return raw.put(keys[index] ?? "", reused.subarray(0, value.length), { ttlSeconds: 600 });
+  });
+  reused.fill(0);
+  await Promise.all(puts);
+
+  const sequential = [];
+  for (const key of keys) sequential.push(await raw.get(key));
+  const concurrent = await Promise.all(keys.map((key) => raw.get(key)));
+  const batch = await raw.batchGet(keys);
+  const rows = await raw.scan({ prefix: "key" }, { batchSize: 3 }).toArray();
+  // Its response is read by the generated decoder.
+  const swaps = await Promise.all(keys.map((key) => raw.compareAndSwap(key, { expect: "other", value: "" })));
+  assert.ok((await raw.ttl("key04") ?? 0) <= 600);
+  for (const found of [sequential, concurrent, [...batch.values()], rows.map(({ value }) => value)]) {
+    assertAllEqual(found, values);
+  }
+  assertAllEqual(swaps.map(({ previous }) => previous), values);
+});
+
+test("transactional values keep their content too", async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {} });
+  await using client = await connect([...cluster.pdAddresses]);
+  const values = someValues();
+  await Promise.all(values.map((value, index) => client.transaction((txn) => txn.put(`key${index}`, value))));
+  const snapshot = await client.snapshot();
+  const read = (): Promise<(Uint8Array | undefined)[]> =>
+    Promise.all(values.map((_, index) => snapshot.get(`key${index}`)));
+  const [fromStore, fromCache] = [await read(), await read()];
+  const locked = await client.transaction(
+    (txn) => Promise.all(values.map((_, index) => txn.getForUpdate(`key${index}`))),
+    { mode: "pessimistic" },
+  );
+  for (const found of [fromStore, fromCache, locked]) assertAllEqual(found, values);
+});

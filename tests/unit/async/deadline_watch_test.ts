@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Clock, Timer } from "../../../src/async/clock.ts";
+import { DeadlineWatch } from "../../../src/async/deadline_watch.ts";
+import { ManualClock } from "../../../src/testing/mod.ts";
+
+test("a paused watch reuses its timer, which keeps the process alive only while something waits", async () => {
+  const manual = new ManualClock(0);
+  const timers: { isKept: boolean }[] = [];
+  const clock: Clock = {
+    now: () => manual.now(),
+    wallNow: () => manual.wallNow(),
+    timer(ms, callback): Timer {
+      const state = { isKept: true };
+      timers.push(state);
+      return { ...manual.timer(ms, callback), keepAlive: (isKept) => state.isKept = isKept };
+    },
+  };
+  let due = Infinity;
+  const expired: number[] = [];
+  const watch = new DeadlineWatch(clock, (now) => {
+    if (due > now) return due;
+    expired.push(now);
+    return due = Infinity;
+  });
+  for (const at of [100, 110, 120]) {
+    watch.watch(due = at);
+    assert.deepEqual(timers, [{ isKept: true }]);
+    watch.pause();
+    assert.deepEqual(timers, [{ isKept: false }]);
+  }
+  watch.watch(due = 130);
+  await manual.advance(1_000);
+  assert.deepEqual([expired, timers.at(-1)], [[130], { isKept: true }]);
+
+  watch.watch(due = 2_000);
+  watch.pause();
+  watch.watch(due = 1_500);
+  await manual.advance(1_000);
+  assert.deepEqual(expired, [130, 1_500]);
+
+  watch.watch(3_000);
+  watch.pause();
+  watch.stop();
+  assert.equal(manual.pendingTimers, 0);
+});

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+// Large messages are assembled in shared buffers and delivered in slices, across microtasks.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { create, toBinary } from "@bufbuild/protobuf";
+import { BatchCommandsResponseSchema } from "../../../../gen/tikvpb_pb.ts";
+import { Deadline } from "../../../../src/async/deadline.ts";
+import { BatchLanes } from "../../../../src/rpc/batch/lane.ts";
+import { returnBuffer, takeBuffer } from "../../../../src/rpc/batch/spare_buffers.ts";
+import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
+import type { StreamHandlers } from "../../../../src/rpc/transport.ts";
+import { ManualClock } from "../../../../src/testing/mod.ts";
+
+const VALUE_BYTES = 100_000;
+const NOTHING = new Uint8Array();
+
+/** Sends `count` gets, whose IDs are 1 to `count`. A result is the distinct bytes of its value. */
+async function sendGets(
+  count: number,
+  signal?: AbortSignal,
+): Promise<{ lanes: BatchLanes; results: Promise<number[]>[]; handlers: StreamHandlers }> {
+  const clock = new ManualClock();
+  const streams: StreamHandlers[] = [];
+  const transport = {
+    stream(_endpoint: unknown, _path: string, handlers: StreamHandlers): unknown {
+      streams.push(handlers);
+      return { send: () => true, end: () => {}, cancel: () => {} };
+    },
+  };
+  const limits = { lanes: 1, maxBatchSize: 128, maxInFlight: 128, maxQueuedBytes: 1e6, maxMessageBytes: 1e7 };
+  const owner = { onAnswers: () => {}, onBatch: () => {}, onSettled: () => {} };
+  const lanes = new BatchLanes(
+    { address: "store", transport: transport as never, clock },
+    limits,
+    owner as never,
+  );
+  const deadline = Deadline.after(clock, 1_000, signal);
+  const request = { command: COMMANDS.RawGet, context: NOTHING, body: NOTHING, deadline, priority: 0 };
+  const results = Array.from(
+    { length: count },
+    () =>
+      new Promise((resolve, reject) => lanes.submit(request, resolve, reject))
+        .then((reply) => [...new Set((reply as { value: Uint8Array }).value)]),
+  );
+  await clock.advance(0);
+  return { lanes, results, handlers: streams[0] ?? assert.fail("no stream") };
+}
+
+function messageOf(ids: readonly number[]): Uint8Array {
+  const responses = ids.map((id) => ({
+    cmd: { case: "RawGet" as const, value: { value: new Uint8Array(VALUE_BYTES).fill(id) } },
+  }));
+  const message = create(BatchCommandsResponseSchema, { responses, requestIds: ids.map(BigInt) });
+  return toBinary(BatchCommandsResponseSchema, message);
+}
+
+function respond(handlers: StreamHandlers, ids: readonly number[]): void {
+  const message = messageOf(ids);
+  const memory = handlers.allocate?.(message.length) ?? assert.fail("no allocator");
+  memory.set(message);
+  handlers.onMessage(memory);
+}
+
+const range = (from: number, to: number): number[] =>
+  Array.from({ length: to - from + 1 }, (_, i) => from + i);
+
+test("a message keeps its buffer until its last slice, although further ones arrive and the stream ends", async () => {
+  const { lanes, results, handlers } = await sendGets(24);
+  for (const ids of [range(1, 8), range(9, 16), [17], range(18, 24)]) respond(handlers, ids);
+  assert.ok(lanes.live > 0, "everything was decoded at once");
+  handlers.onClose({ code: 14, message: "lost", trailers: {}, origin: "transport", isMaybeExecuted: true });
+  assert.deepEqual(await Promise.all(results), range(1, 24).map((id) => [id]));
+  assert.equal(lanes.live, 0);
+});
+
+test("a caller can abort between slices", async () => {
+  const controller = new AbortController();
+  const { lanes, results, handlers } = await sendGets(8, controller.signal);
+  respond(handlers, range(1, 8));
+  controller.abort("aborted");
+  const outcomes = await Promise.all(results.map((result) => result.catch((reason) => reason)));
+  assert.deepEqual(outcomes, [[1], [2], [3], ...Array(5).fill("aborted")]);
+  assert.deepEqual([lanes.live, lanes.inFlight], [0, 0]);
+});
+
+test("a message in the transport's own memory is decoded before onMessage returns", async () => {
+  const { results, handlers } = await sendGets(8);
+  const message = messageOf(range(1, 8));
+  handlers.onMessage(message);
+  message.fill(0);
+  assert.deepEqual(await Promise.all(results), range(1, 8).map((id) => [id]));
+});
+
+test("a spare buffer is lent once at a time, and a very large one is not kept", () => {
+  const size = 4 * 1024 * 1024;
+  const first = takeBuffer(size);
+  returnBuffer(first);
+  const [again, other] = [takeBuffer(size - 1), takeBuffer(size - 1)];
+  assert.deepEqual([again.buffer === first.buffer, other.buffer === first.buffer], [true, false]);
+  assert.equal(again.length, size - 1);
+  const huge = takeBuffer(size + 1);
+  returnBuffer(huge);
+  assert.ok(takeBuffer(size + 1).buffer !== huge.buffer);
+});
