@@ -78,7 +78,8 @@ export class Operation {
     this.deadline = options.deadline;
     this.environment = options.environment;
     this.times = options.times;
-    this.#options = options;
+    // A copy, because V8 would pretenure the caller's literal.
+    this.#options = { ...options };
     this.#parent = parent;
   }
 

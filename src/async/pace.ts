@@ -10,12 +10,12 @@ import type { Clock } from "./clock.ts";
  */
 export class Pace {
   readonly #clock: Clock;
-  #until: number;
+  /** Set at the first check: most work is done before the second. */
+  #until: number | undefined;
   #steps = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#until = clock.now() + SLICE_MS;
   }
 
   /** Whether the slice is over. To be asked after each of many small steps: mostly it only counts them. */
@@ -23,7 +23,9 @@ export class Pace {
     this.#steps += steps;
     if (this.#steps < STEPS) return false;
     this.#steps = 0;
-    return this.#clock.turn !== undefined && this.#clock.now() >= this.#until;
+    if (this.#clock.turn === undefined) return false;
+    const now = this.#clock.now();
+    return now >= (this.#until ??= now + SLICE_MS);
   }
 
   /** Lets others have their turn, and begins the next slice. */

@@ -2,6 +2,7 @@
 
 import { jsonFormOf } from "./json_form.ts";
 import { KeyTable } from "./key_table.ts";
+import { youngArray } from "./young_array.ts";
 import { type KeyInput, toBytes } from "./utf8.ts";
 
 /**
@@ -35,6 +36,12 @@ export interface ReadonlyKeyMap<V, K = Uint8Array, A = KeyArgument<K>> extends I
 /** Sets the value of a key of which it is known that it is not in the map: nobody looks for it. */
 export let setNew: <V>(map: KeyMap<V>, key: Uint8Array, value: V) => void;
 
+/** Returns the map's own lists, for a loop without iterators. A removed entry has no key. */
+export let listsOf: <V>(map: KeyMap<V>) => {
+  readonly keys: readonly (Uint8Array | undefined)[];
+  readonly values: readonly (V | undefined)[];
+};
+
 /**
  * A map whose keys are byte strings compared by content: another `Uint8Array` with the same
  * bytes, or the string with that UTF-8 form, finds the entry. In insertion order, like `Map`.
@@ -46,6 +53,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
 
   static {
     setNew = (map, key, value) => map.#append(key, value);
+    listsOf = (map) => ({ keys: map.#entries.table.keys, values: map.#entries.values });
   }
 
   constructor(entries: Iterable<readonly [KeyInput, V]> = []) {
@@ -179,7 +187,7 @@ class Entries<V> {
   /** Where what was in here is by now. */
   movedTo: Entries<V> | undefined;
 
-  constructor(table: KeyTable = new KeyTable(), values: (V | undefined)[] = []) {
+  constructor(table: KeyTable = new KeyTable(), values: (V | undefined)[] = youngArray()) {
     this.table = table;
     this.values = values;
   }

@@ -2,6 +2,7 @@
 
 import { equalBytes } from "./compare.ts";
 import { contentOf, isAscii } from "./key_text.ts";
+import { youngArray } from "./young_array.ts";
 import { type KeyInput, toBytes, utf8Encode } from "./utf8.ts";
 
 /**
@@ -25,7 +26,7 @@ export class KeyTable {
 
   /** A new one, or one with the keys and numbers of another. */
   constructor(other?: KeyTable) {
-    this.keys = other === undefined ? [] : other.keys.slice();
+    this.keys = other === undefined ? youngArray() : other.keys.slice();
     if (other === undefined) return;
     this.size = other.size;
     this.#slots = other.#slots?.slice();

@@ -5,7 +5,14 @@ import type { Clock } from "../async/clock.ts";
 import { Pace } from "../async/pace.ts";
 import { briefBytes, briefCopy } from "../bytes/brief_bytes.ts";
 import { concatBytes, copyBytes, EMPTY } from "../bytes/concat.ts";
-import { type KeyArgument, KeyMap, type ReadonlyKeyMap, setNew, TypedKeyMap } from "../bytes/key_map.ts";
+import {
+  type KeyArgument,
+  KeyMap,
+  listsOf,
+  type ReadonlyKeyMap,
+  setNew,
+  TypedKeyMap,
+} from "../bytes/key_map.ts";
 import {
   type BoundsInput,
   type KeyRange,
@@ -168,8 +175,11 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   ): Promise<ReadonlyKeyMap<U, KeyOut<K>>> {
     const own = new KeyMap<U>().reserve(found.size);
     const pace = new Pace(clock);
-    for (const [key, value] of found) {
-      if (value !== undefined) setNew(own, this.stripPrefix(key), decode(value));
+    const { keys, values } = listsOf(found);
+    for (let index = 0; index < keys.length; index++) {
+      const key = keys[index];
+      const value = values[index];
+      if (key !== undefined && value !== undefined) setNew(own, this.stripPrefix(key), decode(value));
       if (pace.isOver()) await pace.next();
     }
     return this.mapOf(own);

@@ -55,7 +55,8 @@ export async function sendToKey<I, O>(
 export function sendToCached<I, O>(
   { regions, sender }: Routing,
   key: Uint8Array,
-  { request, operation }: { readonly request: RegionRequest<I, O>; readonly operation: Operation },
+  request: RegionRequest<I, O>,
+  operation: Operation,
 ): Promise<O | typeof STALE> | typeof STALE {
   const region = regions.peek(key);
   return region === undefined ? STALE : sender.send(region, request, operation);

@@ -156,6 +156,11 @@ async function* loadPages<E extends PageEntry>(
       isTold = true;
       const { entries, lastKey } = page;
       remaining -= entries.length;
+      if (remaining <= 0) {
+        yield entries;
+        return;
+      }
+      size.note(entries);
       const next = lastKey === undefined ? beyond(range, rest, isReverse) : after(lastKey, rest, isReverse);
       if (entries.length > 0) yield entries;
       if (next === undefined) return;
@@ -198,9 +203,7 @@ async function loadPage<E extends PageEntry>(
     try {
       const loaded = await load(request, operation);
       if (loaded === STALE) continue;
-      const page = isWhole(loaded) ? pageOf(loaded, request.limit) : loaded;
-      size.note(page.entries);
-      return { range, page };
+      return { range, page: isWhole(loaded) ? pageOf(loaded, request.limit) : loaded };
     } catch (error) {
       // The same request would be too large again; a smaller one need not be.
       if (!TikvError.is(error) || error.kind !== "too-large" || !size.shrink(request.limit)) throw error;
@@ -272,8 +275,6 @@ class PageSize {
   readonly #pageBytes: number;
   #ceiling = MAX_PAGE_KEYS;
   #keys: number;
-  /** The last page, until somebody asks what follows from it: most scans have no other. */
-  #last: readonly PageEntry[] = [];
 
   constructor(batchSize: number | undefined, pageBytes: number) {
     this.#isFixed = batchSize !== undefined;
@@ -283,19 +284,17 @@ class PageSize {
 
   /** How many keys to ask for next. */
   next(): number {
-    const entries = this.#last;
-    this.#last = [];
-    if (entries.length === 0) return this.#keys;
+    return this.#keys;
+  }
+
+  /** Retains no entry: V8 may pretenure what refers to this object, and then only a full GC would free the page. */
+  note(entries: readonly PageEntry[]): void {
+    if (this.#isFixed || entries.length === 0) return;
     let bytes = 0;
     for (const { key, value } of entries) bytes += key.length + (value?.length ?? 0);
     const ideal = Math.floor(this.#pageBytes / Math.max(1, bytes / entries.length));
     // Grows step by step: the entries that come need not be as small as those that were.
     this.#keys = Math.max(1, Math.min(ideal, this.#keys * 4, this.#ceiling));
-    return this.#keys;
-  }
-
-  note(entries: readonly PageEntry[]): void {
-    if (!this.#isFixed) this.#last = entries;
   }
 
   /** Asks for half as much from now on; false when that is not possible. */

@@ -19,7 +19,7 @@ export async function getValue(
 ): Promise<Uint8Array | undefined> {
   const { routing } = scope.session;
   const request = routing.sender.request(COMMANDS.RawGet, { key, cf: scope.columnFamily });
-  const first = await sendToCached(routing, key, { request, operation });
+  const first = await sendToCached(routing, key, request, operation);
   const reply = first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
   assertNoError("RawGet", reply.error);
   return reply.notFound ? undefined : reply.value;
@@ -42,7 +42,7 @@ export async function putValue(
   const { routing } = scope.session;
   const body = { key, value, cf: scope.columnFamily, ttl, forCas: scope.isAtomic };
   const request = routing.sender.request(writeCommandsOf(scope).RawPut, body);
-  const first = await sendToCached(routing, key, { request, operation });
+  const first = await sendToCached(routing, key, request, operation);
   const reply = first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
   assertNoError("RawPut", reply.error);
 }

@@ -31,16 +31,10 @@ export class RegionSender {
     body: I,
     options: RequestOptions = NO_OPTIONS,
   ): RegionRequest<I, O> {
-    return {
-      command,
-      body: this.#options.api.encodeRequest(command, body),
-      options: typeof options.context?.resourceGroupTag === "function"
-        ? this.#tagged(options, { method: command.name, request: body })
-        : options,
-      encoded: undefined,
-      isRetry: options.isRetry === true,
-      sentAt: 0,
-    };
+    const own = typeof options.context?.resourceGroupTag === "function"
+      ? this.#tagged(options, { method: command.name, request: body })
+      : options;
+    return new UnsentRequest(command, this.#options.api.encodeRequest(command, body), own);
   }
 
   /**
@@ -61,7 +55,7 @@ export class RegionSender {
       return await new RegionCall(options, { region, request, operation }).run();
     }
     // Throws here when nothing was sent, and rejects when something was.
-    const answer = sendAttempt(options, { region, peer, request, operation });
+    const answer = this.#askLeader(region, request, operation);
     let reply: O;
     try {
       reply = await answer;
@@ -75,6 +69,11 @@ export class RegionSender {
     if (operation.isInDoubt) settleByAnswer(request.command, reply, operation);
     if (request.command.quirks.returnsBucketsVersion) noteBuckets(region, reply);
     return options.api.decodeReply(request.command, reply);
+  }
+
+  /** Not inline: the suspended `send()` would retain the literal, and V8 would pretenure it. */
+  #askLeader<I, O>(region: Region, request: RegionRequest<I, O>, operation: Operation): Promise<O> {
+    return sendAttempt(this.#options, { region, peer: region.leader, request, operation });
   }
 
   /** The options with the tag of this request instead of the function that makes it. */
@@ -94,6 +93,23 @@ export class RegionSender {
       this.#options.settings.observe({ type: "warning", message, cause });
     }
     return { ...options, context: { ...context, resourceGroupTag: tag } };
+  }
+}
+
+/** A class, because V8 pretenures literals that outlive a scavenge. */
+class UnsentRequest<I, O> implements RegionRequest<I, O> {
+  readonly command: Descriptor<I, O>;
+  readonly body: I;
+  readonly options: RequestOptions;
+  encoded: RegionRequest<I, O>["encoded"] = undefined;
+  isRetry: boolean;
+  sentAt = 0;
+
+  constructor(command: Descriptor<I, O>, body: I, options: RequestOptions) {
+    this.command = command;
+    this.body = body;
+    this.options = options;
+    this.isRetry = options.isRetry === true;
   }
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { copyInto } from "../../bytes/concat.ts";
+import { youngArray } from "../../bytes/young_array.ts";
 
 /**
  * Many short byte strings in few large blocks.
@@ -9,7 +10,7 @@ import { copyInto } from "../../bytes/concat.ts";
  * costs its own bytes. An address is a plain number: the block above the lowest 20 bits, the offset in them.
  */
 export class ByteArena {
-  readonly #blocks: Uint8Array<ArrayBuffer>[] = [];
+  readonly #blocks: Uint8Array<ArrayBuffer>[] = youngArray();
   // The block that is being filled, from `#at` to its end; strings too long for blocks have their own.
   #open = -1;
   #at = 0;

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { youngArray } from "../../bytes/young_array.ts";
+
 /**
  * Whole numbers of 32 bits by their index, 0 where none was set.
  *
@@ -7,7 +9,7 @@
  */
 export class IntList {
   // The first block doubles until it is a whole one.
-  readonly #blocks: Int32Array<ArrayBuffer>[] = [];
+  readonly #blocks: Int32Array<ArrayBuffer>[] = youngArray();
   #length = 0;
 
   /** Bytes of all blocks. */

@@ -14,6 +14,7 @@ import type { LockClock } from "../locks/lock_clock.ts";
 import type { LockResolver } from "../locks/lock_resolver.ts";
 import type { LockWaitLimit } from "../locks/lock_settlement.ts";
 import { KnownLocks } from "./known_locks.ts";
+import type { ReadDetails } from "./read_details.ts";
 import type { RoutedRequest } from "./read_route.ts";
 import type { SafePoint } from "./safe_point.ts";
 import type { SnapshotSettings } from "./snapshot_options.ts";
@@ -97,13 +98,23 @@ export class Moment {
   }
 
   /** Sends something and counts it, if somebody wants to know. */
-  async counted<R>(
+  counted<R>(
     request: RegionRequest<unknown, unknown>,
     operation: Operation,
     send: () => Promise<R>,
   ): Promise<R> {
     const { details } = this.settings;
-    if (details === undefined) return await send();
+    return details === undefined ? send() : this.#count(details, { request, operation }, send);
+  }
+
+  async #count<R>(
+    details: ReadDetails,
+    { request, operation }: {
+      readonly request: RegionRequest<unknown, unknown>;
+      readonly operation: Operation;
+    },
+    send: () => Promise<R>,
+  ): Promise<R> {
     const { clock } = operation.environment;
     const [sentAt, before] = [clock.now(), operation.attempts];
     let reply: R | undefined;

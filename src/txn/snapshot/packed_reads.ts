@@ -1,5 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { briefArray } from "../../bytes/brief_bytes.ts";
+import { copyInto } from "../../bytes/concat.ts";
+
 /** What is known of a key; without a value it does not exist. */
 export interface KnownRead {
   readonly value: Uint8Array | undefined;
@@ -15,7 +18,7 @@ export class PackedReads {
 
   /** `sizeBytes` are those of all keys and values that are to come. */
   constructor(sizeBytes: number) {
-    this.#bytes = new Uint8Array(sizeBytes);
+    this.#bytes = briefArray(sizeBytes);
   }
 
   add(key: Uint8Array, read: KnownRead | undefined): void {
@@ -41,7 +44,7 @@ export class PackedReads {
 
   /** Returns where they end. */
   #append(bytes: Uint8Array): number {
-    this.#bytes.set(bytes, this.#at);
+    copyInto(this.#bytes, this.#at, bytes);
     return this.#at += bytes.length;
   }
 }

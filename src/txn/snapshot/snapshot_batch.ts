@@ -97,7 +97,10 @@ async function readPart(
       const { locks, lockedKeys } = takeReply(moment, reply, read);
       if (locks.length === 0) return undefined;
       // An error of the whole answer means that the pairs are not all: everything is asked again.
-      if (reply.error === undefined) pending = pending.filter((key) => lockedKeys.has(key));
+      if (reply.error === undefined) {
+        const stillLocked = new KeySet(lockedKeys);
+        pending = pending.filter((key) => stillLocked.has(key));
+      }
       locked ??= new LockedRead(moment, { known: moment.known, isLite: false, needsCleanUp: needsCommitTs });
       await locked.settle(locks, operation);
     }
@@ -111,8 +114,8 @@ function takeReply(
   moment: Moment,
   { error, pairs }: BatchGetReply,
   { found, needsCommitTs = false }: BatchRead,
-): { readonly locks: readonly LockInfo[]; readonly lockedKeys: KeySet } {
-  const lockedKeys = new KeySet();
+): { readonly locks: readonly LockInfo[]; readonly lockedKeys: readonly Uint8Array[] } {
+  const lockedKeys: Uint8Array[] = [];
   if (error !== undefined) {
     const locks = locksInError(error);
     if (locks.length === 0) throw moment.errorOf("KvBatchGet", error);
@@ -127,7 +130,7 @@ function takeReply(
     const ofPair = locksInError(pair.error);
     const { locked } = pair.error;
     if (locked === undefined || ofPair.length === 0) throw moment.errorOf("KvBatchGet", pair.error);
-    lockedKeys.add(locked.key);
+    lockedKeys.push(locked.key);
     locks.push(...ofPair);
   }
   return { locks, lockedKeys };

@@ -64,6 +64,6 @@ async function send(
   },
 ): Promise<ReplyOf<"KvGet">> {
   const { routing } = parts.session;
-  const first = await sendToCached(routing, key, { request, operation });
+  const first = await sendToCached(routing, key, request, operation);
   return first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
 }
