@@ -100,6 +100,7 @@ function buildGo(): Step {
       await goBinaries();
       await goProgram("tests/interop/go");
       await goProgram("tests/judges/go");
+      await goProgram("bench/go");
       if (await CC.isPresent()) await goProgram("tests/judges/elle");
       return PASSED;
     },
@@ -248,6 +249,7 @@ export const ALL_STEPS: readonly Step[] = [
   command("publish dry run", ["publish", "--dry-run", "--allow-dirty", "--quiet"]),
   command("generated code", ["task", "gen", "--check"], { prerequisites: [GO] }),
   ...everywhere("Porcupine and Elle", { files: testFiles("judges"), ...WITH_GO, prerequisites: [GO, CC] }),
+  suite("benchmark", "deno", { files: testFiles("bench"), ...WITH_GO }),
   command("Deno example", ["task", "--config", "examples/deno-test/deno.json", "test"], {
     prerequisites: [JSR],
   }),
