@@ -14,7 +14,6 @@ import type { LockClock } from "../locks/lock_clock.ts";
 import type { LockResolver } from "../locks/lock_resolver.ts";
 import type { LockWaitLimit } from "../locks/lock_settlement.ts";
 import { KnownLocks } from "./known_locks.ts";
-import type { ReadDetails } from "./read_details.ts";
 import type { RoutedRequest } from "./read_route.ts";
 import type { SafePoint } from "./safe_point.ts";
 import type { SnapshotSettings } from "./snapshot_options.ts";
@@ -98,23 +97,13 @@ export class Moment {
   }
 
   /** Sends something and counts it, if somebody wants to know. */
-  counted<R>(
+  async counted<R>(
     request: RegionRequest<unknown, unknown>,
     operation: Operation,
     send: () => Promise<R>,
   ): Promise<R> {
     const { details } = this.settings;
-    return details === undefined ? send() : this.#count(details, { request, operation }, send);
-  }
-
-  async #count<R>(
-    details: ReadDetails,
-    { request, operation }: {
-      readonly request: RegionRequest<unknown, unknown>;
-      readonly operation: Operation;
-    },
-    send: () => Promise<R>,
-  ): Promise<R> {
+    if (details === undefined) return await send();
     const { clock } = operation.environment;
     const [sentAt, before] = [clock.now(), operation.attempts];
     let reply: R | undefined;
