@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { copyBytes } from "../bytes/concat.ts";
 import { KeySet } from "../bytes/key_map.ts";
 import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
@@ -100,8 +101,7 @@ export function createPlan<I, O>(
   if (typeof given?.encode !== "function" || !Object.hasOwn(COMMANDS, given.name)) {
     throw new TypeError(`Cannot plan ${nameOf(given)}: expected one of the requests in "Kv"`);
   }
-  // A command that a program has built from the public properties keeps the guards of its RPC.
-  const command = { ...COMMANDS[given.name], ...given } as unknown as Descriptor<I, O>;
+  const command = descriptorOf(given);
   if (typeof body !== "object" || body === null) {
     throw new TypeError(`Cannot use ${nameOf(body)} as the body of ${command.name}: expected an object`);
   }
@@ -118,6 +118,19 @@ export function createPlan<I, O>(
       return plan(keysTarget(context, { command, keys: distinct, bodyOf, whole }));
     },
     toStores: () => plan(storesTarget(context, { command, body: whole({}) })),
+  };
+}
+
+/** A command that a program has built from the public properties keeps the guards of its RPC, but not its codec. */
+function descriptorOf<I, O>(given: Command<I, O>): Descriptor<I, O> {
+  const known = COMMANDS[given.name] as unknown as Descriptor<I, O>;
+  const command: Descriptor<I, O> = { ...known, ...given };
+  return {
+    ...command,
+    ...command.encode !== known.encode && { quirks: { ...known.quirks, encodeInChunks: () => undefined } },
+    // `fromBinary()` returns views of its input, and the receive buffer is reused.
+    ...command.decode !== known.decode &&
+      { decode: (bytes) => command.decode(copyBytes(bytes)), decodeFrom: undefined },
   };
 }
 

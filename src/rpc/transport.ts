@@ -71,7 +71,10 @@ export interface WireStream {
    * After the close it does nothing and returns false.
    */
   send(message: Uint8Array): boolean;
-  /** Like `send`, for a message that is the concatenation of the chunks. Without it, the client joins them. */
+  /**
+   * Like `send`, for a message that is the concatenation of the chunks. They must not be modified or transferred,
+   * because a retry sends them again. Without this method, the client joins them.
+   */
   sendChunks?(chunks: readonly Uint8Array[]): boolean;
   /** Half-closes: no message follows. */
   end(): void;

@@ -4,7 +4,9 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
-import { connect } from "../../mod.ts";
+import { fromBinary } from "@bufbuild/protobuf";
+import { RawGetResponseSchema } from "../../gen/kvrpcpb_pb.ts";
+import { connect, Kv } from "../../mod.ts";
 import { equalBytes } from "../../src/bytes/compare.ts";
 import { Playground } from "../../src/playground/mod.ts";
 
@@ -62,4 +64,29 @@ test("transactional values keep their content too", async () => {
     { mode: "pessimistic" },
   );
   for (const found of [fromStore, fromCache, locked]) assertAllEqual(found, values);
+});
+
+test("a plan uses its command's own encoder for a large value, and its decoder may keep views", async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {} });
+  await using client = await connect([...cluster.pdAddresses]);
+  const kept: Uint8Array[] = [];
+  const put: typeof Kv.rawPut = {
+    ...Kv.rawPut,
+    encode: (body) => Kv.rawPut.encode({ ...body, value: body.value?.toReversed() ?? new Uint8Array() }),
+  };
+  const get: typeof Kv.rawGet = {
+    ...Kv.rawGet,
+    decode(bytes): ReturnType<typeof Kv.rawGet.decode> {
+      kept.push(fromBinary(RawGetResponseSchema, bytes).value);
+      return Kv.rawGet.decode(bytes);
+    },
+  };
+  const key = Uint8Array.of(1);
+  const values = [100, 300_000, 300_000].map((size) => new Uint8Array(randomBytes(size)));
+  for (const value of values) {
+    await client.plan(put, { key, value }).toKeys([key], () => ({})).run();
+    assertAllEqual([await client.raw.get(key)], [value.toReversed()]);
+    await client.plan(get, { key }).toKeys([key], () => ({})).run();
+  }
+  assertAllEqual(kept, values.map((value) => value.toReversed()));
 });
