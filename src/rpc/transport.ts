@@ -138,6 +138,11 @@ export interface Transport {
    * newer. Calls on them end with `origin: "transport"`.
    */
   closeAddress(address: string, version?: number): void;
+  /**
+   * Whether large messages to an address may stall a long-lived stream (see {@linkcode StreamHandlers.onOutdated}).
+   * The client then sends large requests as unary calls.
+   */
+  mayStall?(address: string): boolean;
   /** Ends every call and connection; resolves when nothing is left. Idempotent. */
   close(): Promise<void>;
   /**

@@ -276,3 +276,30 @@ test("a stream is outdated when the peer makes its window larger after it was op
     await peer.close();
   }
 });
+
+test("in Bun, streams may stall unless the peer's first window is large", async () => {
+  const INITIAL_WINDOW_SIZE = 4;
+  const isBun = "Bun" in globalThis;
+  // The first windows of gRPC-Go and of TiKV.
+  for (const [windowBytes, mayStall] of [[65_535, isBun], [4_194_303, false]] as const) {
+    const peer = await startPeer((connection) => connection.settings([INITIAL_WINDOW_SIZE, windowBytes]));
+    try {
+      await withTransport({}, async (transport) => {
+        assert.equal(transport.mayStall?.(peer.address), isBun);
+        await transport.connect(store(peer.address), within().deadline);
+        let isOutdated = false;
+        transport.stream(store(peer.address), "/test/Hang", {
+          onMessage: () => {},
+          onOutdated: () => isOutdated = true,
+          onClose: () => {},
+        }, within());
+        // The next connection would start small again.
+        peer.connections[0]?.settings([INITIAL_WINDOW_SIZE, 16 * 1024 * 1024]);
+        await until(() => isOutdated, "the window has grown");
+        assert.equal(transport.mayStall?.(peer.address), mayStall);
+      });
+    } finally {
+      await peer.close();
+    }
+  }
+});

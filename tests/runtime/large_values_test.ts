@@ -9,6 +9,7 @@ import { RawGetResponseSchema } from "../../gen/kvrpcpb_pb.ts";
 import { connect, Kv } from "../../mod.ts";
 import { equalBytes } from "../../src/bytes/compare.ts";
 import { Playground } from "../../src/playground/mod.ts";
+import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
 
 /** Around the limits for sending by reference, for the stream of large requests, and for batching. */
 const SIZES = [1, 16_383, 16_384, 65_400, 65_536, 70_000, 300_000, 1_048_400, 1_048_576, 100];
@@ -89,4 +90,19 @@ test("a plan uses its command's own encoder for a large value, and its decoder m
     await client.plan(get, { key }).toKeys([key], () => ({})).run();
   }
   assertAllEqual(kept, values.map((value) => value.toReversed()));
+});
+
+test("large requests are unary calls where a stream may stall", async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {} });
+  for (const mayStall of [true, false]) {
+    const batched: unknown[] = [];
+    await using client = await connect([...cluster.pdAddresses], {
+      transport: (options) => Object.assign(createHttp2Transport(options), { mayStall: () => mayStall }),
+      observe(event): void {
+        if (event.type === "rpc" && event.method === "RawPut") batched.push(event.isBatched);
+      },
+    });
+    for (const size of [100, 70_000]) await client.raw.put("key", new Uint8Array(size));
+    assert.deepEqual(batched, [true, !mayStall]);
+  }
 });

@@ -56,6 +56,8 @@ export class Lane implements SessionOwner {
   #isEnding = false;
   readonly #drained = new WeakSet<Session>();
   #lastFailure: { readonly loss: ConnectionLost; readonly id: ConnectionId } | undefined;
+  /** The peer's stream window when the latest connection became ready; 0 before the first. */
+  firstWindowBytes = 0;
 
   constructor(plan: LanePlan) {
     this.#plan = plan;
@@ -157,6 +159,7 @@ export class Lane implements SessionOwner {
     this.#dials.get(session)?.(session.loss);
     this.#dials.delete(session);
     if (state === "ready") {
+      this.firstWindowBytes = session.windowBytes;
       this.#failures = 0;
       this.#lastFailure = undefined;
       this.sessionHasRoom(session);

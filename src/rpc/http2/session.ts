@@ -116,6 +116,11 @@ export class Session {
     return this.#calls.size;
   }
 
+  /** The peer's flow-control window for a new stream. */
+  get windowBytes(): number {
+    return this.#windowBytes;
+  }
+
   /** True from the peer's SETTINGS on. */
   get wasReady(): boolean {
     return this.#maxStreams >= 0;

@@ -261,6 +261,10 @@ class Transport2 implements Http2Transport {
     if (lanes.every((lane) => lane.isDisposable())) this.#lanes.delete(address);
   }
 
+  mayStall(address: string): boolean {
+    return "Bun" in globalThis && (this.#lanes.get(address)?.[0]?.firstWindowBytes ?? 0) < SAFE_WINDOW_BYTES;
+  }
+
   async close(): Promise<void> {
     this.#closing.abort(closedLoss());
     for (const lanes of this.#lanes.values()) for (const lane of lanes) lane.close(closedLoss());
@@ -362,3 +366,9 @@ function closedLoss(): ConnectionLost {
 const PD_PING_INTERVAL_MS = 5_000;
 
 const USER_AGENT = `tikv-client-ts/${VERSION}`;
+
+/**
+ * In Bun a stream keeps the window that it was opened with. gRPC-Go starts at 64 KiB and, once it has raised that,
+ * waits for more bytes than Bun will send. TiKV starts with room for a whole batch.
+ */
+const SAFE_WINDOW_BYTES = 1024 * 1024;

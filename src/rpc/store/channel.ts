@@ -259,7 +259,7 @@ export class StoreChannel implements LanesOwner {
     if (size <= MAX_SMALL_BYTES || command.path === "") {
       return forwardedHost === undefined ? this.#direct : this.#lanesOf(forwardedHost, forwardedHost);
     }
-    if (size > MAX_BATCH_BYTES) return undefined;
+    if (size > MAX_BATCH_BYTES || this.#shared.transport.mayStall?.(this.address) === true) return undefined;
     // Large requests have their own streams, so that small ones never queue behind them.
     const lanes = this.#lanesOf(`large ${forwardedHost ?? ""}`, forwardedHost);
     return lanes.hasRoomFor(size) ? lanes : undefined;

@@ -1483,6 +1483,7 @@ export interface Transport {
   http?(endpoint: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpReply>;
   connect(endpoint: Endpoint, deadline: Deadline): Promise<void>;
   closeAddress(address: string, version?: number): void;
+  mayStall?(address: string): boolean;
   close(): Promise<void>;
   readonly waitsForEnds?: boolean | undefined;
 }
