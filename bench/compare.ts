@@ -90,9 +90,10 @@ export async function compare(
   try {
     const asked = { operation, callers, seconds: schedule.seconds, rate: 0 };
     const fixedRate = schedule.rate === "half" ? 0 : schedule.rate;
-    // The JIT compilers need longer than a round.
-    const warmUp = { ...asked, seconds: schedule.warmUpSeconds, rate: fixedRate };
-    if (warmUp.seconds > 0) { for (const client of clients) await client.run(warmUp); }
+    // In rounds too: a V8 process that idles while the others warm up discards its optimized code.
+    for (let spent = 0; spent < schedule.warmUpSeconds; spent += schedule.seconds) {
+      for (const client of clients) await client.run({ ...asked, rate: fixedRate });
+    }
     const peak = schedule.rate === "half" ? await clients[0]?.run(asked) : undefined;
     const phase = { ...asked, rate: peak === undefined ? fixedRate : peak.opsPerSecond / 2 };
     for (let round = 0; round < schedule.rounds; round++) {
