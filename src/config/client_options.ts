@@ -302,7 +302,7 @@ export interface ClientOptions {
   readonly compression?: "none" | "gzip" | undefined;
   /**
    * Maximum in-flight requests per store; further requests are queued. An abandoned request counts until its
-   * server-side timeout expires.
+   * server-side timeout expires. Requests of 64 KiB or more are counted separately.
    *
    * @default {16384} bounds memory use when a store stalls
    */
