@@ -138,12 +138,6 @@ export async function vanishing(scene: Scene, options: VanishOptions): Promise<V
     if (rest > 0) left.set(method, rest - 1);
     return rest > 0;
   };
-  const lives = async (call: InterceptedCall): Promise<boolean> => {
-    if (!left.has(call.method) || take(call)) return true;
-    // What a store refuses, because the region is not what it was, did not get out.
-    await Promise.all(underWay);
-    return take(call);
-  };
   const note = ({ method }: InterceptedCall, reply: unknown): void => {
     const { regionError } = reply as { readonly regionError?: unknown };
     const rest = left.get(method);
@@ -154,13 +148,17 @@ export async function vanishing(scene: Scene, options: VanishOptions): Promise<V
     // What it still wants to wait for then, as it is closed, it has not to be waited for.
     environment: fasterEnvironment(scene.cluster.options.environment, 50, () => isGone),
     interceptors: [async (call, next) => {
-      if (!isGone && !await lives(call)) {
-        isGone = true;
-        tell();
+      // A request that a store refuses with a region error returns its place, so the others wait for its response.
+      // An admitted request is registered synchronously, or a concurrent one could end the client before it.
+      while (!isGone && left.has(call.method) && !take(call)) {
+        if (underWay.size > 0) await Promise.all(underWay);
+        else isGone = true;
       }
+      if (isGone) tell();
       if (isGone) return await new Promise<never>(() => {});
       const answer = next(withTtl(call, options.ttlMs ?? 1));
-      underWay.add(answer.then((reply) => note(call, reply), () => {}));
+      const ended = answer.then((reply) => note(call, reply), () => {}).finally(() => underWay.delete(ended));
+      underWay.add(ended);
       return await answer;
     }],
   });
