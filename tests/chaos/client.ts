@@ -42,15 +42,22 @@ async function countUp(client: Client, id: number): Promise<void> {
   const key = `${id}`;
   let least = 0;
   let last = 0;
+  // A store may apply an undetermined write after later ones: a frozen store has both in its socket buffers.
+  const undetermined = new Set<number>();
   while (!isEnded) {
     await call("raw write", async () => {
       last++;
-      await counter.put(key, last);
+      await counter.put(key, last).catch((error) => {
+        if (TikvError.is(error) && error.kind === "undetermined") undetermined.add(last);
+        throw error;
+      });
       least = last;
     });
     await call("raw read", async () => {
       const value = await counter.get(key) ?? 0;
-      if (value < least || value > last) wrong.push(`raw ${key} is ${value}, not ${least} to ${last}`);
+      if ((value < least && !undetermined.has(value)) || value > last) {
+        wrong.push(`raw ${key} is ${value}, not ${least} to ${last} or one of [${[...undetermined]}]`);
+      }
       least = value;
     });
     await pause();
