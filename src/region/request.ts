@@ -154,8 +154,7 @@ export function attempt<I, O>(
   const first = request.isRetry ? undefined : request.options.firstAttemptTimeoutMs;
   const timeoutMs = first ?? timeoutOf(options, command);
   const endsFirst = now + timeoutMs < deadline.at;
-  const body = request.encoded ??= command.quirks.encodeInChunks?.(request.body) ??
-    command.encode(request.body);
+  const body = request.encoded ??= encodeBody(request);
   const { requestTrace } = options.settings;
   const fields = fieldsOf(request, region.leader === peer ? "leader" : "follower", kind);
   const context = contextOf(options, {
@@ -198,6 +197,10 @@ export function attempt<I, O>(
   });
   if (late === undefined) return answer;
   return heardOut(answer, { deadline: ends, what: `call ${command.name} at ${address}`, late });
+}
+
+function encodeBody<I, O>({ command, body }: RegionRequest<I, O>): Encoding {
+  return command.quirks.encodeInChunks?.(body) ?? command.encode(body);
 }
 
 /** The answer, if it comes in time. */

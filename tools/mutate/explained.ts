@@ -275,9 +275,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "the same bytes are made anew",
     file: "src/region/request.ts",
-    code: "const body = request.encoded ??= command.encode(request.body);",
-    change:
-      "request.encoded ??= command.encode(request.body) → request.encoded = command.encode(request.body)",
+    code: "const body = request.encoded ??= encodeBody(request);",
+    change: "request.encoded ??= encodeBody(request) → request.encoded = encodeBody(request)",
   },
   {
     why: "how often is tidied up",
