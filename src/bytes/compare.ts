@@ -15,6 +15,19 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   return a.length - b.length;
 }
 
+/** Returns how many of the items, which are in key order, precede a key. */
+export function countBefore(items: readonly Keyed[], key: Uint8Array): number {
+  let [low, high] = [0, items.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (compareBytes((items[middle] as Keyed).key, key) < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+type Keyed = { readonly key: Uint8Array };
+
 /** Tells whether both have the same content. */
 export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   if (a === b) return true;

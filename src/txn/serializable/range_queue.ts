@@ -4,7 +4,7 @@
 // they never back off, and would otherwise keep invalidating the first in line. Correctness does not depend on it.
 
 import type { Operation } from "../../async/operation.ts";
-import { compareBytes, equalBytes } from "../../bytes/compare.ts";
+import { countBefore, equalBytes } from "../../bytes/compare.ts";
 import { concatBytes } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { contains, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
@@ -39,13 +39,7 @@ export function rangesWrittenTo(
 ): KeyRange[] {
   const ranges = new KeyMap<KeyRange>();
   for (const { range } of [...reads.counts, ...reads.ranges.map(({ scan }) => scan)]) {
-    let [low, high] = [0, mutations.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (compareBytes((mutations[middle] as CommitMutation).key, range.start) < 0) low = middle + 1;
-      else high = middle;
-    }
-    const first = mutations[low];
+    const first = mutations[countBefore(mutations, range.start)];
     if (first !== undefined && contains(range, first.key)) ranges.set(range.start, range);
     if (ranges.size === MAX_QUEUES) break;
   }

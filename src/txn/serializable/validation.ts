@@ -14,7 +14,7 @@
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
-import { compareBytes, equalBytes } from "../../bytes/compare.ts";
+import { compareBytes, countBefore, equalBytes } from "../../bytes/compare.ts";
 import { contains, type KeyRange } from "../../bytes/key_range.ts";
 import { kindOf } from "../../errors.ts";
 import { runParts } from "../../plan/run.ts";
@@ -189,14 +189,3 @@ class Validator {
 /** Readers of the written keys are blocked meanwhile, so a retry is better than a long wait. */
 const MAX_LOCK_WAIT_MS = 1_000;
 const YIELD_WAIT_MS = 250;
-
-/** Returns how many of the sorted rows precede a key. */
-function countBefore(rows: readonly Entry[], key: Uint8Array): number {
-  let [low, high] = [0, rows.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (compareBytes((rows[middle] as Entry).key, key) < 0) low = middle + 1;
-    else high = middle;
-  }
-  return low;
-}
