@@ -44,7 +44,8 @@ test("raw values keep their content while the caller's buffer and the receive bu
   const rows = await raw.scan({ prefix: "key" }, { batchSize: 3 }).toArray();
   // Its response is read by the generated decoder.
   const swaps = await Promise.all(keys.map((key) => raw.compareAndSwap(key, { expect: "other", value: "" })));
-  assert.ok((await raw.ttl("key04") ?? 0) <= 600);
+  const ttl = await raw.ttl("key04") ?? 0;
+  assert.ok(ttl > 0 && ttl <= 600, `TTL ${ttl}`);
   for (const found of [sequential, concurrent, [...batch.values()], rows.map(({ value }) => value)]) {
     assertAllEqual(found, values);
   }
