@@ -3,11 +3,14 @@
 // modules are imported, which takes longer than all else that importing the client does. These become the
 // library's own at the first look.
 
-import type { DescEnum, DescFile, DescMessage, DescService } from "@bufbuild/protobuf";
+import type { DescEnum, DescFile, DescMessage, DescMethod, DescService } from "@bufbuild/protobuf";
 import * as library from "@bufbuild/protobuf/codegenv2";
 
+/** Returns a descriptor that is made on first access. */
+type Lazy<T> = <Own extends T>(make: () => Own) => Own;
+
 /** Makes descriptors of one kind, which has these fields. */
-function lazyKind<T extends object>(fields: readonly (keyof T)[]): <Own extends T>(make: () => Own) => Own {
+function lazyKind<T extends object>(fields: readonly (keyof T)[]): Lazy<T> {
   const makers = new WeakMap<object, () => T>();
   const prototype = {};
   for (const field of fields) {
@@ -43,7 +46,7 @@ const lazyFile = lazyKind<DescFile>([
   "services",
   "toString",
 ]);
-const lazyMessage = lazyKind<DescMessage>([
+export const lazyMessage: Lazy<DescMessage> = lazyKind<DescMessage>([
   ...TYPE,
   "parent",
   "fields",
@@ -55,7 +58,7 @@ const lazyMessage = lazyKind<DescMessage>([
   "nestedExtensions",
   "toString",
 ]);
-const lazyEnum = lazyKind<DescEnum>([
+export const lazyEnum: Lazy<DescEnum> = lazyKind<DescEnum>([
   ...TYPE,
   "parent",
   "open",
@@ -65,6 +68,16 @@ const lazyEnum = lazyKind<DescEnum>([
   "toString",
 ]);
 const lazyService = lazyKind<DescService>([...TYPE, "methods", "method", "toString"]);
+export const lazyMethod: Lazy<DescMethod> = lazyKind<DescMethod>([
+  ...FILE,
+  "parent",
+  "localName",
+  "methodKind",
+  "input",
+  "output",
+  "idempotency",
+  "toString",
+]);
 
 /** Describes a file, given its definitions in base64 and the files that it imports. */
 export const fileDesc: typeof library.fileDesc = (definitions, imports) =>
@@ -78,6 +91,21 @@ export const messageDesc: typeof library.messageDesc = (file, path, ...paths) =>
 export const enumDesc: typeof library.enumDesc = (file, path, ...paths) =>
   lazyEnum(() => library.enumDesc(file, path, ...paths));
 
+/** The services of this program. A bundler removes the definitions of those that nothing refers to. */
+const services: DescService[] = [];
+
 /** Describes a service by its place in the file. */
-export const serviceDesc: typeof library.serviceDesc = (file, path, ...paths) =>
-  lazyService(() => library.serviceDesc(file, path, ...paths));
+export function serviceDesc<T extends library.GenServiceMethods>(
+  file: DescFile,
+  path: number,
+): library.GenService<T> {
+  const service = lazyService(() => library.serviceDesc<T>(file, path));
+  services.push(service);
+  return service;
+}
+
+/** Returns the generated descriptor of a compact method, or the method itself if this program has none. */
+export function generatedMethod<M extends DescMethod>(method: M): M {
+  const service = services.find(({ typeName }) => typeName === method.parent.typeName);
+  return service?.method[method.localName] as M | undefined ?? method;
+}

@@ -5,7 +5,7 @@
 //   deno run -A tools/gen.ts --pin VERSION   moves the pin first
 //   deno run -A tools/gen.ts --check         regenerates beside them and names what differs
 
-import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { create, createFileRegistry, fromBinary, toBinary } from "@bufbuild/protobuf";
 import {
   CodeGeneratorRequestSchema,
   CodeGeneratorResponseSchema,
@@ -15,6 +15,7 @@ import {
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
+import { compactModule, usedNames } from "./gen_compact.ts";
 import { DefinitionError, entryModule } from "./gen_entry.ts";
 
 const ROOT = join(import.meta.dirname ?? ".", "..");
@@ -24,8 +25,9 @@ const PLUGIN_OPTIONS = "target=ts,import_extension=ts,erasable_syntax=true";
 const KVPROTO = "github.com/pingcap/kvproto";
 const LICENSE_LINE = "// SPDX-License-Identifier: Apache-2.0\n";
 
-/** Makes the descriptors in gen/; written by hand, and no part of what is generated. */
+/** These make the descriptors in gen/; written by hand, and no part of what is generated. */
 const LAZY = "lazy.ts";
+const COMPACT_DESCRIPTORS = "compact_descriptors.ts";
 
 /** Internal to the KV Connect server, and not part of the `./proto` entry point. */
 const KV_CONNECT = "denokv/datapath.proto";
@@ -110,7 +112,11 @@ async function generateModules(definitions: Files): Promise<Files> {
     await writeTree(folder, definitions);
     const set = fromBinary(FileDescriptorSetSchema, await run("go", ["run", ".", "compile", folder]));
     const modules = await runPlugin(set.file);
-    modules.set(LAZY, await readFile(join(ROOT, "gen", LAZY), "utf8"));
+    for (const name of [LAZY, COMPACT_DESCRIPTORS]) {
+      modules.set(name, await readFile(join(ROOT, "gen", name), "utf8"));
+    }
+    const used = usedNames((await readTree(join(ROOT, "src"))).values());
+    modules.set("compact.ts", compactModule(createFileRegistry(set), used));
     const exported = set.file.map(({ name }) => name).filter((name) => name !== KV_CONNECT);
     modules.set("mod.ts", entryModule(exported, definitions.get("PIN") ?? ""));
     return modules;

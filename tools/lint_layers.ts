@@ -62,8 +62,10 @@ const BESIDE: Readonly<Record<string, readonly RegExp[]>> = {
 
 /** Returns why an import breaks the layer rule, or undefined when it may stand. Paths are relative to the root. */
 export function layerViolation(file: string, imported: string): string | undefined {
-  // The `./txn` entry point also exports the types of GC and the change feed.
-  if (!file.startsWith("src/") || file === "src/txn/mod.ts") return undefined;
+  // The `./txn` entry point also exports the types of GC and the change feed, and `./edge` a client.
+  if (!file.startsWith("src/") || file === "src/txn/mod.ts" || file === "src/rpc/edge/mod.ts") {
+    return undefined;
+  }
   const from = file.slice("src/".length);
   const fromFolder = from.split("/")[0] ?? "";
   const beside = BESIDE[fromFolder];

@@ -3,8 +3,14 @@
 // client per request. Under `/durable/`, a Durable Object does the same with a client that stays connected.
 
 import { connect as connectSocket } from "cloudflare:sockets";
-import { type Client, codec, connect, TikvError } from "@tikv/client";
-import { cloudflareDialer, streamTransport, webSocketDialer } from "@tikv/client/edge";
+import { codec, TikvError } from "@tikv/client";
+import {
+  cloudflareDialer,
+  connectTxn,
+  streamTransport,
+  type TxnClient,
+  webSocketDialer,
+} from "@tikv/client/edge";
 
 interface Env {
   readonly PD_ADDRESS: string;
@@ -21,14 +27,14 @@ interface Context {
   waitUntil(work: Promise<unknown>): void;
 }
 
-function connectTo(env: Env): Promise<Client> {
+function connectTo(env: Env): Promise<TxnClient> {
   const dial = env.RELAY_URL
     ? webSocketDialer(env.RELAY_URL, { token: env.RELAY_TOKEN })
     : cloudflareDialer(connectSocket);
-  return connect(env.PD_ADDRESS, { transport: streamTransport(dial), mode: "txn" });
+  return connectTxn(env.PD_ADDRESS, { transport: streamTransport(dial) });
 }
 
-async function count(client: Client, request: Request): Promise<Response> {
+async function count(client: TxnClient, request: Request): Promise<Response> {
   const name = new URL(request.url).pathname.split("/").at(-1) ?? "";
   const value = await client.transaction(async (txn) => {
     const counters = txn.sub("counter/", { key: codec.utf8, value: codec.json<number>() });
@@ -50,7 +56,7 @@ function failure(error: unknown): Response {
 /** A Durable Object keeps its sockets between requests, so it can share one client. */
 export class Counters {
   readonly #env: Env;
-  #client: Promise<Client> | undefined;
+  #client: Promise<TxnClient> | undefined;
 
   constructor(_state: unknown, env: Env) {
     this.#env = env;
@@ -71,7 +77,7 @@ export default {
     if (new URL(request.url).pathname.startsWith("/durable/")) {
       return await env.COUNTERS.get(env.COUNTERS.idFromName("main")).fetch(request);
     }
-    let client: Client | undefined;
+    let client: TxnClient | undefined;
     try {
       client = await connectTo(env);
       return await count(client, request);

@@ -13,7 +13,7 @@ import type { Region } from "../region/cache/region.ts";
 import { flashbackStartOf, isRegionError } from "../region/failure/region_error.ts";
 import { STALE, type Stale } from "../region/stale.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
-import { COMMANDS } from "../rpc/commands/table.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { scanLocks } from "../txn/locks/lock_scan.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import type { Timestamp } from "../types.ts";

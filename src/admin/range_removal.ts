@@ -13,7 +13,7 @@ import { runParts } from "../plan/run.ts";
 import { serverError } from "../plan/server_error.ts";
 import { runOperation, startOfLongCall } from "../plan/session.ts";
 import { textErrorOf } from "../region/failure/reply_error.ts";
-import { COMMANDS } from "../rpc/commands/table.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { CallOptions } from "../types.ts";
 import type { TxnSession } from "../txn/session.ts";
 

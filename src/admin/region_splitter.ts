@@ -3,28 +3,33 @@
 import type { Operation } from "../async/operation.ts";
 import { TikvError } from "../errors.ts";
 import type { PdOperator } from "../pd/meta.ts";
-import type { Pd } from "../pd/pd_client.ts";
+import { runnerOf } from "../pd/pd_run.ts";
+import type { PdService } from "../pd/pd_service.ts";
+import { splitAndScatter } from "../pd/split.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import type { RegionSplitter } from "../txn/session.ts";
-import type { RegionId } from "../types.ts";
+import type { CallOptions, RegionId } from "../types.ts";
 
 /** Splits regions through PD, and takes what the cache has of the old ones away. */
-export function createRegionSplitter({ pd, regions }: {
-  readonly pd: Pick<Pd, "split" | "operator">;
+export function createRegionSplitter({ pd: { core, meta }, regions }: {
+  readonly pd: PdService;
   readonly regions: Pick<RegionCache, "peek" | "invalidate">;
 }): RegionSplitter {
+  const run = runnerOf(core);
   return {
     async split(keys, operation): Promise<void> {
       const { deadline } = operation;
       deadline.throwIfOver("split regions");
-      const call = { timeoutMs: Math.max(1, deadline.remainingMs()), signal: deadline.signal };
-      const { regionIds } = await pd.split(keys, { ...call, scatter: true });
+      const options = (): CallOptions => ({
+        timeoutMs: Math.max(1, deadline.remainingMs()),
+        signal: deadline.signal,
+      });
+      const { regionIds } = await run("pd.split", options(), (call) => splitAndScatter({ meta }, keys, call));
       for (const key of keys) {
         const region = regions.peek(key);
         if (region !== undefined) regions.invalidate(region, "epoch-not-match");
       }
-      const operatorOf = (id: RegionId) =>
-        pd.operator(id, { timeoutMs: Math.max(1, deadline.remainingMs()), signal: deadline.signal });
+      const operatorOf = (id: RegionId) => run("pd.operator", options(), (call) => meta.operator(id, call));
       for (const id of regionIds) await untilScattered(operatorOf, id as RegionId, operation);
     },
   };

@@ -11,7 +11,7 @@ import { runParts } from "../plan/run.ts";
 import { shardItems } from "../plan/shard.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import { STALE } from "../region/stale.ts";
-import { COMMANDS } from "../rpc/commands/table.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { RegionId } from "../types.ts";
 
 /** The regions of one data mode. */

@@ -6,49 +6,49 @@ import type { Running } from "../async/running.ts";
 import type { Turnstile } from "../async/turnstile.ts";
 import type { GcSteps } from "../pd/gc_calls.ts";
 import type { PdMeta } from "../pd/meta.ts";
-import { createPd } from "../pd/pd_client.ts";
 import type { PdService } from "../pd/pd_service.ts";
 import type { Routing } from "../plan/dispatch.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { Settings } from "../config/settings.ts";
-import { GcBarriers } from "./gc/barriers.ts";
-import { createSafePointQuery, type SafePointQuery } from "./gc/safe_point_query.ts";
+import type { GcBarriers } from "./gc/barriers.ts";
+import type { SafePointQuery } from "./gc/safe_point_query.ts";
 import { Latches } from "../txn/latches.ts";
 import { LockClock } from "../txn/locks/lock_clock.ts";
 import { LockResolver } from "../txn/locks/lock_resolver.ts";
 import { SafePoint } from "../txn/snapshot/safe_point.ts";
 import { SafeTs, type SafeTsOptions } from "../txn/snapshot/safe_ts.ts";
-import type { SnapshotParts } from "../txn/snapshot/snapshot_reads.ts";
 import { StaleTime } from "../txn/snapshot/stale_time.ts";
-import type { TxnSession } from "../txn/session.ts";
+import type { TransactionsParts } from "../txn/transactions.ts";
 import { createRegionSplitter } from "./region_splitter.ts";
 
 /** How stores are asked up to which timestamp they have everything. */
 export type SafeTsStores = Pick<SafeTsOptions, "stores" | "ask">;
 
 /** What transactions and snapshots of a client are built on. */
-export interface TxnLayers extends SnapshotParts {
-  readonly session: TxnSession;
+export interface TxnCoreLayers extends TransactionsParts {
   /** What PD knows of regions, with the keys of transactions. */
   readonly meta: PdMeta;
   readonly regions: RegionCache;
   readonly clock: LockClock;
-  readonly gc: GcSteps;
-  readonly barriers: GcBarriers;
-  readonly gcSafePoint: SafePointQuery;
   /** Resolves locks whose keys are those of another way to the regions. */
   readonly locksOf: (routing: Routing) => LockResolver;
   /** Waits for what goes on in the background; what is left at the deadline is resolved by others. */
   finish(deadline: Deadline): Promise<void>;
 }
 
+/** With what a full client adds for GC. */
+export interface TxnLayers extends TxnCoreLayers {
+  readonly gc: GcSteps;
+  readonly barriers: GcBarriers;
+  readonly gcSafePoint: SafePointQuery;
+}
+
 /** Makes what transactions share, on requests whose keys are those of transactions. */
 export function createTxnLayers(
-  { settings, pd, hasOwnGc, routing, stores, targets, closing, running, turnstile, onUse }: {
+  { settings, pd, routing, stores, targets, closing, running, turnstile, onUse }: {
     readonly settings: Settings;
     readonly pd: PdService;
-    readonly hasOwnGc: boolean;
     readonly routing: Routing & { readonly regions: RegionCache };
     readonly stores: SafeTsStores;
     readonly targets: StoreTargets;
@@ -57,7 +57,7 @@ export function createTxnLayers(
     readonly turnstile: Turnstile;
     readonly onUse: () => void;
   },
-): TxnLayers {
+): TxnCoreLayers {
   const { environment, observe } = settings;
   const clock = new LockClock(
     { timestamp: (operation) => pd.tso.timestamp(operation.deadline, operation) },
@@ -79,7 +79,6 @@ export function createTxnLayers(
   const safeTs = new SafeTs({ ...stores, background, environment, observe });
   const locksOf = (to: Routing): LockResolver =>
     new LockResolver({ routing: to, settings, clock, background, safePoint });
-  const ofGc = { gc: pd.gc, hasOwnGc, closing, background, environment, observe };
   return {
     session: {
       routing,
@@ -98,7 +97,7 @@ export function createTxnLayers(
         asyncMaxKeyBytes: settings.asyncCommitMaxKeyBytes,
         safeWindowMs: settings.asyncCommitWindowMs,
       },
-      splitter: createRegionSplitter({ pd: createPd(pd), regions: routing.regions }),
+      splitter: createRegionSplitter({ pd, regions: routing.regions }),
     },
     meta: pd.meta,
     regions: routing.regions,
@@ -107,9 +106,6 @@ export function createTxnLayers(
     locks: locksOf(routing),
     locksOf,
     safePoint,
-    gc: pd.gc,
-    barriers: new GcBarriers(ofGc),
-    gcSafePoint: createSafePointQuery(ofGc),
     finish: (deadline) => background.close(deadline),
   };
 }

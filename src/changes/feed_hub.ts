@@ -4,7 +4,7 @@ import { Semaphore } from "../async/semaphore.ts";
 import { SingleFlight } from "../async/single_flight.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import type { Region } from "../region/cache/region.ts";
-import { COMMANDS } from "../rpc/commands/table.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { keyErrorOf } from "../txn/locks/key_error.ts";
 import { AlignedTimers } from "./aligned_timers.ts";
 import { feedOperation, type FeedParts } from "./feed_parts.ts";

@@ -2,16 +2,8 @@
 // The streams on which stores tell of changes: one for each store, whoever listens.
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import {
-  ChangeData,
-  ChangeDataEventSchema,
-  ChangeDataRequest_DeregisterSchema,
-  ChangeDataRequest_KvAPI,
-  ChangeDataRequest_RegisterSchema,
-  ChangeDataRequestSchema,
-  type Error as FeedError,
-  type Event_Row,
-} from "../../gen/cdcpb_pb.ts";
+import * as compact from "../../gen/compact.ts";
+import { ChangeDataRequest_KvAPI, type Error as FeedError, type Event_Row } from "../../gen/cdcpb_pb.ts";
 import { ExtraOp } from "../../gen/kvrpcpb_pb.ts";
 import type { Clock, Timer } from "../async/clock.ts";
 import { Deadline } from "../async/deadline.ts";
@@ -104,7 +96,7 @@ class FeedStream {
     const { transport, clock, lane, closing } = options;
     this.#options = options;
     this.#onEnd = onEnd;
-    const { name, parent } = ChangeData.method.eventFeedV2;
+    const { name, parent } = compact.ChangeData_EventFeedV2;
     this.#wire = transport.stream({ address, kind: "store", lane }, `/${parent.typeName}/${name}`, {
       onMessage: (message) => this.#onMessage(message),
       onClose: (status) => this.#onClose(status),
@@ -135,7 +127,7 @@ class FeedStream {
       extraOp: ExtraOp.ReadOldValue,
       // Not `TxnKV`, which no store takes.
       kvApi: isRaw ? ChangeDataRequest_KvAPI.RawKV : ChangeDataRequest_KvAPI.TiDB,
-      request: { case: "register", value: create(ChangeDataRequest_RegisterSchema) },
+      request: { case: "register", value: create(compact.cdcpb_ChangeDataRequest_Register) },
     });
     return () => {
       if (registration.listener === undefined) return;
@@ -143,21 +135,21 @@ class FeedStream {
       this.#send({
         requestId,
         regionId,
-        request: { case: "deregister", value: create(ChangeDataRequest_DeregisterSchema) },
+        request: { case: "deregister", value: create(compact.cdcpb_ChangeDataRequest_Deregister) },
       });
       this.#endIfIdle();
     };
   }
 
-  #send(fields: Parameters<typeof create<typeof ChangeDataRequestSchema>>[1]): void {
+  #send(fields: Parameters<typeof create<typeof compact.cdcpb_ChangeDataRequest>>[1]): void {
     // The first request tells the store what it may send: see `FeatureGate` in `components/cdc` of TiKV.
     const header = { clusterId: this.#options.clusterId, ticdcVersion: VERSION };
-    const request = create(ChangeDataRequestSchema, { ...fields, header } as typeof fields);
-    this.#wire.send(toBinary(ChangeDataRequestSchema, request));
+    const request = create(compact.cdcpb_ChangeDataRequest, { ...fields, header } as typeof fields);
+    this.#wire.send(toBinary(compact.cdcpb_ChangeDataRequest, request));
   }
 
   #onMessage(message: Uint8Array): void {
-    const { events, resolvedTs } = fromBinary(ChangeDataEventSchema, message);
+    const { events, resolvedTs } = fromBinary(compact.cdcpb_ChangeDataEvent, message);
     for (const { requestId, regionId, event } of events) {
       const registration = this.#registrations.get(idOf(requestId, regionId));
       if (event.case === "entries") registration?.listener?.onRows(event.value.entries);

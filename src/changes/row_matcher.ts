@@ -3,7 +3,8 @@
 // prewrite, which has the values, and a commit, which has the timestamp.
 
 import { create } from "@bufbuild/protobuf";
-import { Event_LogType, type Event_Row, Event_Row_OpType, Event_RowSchema } from "../../gen/cdcpb_pb.ts";
+import * as compact from "../../gen/compact.ts";
+import { Event_LogType, type Event_Row, Event_Row_OpType } from "../../gen/cdcpb_pb.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { KeyMap } from "../bytes/key_map.ts";
 
@@ -218,4 +219,4 @@ function sizeOf({ key, value, oldValue }: Event_Row): number {
 const ROW_BYTES = 800;
 const NOTHING = new Uint8Array(0);
 /** In place of several prewrites of which nobody knows the last one. */
-const DOUBTFUL: Event_Row = create(Event_RowSchema);
+const DOUBTFUL: Event_Row = create(compact.cdcpb_Event_Row);

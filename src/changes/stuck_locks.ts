@@ -5,7 +5,7 @@ import type { Operation } from "../async/operation.ts";
 import { KeyMap } from "../bytes/key_map.ts";
 import { contains, type KeyRange } from "../bytes/key_range.ts";
 import { sendToKey } from "../plan/dispatch.ts";
-import { COMMANDS } from "../rpc/commands/table.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { scanWholeKeys } from "../txn/locks/lock_scan.ts";
 import { keyErrorOf } from "../txn/locks/key_error.ts";
 import { MAX_TS } from "../txn/timestamps.ts";

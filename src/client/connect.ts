@@ -4,13 +4,13 @@ import { type Environment, systemClock } from "../async/clock.ts";
 import { Deadline } from "../async/deadline.ts";
 import { nameOf } from "../bytes/utf8.ts";
 import type { ClientOptions } from "../config/client_options.ts";
-import { assemble } from "./layers.ts";
+import { assemble, type AssembleOptions } from "./layers.ts";
 import { checkSignal } from "../config/checks.ts";
 import { spanFor } from "../plan/session.ts";
 import { checkTransport } from "../rpc/http2/settings_transport.ts";
 import type { TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
-import { resolveSettings } from "../config/settings.ts";
+import { resolveSettings, type Settings } from "../config/settings.ts";
 import { oneKeyspace, splitTikvUrl } from "./url.ts";
 import type { ApiVersionInput } from "../types.ts";
 import type { Client } from "./client.ts";
@@ -74,6 +74,21 @@ export async function connect(
   pd: string | readonly string[] | EmbeddedCluster,
   options: ConnectOptions = {},
 ): Promise<Client> {
+  return clientWithGc(await connectWith(pd, options, { resolve: resolveSettings, assemble }));
+}
+
+/** The steps in which the kinds of client differ. */
+interface ClientKind<P> {
+  readonly resolve: (options: ClientOptions) => Settings;
+  readonly assemble: (options: AssembleOptions, deadline: Deadline) => Promise<P>;
+}
+
+/** Checks the arguments of a connect function, and returns the client's parts. */
+export async function connectWith<P>(
+  pd: string | readonly string[] | EmbeddedCluster,
+  options: ConnectOptions,
+  { resolve, assemble }: ClientKind<P>,
+): Promise<P> {
   // What can be iterated has no fields, and would be no options at all.
   if (typeof options !== "object" || options === null || Symbol.iterator in options) {
     throw new TypeError(`Cannot use ${nameOf(options)} as the options: expected an object`);
@@ -87,13 +102,13 @@ export async function connect(
   const { apiVersion = own.keyspace === undefined ? target.apiVersion : undefined } = own;
   const isEmbedded = target.environment?.clock === systemClock && own.environment === undefined;
   const limits = isEmbedded ? limitsInProcess(own) : {};
-  const settings = resolveSettings({ ...own, ...limits, keyspace, apiVersion, mode, environment });
+  const settings = resolve({ ...own, ...limits, keyspace, apiVersion, mode, environment });
   const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, signal);
   // A cluster in this process has no round trips to save.
   const prefetches = target.transport === undefined;
   const open = () => assemble({ endpoints: target.endpoints, settings, transport, prefetches }, deadline);
   const inSpan = settings.tracer?.ofParts && spanFor({ settings }, "connect");
-  return clientWithGc(await (inSpan === undefined ? open() : inSpan(open)));
+  return await (inSpan === undefined ? open() : inSpan(open));
 }
 
 interface Target {

@@ -1,24 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../async/operation.ts";
 import type { PrefixInput, RangeInput } from "../bytes/key_range.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { ByteValues, ValueOut } from "../codec/coding.ts";
 import type { ClientParts } from "./layers.ts";
-import {
-  checkHealth,
-  type Health,
-  isServing,
-  loadRegions,
-  type WarmUp,
-  type WarmUpOptions,
-} from "./health.ts";
-import { createInternals, INTERNALS } from "./internals.ts";
-import { CALL_NAMES, checkNames } from "../config/checks.ts";
+import { checkHealth, type Health, isServing } from "./health.ts";
 import type { Pd } from "../pd/pd_client.ts";
 import { createPlan, type PlanStart } from "../plan/plan.ts";
-import { narrowDefaults, type Session } from "../plan/session.ts";
+import type { Session } from "../plan/session.ts";
 import type { Raw } from "../raw/api.ts";
 import { createRaw } from "../raw/raw.ts";
 import type { Command } from "../rpc/commands/table.ts";
@@ -27,32 +17,27 @@ import { type Changes, createChanges } from "../changes/changes.ts";
 import type { ChangesOptions } from "../changes/changes_options.ts";
 import type { FeedStart } from "../changes/reader.ts";
 import { createWatch, type WatchedState, type WatchOptions } from "../changes/watch.ts";
-import { type TransactionOptions, Transactions } from "../txn/transactions.ts";
-import type { BeginOptions } from "../txn/transaction/options.ts";
 import { collectGarbage, type GcKeep, type GcOptions, type GcResult } from "../admin/gc/collect.ts";
 import { type HeldHistory, holdHistory, type HoldHistoryOptions } from "../admin/gc/history.ts";
 import { createLocks, type Locks } from "../txn/client_locks.ts";
 import { type KeyHistory, readKeyHistory } from "../txn/key_history.ts";
-import { openSnapshot, type Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { SnapshotOptions } from "../txn/snapshot/snapshot_options.ts";
-import type { Transaction } from "../txn/transaction/api.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
-import * as schema from "../config/schema.ts";
-import type { Client, CloseOptions } from "./client.ts";
+import type { Client } from "./client.ts";
 import { startFeeds } from "./feeds.ts";
+import { ConnectedTxnClient, defaultsOfView } from "./txn_client.ts";
 
 /** Implements {@linkcode Client} by delegating each call to its layer. */
-export class ConnectedClient implements Client {
+export class ConnectedClient extends ConnectedTxnClient implements Client {
   readonly #parts: ClientParts;
   readonly #defaults: CallOptions;
   readonly raw: Raw;
-  #transactionsOfView: Transactions | undefined;
 
   constructor(parts: ClientParts, defaults: CallOptions) {
+    super(parts, defaults, () => startFeeds(parts, { mode: "txn", defaults }));
     this.#parts = parts;
     this.#defaults = defaults;
     this.raw = createRaw(parts.session, defaults);
-    Object.defineProperty(this, INTERNALS, { value: createInternals(parts, () => this.#startFeeds("txn")) });
   }
 
   get pd(): Pd {
@@ -65,31 +50,6 @@ export class ConnectedClient implements Client {
 
   get ranges(): Ranges {
     return createRanges(this.#parts, this.#defaults);
-  }
-
-  get clusterId(): bigint {
-    return this.#parts.clusterId;
-  }
-
-  get isClosed(): boolean {
-    return this.#parts.running.isShut;
-  }
-
-  async transaction<T>(
-    body: (txn: Transaction) => Promise<T> | T,
-    options?: TransactionOptions,
-  ): Promise<T> {
-    return await this.#transactions().run(body, options);
-  }
-
-  async begin(options?: BeginOptions): Promise<Transaction> {
-    return await this.#transactions().begin(options);
-  }
-
-  async snapshot(options: SnapshotOptions = {}): Promise<Snapshot> {
-    const parts = this.#parts.txn();
-    const timestamp = (operation: Operation): Promise<Timestamp> => parts.session.oracle.timestamp(operation);
-    return await openSnapshot(parts, options, { defaults: this.#defaults, timestamp });
   }
 
   async holdHistory(options?: HoldHistoryOptions): Promise<HeldHistory> {
@@ -133,9 +93,8 @@ export class ConnectedClient implements Client {
     return createPlan({ session: this.#sessionOf(keys), stores, defaults: this.#defaults }, command, body);
   }
 
-  with(options: CallOptions): Client {
-    checkNames("the options of a view", options, CALL_NAMES);
-    return new ConnectedClient(this.#parts, narrowDefaults(this.#defaults, options));
+  override with(options: CallOptions): Client {
+    return new ConnectedClient(this.#parts, defaultsOfView(this.#defaults, options));
   }
 
   health(options?: CallOptions): Promise<Health> {
@@ -144,14 +103,6 @@ export class ConnectedClient implements Client {
 
   isHealthy(options?: CallOptions): Promise<boolean> {
     return isServing(this.#parts, { options, defaults: this.#defaults });
-  }
-
-  warmUp(options?: WarmUpOptions): Promise<WarmUp> {
-    return loadRegions(this.#parts, { options, defaults: this.#defaults });
-  }
-
-  async close(options: CloseOptions = {}): Promise<void> {
-    await this.#parts.close(CLOSE.read("the options of the close", options).timeoutMs);
   }
 
   #startFeeds(mode: ChangesOptions["mode"]): Promise<FeedStart> {
@@ -163,14 +114,4 @@ export class ConnectedClient implements Client {
     if (keys === "raw") return this.#parts.session;
     return keys === "txn" ? this.#parts.txn().session : this.#parts.anySession();
   }
-
-  #transactions(): Transactions {
-    return this.#transactionsOfView ??= new Transactions(this.#parts.txn(), this.#defaults);
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
-  }
 }
-
-const CLOSE = schema.object<CloseOptions, { timeoutMs: number | undefined }>({ timeoutMs: schema.number(0) });

@@ -2,6 +2,7 @@
 
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
+import type { CoreParts } from "./core_layers.ts";
 import type { ClientParts } from "./layers.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
@@ -126,7 +127,7 @@ export async function isServing(
 
 /** Loads the regions of ranges and connects to their leaders. */
 export async function loadRegions(
-  parts: ClientParts,
+  parts: CoreParts,
   { options, defaults }: Call<WarmUpOptions>,
 ): Promise<WarmUp> {
   const { ranges: given } = WARM_UP.ofCall(options === undefined ? {} : options);

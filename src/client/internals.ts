@@ -7,7 +7,7 @@ import type { FeedStart } from "../changes/reader.ts";
 import { Transactions } from "../txn/transactions.ts";
 import type { WriteQueueClient } from "../txn/write_queue.ts";
 import { physicalMsOf } from "../types.ts";
-import type { ClientParts } from "./layers.ts";
+import type { CoreParts } from "./core_layers.ts";
 
 /** A client's logger and clocks. */
 export interface ClientInternals {
@@ -20,13 +20,15 @@ export interface ClientInternals {
   warn(message: string, cause?: unknown): void;
   /** Estimates PD's clock from the last timestamp received, without a request; undefined before the first. */
   clusterTimeMs(): number | undefined;
+  /** Throws in another Worker request than the one that created the client. */
+  assertInScope?(): void;
 }
 
 /** Registered globally, because after a hot reload the client belongs to another copy of this module. */
 export const INTERNALS: unique symbol = Symbol.for("@tikv/client/internals");
 
 /** Creates the internals of a connected client. */
-export function createInternals(parts: ClientParts, feeds: () => Promise<FeedStart>): ClientInternals {
+export function createInternals(parts: CoreParts, feeds: ClientInternals["feeds"]): ClientInternals {
   const { environment, observe } = parts.session.settings;
   return {
     environment,
@@ -38,6 +40,7 @@ export function createInternals(parts: ClientParts, feeds: () => Promise<FeedSta
       },
     },
     warn: (message, cause) => void observe({ type: "warning", message, cause }),
+    assertInScope: () => parts.running.assertInScope(),
     clusterTimeMs: () => {
       const { last } = parts.txn().clock;
       return last && physicalMsOf(last.ts) + environment.clock.now() - last.at;

@@ -7,13 +7,13 @@ import { type Session, sessionOfBegun } from "../plan/session.ts";
 import { createRaw } from "../raw/raw.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 import type { DataMode, ModeGuard } from "./mode_guard.ts";
-import type { TxnLayers } from "../admin/txn_layers.ts";
+import type { TxnCoreLayers } from "../admin/txn_layers.ts";
 
 /** What the data mode is determined with. */
 export interface ModeSources {
   readonly guard: ModeGuard;
   readonly raw: Session;
-  readonly txn: () => TxnLayers;
+  readonly txn: () => TxnCoreLayers;
 }
 
 /** Rejects unless the client was told this mode, has used only it, or finds nothing but raw data. */

@@ -3,6 +3,7 @@
 
 import { DialTimes } from "../observe/dial_times.ts";
 import type { Observer } from "../observe/events.ts";
+import { meteringObserver } from "../observe/meter.ts";
 import { observerOf } from "../observe/observers.ts";
 import { type RequestTracer, requestTracerOf } from "../observe/request_trace.ts";
 import { GuardedTracer } from "../observe/tracer.ts";
@@ -27,23 +28,34 @@ export interface Settings
 
 /** Checks options and fills in the defaults; see {@linkcode ClientOptions} for each. */
 export function resolveSettings(options: ClientOptions = {}): Settings {
+  return settingsOf(checkOptions(options), meteringObserver);
+}
+
+/** Checks each option by itself, and fills in its default. */
+export function checkOptions(options: ClientOptions): CheckedClientOptions {
   const loose = Object.keys(options ?? {}).find((name) => TLS.names.has(name));
   if (loose !== undefined) {
     throw new TypeError(`Cannot use the options: unknown option "${loose}", did you mean "tls.${loose}"`);
   }
-  return settingsOf(CLIENT.read("the options", options));
+  return CLIENT.read("the options", options);
 }
 
-/** Combines options that are already checked. */
+/** Combines options that are already checked. Only clients that accept `meter` pass `metering`, which is large. */
 export function settingsOf(
   { zone, logger, meter, tracer, requestTrace, ...checked }: CheckedClientOptions,
+  metering?: typeof meteringObserver,
 ): Settings {
   if (checked.gc !== undefined && checked.mode === "raw") {
     throw new TypeError('Cannot use "gc" with "mode" "raw": GC needs a client for transactions');
   }
   const { clock } = checked.environment;
   const dials = checked.slowCallMs === Infinity ? undefined : new DialTimes(clock);
-  const observe = observerOf({ ...checked, logger, meter, dials });
+  const observe = observerOf({
+    ...checked,
+    logger,
+    meter: meter && metering?.(meter, checked.keyspace),
+    dials,
+  });
   return Object.freeze({
     ...checked,
     ...apiOf(checked),

@@ -5,13 +5,12 @@ import { withJson } from "../bytes/json_form.ts";
 import type { DialTimes } from "./dial_times.ts";
 import { type ClientEvent, noObserver, type Observer, ONLY_COUNTS } from "./events.ts";
 import { type LoggerLike, loggingObserver } from "./logger.ts";
-import { meteringObserver, type MeterLike } from "./meter.ts";
 
 /** Who is told, as the options of a client name them. */
 export interface Listeners {
   readonly observe?: Observer | undefined;
   readonly logger?: LoggerLike | undefined;
-  readonly meter?: MeterLike | undefined;
+  readonly meter?: Observer | undefined;
 }
 
 interface Listener {
@@ -24,14 +23,13 @@ interface Listener {
  * warning for the other, or for itself when it is alone, once for each type of event.
  */
 export function observerOf(
-  { observe, logger, meter, keyspace, dials }: Listeners & {
-    readonly keyspace?: string | undefined;
+  { observe, logger, meter, dials }: Listeners & {
     readonly dials?: DialTimes | undefined;
   },
 ): Observer {
   const listeners: Listener[] = [];
   if (logger !== undefined) listeners.push({ name: "logger", hear: loggingObserver(logger) });
-  if (meter !== undefined) listeners.push({ name: "meter", hear: meteringObserver(meter, keyspace) });
+  if (meter !== undefined) listeners.push({ name: "meter", hear: meter });
   if (observe !== undefined) listeners.push({ name: "observe", hear: observe });
   // Errors have the account of a call also when nobody listens.
   if (listeners.length === 0) return dials === undefined ? noObserver : (event) => dials.hear(event);

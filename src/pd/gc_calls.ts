@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // PD's state of garbage collection, one call each; a PD without the calls has older ones for the same.
 
-import { type GCBarrierInfo, type GCState, type GlobalGCBarrierInfo, PD } from "../../gen/pdpb_pb.ts";
+import * as compact from "../../gen/compact.ts";
+import type { GCBarrierInfo, GCState, GlobalGCBarrierInfo } from "../../gen/pdpb_pb.ts";
 import { nameOf, utf8Encode } from "../bytes/utf8.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
 import { assertOfCluster } from "../config/checks.ts";
@@ -73,6 +74,11 @@ export interface GcSteps {
   readonly scope: GcScope;
 }
 
+/** Returns the GC calls for a keyspace. */
+export function gcStepsOf(link: PdLink, { keyspaceId }: GcScope): GcSteps {
+  return { calls: new GcCalls(link), scope: { keyspaceId } };
+}
+
 /** The calls about garbage collection. */
 export class GcCalls {
   readonly #link: PdLink;
@@ -102,11 +108,11 @@ export class GcCalls {
     const { header } = this.#link;
     return await newOrOld(async () => {
       const request = { header, keyspaceScope: scopeOf(keyspaceId), excludeGcBarriers };
-      const { gcState } = await this.#link.call(PD.method.getGCState, request, call);
+      const { gcState } = await this.#link.call(compact.PD_GetGCState, request, call);
       if (gcState === undefined) throw new TikvError("protocol", "Cannot read the GC state: PD sent none");
       return readState(gcState);
     }, async () => {
-      const { safePoint } = await this.#link.call(PD.method.getGCSafePoint, { header }, call);
+      const { safePoint } = await this.#link.call(compact.PD_GetGCSafePoint, { header }, call);
       const ts = safePoint as Timestamp;
       return { keyspaceId: undefined, txnSafePoint: ts, gcSafePoint: ts, barriers: [] };
     });
@@ -115,7 +121,7 @@ export class GcCalls {
   /** The states of all keyspaces that have one. */
   async states(call: PdCall): Promise<PdGcStates> {
     const { header } = this.#link;
-    const reply = await this.#link.call(PD.method.getAllKeyspacesGCStates, { header }, call);
+    const reply = await this.#link.call(compact.PD_GetAllKeyspacesGCStates, { header }, call);
     return {
       // PD also lists those that share the state of the others, with nothing in it.
       states: reply.gcStates.filter((state) => state.isKeyspaceLevelGc || keyspaceOf(state) === undefined)
@@ -143,7 +149,7 @@ export class GcCalls {
     const request = { header, barrierId: name, barrierTs: ts, ttlSeconds };
     if (isGlobal) {
       try {
-        const { newBarrierInfo } = await this.#link.call(PD.method.setGlobalGCBarrier, request, write);
+        const { newBarrierInfo } = await this.#link.call(compact.PD_SetGlobalGCBarrier, request, write);
         return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
       } catch (error) {
         if (!isRefusal(error)) throw error;
@@ -158,7 +164,7 @@ export class GcCalls {
     return await newOrOld(async () => {
       try {
         const scoped = { ...request, keyspaceScope: scopeOf(keyspaceId) };
-        const { newBarrierInfo } = await this.#link.call(PD.method.setGCBarrier, scoped, write);
+        const { newBarrierInfo } = await this.#link.call(compact.PD_SetGCBarrier, scoped, write);
         return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
       } catch (error) {
         // PD says by a text only that it is too late.
@@ -168,13 +174,13 @@ export class GcCalls {
       }
     }, async () => {
       const old = { header, serviceId: utf8Encode(name), TTL: ttlSeconds, safePoint: ts };
-      const { minSafePoint } = await this.#link.call(PD.method.updateServiceGCSafePoint, old, write);
+      const { minSafePoint } = await this.#link.call(compact.PD_UpdateServiceGCSafePoint, old, write);
       // It was not set then, and PD says no word of it.
       if (minSafePoint > ts) throw tooOld(name, { ts, safePoint: minSafePoint as Timestamp });
       const { gcSafePoint } = await this.#state({ keyspaceId }, call);
       if (gcSafePoint > ts) {
         // Whoever collects does not ask services, so that PD took it all the same.
-        await this.#link.call(PD.method.updateServiceGCSafePoint, { ...old, TTL: 0n }, write);
+        await this.#link.call(compact.PD_UpdateServiceGCSafePoint, { ...old, TTL: 0n }, write);
         throw tooOld(name, { ts, safePoint: gcSafePoint });
       }
       return { name, ts, ttlMs };
@@ -191,16 +197,16 @@ export class GcCalls {
     const write = { ...call, isWrite: true };
     const request = { header, barrierId: name };
     if (isGlobal) {
-      const reply = await this.#link.call(PD.method.deleteGlobalGCBarrier, request, write);
+      const reply = await this.#link.call(compact.PD_DeleteGlobalGCBarrier, request, write);
       return reply.deletedBarrierInfo === undefined ? undefined : readBarrier(reply.deletedBarrierInfo);
     }
     return await newOrOld(async () => {
       const scoped = { ...request, keyspaceScope: scopeOf(keyspaceId) };
-      const { deletedBarrierInfo } = await this.#link.call(PD.method.deleteGCBarrier, scoped, write);
+      const { deletedBarrierInfo } = await this.#link.call(compact.PD_DeleteGCBarrier, scoped, write);
       return deletedBarrierInfo === undefined ? undefined : readBarrier(deletedBarrierInfo);
     }, async () => {
       const old = { header, serviceId: utf8Encode(name), TTL: 0n, safePoint: 0n };
-      await this.#link.call(PD.method.updateServiceGCSafePoint, old, write);
+      await this.#link.call(compact.PD_UpdateServiceGCSafePoint, old, write);
       return undefined;
     });
   }
@@ -220,7 +226,7 @@ export class GcCalls {
     return await newOrOld(async () => {
       const request = { header, keyspaceScope: await this.#ownerOf(keyspaceId, call), target };
       try {
-        const reply = await this.#link.call(PD.method.advanceTxnSafePoint, request, write);
+        const reply = await this.#link.call(compact.PD_AdvanceTxnSafePoint, request, write);
         return {
           before: reply.oldTxnSafePoint as Timestamp,
           now: reply.newTxnSafePoint as Timestamp,
@@ -238,7 +244,7 @@ export class GcCalls {
       if (stays(before)) return { before, now: before, blocker: undefined };
       const request = { header, serviceId: GC_WORKER, TTL: FOREVER_SECONDS, safePoint: target };
       const { minSafePoint, serviceId } = await this.#link.call(
-        PD.method.updateServiceGCSafePoint,
+        compact.PD_UpdateServiceGCSafePoint,
         request,
         write,
       );
@@ -263,7 +269,7 @@ export class GcCalls {
     return await newOrOld(async () => {
       const request = { header, keyspaceScope: await this.#ownerOf(keyspaceId, call), target };
       try {
-        const { newGcSafePoint } = await this.#link.call(PD.method.advanceGCSafePoint, request, write);
+        const { newGcSafePoint } = await this.#link.call(compact.PD_AdvanceGCSafePoint, request, write);
         return newGcSafePoint as Timestamp;
       } catch (error) {
         if (!isRefusal(error)) throw error;
@@ -277,7 +283,7 @@ export class GcCalls {
       }
     }, async () => {
       const request = { header, safePoint: target };
-      const { newSafePoint } = await this.#link.call(PD.method.updateGCSafePoint, request, write);
+      const { newSafePoint } = await this.#link.call(compact.PD_UpdateGCSafePoint, request, write);
       return newSafePoint as Timestamp;
     });
   }
@@ -288,7 +294,7 @@ export class GcCalls {
    */
   async #grantedTs(call: PdCall): Promise<Timestamp> {
     const request = { header: this.#link.header, serviceId: NOBODY, TTL: 0n, safePoint: 0n };
-    const { minSafePoint } = await this.#link.call(PD.method.updateServiceGCSafePoint, request, call);
+    const { minSafePoint } = await this.#link.call(compact.PD_UpdateServiceGCSafePoint, request, call);
     return minSafePoint as Timestamp;
   }
 

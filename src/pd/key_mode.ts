@@ -2,7 +2,7 @@
 // Raw data and transactions encode region boundaries differently. In API V1 one raw boundary makes the adjacent
 // regions unreadable for every transactional client, so keys are not written to PD on a guess.
 
-import { Tikv } from "../../gen/tikvpb_pb.ts";
+import * as compact from "../../gen/compact.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import { decodeBytes } from "../bytes/memcomparable.ts";
 import { TikvError } from "../errors.ts";
@@ -68,7 +68,7 @@ export async function hasTransactionalKeys(
   const request = { context, startKey, limit: 1, keyOnly: true, version: LATEST };
   const { regionError, pairs, error } = await link.channel.unary(
     store.address,
-    Tikv.method.kvScan,
+    compact.Tikv_KvScan,
     request,
     call,
   );

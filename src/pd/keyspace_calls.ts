@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Keyspace, type KeyspaceMeta, KeyspaceState } from "../../gen/keyspacepb_pb.ts";
+import * as compact from "../../gen/compact.ts";
+import { type KeyspaceMeta, KeyspaceState } from "../../gen/keyspacepb_pb.ts";
 import { TikvError } from "../errors.ts";
 import { isPdText, isUnimplemented, PdError } from "./pd_error.ts";
 import type { PdCall, PdLink } from "./pd_link.ts";
@@ -36,9 +37,8 @@ export class KeyspaceCalls {
   }
 
   /** A keyspace by its name, in whatever state; undefined when there is none. */
-  async byName(name: string, call: PdCall): Promise<PdKeyspace | undefined> {
-    const { header } = this.#link;
-    return await orUndefined(() => this.#link.call(Keyspace.method.loadKeyspace, { header, name }, call));
+  byName(name: string, call: PdCall): Promise<PdKeyspace | undefined> {
+    return keyspaceByName(this.#link, name, call);
   }
 
   /** A keyspace by its id, in whatever state; undefined when there is none. */
@@ -47,7 +47,7 @@ export class KeyspaceCalls {
       const keyspace = { case: "id", value: id } as const;
       const request = { header: this.#link.header, keyspace };
       try {
-        return await orUndefined(() => this.#link.call(Keyspace.method.loadKeyspaceByID, request, call));
+        return await orUndefined(() => this.#link.call(compact.Keyspace_LoadKeyspaceByID, request, call));
       } catch (error) {
         // PD 8.1 cannot do this, but it can list keyspaces from an id on.
         if (!isUnimplemented(error)) throw error;
@@ -59,20 +59,15 @@ export class KeyspaceCalls {
   }
 
   /** A keyspace that can be used; every other one is a `keyspace-not-found` error. */
-  async enabled(name: string, call: PdCall): Promise<PdKeyspace> {
-    const keyspace = await this.byName(name, call);
-    if (keyspace?.state === "enabled") return keyspace;
-    const seen = keyspace === undefined
-      ? "it does not exist"
-      : `its state is "${keyspace.state}", expected "enabled"`;
-    throw new TikvError("keyspace-not-found", `Cannot use keyspace "${name}": ${seen}`);
+  enabled(name: string, call: PdCall): Promise<PdKeyspace> {
+    return enabledKeyspace(this.#link, name, call);
   }
 
   /** Up to `limit` keyspaces with ids from `startId`, in order. */
   async page(startId: number, limit: number, call: PdCall): Promise<PdKeyspace[]> {
     const startKeyspace = { case: "startId", value: startId } as const;
     const request = { header: this.#link.header, startKeyspace, limit };
-    const reply = await this.#link.call(Keyspace.method.getAllKeyspaces, request, call);
+    const reply = await this.#link.call(compact.Keyspace_GetAllKeyspaces, request, call);
     return reply.keyspaces.map(readKeyspace);
   }
 
@@ -84,11 +79,25 @@ export class KeyspaceCalls {
       state: STATES.indexOf(state) as KeyspaceState,
     };
     const updated = await orUndefined(() =>
-      this.#link.call(Keyspace.method.updateKeyspaceState, request, { ...call, isWrite: true })
+      this.#link.call(compact.Keyspace_UpdateKeyspaceState, request, { ...call, isWrite: true })
     );
     if (updated !== undefined) return updated;
     throw new TikvError("keyspace-not-found", `Keyspace ${id} does not exist`);
   }
+}
+
+/** The lookup of `connect()`, apart from the class so that a bundle can omit its other calls. */
+export async function enabledKeyspace(link: PdLink, name: string, call: PdCall): Promise<PdKeyspace> {
+  const keyspace = await keyspaceByName(link, name, call);
+  if (keyspace?.state === "enabled") return keyspace;
+  const seen = keyspace === undefined
+    ? "it does not exist"
+    : `its state is "${keyspace.state}", expected "enabled"`;
+  throw new TikvError("keyspace-not-found", `Cannot use keyspace "${name}": ${seen}`);
+}
+
+function keyspaceByName(link: PdLink, name: string, call: PdCall): Promise<PdKeyspace | undefined> {
+  return orUndefined(() => link.call(compact.Keyspace_LoadKeyspace, { header: link.header, name }, call));
 }
 
 async function orUndefined(

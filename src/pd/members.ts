@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { PD } from "../../gen/pdpb_pb.ts";
+import * as compact from "../../gen/compact.ts";
 import type { GetMembersResponse } from "../../gen/pdpb_pb.ts";
 import type { Environment, Timer } from "../async/clock.ts";
 import { Deadline } from "../async/deadline.ts";
@@ -181,7 +181,7 @@ export class Members {
   }
 
   #getMembers(address: string, deadline: Deadline): Promise<GetMembersResponse> {
-    return this.#options.channel.unary(address, PD.method.getMembers, {}, { deadline });
+    return this.#options.channel.unary(address, compact.PD_GetMembers, {}, { deadline });
   }
 
   #membershipOf(reply: GetMembersResponse, address: string): Membership {

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
-import { PD } from "../../gen/pdpb_pb.ts";
+import * as compact from "../../gen/compact.ts";
 import type { GetRegionResponse } from "../../gen/pdpb_pb.ts";
-import { Router } from "../../gen/routerpb_pb.ts";
 import { isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { isPdText, isUnimplemented, PdError } from "./pd_error.ts";
@@ -103,7 +102,7 @@ export class PdMeta {
   /** The region that has the key; undefined while PD knows none. */
   async regionByKey(key: Uint8Array, call: PdMetaCall): Promise<PdRegion | undefined> {
     return this.#regionOf(
-      await this.#askRegion(PD.method.getRegion, {
+      await this.#askRegion(compact.PD_GetRegion, {
         header: this.#link.header,
         regionKey: this.#keys.encodeRegionKey(key),
         needBuckets: call.needBuckets === true,
@@ -122,13 +121,13 @@ export class PdMeta {
       keys: keys.map((key) => this.#keys.encodeRegionKey(key)),
       needBuckets: call.needBuckets === true,
     };
-    const routed = await this.#support.routers.ask(Router.method.queryRegion, request, call);
+    const routed = await this.#support.routers.ask(compact.Router_QueryRegion, request, call);
     if (routed !== undefined) return this.#regionsOf(Object.values(routed.regionsById));
     // A member that does not lead would not pass this on, as it does with other requests.
     if (clock.now() < this.#support.queryRegionAt || this.#link.isForwarding) return [];
     try {
       const options = { ...call, allowFollower: true, breaker: this.#link.regionBreaker, isOnce: true };
-      const reply = await this.#link.exchange(PD.method.queryRegion, request, options);
+      const reply = await this.#link.exchange(compact.PD_QueryRegion, request, options);
       return this.#regionsOf(Object.values(reply.regionsById));
     } catch (error) {
       this.#support.queryRegionAt = isUnimplemented(error) ? Infinity : clock.now() + PAUSE_MS;
@@ -140,7 +139,7 @@ export class PdMeta {
   /** The region before the one that has the key; undefined when there is none. */
   async previousRegion(key: Uint8Array, call: PdMetaCall): Promise<PdRegion | undefined> {
     return this.#regionOf(
-      await this.#askRegion(PD.method.getPrevRegion, {
+      await this.#askRegion(compact.PD_GetPrevRegion, {
         header: this.#link.header,
         regionKey: this.#keys.encodeRegionKey(key),
         needBuckets: call.needBuckets === true,
@@ -151,7 +150,7 @@ export class PdMeta {
   /** A region by its id; undefined when PD does not have it, or it is outside the keyspace. */
   async regionById(id: bigint, call: PdMetaCall): Promise<PdRegion | undefined> {
     return this.#regionOf(
-      await this.#askRegion(PD.method.getRegionByID, {
+      await this.#askRegion(compact.PD_GetRegionByID, {
         header: this.#link.header,
         regionId: id,
         needBuckets: call.needBuckets === true,
@@ -163,7 +162,7 @@ export class PdMeta {
   async scanRegions(range: KeyRange, limit: number, call: PdMetaCall): Promise<PdRegion[]> {
     if (isEmptyRange(range)) return [];
     const { start, end } = this.#keys.encodeRegionRange(range);
-    const reply = await this.#askRegion(PD.method.scanRegions, {
+    const reply = await this.#askRegion(compact.PD_ScanRegions, {
       header: this.#link.header,
       startKey: start,
       endKey: end,
@@ -185,7 +184,7 @@ export class PdMeta {
     if (wanted.length === 0) return [];
     if (this.#support.hasBatchScan) {
       try {
-        const reply = await this.#askRegion(PD.method.batchScanRegions, {
+        const reply = await this.#askRegion(compact.PD_BatchScanRegions, {
           header: this.#link.header,
           ranges: wanted.map((range) => {
             const { start, end } = this.#keys.encodeRegionRange(range);
@@ -208,7 +207,7 @@ export class PdMeta {
   async store(id: bigint, call: PdMetaCall): Promise<PdStore | undefined> {
     try {
       const request = { header: this.#link.header, storeId: id };
-      const reply = await this.#link.call(PD.method.getStore, request, call);
+      const reply = await this.#link.call(compact.PD_GetStore, request, call);
       if (reply.store === undefined) return undefined;
       const store = readStore(reply.store);
       return store.state === "tombstone" ? undefined : withReport(store, reply.stats);
@@ -222,7 +221,7 @@ export class PdMeta {
   async stores(call: PdMetaCall & { readonly includeRemoved?: boolean }): Promise<PdStore[]> {
     const { includeRemoved = false } = call;
     const request = { header: this.#link.header, excludeTombstoneStores: !includeRemoved };
-    const reply = await this.#link.call(PD.method.getAllStores, request, call);
+    const reply = await this.#link.call(compact.PD_GetAllStores, request, call);
     return reply.stores.map(readStore).filter(({ state }) => includeRemoved || state !== "tombstone");
   }
 
@@ -238,13 +237,13 @@ export class PdMeta {
     const header = this.#link.header;
     const group = call.group ?? "";
     const reply = call.scatter === true
-      ? await this.#link.call(PD.method.splitAndScatterRegions, {
+      ? await this.#link.call(compact.PD_SplitAndScatterRegions, {
         header,
         splitKeys,
         group,
         retryLimit: PD_RETRIES,
       }, long)
-      : await this.#link.call(PD.method.splitRegions, { header, splitKeys, retryLimit: PD_RETRIES }, long);
+      : await this.#link.call(compact.PD_SplitRegions, { header, splitKeys, retryLimit: PD_RETRIES }, long);
     const percentage = "splitFinishedPercentage" in reply
       ? reply.splitFinishedPercentage
       : reply.finishedPercentage;
@@ -258,7 +257,7 @@ export class PdMeta {
   ): Promise<PdScatter> {
     const { group = "", retryLimit = Number(PD_RETRIES), skipStoreLimit = false } = call;
     if (ids.length === 0) return { finishedPercentage: 100, failedRegionIds: [] };
-    const reply = await this.#link.call(PD.method.scatterRegion, {
+    const reply = await this.#link.call(compact.PD_ScatterRegion, {
       header: this.#link.header,
       regionsId: [...ids],
       group,
@@ -272,7 +271,7 @@ export class PdMeta {
   async operator(regionId: bigint, call: PdMetaCall): Promise<PdOperator | undefined> {
     try {
       const reply = await this.#link.call(
-        PD.method.getOperator,
+        compact.PD_GetOperator,
         { header: this.#link.header, regionId },
         call,
       );
@@ -295,8 +294,8 @@ export class PdMeta {
   ): Promise<MessageShape<O>> {
     if (call.members !== undefined) return await this.#link.callMembers(call.members, method, request, call);
     // Those who can use an answer that is a little behind say so.
-    if (call.leaderOnly === false && ROUTED.has(method.localName)) {
-      const routed = Router.methods.find(({ localName }) => localName === method.localName);
+    const routed = call.leaderOnly === false ? ROUTED.get(method) : undefined;
+    if (routed !== undefined) {
       const answer = await this.#support.routers.ask(routed as DescMethodUnary<I, O>, request, call);
       if (answer !== undefined && hasRegion(answer)) return answer;
     }
@@ -330,12 +329,12 @@ export class PdMeta {
   }
 }
 
-/** Calls that routers have as well, with the same messages. To look at a method here would make descriptors at import. */
-const ROUTED: ReadonlySet<string> = new Set<keyof typeof Router.method>([
-  "getRegion",
-  "getPrevRegion",
-  "getRegionByID",
-  "batchScanRegions",
+/** Calls that routers have as well, with the same messages. */
+const ROUTED: ReadonlyMap<DescMethodUnary, DescMethodUnary> = new Map<DescMethodUnary, DescMethodUnary>([
+  [compact.PD_GetRegion, compact.Router_GetRegion],
+  [compact.PD_GetPrevRegion, compact.Router_GetPrevRegion],
+  [compact.PD_GetRegionByID, compact.Router_GetRegionByID],
+  [compact.PD_BatchScanRegions, compact.Router_BatchScanRegions],
 ]);
 
 function hasRegion(answer: object): boolean {

@@ -19,6 +19,7 @@ import { attributesOfServer } from "../observe/tracer.ts";
 import { createConnectTransport } from "../rpc/connect_transport.ts";
 import { errorOfStatus } from "../rpc/grpc_status.ts";
 import type { HttpRequest, Metadata, Transport } from "../rpc/transport.ts";
+import { withGeneratedMethods } from "./control_transport.ts";
 import { answerOfHttp, errorOfRefusal, type PdRefusal, withPdKind } from "./pd_error.ts";
 
 /** Carries calls to PD: one transport for every address, or one for each. */
@@ -155,7 +156,6 @@ export class PdChannel {
   /** The Connect transport of a member. */
   connect(address: string): ConnectTransport {
     const { controlTransport, transport, environment, maxResponseBytes } = this.#options;
-    if (typeof controlTransport === "object") return controlTransport;
     let connect = this.#connects.get(address);
     if (connect === undefined) {
       connect = controlTransport === undefined
@@ -163,7 +163,9 @@ export class PdChannel {
           clock: environment.clock,
           maxMessageBytes: maxResponseBytes,
         })
-        : controlTransport(address);
+        : withGeneratedMethods(
+          typeof controlTransport === "object" ? controlTransport : controlTransport(address),
+        );
       this.#connects.set(address, connect);
     }
     return connect;

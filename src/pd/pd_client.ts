@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { withCallerFrames } from "../async/caller_frames.ts";
 import { Deadline } from "../async/deadline.ts";
 import { Running } from "../async/running.ts";
-import { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { EMPTY } from "../bytes/concat.ts";
-import { withJsonWithin } from "../bytes/json_form.ts";
 import { intersect, type KeyRange, mergeRanges, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
 import { type KeyInput, nameOf } from "../bytes/utf8.ts";
@@ -15,14 +13,16 @@ import { TikvError } from "../errors.ts";
 import { checkOneOf } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import { openTransport } from "../rpc/http2/settings_transport.ts";
+import { createHttp2Transport } from "../rpc/http2/transport.ts";
 import type { ClusterTime } from "../rpc/store/timestamps.ts";
 import type { CallOptions, RegionId, StoreId, Timestamp } from "../types.ts";
-import type { SnapshotBound } from "./cluster_state.ts";
+import { ClusterState } from "./cluster_state.ts";
 import { PdConfig } from "./config.ts";
 import { PdGc } from "./gc.ts";
-import type { GcSteps } from "./gc_calls.ts";
+import { GcCalls, type GcSteps, gcStepsOf } from "./gc_calls.ts";
 import { HttpCalls, type PdHotRegion } from "./http_calls.ts";
 import { assertRawCluster, hasTransactionalKeys, type KeyModeCheck } from "./key_mode.ts";
+import { KeyspaceCalls } from "./keyspace_calls.ts";
 import { PdKeyspaces } from "./keyspaces.ts";
 import { PdLabels } from "./labels.ts";
 import type { PdMember } from "./members.ts";
@@ -30,14 +30,17 @@ import { type PdMeta, type PdOperator, type PdScatter, type PdScatterOptions, ty
 import { checkUpdate, type PdDynamicOptions, type PdOptions, resolvePdSettings } from "./options.ts";
 import { openPdCore, type PdCore } from "./pd_core.ts";
 import { parsePdAddresses } from "./pd_address.ts";
-import type { PdOperationCall } from "./pd_link.ts";
+import type { PdRun } from "./pd_link.ts";
+import { runnerOf } from "./pd_run.ts";
 import { PdService } from "./pd_service.ts";
 import { PdPlacement } from "./placement.ts";
 import type { PdRegion, PdStore } from "./region.ts";
-import type { ResourceBudgets } from "./resource_control/resource_budgets.ts";
+import { budgetsOf, type ResourceBudgets } from "./resource_control/resource_budgets.ts";
+import { groupCallsOf } from "./resource_group_calls.ts";
 import { PdResourceGroups } from "./resource_groups.ts";
 import { askClusterInfo, type PdClusterInfo } from "./services/cluster_info.ts";
-import { splitAtKeys, type StoreSplit } from "./split.ts";
+import type { SnapshotBound } from "./snapshot_bounds.ts";
+import { splitAndScatter, splitAtKeys, type StoreSplit } from "./split.ts";
 import { PdStorage } from "./storage.ts";
 import type { PdStorageRevision } from "./storage_calls.ts";
 import { type StorageWatch, watchStorage } from "./storage_watch.ts";
@@ -127,6 +130,8 @@ export class Pd {
   readonly #hooks: PdHooks;
   readonly #meta: PdMeta;
   readonly #http: HttpCalls;
+  readonly #run: PdRun;
+  readonly #state: ClusterState;
   /** The keyspaces of the cluster. */
   readonly keyspaces: PdKeyspaces;
   /** The global configuration, which components of a cluster share. */
@@ -152,16 +157,17 @@ export class Pd {
     this.#hooks = hooks;
     this.#core = core;
     this.#meta = service.meta;
-    const run = this.#run.bind(this);
-    this.keyspaces = new PdKeyspaces(core.keyspaces, run);
+    const run = this.#run = runnerOf(core);
+    this.keyspaces = new PdKeyspaces(new KeyspaceCalls(core.link), run);
     const watch = this.#watch.bind(this);
-    this.config = new PdConfig(core.state, run, watch);
+    this.#state = new ClusterState(core.link);
+    this.config = new PdConfig(this.#state, run, watch);
     this.storage = new PdStorage(core.storage, run, watch);
-    this.gc = new PdGc(core.gc, run, keys.keyspaceId);
+    this.gc = new PdGc(new GcCalls(core.link), run, keys.keyspaceId);
     this.#http = new HttpCalls(core.link, keys, hooks.checkMode);
     this.placement = new PdPlacement(this.#http, run);
     this.labels = new PdLabels(this.#http, run);
-    this.resourceGroups = new PdResourceGroups(core.resourceGroups, run, keys.keyspaceId);
+    this.resourceGroups = new PdResourceGroups(groupCallsOf(core), run, keys.keyspaceId);
   }
 
   /**
@@ -186,7 +192,8 @@ export class Pd {
     const settings = resolvePdSettings(options);
     const parsed = parsePdAddresses(endpoints);
     const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, options.signal);
-    const { transport, close } = await openTransport(settings, parsed.isTls === true, options.transport);
+    const given = options.transport ?? createHttp2Transport;
+    const { transport, close } = await openTransport(settings, parsed.isTls === true, given);
     const parts = { endpoints: parsed, settings, transport, running: new Running(), onClose: close };
     const core = await openPdCore(parts, deadline);
     const service = new PdService(core, options.keys ?? v1Codec("raw"));
@@ -268,20 +275,20 @@ export class Pd {
     return this.#run(
       "pd.minTimestamp",
       options,
-      (call) => this.#core.state.minTimestamp(this.#service.tso, call),
+      (call) => this.#state.minTimestamp(this.#service.tso, call),
     );
   }
 
   /** Returns the timestamp set by an external coordinator, or 0. */
   externalTimestamp(options: CallOptions = {}): Promise<Timestamp> {
-    return this.#run("pd.externalTimestamp", options, (call) => this.#core.state.externalTimestamp(call));
+    return this.#run("pd.externalTimestamp", options, (call) => this.#state.externalTimestamp(call));
   }
 
   /** Sets the external timestamp. Lowering it, or setting a future one, is a `misuse` error. */
   setExternalTimestamp(timestamp: Timestamp, options: CallOptions = {}): Promise<void> {
     return this.#run("pd.setExternalTimestamp", options, (call) => {
       checkId("timestamp", timestamp);
-      return this.#core.state.setExternalTimestamp(timestamp, call);
+      return this.#state.setExternalTimestamp(timestamp, call);
     });
   }
 
@@ -385,12 +392,10 @@ export class Pd {
       if (bytes.length === 0) return { finishedPercentage: 100, regionIds: [] };
       const { checkMode, splitOnStores } = this.#hooks;
       await checkMode?.(call);
-      const split = await splitAtKeys({ meta: this.#meta, splitOnStores }, bytes, call);
-      // Two calls, because PD's one for both is an error when no region had to be split.
-      if (scatter && split.regionIds.length > 0) {
-        await this.#meta.scatterRegions(split.regionIds, { ...call, isWrite: true, group });
-      }
-      return split;
+      const via = { meta: this.#meta, splitOnStores };
+      return await (scatter
+        ? splitAndScatter(via, bytes, { ...call, group })
+        : splitAtKeys(via, bytes, call));
     }, SPLIT);
   }
 
@@ -522,12 +527,12 @@ export class Pd {
 
   /** @internal */
   createBudgets(): ResourceBudgets {
-    return this.#service.createBudgets();
+    return budgetsOf(this.#service);
   }
 
   /** @internal */
   get gcSteps(): GcSteps {
-    return this.#service.gc;
+    return gcStepsOf(this.#core.link, this.#service.keys);
   }
 
   #addressesOf(members: string | readonly string[]): readonly string[] {
@@ -582,41 +587,6 @@ export class Pd {
     running?.assertOpen(watch.name);
     yield* watchStorage(link, storage, watch);
   }
-
-  async #run<T, O extends CallOptions, S extends CallOptions = CallOptions>(
-    name: string,
-    options: O,
-    work: (call: PdOperationCall, checked: S) => Promise<T>,
-    own?: schema.Schema<O, S>,
-  ): Promise<T> {
-    // Without a schema of its own, `S` is `CallOptions`.
-    const checked = (own ?? PLAIN).ofCall(options) as S;
-    const { settings, link, running } = this.#core;
-    running?.assertOpen(name);
-    const { environment } = settings;
-    const deadline = Deadline.after(
-      environment.clock,
-      options.timeoutMs ?? settings.timeoutMs,
-      options.signal,
-    );
-    const { observe: observer, tracer } = settings;
-    const operation = new Operation(name, { deadline, environment, observer, tracing: tracer?.ofParts });
-    running?.enter();
-    try {
-      link.scope.throwIfClosed();
-      const call = () => work({ deadline, operation }, checked);
-      const attributes = { "db.system.name": "tikv", "db.operation.name": name };
-      return withJsonWithin(
-        await (tracer?.ofParts === undefined
-          ? call()
-          : tracer.run(name, { isWhole: true, isCall: true, attributes, work: call })),
-      );
-    } catch (error) {
-      throw withCallerFrames(operation.fail(error));
-    } finally {
-      running?.leave();
-    }
-  }
 }
 
 function checkId<T extends bigint>(name: string, value: T): T {
@@ -634,7 +604,6 @@ const HTTP_METHODS = { GET: true, POST: true, PUT: true, PATCH: true, DELETE: tr
 const PATH = /^\/[!-~]*$/;
 /** Ranges per request, which keeps it below the 4 MiB that PD accepts even with the longest keys. */
 const MAX_RANGES = 200;
-const PLAIN = schema.call<CallOptions>({});
 const VIEW = schema.object<Parameters<Pd["with"]>[0]>({
   keys: schema.methods<ApiKeyCodec>("encodeRegionKey", "decodeRegionRange").required(),
 });

@@ -1,24 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Keyspace } from "../../gen/keyspacepb_pb.ts";
-import { PD } from "../../gen/pdpb_pb.ts";
+import * as compact from "../../gen/compact.ts";
 import { withCallerFrames } from "../async/caller_frames.ts";
 import type { Deadline } from "../async/deadline.ts";
 import type { Running } from "../async/running.ts";
 import type { Transport } from "../rpc/transport.ts";
-import { ClusterState } from "./cluster_state.ts";
 import { discover } from "./discovery.ts";
-import { GcCalls } from "./gc_calls.ts";
-import { KeyspaceCalls } from "./keyspace_calls.ts";
 import type { PdSupport } from "./meta.ts";
 import type { PdSettings } from "./options.ts";
 import type { PdAddresses } from "./pd_address.ts";
 import { StorageCalls } from "./storage_calls.ts";
 import { headerOf, PdLink } from "./pd_link.ts";
-import { ResourceGroupCalls } from "./resource_group_calls.ts";
 import { ServiceMode } from "./services/service_mode.ts";
 import { RESOURCE_MANAGERS, ROUTERS, ServiceNodes } from "./services/service_nodes.ts";
 import { TsoSource } from "./services/tso_source.ts";
+import { SnapshotBounds } from "./snapshot_bounds.ts";
 import { Tso } from "./tso.ts";
 
 /** What a PD client is made of. */
@@ -41,11 +37,8 @@ export interface PdCore {
   readonly mode: ServiceMode;
   /** The timestamps of a keyspace, the same for all views of it. */
   timestampsOf(keyspaceId: number): Tso;
-  readonly state: ClusterState;
-  readonly keyspaces: KeyspaceCalls;
+  readonly bounds: SnapshotBounds;
   readonly running: Running | undefined;
-  readonly gc: GcCalls;
-  readonly resourceGroups: ResourceGroupCalls;
   readonly storage: StorageCalls;
   /** Servers that hand out request units, where PD does not do it itself. */
   readonly resourceManagers: ServiceNodes;
@@ -106,11 +99,8 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
     link,
     mode,
     timestampsOf,
-    state: new ClusterState(link),
-    keyspaces: new KeyspaceCalls(link),
+    bounds: new SnapshotBounds(link),
     running: parts.running,
-    gc: new GcCalls(link),
-    resourceGroups: new ResourceGroupCalls(link, { storage, managers: resourceManagers }),
     storage,
     support: {
       hasBatchScan: true,
@@ -137,6 +127,6 @@ function sendEarly(link: PdLink, parts: PdParts, deadline: Deadline): void {
   const { prefetchKeyspace: name, endpoints, settings: { expectClusterId, pdTimeoutMs } } = parts;
   if (name === undefined || expectClusterId === undefined) return;
   const options = { seeds: endpoints.addresses, deadline: deadline.within(pdTimeoutMs) };
-  link.early.send(PD.method.getClusterInfo, {}, options);
-  link.early.send(Keyspace.method.loadKeyspace, { header: headerOf(expectClusterId), name }, options);
+  link.early.send(compact.PD_GetClusterInfo, {}, options);
+  link.early.send(compact.Keyspace_LoadKeyspace, { header: headerOf(expectClusterId), name }, options);
 }

@@ -7,7 +7,7 @@ import type {
   MessageInitShape,
   MessageShape,
 } from "@bufbuild/protobuf";
-import { PD } from "../../gen/pdpb_pb.ts";
+import * as compact from "../../gen/compact.ts";
 import { CircuitBreaker, type CircuitBreakerSettings } from "../async/circuit_breaker.ts";
 import type { Environment, Timer } from "../async/clock.ts";
 import { Deadline } from "../async/deadline.ts";
@@ -406,7 +406,7 @@ export class PdLink {
       this.scope.run(
         deadline,
         "find the PD leader",
-        (inner) => this.channel.unary(address, PD.method.getMembers, {}, { deadline: inner }),
+        (inner) => this.channel.unary(address, compact.PD_GetMembers, {}, { deadline: inner }),
       ).then(
         () => this.#stopProbe(),
         () => {

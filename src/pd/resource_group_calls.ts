@@ -1,21 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import * as compact from "../../gen/compact.ts";
 import {
-  BackgroundSettingsSchema,
   type Consumption,
   type ConsumptionSchema,
   GroupMode,
-  GroupRequestUnitSettingsSchema,
   type KeyspaceIDValue,
-  KeyspaceIDValueSchema,
   type ResourceGroup,
-  ResourceGroupSchema,
-  ResourceManager,
   type TokenBucket,
-  TokenBucketSchema,
   type TokenLimitSettings,
-  TokenLimitSettingsSchema,
 } from "../../gen/resource_manager_pb.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import { utf8Encode } from "../bytes/utf8.ts";
@@ -26,6 +20,7 @@ import { acquireTokens } from "./resource_control/acquire_tokens.ts";
 import { CONTROLLER_KEY, unitVersionOf } from "./resource_control/request_units.ts";
 import type { ServiceNodes } from "./services/service_nodes.ts";
 import type { StorageCalls } from "./storage_calls.ts";
+import type { PdCore } from "./pd_core.ts";
 
 /**
  * Burst capacity in request units. `"moderated"` allows an extra 10,000 per second; `"unlimited"` has no
@@ -95,6 +90,11 @@ export interface PdResourceGroupSettings {
   readonly backgroundJobs?: readonly string[] | undefined;
 }
 
+/** Returns the resource group calls of a PD client. */
+export function groupCallsOf({ link, storage, resourceManagers: managers }: PdCore): ResourceGroupCalls {
+  return new ResourceGroupCalls(link, { storage, managers });
+}
+
 /** The resource groups of a keyspace, one step each. */
 export class ResourceGroupCalls {
   readonly #link: PdLink;
@@ -114,7 +114,7 @@ export class ResourceGroupCalls {
   async list(scope: GroupScope, call: PdOperationCall): Promise<PdResourceGroup[]> {
     const { withRuStats = false } = scope;
     const request = { keyspaceId: keyspaceOf(scope), withRuStats };
-    const { groups } = await this.#link.call(ResourceManager.method.listResourceGroups, request, call);
+    const { groups } = await this.#link.call(compact.ResourceManager_ListResourceGroups, request, call);
     return groups.map((group) => readGroup(group, withRuStats));
   }
 
@@ -134,14 +134,14 @@ export class ResourceGroupCalls {
     if (await this.#load(name, scope, call) !== undefined) {
       throw new TikvError("misuse", `Cannot add resource group "${name}": it exists`);
     }
-    const group = create(ResourceGroupSchema, {
+    const group = create(compact.resource_manager_ResourceGroup, {
       name,
       mode: GroupMode.RUMode,
       priority: DEFAULT_PRIORITY,
       keyspaceId: keyspaceOf(scope),
     });
     applySettings(group, settings);
-    await this.#link.call(ResourceManager.method.addResourceGroup, { group }, { ...call, isWrite: true });
+    await this.#link.call(compact.ResourceManager_AddResourceGroup, { group }, { ...call, isWrite: true });
   }
 
   /** Changes the settings that are named; a `misuse` error when there is no such group. */
@@ -156,11 +156,11 @@ export class ResourceGroupCalls {
     }
     // PD replaces all settings, so those that have no name here go back as they came.
     applySettings(group, settings);
-    group.keyspaceId = create(KeyspaceIDValueSchema, keyspaceOf(scope));
+    group.keyspaceId = create(compact.resource_manager_KeyspaceIDValue, keyspaceOf(scope));
     group.RUStats = undefined;
     // These would be added to what the group has (`GroupTokenBucket.patch()` of PD).
     bucketOf(group).bucket.tokens = 0;
-    await this.#link.call(ResourceManager.method.modifyResourceGroup, { group }, { ...call, isWrite: true });
+    await this.#link.call(compact.ResourceManager_ModifyResourceGroup, { group }, { ...call, isWrite: true });
   }
 
   /** Tells whether there was one. */
@@ -169,7 +169,7 @@ export class ResourceGroupCalls {
     // PD 8 deletes what is not there without a word.
     if (await this.#load(name, scope, call) === undefined) return false;
     try {
-      await this.#link.call(ResourceManager.method.deleteResourceGroup, request, { ...call, isWrite: true });
+      await this.#link.call(compact.ResourceManager_DeleteResourceGroup, request, { ...call, isWrite: true });
       return true;
     } catch (error) {
       if (!isPdText(error, "resource-group-not-found")) throw error;
@@ -221,7 +221,7 @@ export class ResourceGroupCalls {
     const { withRuStats = false } = scope;
     const request = { resourceGroupName: name, keyspaceId: keyspaceOf(scope), withRuStats };
     try {
-      const { group } = await this.#link.call(ResourceManager.method.getResourceGroup, request, call);
+      const { group } = await this.#link.call(compact.ResourceManager_GetResourceGroup, request, call);
       return group;
     } catch (error) {
       if (isPdText(error, "resource-group-not-found")) return undefined;
@@ -288,7 +288,7 @@ function applySettings(group: ResourceGroup, settings: Partial<PdResourceGroupSe
   else if (isOneSecond) limits.burstLimit = limits.fillRate;
   if (priority !== undefined) group.priority = priority;
   if (backgroundJobs !== undefined) {
-    group.backgroundSettings ??= create(BackgroundSettingsSchema);
+    group.backgroundSettings ??= create(compact.resource_manager_BackgroundSettings);
     group.backgroundSettings.jobTypes = [...backgroundJobs];
   }
 }
@@ -297,9 +297,9 @@ function applySettings(group: ResourceGroup, settings: Partial<PdResourceGroupSe
 function bucketOf(
   group: ResourceGroup,
 ): { readonly bucket: TokenBucket; readonly limits: TokenLimitSettings } {
-  group.rUSettings ??= create(GroupRequestUnitSettingsSchema);
-  const bucket = group.rUSettings.rU ??= create(TokenBucketSchema);
-  const limits = bucket.settings ??= create(TokenLimitSettingsSchema);
+  group.rUSettings ??= create(compact.resource_manager_GroupRequestUnitSettings);
+  const bucket = group.rUSettings.rU ??= create(compact.resource_manager_TokenBucket);
+  const limits = bucket.settings ??= create(compact.resource_manager_TokenLimitSettings);
   return { bucket, limits };
 }
 

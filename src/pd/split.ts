@@ -12,7 +12,7 @@ export type StoreSplit = (keys: readonly Uint8Array[], operation: Operation) => 
 
 /** Splits regions at keys in any order. A key that is already a boundary counts as finished. */
 export async function splitAtKeys(
-  { meta, splitOnStores }: { readonly meta: PdMeta; readonly splitOnStores: StoreSplit | undefined },
+  { meta, splitOnStores }: { readonly meta: PdMeta; readonly splitOnStores?: StoreSplit | undefined },
   keys: readonly Uint8Array[],
   call: PdOperationCall,
 ): Promise<PdSplit> {
@@ -31,6 +31,19 @@ export async function splitAtKeys(
   }
   const unfinished = Math.ceil((100 - split.finishedPercentage) * missing.length / sorted.length);
   return { ...split, finishedPercentage: 100 - unfinished };
+}
+
+/** Splits, then scatters the new regions. PD's single call for both fails when no region had to be split. */
+export async function splitAndScatter(
+  via: Parameters<typeof splitAtKeys>[0],
+  keys: readonly Uint8Array[],
+  { group, ...call }: PdOperationCall & { readonly group?: string | undefined },
+): Promise<PdSplit> {
+  const split = await splitAtKeys(via, keys, call);
+  if (split.regionIds.length > 0) {
+    await via.meta.scatterRegions(split.regionIds, { ...call, isWrite: true, group });
+  }
+  return split;
 }
 
 /** PD retries an existing boundary for several seconds and then reports it as failed. */

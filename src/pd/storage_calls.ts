@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { MetaStorage } from "../../gen/meta_storagepb_pb.ts";
+import * as compact from "../../gen/compact.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import { type RangeInput, toRange } from "../bytes/key_range.ts";
 import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
@@ -68,7 +68,7 @@ export class StorageCalls {
   ): Promise<PdStorageEntries> {
     const request = { header: this.#header(), ...range, limit: BigInt(limit), revision };
     try {
-      const reply = await this.#link.call(MetaStorage.method.get, request, call);
+      const reply = await this.#link.call(compact.MetaStorage_Get, request, call);
       return {
         entries: reply.kvs.map(({ key, value }) => copyTree({ key, value })),
         hasMore: reply.more,
@@ -93,13 +93,13 @@ export class StorageCalls {
   ): Promise<PdStorageWrite> {
     const { value, leaseId: lease, withPrevious: prevKv } = write;
     const request = { header: this.#header(), key, value, lease, prevKv };
-    const reply = await this.#link.call(MetaStorage.method.put, request, { ...call, isWrite: true });
+    const reply = await this.#link.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
     return writeOf(reply.header?.revision, prevKv ? [reply.prevKv] : undefined, call);
   }
 
   async delete(key: Uint8Array, withPrevious: boolean, call: PdOperationCall): Promise<PdStorageWrite> {
     const request = { header: this.#header(), key, prevKv: withPrevious };
-    const reply = await this.#link.call(MetaStorage.method.delete, request, { ...call, isWrite: true });
+    const reply = await this.#link.call(compact.MetaStorage_Delete, request, { ...call, isWrite: true });
     return writeOf(reply.header?.revision, withPrevious ? reply.prevKvs : undefined, call);
   }
 

@@ -2,7 +2,8 @@
 // Changes of the storage of PD as they happen. One stream carries them; when it breaks, or another member
 // leads, the next one begins behind the last revision that was told.
 
-import { ErrorType, Event_EventType, MetaStorage, type WatchResponse } from "../../gen/meta_storagepb_pb.ts";
+import * as compact from "../../gen/compact.ts";
+import { ErrorType, Event_EventType, type WatchResponse } from "../../gen/meta_storagepb_pb.ts";
 import { withCallerFrames } from "../async/caller_frames.ts";
 import { Deadline } from "../async/deadline.ts";
 import type { Operation } from "../async/operation.ts";
@@ -133,7 +134,7 @@ class WatchStream {
       this.hasAnswered = true;
       return this.#checked(value);
     } catch (error) {
-      throw errorOfConnect(error, MetaStorage.method.watch, this.#address);
+      throw errorOfConnect(error, compact.MetaStorage_Watch, this.#address);
     } finally {
       stopPulse();
     }
@@ -154,7 +155,7 @@ class WatchStream {
       prevKv: withPrevious,
     };
     const { message } = await this.#link.channel.connect(this.#address).stream(
-      MetaStorage.method.watch,
+      compact.MetaStorage_Watch,
       this.#controller.signal,
       undefined,
       undefined,

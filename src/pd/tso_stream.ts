@@ -8,8 +8,9 @@ import type {
   MessageInitShape,
   MessageShape,
 } from "@bufbuild/protobuf";
-import { PD, type TsoResponse } from "../../gen/pdpb_pb.ts";
-import { TSO, type TsoResponse as ServiceTsoResponse } from "../../gen/tsopb_pb.ts";
+import * as compact from "../../gen/compact.ts";
+import type { TsoResponse } from "../../gen/pdpb_pb.ts";
+import type { TsoResponse as ServiceTsoResponse } from "../../gen/tsopb_pb.ts";
 import { Deadline } from "../async/deadline.ts";
 import { Queue } from "../async/queue.ts";
 import { TikvError } from "../errors.ts";
@@ -107,7 +108,7 @@ function openConnect(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoS
   if (service === undefined) {
     return openConnected(link, route, {
       ...handlers,
-      method: PD.method.tso,
+      method: compact.PD_Tso,
       request: (count) => ({ header: link.header, count }),
       replyOf,
     });
@@ -122,7 +123,7 @@ function openConnect(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoS
   } as const;
   return openConnected(link, route, {
     ...handlers,
-    method: TSO.method.tso,
+    method: compact.TSO_Tso,
     request: (count) => ({ header, count }),
     replyOf,
   });

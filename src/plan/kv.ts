@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type CommandName, COMMANDS, type Commands } from "../rpc/commands/table.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
+import type { CommandName, Commands } from "../rpc/commands/table.ts";
 
 /** The name of a request in {@linkcode Kv}: the RPC name with a lowercase first letter. */
 export type KvName<C extends CommandName = CommandName> = C extends `KV${infer Rest}` ? `kv${Rest}`

@@ -3,7 +3,7 @@
 
 import { create, toBinary } from "@bufbuild/protobuf";
 import type { ExecDetailsV2 } from "../../gen/kvrpcpb_pb.ts";
-import { ConsumptionSchema } from "../../gen/resource_manager_pb.ts";
+import * as compact from "../../gen/compact.ts";
 import {
   type AnswerSize,
   type Consumption,
@@ -87,9 +87,10 @@ export function budgetedSender(
       request.units = units;
       const { storeId } = region.leader;
       const penalty = budget.penaltyAt(storeId);
-      request.penalty = penalty === undefined
-        ? undefined
-        : toBinary(ConsumptionSchema, create(ConsumptionSchema, wireConsumption(penalty)));
+      request.penalty = penalty === undefined ? undefined : toBinary(
+        compact.resource_manager_Consumption,
+        create(compact.resource_manager_Consumption, wireConsumption(penalty)),
+      );
       const records = request.records ??= [];
       const before = records.length;
       const reply = await sender.send(region, request, operation);

@@ -5,7 +5,7 @@ import type { Operation } from "../async/operation.ts";
 import { KeyMap, KeySet } from "../bytes/key_map.ts";
 import { type KeyInput, toBytes } from "../bytes/utf8.ts";
 import { sendItems } from "../plan/dispatch.ts";
-import { COMMANDS } from "../rpc/commands/table.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { RawScope } from "./scope.ts";
 import { assertNoError, assertNoPairError } from "./server_error.ts";
 import { writeCommandsOf } from "./write_commands.ts";

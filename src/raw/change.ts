@@ -3,7 +3,7 @@
 
 import type { Operation } from "../async/operation.ts";
 import { copyBytes } from "../bytes/concat.ts";
-import { COMMANDS } from "../rpc/commands/table.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { getValue, swapValue } from "./point.ts";
 import { assertEntrySize, type RawScope } from "./scope.ts";
 

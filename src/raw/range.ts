@@ -11,7 +11,7 @@ import { runParts } from "../plan/run.ts";
 import { shardRange } from "../plan/shard.ts";
 import type { Region } from "../region/cache/region.ts";
 import { STALE } from "../region/send.ts";
-import { COMMANDS } from "../rpc/commands/table.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { RawScope } from "./scope.ts";
 import { assertNoError } from "./server_error.ts";
 import { writeCommandsOf } from "./write_commands.ts";

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { COMMANDS, type Descriptors } from "../rpc/commands/table.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
+import type { Descriptors } from "../rpc/commands/table.ts";
 import type { RawScope } from "./scope.ts";
 
 /** The commands that write, but for compare-and-swap. */

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type LockInfo, LockInfoSchema } from "../../gen/kvrpcpb_pb.ts";
+import * as compact from "../../gen/compact.ts";
+import type { LockInfo } from "../../gen/kvrpcpb_pb.ts";
 import { isMessage } from "@bufbuild/protobuf";
 import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
 import type { WriteFate } from "../errors.ts";
@@ -198,7 +199,7 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
 }
 
 function checkLock(lock: unknown): LockInfo {
-  if (isMessage(lock, LockInfoSchema)) return copyTree(lock);
+  if (isMessage(lock, compact.kvrpcpb_LockInfo)) return copyTree(lock);
   throw new TypeError(`Cannot resolve ${nameOf(lock)}: expected a lock as returned by TiKV`);
 }
 

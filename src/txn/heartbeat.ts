@@ -6,7 +6,7 @@ import { Deadline } from "../async/deadline.ts";
 import { Operation } from "../async/operation.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { sendToKey } from "../plan/dispatch.ts";
-import { COMMANDS } from "../rpc/commands/table.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { physicalMsOf } from "../types.ts";
 import { TxnAbortedError } from "../errors.ts";
 import type { TxnIdentity } from "./identity.ts";

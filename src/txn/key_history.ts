@@ -11,7 +11,7 @@ import { sendToKey } from "../plan/dispatch.ts";
 import { assertKeySize } from "../plan/key_size.ts";
 import { serverError } from "../plan/server_error.ts";
 import { runOperation } from "../plan/session.ts";
-import { COMMANDS } from "../rpc/commands/table.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { TxnSession } from "./session.ts";
 

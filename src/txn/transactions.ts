@@ -15,6 +15,7 @@ import {
 import { type TxnIdentity } from "./identity.ts";
 import { MinCommitTs } from "./min_commit_ts.ts";
 import { measured, measuredLocks, measuredSession } from "./transaction/measured.ts";
+import type { Pipelining } from "./pipelined/pipelining.ts";
 import { runTransaction } from "./retry.ts";
 import { transactionReads } from "./snapshot/snapshot_options.ts";
 import { fateOf } from "./locks/txn_status.ts";
@@ -30,6 +31,8 @@ export type { TransactionOptions };
 /** What transactions are made with. */
 export interface TransactionsParts extends SnapshotParts {
   readonly session: TxnSession;
+  /** Absent in a client of `connectTxn()`. */
+  readonly pipelining?: Pipelining | undefined;
 }
 
 /** The transactions of a client. */
@@ -119,6 +122,10 @@ export class Transactions {
   }
 
   async #open(settings: TxnSettings, operation: Operation): Promise<TransactionCore> {
+    const { pipelining } = this.#parts;
+    if (settings.pipelined !== undefined && pipelining === undefined) {
+      throw new TypeError('Cannot use "pipelined" with connectTxn(): use connect()');
+    }
     const { details } = settings;
     // What its calls take is time of the whole as well, where somebody keeps an account.
     const { times } = operation;
@@ -169,6 +176,7 @@ export class Transactions {
       txn,
       settings,
       readTs,
+      pipelining,
       defaults: this.#defaults,
       snapshotAt: (ts) => new SnapshotReads(this.#parts, ts, ofReads),
       validationSource: (ts, limitLockWait) =>

@@ -4,13 +4,18 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bundle } from "./workerd.ts";
 
-/** Slightly above the current size, which docs/recipes/bundling.md states. */
-const MAX_BYTES = 870_000;
+/** docs/recipes/bundling.md states the current sizes. */
+const PROGRAMS = [
+  ["connectTxn()", "tests/edge/one_transaction_edge.js", 550_000],
+  ["connect()", "tests/edge/one_transaction.ts", 750_000],
+] as const;
 
-test("a program with one transaction bundles without Node built-ins, within the size limit", async () => {
-  const code = await bundle("tests/edge/one_transaction.ts");
-  const { length } = new TextEncoder().encode(code);
-  console.log(`bundle: ${length} bytes`);
-  assert.match(code, /KvPrewrite/);
-  assert.ok(length <= MAX_BYTES, `The bundle has ${length} bytes; the limit is ${MAX_BYTES}`);
-});
+for (const [name, file, maxBytes] of PROGRAMS) {
+  test(`a program with ${name} and one transaction bundles without Node built-ins, within its limit`, async () => {
+    const code = await bundle(file);
+    const { length } = new TextEncoder().encode(code);
+    console.log(`bundle with ${name}: ${length} bytes`);
+    assert.match(code, /KvPrewrite/);
+    assert.ok(length <= maxBytes, `The bundle has ${length} bytes; the limit is ${maxBytes}`);
+  });
+}

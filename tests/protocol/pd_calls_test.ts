@@ -309,6 +309,26 @@ test("controlTransport carries unary calls and timestamps instead of the network
   assert.equal(network.openCalls("pd-1:2379") + network.openCalls("pd-2:2379"), 0);
 });
 
+test("a control transport receives the descriptors of the proto entry point", async () => {
+  const { clock, options, network } = await pdSetup();
+  const { Pd } = await import("../../src/pd/pd_client.ts");
+  const { pdpb } = await import("../../gen/mod.ts");
+  const seam = createConnectTransport(network.transport(), () => ({ address: "pd-1:2379", kind: "pd" }), {
+    clock,
+  });
+  const methods = new Set<unknown>();
+  const pd = await clock.run(Pd.connect("pd-1:2379", {
+    ...options,
+    controlTransport: {
+      unary: (method, ...rest) => (methods.add(method), seam.unary(method, ...rest)),
+      stream: (method, ...rest) => (methods.add(method), seam.stream(method, ...rest)),
+    },
+  }));
+  await clock.run(pd.timestamp());
+  assert.ok(methods.has(pdpb.PD.method.getMembers) && methods.has(pdpb.PD.method.tso));
+  await pd.close();
+});
+
 test("errors of a foreign control transport become errors of this library", async () => {
   const { clock, options, network } = await pdSetup();
   const { Pd } = await import("../../src/pd/pd_client.ts");

@@ -1,11 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
-import {
-  ResourceManager,
-  type TokenBucketResponse,
-  TokenBucketsRequestSchema,
-} from "../../../gen/resource_manager_pb.ts";
+import * as compact from "../../../gen/compact.ts";
+import type { TokenBucketResponse } from "../../../gen/resource_manager_pb.ts";
 import type { Deadline } from "../../async/deadline.ts";
 import type { PdLink } from "../pd_link.ts";
 import type { ServiceNodes } from "../services/service_nodes.ts";
@@ -16,11 +13,11 @@ import type { ServiceNodes } from "../services/service_nodes.ts";
  */
 export async function acquireTokens(
   { link, managers }: { readonly link: PdLink; readonly managers: ServiceNodes },
-  init: MessageInitShape<typeof TokenBucketsRequestSchema>,
+  init: MessageInitShape<typeof compact.resource_manager_TokenBucketsRequest>,
   deadline: Deadline,
 ): Promise<readonly TokenBucketResponse[]> {
-  const request = create(TokenBucketsRequestSchema, init);
-  const method = ResourceManager.method.acquireTokenBuckets;
+  const request = create(compact.resource_manager_TokenBucketsRequest, init);
+  const method = compact.ResourceManager_AcquireTokenBuckets;
   const answer = await managers.ask(method, request, { deadline });
   const known = new Set(answer?.responses.map(({ resourceGroupName }) => resourceGroupName));
   const rest = request.requests.filter(({ resourceGroupName }) => !known.has(resourceGroupName));

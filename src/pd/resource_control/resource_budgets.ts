@@ -10,6 +10,8 @@ import type { ServiceNodes } from "../services/service_nodes.ts";
 import { acquireTokens } from "./acquire_tokens.ts";
 import { type BudgetReport, GroupBudget, PERIOD_MS } from "./group_budget.ts";
 import { DEFAULT_WEIGHTS, type UnitWeights, weightsOf, wireConsumption } from "./request_units.ts";
+import type { PdService } from "../pd_service.ts";
+import { groupCallsOf } from "../resource_group_calls.ts";
 
 /** What {@linkcode ResourceBudgets} are made of. */
 export interface BudgetsOptions {
@@ -17,6 +19,12 @@ export interface BudgetsOptions {
   readonly calls: ResourceGroupCalls;
   readonly managers: ServiceNodes;
   readonly keyspaceId: number;
+}
+
+/** Creates the token buckets of resource groups; close them before the core. */
+export function budgetsOf({ core, keys: { keyspaceId } }: PdService): ResourceBudgets {
+  const { link, resourceManagers: managers } = core;
+  return new ResourceBudgets({ link, calls: groupCallsOf(core), managers, keyspaceId });
 }
 
 /**

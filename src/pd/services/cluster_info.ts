@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { PD, ServiceMode } from "../../../gen/pdpb_pb.ts";
+import * as compact from "../../../gen/compact.ts";
+import { ServiceMode } from "../../../gen/pdpb_pb.ts";
 import { isUnimplemented } from "../pd_error.ts";
 import type { PdCall, PdLink } from "../pd_link.ts";
 
@@ -15,7 +16,7 @@ export interface PdClusterInfo {
 /** Asks how PD's services are deployed. PD-014: a PD that cannot tell does everything itself. */
 export async function askClusterInfo(link: PdLink, call: PdCall): Promise<PdClusterInfo> {
   try {
-    const reply = await link.call(PD.method.getClusterInfo, {}, call);
+    const reply = await link.call(compact.PD_GetClusterInfo, {}, call);
     return {
       serviceModes: reply.serviceModes.map((mode) => MODES[mode] ?? "unknown"),
       tsoUrls: reply.tsoUrls,

@@ -8,7 +8,7 @@ import {
   type MessageInitShape,
   type MessageShape,
 } from "@bufbuild/protobuf";
-import { ParticipantSchema } from "../../../gen/resource_manager_pb.ts";
+import * as compact from "../../../gen/compact.ts";
 import { Deadline } from "../../async/deadline.ts";
 import { outside } from "../../async/outside.ts";
 import { EMPTY } from "../../bytes/concat.ts";
@@ -39,7 +39,7 @@ export const ROUTERS: ServiceKind = {
 export const RESOURCE_MANAGERS: ServiceKind = {
   path: "resource_manager/primary",
   isOne: true,
-  urlOf: (value) => fromBinary(ParticipantSchema, value).listenUrls[0],
+  urlOf: (value) => fromBinary(compact.resource_manager_Participant, value).listenUrls[0],
 };
 
 /**

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { TSO } from "../../../gen/tsopb_pb.ts";
+import * as compact from "../../../gen/compact.ts";
 import type { Deadline } from "../../async/deadline.ts";
 import { firstGood } from "../../async/first_good.ts";
 import { TikvError } from "../../errors.ts";
@@ -56,7 +56,7 @@ export class TsoGroupFinder {
     const { channel, header: { clusterId }, options: { isTls } } = this.#link;
     const keyspace = { case: "keyspaceId", value: this.#keyspaceId } as const;
     const modRevision = this.#revision;
-    const reply = await channel.unary(address, TSO.method.findGroupByKeyspaceID, {
+    const reply = await channel.unary(address, compact.TSO_FindGroupByKeyspaceID, {
       header: { clusterId, keyspace, calleeId: address },
       keyspace,
       modRevision,

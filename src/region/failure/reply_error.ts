@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
-import { type Error as RegionError, ErrorSchema } from "../../../gen/errorpb_pb.ts";
+import * as compact from "../../../gen/compact.ts";
+import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type { Descriptor } from "../../rpc/commands/descriptor.ts";
 
 /** The places in which replies carry an error that is not one of the region. */
@@ -32,7 +33,7 @@ export function regionErrorOf(
   const text = typeof seen === "string" ? seen : seen.abort;
   if (text === undefined || text === "" || command.quirks.hasOpaqueErrors) return undefined;
   const known = TEXTS.find(({ words }) => words.some((part) => text.includes(part)));
-  return known === undefined ? undefined : create(ErrorSchema, known.errorOf(text));
+  return known === undefined ? undefined : create(compact.errorpb_Error, known.errorOf(text));
 }
 
 /** The text of a reply that says only that the request failed, for a reason that no field has. */
@@ -44,7 +45,7 @@ export function textErrorOf(reply: unknown): string | undefined {
 interface KnownText {
   /** As the error is shown, and as it is shown for debugging, which answers with key errors have. */
   readonly words: readonly string[];
-  readonly errorOf: (text: string) => MessageInitShape<typeof ErrorSchema>;
+  readonly errorOf: (text: string) => MessageInitShape<typeof compact.errorpb_Error>;
 }
 
 /** Errors of `src/storage/errors.rs` of TiKV at 8e964719 for which it makes no region error. */

@@ -130,7 +130,6 @@ export type Generated<I extends Message, O extends Message> = Descriptor<Init<Ge
 type Callback<A extends unknown[], R> = { call(...parameters: A): R }["call"];
 
 /** Creates a descriptor. All have the same shape, which keeps the request path monomorphic. */
-/* @__NO_SIDE_EFFECTS__ */
 export function define<I, O>(name: string, definition: NoInfer<Definition<I, O>>): Descriptor<I, O> {
   const { codec, call: { batchTag, effect, isLong }, keys, timestamp, guard, cost, origin } = definition;
   const { path = `/tikvpb.Tikv/${name}`, hasContext = true, gone, since, meetsItself, ...quirks } =
@@ -162,7 +161,6 @@ export function define<I, O>(name: string, definition: NoInfer<Definition<I, O>>
 }
 
 /** Creates the codec of a generated request and response. */
-/* @__NO_SIDE_EFFECTS__ */
 export function schemas<I extends Message, O extends Message>(
   request: GenMessage<I>,
   reply: GenMessage<O>,

@@ -2,16 +2,24 @@
 // One descriptor per store RPC, exported under the RPC's name. This module must export nothing else: it is the
 // command table. Source references are to TiKV at 8e964719.
 
-import * as coprocessor from "../../../gen/coprocessor_pb.ts";
-import * as pb from "../../../gen/kvrpcpb_pb.ts";
-import * as tikv from "../../../gen/tikvpb_pb.ts";
+import * as compact from "../../../gen/compact.ts";
+import type * as coprocessor from "../../../gen/coprocessor_pb.ts";
+import type * as pb from "../../../gen/kvrpcpb_pb.ts";
+import type * as tikv from "../../../gen/tikvpb_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import type * as hot from "./bodies.ts";
-import { define, type Descriptor, type Generated, schemas } from "./descriptor.ts";
+import * as descriptor from "./descriptor.ts";
+import type { Descriptor, Generated } from "./descriptor.ts";
 import * as check from "./guards.ts";
 import * as field from "./keyspace_fields.ts";
 import * as raw from "./wire_raw.ts";
 import * as txn from "./wire_txn.ts";
+
+// esbuild applies this annotation only within a module. With it, bundles omit the descriptors that they do not use.
+/* @__NO_SIDE_EFFECTS__ */
+const define: typeof descriptor.define = (name, definition) => descriptor.define(name, definition);
+/* @__NO_SIDE_EFFECTS__ */
+const schemas: typeof descriptor.schemas = (request, reply) => descriptor.schemas(request, reply);
 
 const OLD = "only old TiKV versions support this request; GC no longer uses it";
 
@@ -50,7 +58,7 @@ export const KvScan: Descriptor<hot.ScanBody, hot.ScanReply> = define("KvScan", 
 export const KvBufferBatchGet: Generated<pb.BufferBatchGetRequest, pb.BufferBatchGetResponse> = define(
   "KvBufferBatchGet",
   {
-    codec: schemas(pb.BufferBatchGetRequestSchema, pb.BufferBatchGetResponseSchema),
+    codec: schemas(compact.kvrpcpb_BufferBatchGetRequest, compact.kvrpcpb_BufferBatchGetResponse),
     call: { batchTag: 38, effect: "read", isLong: false },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.pairsAndError },
     timestamp: check.readTs,
@@ -86,7 +94,7 @@ export const KvCommit: Descriptor<hot.CommitBody, hot.CommitReply> = define("KvC
 });
 
 export const KvFlush: Generated<pb.FlushRequest, pb.FlushResponse> = define("KvFlush", {
-  codec: schemas(pb.FlushRequestSchema, pb.FlushResponseSchema),
+  codec: schemas(compact.kvrpcpb_FlushRequest, compact.kvrpcpb_FlushResponse),
   call: { batchTag: 37, effect: "write", isLong: false },
   keys: {
     mode: "txn",
@@ -102,7 +110,7 @@ export const KvFlush: Generated<pb.FlushRequest, pb.FlushResponse> = define("KvF
 });
 
 export const KvCleanup: Generated<pb.CleanupRequest, pb.CleanupResponse> = define("KvCleanup", {
-  codec: schemas(pb.CleanupRequestSchema, pb.CleanupResponseSchema),
+  codec: schemas(compact.kvrpcpb_CleanupRequest, compact.kvrpcpb_CleanupResponse),
   call: { batchTag: 6, effect: "write", isLong: false },
   keys: { mode: "txn", encode: field.oneKey, decode: field.oneError },
   timestamp: ({ startVersion, currentTs }) => check.largest([startVersion, currentTs]),
@@ -114,7 +122,7 @@ export const KvCleanup: Generated<pb.CleanupRequest, pb.CleanupResponse> = defin
 export const KvBatchRollback: Generated<pb.BatchRollbackRequest, pb.BatchRollbackResponse> = define(
   "KvBatchRollback",
   {
-    codec: schemas(pb.BatchRollbackRequestSchema, pb.BatchRollbackResponseSchema),
+    codec: schemas(compact.kvrpcpb_BatchRollbackRequest, compact.kvrpcpb_BatchRollbackResponse),
     call: { batchTag: 8, effect: "write", isLong: false },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.oneError },
     timestamp: ({ startVersion }) => check.largest([startVersion]),
@@ -139,7 +147,7 @@ export const KvPessimisticLock: Descriptor<hot.PessimisticLockBody, hot.Pessimis
 
 export const KVPessimisticRollback: Generated<pb.PessimisticRollbackRequest, pb.PessimisticRollbackResponse> =
   define("KVPessimisticRollback", {
-    codec: schemas(pb.PessimisticRollbackRequestSchema, pb.PessimisticRollbackResponseSchema),
+    codec: schemas(compact.kvrpcpb_PessimisticRollbackRequest, compact.kvrpcpb_PessimisticRollbackResponse),
     call: { batchTag: 24, effect: "write", isLong: false },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.manyErrors },
     timestamp: undefined,
@@ -151,7 +159,7 @@ export const KVPessimisticRollback: Generated<pb.PessimisticRollbackRequest, pb.
 export const KvTxnHeartBeat: Generated<pb.TxnHeartBeatRequest, pb.TxnHeartBeatResponse> = define(
   "KvTxnHeartBeat",
   {
-    codec: schemas(pb.TxnHeartBeatRequestSchema, pb.TxnHeartBeatResponseSchema),
+    codec: schemas(compact.kvrpcpb_TxnHeartBeatRequest, compact.kvrpcpb_TxnHeartBeatResponse),
     call: { batchTag: 26, effect: "write", isLong: false },
     keys: {
       mode: "txn",
@@ -168,7 +176,7 @@ export const KvTxnHeartBeat: Generated<pb.TxnHeartBeatRequest, pb.TxnHeartBeatRe
 export const KvCheckTxnStatus: Generated<pb.CheckTxnStatusRequest, pb.CheckTxnStatusResponse> = define(
   "KvCheckTxnStatus",
   {
-    codec: schemas(pb.CheckTxnStatusRequestSchema, pb.CheckTxnStatusResponseSchema),
+    codec: schemas(compact.kvrpcpb_CheckTxnStatusRequest, compact.kvrpcpb_CheckTxnStatusResponse),
     // It can roll back the transaction that it checks.
     call: { batchTag: 25, effect: "write", isLong: false },
     keys: {
@@ -186,7 +194,7 @@ export const KvCheckTxnStatus: Generated<pb.CheckTxnStatusRequest, pb.CheckTxnSt
 
 export const KvCheckSecondaryLocks: Generated<pb.CheckSecondaryLocksRequest, pb.CheckSecondaryLocksResponse> =
   define("KvCheckSecondaryLocks", {
-    codec: schemas(pb.CheckSecondaryLocksRequestSchema, pb.CheckSecondaryLocksResponseSchema),
+    codec: schemas(compact.kvrpcpb_CheckSecondaryLocksRequest, compact.kvrpcpb_CheckSecondaryLocksResponse),
     // It can roll back the transaction that it checks.
     call: { batchTag: 33, effect: "write", isLong: false },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.locksAndError },
@@ -197,7 +205,7 @@ export const KvCheckSecondaryLocks: Generated<pb.CheckSecondaryLocksRequest, pb.
   });
 
 export const KvScanLock: Generated<pb.ScanLockRequest, pb.ScanLockResponse> = define("KvScanLock", {
-  codec: schemas(pb.ScanLockRequestSchema, pb.ScanLockResponseSchema),
+  codec: schemas(compact.kvrpcpb_ScanLockRequest, compact.kvrpcpb_ScanLockResponse),
   call: { batchTag: 9, effect: "read", isLong: true },
   keys: { mode: "txn", encode: field.bounds, decode: field.locksAndError },
   timestamp: ({ maxVersion }) => check.largest([maxVersion]),
@@ -209,7 +217,7 @@ export const KvScanLock: Generated<pb.ScanLockRequest, pb.ScanLockResponse> = de
 export const KvResolveLock: Generated<pb.ResolveLockRequest, pb.ResolveLockResponse> = define(
   "KvResolveLock",
   {
-    codec: schemas(pb.ResolveLockRequestSchema, pb.ResolveLockResponseSchema),
+    codec: schemas(compact.kvrpcpb_ResolveLockRequest, compact.kvrpcpb_ResolveLockResponse),
     call: { batchTag: 10, effect: "write", isLong: false },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.oneError },
     timestamp: ({ commitVersion, txnInfos = [] }) =>
@@ -232,7 +240,7 @@ export const KvResolveLock: Generated<pb.ResolveLockRequest, pb.ResolveLockRespo
 );
 
 export const KvGC: Generated<pb.GCRequest, pb.GCResponse> = define("KvGC", {
-  codec: schemas(pb.GCRequestSchema, pb.GCResponseSchema),
+  codec: schemas(compact.kvrpcpb_GCRequest, compact.kvrpcpb_GCResponse),
   call: { batchTag: 11, effect: "write", isLong: true },
   keys: { mode: "txn", encode: field.same, decode: field.oneError },
   timestamp: undefined,
@@ -246,7 +254,7 @@ export const KvGC: Generated<pb.GCRequest, pb.GCResponse> = define("KvGC", {
 export const KvDeleteRange: Generated<pb.DeleteRangeRequest, pb.DeleteRangeResponse> = define(
   "KvDeleteRange",
   {
-    codec: schemas(pb.DeleteRangeRequestSchema, pb.DeleteRangeResponseSchema),
+    codec: schemas(compact.kvrpcpb_DeleteRangeRequest, compact.kvrpcpb_DeleteRangeResponse),
     call: { batchTag: 12, effect: "write", isLong: true },
     keys: { mode: "txn", encode: field.bounds, decode: field.same },
     timestamp: undefined,
@@ -260,7 +268,10 @@ export const KvPrepareFlashbackToVersion: Generated<
   pb.PrepareFlashbackToVersionRequest,
   pb.PrepareFlashbackToVersionResponse
 > = define("KvPrepareFlashbackToVersion", {
-  codec: schemas(pb.PrepareFlashbackToVersionRequestSchema, pb.PrepareFlashbackToVersionResponseSchema),
+  codec: schemas(
+    compact.kvrpcpb_PrepareFlashbackToVersionRequest,
+    compact.kvrpcpb_PrepareFlashbackToVersionResponse,
+  ),
   call: { batchTag: 36, effect: "write", isLong: true },
   keys: { mode: "txn", encode: field.bounds, decode: field.same },
   timestamp: ({ startTs, version }) => check.largest([startTs, version]),
@@ -271,7 +282,7 @@ export const KvPrepareFlashbackToVersion: Generated<
 
 export const KvFlashbackToVersion: Generated<pb.FlashbackToVersionRequest, pb.FlashbackToVersionResponse> =
   define("KvFlashbackToVersion", {
-    codec: schemas(pb.FlashbackToVersionRequestSchema, pb.FlashbackToVersionResponseSchema),
+    codec: schemas(compact.kvrpcpb_FlashbackToVersionRequest, compact.kvrpcpb_FlashbackToVersionResponse),
     call: { batchTag: 35, effect: "write", isLong: true },
     keys: { mode: "txn", encode: field.bounds, decode: field.same },
     timestamp: ({ startTs, commitTs, version }) => check.largest([startTs, commitTs, version]),
@@ -361,7 +372,7 @@ export const RawScan: Descriptor<hot.RawScanBody, hot.RawScanReply> = define("Ra
 export const RawBatchScan: Generated<pb.RawBatchScanRequest, pb.RawBatchScanResponse> = define(
   "RawBatchScan",
   {
-    codec: schemas(pb.RawBatchScanRequestSchema, pb.RawBatchScanResponseSchema),
+    codec: schemas(compact.kvrpcpb_RawBatchScanRequest, compact.kvrpcpb_RawBatchScanResponse),
     call: { batchTag: 21, effect: "read", isLong: false },
     keys: { mode: "raw", encode: field.manyRanges, decode: field.kvs },
     timestamp: undefined,
@@ -374,7 +385,7 @@ export const RawBatchScan: Generated<pb.RawBatchScanRequest, pb.RawBatchScanResp
 export const RawDeleteRange: Generated<pb.RawDeleteRangeRequest, pb.RawDeleteRangeResponse> = define(
   "RawDeleteRange",
   {
-    codec: schemas(pb.RawDeleteRangeRequestSchema, pb.RawDeleteRangeResponseSchema),
+    codec: schemas(compact.kvrpcpb_RawDeleteRangeRequest, compact.kvrpcpb_RawDeleteRangeResponse),
     call: { batchTag: 20, effect: "write", isLong: true },
     keys: { mode: "raw", encode: field.bounds, decode: field.same },
     timestamp: undefined,
@@ -387,7 +398,7 @@ export const RawDeleteRange: Generated<pb.RawDeleteRangeRequest, pb.RawDeleteRan
 export const RawGetKeyTTL: Generated<pb.RawGetKeyTTLRequest, pb.RawGetKeyTTLResponse> = define(
   "RawGetKeyTTL",
   {
-    codec: schemas(pb.RawGetKeyTTLRequestSchema, pb.RawGetKeyTTLResponseSchema),
+    codec: schemas(compact.kvrpcpb_RawGetKeyTTLRequest, compact.kvrpcpb_RawGetKeyTTLResponse),
     call: { batchTag: undefined, effect: "read", isLong: false },
     keys: { mode: "raw", encode: field.oneKey, decode: field.same },
     timestamp: undefined,
@@ -399,7 +410,7 @@ export const RawGetKeyTTL: Generated<pb.RawGetKeyTTLRequest, pb.RawGetKeyTTLResp
 );
 
 export const RawCompareAndSwap: Generated<pb.RawCASRequest, pb.RawCASResponse> = define("RawCompareAndSwap", {
-  codec: schemas(pb.RawCASRequestSchema, pb.RawCASResponseSchema),
+  codec: schemas(compact.kvrpcpb_RawCASRequest, compact.kvrpcpb_RawCASResponse),
   // A retry finds the value of the first attempt, and reports a mismatch.
   call: { batchTag: undefined, effect: "write-once", isLong: false },
   keys: { mode: "raw", encode: field.oneKey, decode: field.same },
@@ -411,7 +422,7 @@ export const RawCompareAndSwap: Generated<pb.RawCASRequest, pb.RawCASResponse> =
 });
 
 export const RawChecksum: Generated<pb.RawChecksumRequest, pb.RawChecksumResponse> = define("RawChecksum", {
-  codec: schemas(pb.RawChecksumRequestSchema, pb.RawChecksumResponseSchema),
+  codec: schemas(compact.kvrpcpb_RawChecksumRequest, compact.kvrpcpb_RawChecksumResponse),
   call: { batchTag: undefined, effect: "read", isLong: true },
   keys: { mode: "raw", encode: field.manyRanges, decode: field.same },
   timestamp: undefined,
@@ -423,7 +434,7 @@ export const RawChecksum: Generated<pb.RawChecksumRequest, pb.RawChecksumRespons
 export const RawCoprocessor: Generated<pb.RawCoprocessorRequest, pb.RawCoprocessorResponse> = define(
   "RawCoprocessor",
   {
-    codec: schemas(pb.RawCoprocessorRequestSchema, pb.RawCoprocessorResponseSchema),
+    codec: schemas(compact.kvrpcpb_RawCoprocessorRequest, compact.kvrpcpb_RawCoprocessorResponse),
     // A plugin can do anything, and take any time.
     call: { batchTag: 34, effect: "write-once", isLong: true },
     keys: { mode: "raw", encode: field.manyRanges, decode: field.same },
@@ -436,7 +447,7 @@ export const RawCoprocessor: Generated<pb.RawCoprocessorRequest, pb.RawCoprocess
 );
 
 export const Coprocessor: Generated<coprocessor.Request, coprocessor.Response> = define("Coprocessor", {
-  codec: schemas(coprocessor.RequestSchema, coprocessor.ResponseSchema),
+  codec: schemas(compact.coprocessor_Request, compact.coprocessor_Response),
   call: { batchTag: 22, effect: "replica-read", isLong: true },
   keys: { mode: "txn", encode: field.coprocessorRequest, decode: field.coprocessorReply },
   // Without it, the store takes the one in `data`, which only the coprocessor can read.
@@ -448,7 +459,7 @@ export const Coprocessor: Generated<coprocessor.Request, coprocessor.Response> =
 });
 
 export const SplitRegion: Generated<pb.SplitRegionRequest, pb.SplitRegionResponse> = define("SplitRegion", {
-  codec: schemas(pb.SplitRegionRequestSchema, pb.SplitRegionResponseSchema),
+  codec: schemas(compact.kvrpcpb_SplitRegionRequest, compact.kvrpcpb_SplitRegionResponse),
   call: { batchTag: undefined, effect: "write", isLong: true },
   keys: { mode: "any", encode: field.splitRequest, decode: field.splitReply },
   timestamp: undefined,
@@ -461,7 +472,7 @@ export const SplitRegion: Generated<pb.SplitRegionRequest, pb.SplitRegionRespons
 export const MvccGetByKey: Generated<pb.MvccGetByKeyRequest, pb.MvccGetByKeyResponse> = define(
   "MvccGetByKey",
   {
-    codec: schemas(pb.MvccGetByKeyRequestSchema, pb.MvccGetByKeyResponseSchema),
+    codec: schemas(compact.kvrpcpb_MvccGetByKeyRequest, compact.kvrpcpb_MvccGetByKeyResponse),
     call: { batchTag: undefined, effect: "read", isLong: false },
     keys: { mode: "txn", encode: field.oneKey, decode: field.mvcc },
     timestamp: undefined,
@@ -474,7 +485,7 @@ export const MvccGetByKey: Generated<pb.MvccGetByKeyRequest, pb.MvccGetByKeyResp
 export const MvccGetByStartTs: Generated<pb.MvccGetByStartTsRequest, pb.MvccGetByStartTsResponse> = define(
   "MvccGetByStartTs",
   {
-    codec: schemas(pb.MvccGetByStartTsRequestSchema, pb.MvccGetByStartTsResponseSchema),
+    codec: schemas(compact.kvrpcpb_MvccGetByStartTsRequest, compact.kvrpcpb_MvccGetByStartTsResponse),
     call: { batchTag: undefined, effect: "read", isLong: false },
     keys: {
       mode: "txn",
@@ -490,7 +501,7 @@ export const MvccGetByStartTs: Generated<pb.MvccGetByStartTsRequest, pb.MvccGetB
 
 export const UnsafeDestroyRange: Generated<pb.UnsafeDestroyRangeRequest, pb.UnsafeDestroyRangeResponse> =
   define("UnsafeDestroyRange", {
-    codec: schemas(pb.UnsafeDestroyRangeRequestSchema, pb.UnsafeDestroyRangeResponseSchema),
+    codec: schemas(compact.kvrpcpb_UnsafeDestroyRangeRequest, compact.kvrpcpb_UnsafeDestroyRangeResponse),
     call: { batchTag: undefined, effect: "write", isLong: true },
     keys: { mode: "any", encode: field.bounds, decode: field.same },
     timestamp: undefined,
@@ -505,7 +516,7 @@ export const UnsafeDestroyRange: Generated<pb.UnsafeDestroyRangeRequest, pb.Unsa
 export const GetStoreSafeTS: Generated<pb.StoreSafeTSRequest, pb.StoreSafeTSResponse> = define(
   "GetStoreSafeTS",
   {
-    codec: schemas(pb.StoreSafeTSRequestSchema, pb.StoreSafeTSResponseSchema),
+    codec: schemas(compact.kvrpcpb_StoreSafeTSRequest, compact.kvrpcpb_StoreSafeTSResponse),
     call: { batchTag: undefined, effect: "read", isLong: false },
     keys: {
       mode: "any",
@@ -523,7 +534,7 @@ export const GetStoreSafeTS: Generated<pb.StoreSafeTSRequest, pb.StoreSafeTSResp
 export const GetLockWaitInfo: Generated<pb.GetLockWaitInfoRequest, pb.GetLockWaitInfoResponse> = define(
   "GetLockWaitInfo",
   {
-    codec: schemas(pb.GetLockWaitInfoRequestSchema, pb.GetLockWaitInfoResponseSchema),
+    codec: schemas(compact.kvrpcpb_GetLockWaitInfoRequest, compact.kvrpcpb_GetLockWaitInfoResponse),
     call: { batchTag: undefined, effect: "read", isLong: false },
     keys: { mode: "any", encode: field.same, decode: field.ownWaits },
     timestamp: undefined,
@@ -536,7 +547,7 @@ export const GetLockWaitInfo: Generated<pb.GetLockWaitInfoRequest, pb.GetLockWai
 export const GetHealthFeedback: Generated<pb.GetHealthFeedbackRequest, pb.GetHealthFeedbackResponse> = define(
   "GetHealthFeedback",
   {
-    codec: schemas(pb.GetHealthFeedbackRequestSchema, pb.GetHealthFeedbackResponseSchema),
+    codec: schemas(compact.kvrpcpb_GetHealthFeedbackRequest, compact.kvrpcpb_GetHealthFeedbackResponse),
     call: { batchTag: 39, effect: "read", isLong: false },
     keys: { mode: "any", encode: field.same, decode: field.same },
     timestamp: undefined,
@@ -548,7 +559,7 @@ export const GetHealthFeedback: Generated<pb.GetHealthFeedbackRequest, pb.GetHea
 
 export const BroadcastTxnStatus: Generated<pb.BroadcastTxnStatusRequest, pb.BroadcastTxnStatusResponse> =
   define("BroadcastTxnStatus", {
-    codec: schemas(pb.BroadcastTxnStatusRequestSchema, pb.BroadcastTxnStatusResponseSchema),
+    codec: schemas(compact.kvrpcpb_BroadcastTxnStatusRequest, compact.kvrpcpb_BroadcastTxnStatusResponse),
     call: { batchTag: 40, effect: "write", isLong: false },
     keys: { mode: "any", encode: field.same, decode: field.same },
     timestamp: undefined,
@@ -568,7 +579,7 @@ export const RegisterLockObserver: Generated<
   pb.RegisterLockObserverRequest,
   pb.RegisterLockObserverResponse
 > = define("RegisterLockObserver", {
-  codec: schemas(pb.RegisterLockObserverRequestSchema, pb.RegisterLockObserverResponseSchema),
+  codec: schemas(compact.kvrpcpb_RegisterLockObserverRequest, compact.kvrpcpb_RegisterLockObserverResponse),
   call: { batchTag: undefined, effect: "write", isLong: false },
   keys: { mode: "any", encode: field.same, decode: field.same },
   timestamp: undefined,
@@ -581,7 +592,7 @@ export const RegisterLockObserver: Generated<
 export const CheckLockObserver: Generated<pb.CheckLockObserverRequest, pb.CheckLockObserverResponse> = define(
   "CheckLockObserver",
   {
-    codec: schemas(pb.CheckLockObserverRequestSchema, pb.CheckLockObserverResponseSchema),
+    codec: schemas(compact.kvrpcpb_CheckLockObserverRequest, compact.kvrpcpb_CheckLockObserverResponse),
     call: { batchTag: undefined, effect: "read", isLong: false },
     keys: { mode: "any", encode: field.same, decode: field.ownLocks },
     timestamp: undefined,
@@ -594,7 +605,7 @@ export const CheckLockObserver: Generated<pb.CheckLockObserverRequest, pb.CheckL
 
 export const RemoveLockObserver: Generated<pb.RemoveLockObserverRequest, pb.RemoveLockObserverResponse> =
   define("RemoveLockObserver", {
-    codec: schemas(pb.RemoveLockObserverRequestSchema, pb.RemoveLockObserverResponseSchema),
+    codec: schemas(compact.kvrpcpb_RemoveLockObserverRequest, compact.kvrpcpb_RemoveLockObserverResponse),
     call: { batchTag: undefined, effect: "write", isLong: false },
     keys: { mode: "any", encode: field.same, decode: field.same },
     timestamp: undefined,
@@ -607,7 +618,7 @@ export const RemoveLockObserver: Generated<pb.RemoveLockObserverRequest, pb.Remo
 export const PhysicalScanLock: Generated<pb.PhysicalScanLockRequest, pb.PhysicalScanLockResponse> = define(
   "PhysicalScanLock",
   {
-    codec: schemas(pb.PhysicalScanLockRequestSchema, pb.PhysicalScanLockResponseSchema),
+    codec: schemas(compact.kvrpcpb_PhysicalScanLockRequest, compact.kvrpcpb_PhysicalScanLockResponse),
     call: { batchTag: undefined, effect: "read", isLong: false },
     keys: {
       mode: "any",
@@ -623,7 +634,7 @@ export const PhysicalScanLock: Generated<pb.PhysicalScanLockRequest, pb.Physical
 );
 
 export const Compact: Generated<pb.CompactRequest, pb.CompactResponse> = define("Compact", {
-  codec: schemas(pb.CompactRequestSchema, pb.CompactResponseSchema),
+  codec: schemas(compact.kvrpcpb_CompactRequest, compact.kvrpcpb_CompactResponse),
   call: { batchTag: undefined, effect: "write", isLong: true },
   // Its start key comes from an earlier response, and is passed through.
   keys: { mode: "any", encode: field.same, decode: field.same },
@@ -637,7 +648,7 @@ export const Compact: Generated<pb.CompactRequest, pb.CompactResponse> = define(
 export const Empty: Generated<tikv.BatchCommandsEmptyRequest, tikv.BatchCommandsEmptyResponse> = define(
   "Empty",
   {
-    codec: schemas(tikv.BatchCommandsEmptyRequestSchema, tikv.BatchCommandsEmptyResponseSchema),
+    codec: schemas(compact.tikvpb_BatchCommandsEmptyRequest, compact.tikvpb_BatchCommandsEmptyResponse),
     call: { batchTag: 255, effect: "read", isLong: false },
     keys: { mode: "any", encode: field.same, decode: field.same },
     timestamp: undefined,

@@ -6,7 +6,7 @@ import { Reader } from "../../bytes/reader.ts";
 import type { RawScanBody, RawScanReply, ScanBody, ScannedEntry, ScanReply } from "./bodies.ts";
 import type { Descriptor } from "./descriptor.ts";
 import { kvs, pairsAndError } from "./keyspace_fields.ts";
-import { COMMANDS } from "./table.ts";
+import * as COMMANDS from "./descriptors.ts";
 import { readKvs, readPairs } from "./wire_fields.ts";
 
 export type { ScannedEntry };

@@ -4,7 +4,8 @@
 // than the rest of them.
 
 import { fromBinary } from "@bufbuild/protobuf";
-import { type ExecDetailsV2, ExecDetailsV2Schema } from "../../../gen/kvrpcpb_pb.ts";
+import * as compact from "../../../gen/compact.ts";
+import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
 import { Reader } from "../../bytes/reader.ts";
 
 /** Whatever answers have their measurements in. */
@@ -16,7 +17,7 @@ export interface MeasuredReply {
 /** The measurements of an answer, if the store sent them. */
 export function execDetailsOf(reply: MeasuredReply): ExecDetailsV2 | undefined {
   const { execDetailsV2Bytes: bytes, execDetailsV2: details } = reply;
-  return bytes === undefined ? details : fromBinary(ExecDetailsV2Schema, bytes);
+  return bytes === undefined ? details : fromBinary(compact.kvrpcpb_ExecDetailsV2, bytes);
 }
 
 /**

@@ -3,7 +3,8 @@
 // argument, which may be sent or read again.
 
 import { create } from "@bufbuild/protobuf";
-import * as coprocessor from "../../../gen/coprocessor_pb.ts";
+import * as compact from "../../../gen/compact.ts";
+import type * as coprocessor from "../../../gen/coprocessor_pb.ts";
 import type { WaitForEntry } from "../../../gen/deadlock_pb.ts";
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type * as pb from "../../../gen/kvrpcpb_pb.ts";
@@ -121,7 +122,7 @@ export function ownWaits<R extends { entries: WaitForEntry[] }>(reply: R, keys: 
   return { ...reply, entries: own.map((entry) => withKey(entry, keys)) };
 }
 
-export function coprocessorRequest<B extends Init<typeof coprocessor.RequestSchema>>(
+export function coprocessorRequest<B extends Init<typeof compact.coprocessor_Request>>(
   body: B,
   keys: ApiKeyCodec,
 ): B {
@@ -130,12 +131,12 @@ export function coprocessorRequest<B extends Init<typeof coprocessor.RequestSche
     ...keys.encodeRange(range),
   });
   const rangesOf = (of: Pick<B, "ranges" | "versionedRanges">): object => ({
-    ranges: (of.ranges ?? []).map((range) => encode(create(coprocessor.KeyRangeSchema, range))),
+    ranges: (of.ranges ?? []).map((range) => encode(create(compact.coprocessor_KeyRange, range))),
     versionedRanges: (of.versionedRanges ?? []).map((one) =>
-      optional(create(coprocessor.VersionedKeyRangeSchema, one), "range", encode)
+      optional(create(compact.coprocessor_VersionedKeyRange, one), "range", encode)
     ),
   });
-  const tasks = (body.tasks ?? []).map((task) => create(coprocessor.StoreBatchTaskSchema, task));
+  const tasks = (body.tasks ?? []).map((task) => create(compact.coprocessor_StoreBatchTask, task));
   return { ...body, ...rangesOf(body), tasks: tasks.map((task) => ({ ...task, ...rangesOf(task) })) };
 }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The table of store RPCs and its types, derived from the descriptors. The table is a module namespace, so that
-// bundlers drop the descriptors that a program does not use.
+// The table of store RPCs and its types, derived from the descriptors. In `src/`, import `descriptors.ts` itself as
+// a namespace: through `COMMANDS` of this module, esbuild keeps every descriptor.
 
 import type { CommandFacts } from "./descriptor.ts";
 import * as COMMANDS from "./descriptors.ts";

@@ -4,9 +4,8 @@
 
 import { fromBinary } from "@bufbuild/protobuf";
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
-import { ErrorSchema } from "../../../gen/errorpb_pb.ts";
+import * as compact from "../../../gen/compact.ts";
 import { type KeyError, type WriteConflict, WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
-import { KeyErrorSchema } from "../../../gen/kvrpcpb_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { decodeBytes } from "../../bytes/memcomparable.ts";
 import { Reader } from "../../bytes/reader.ts";
@@ -165,11 +164,11 @@ export function readKvs<S extends keyof PairShapes>(reader: Reader, shape: S): R
 // Errors are rare: the generated code reads them.
 
 export function readRegionError(reader: Reader): RegionError {
-  return fromBinary(ErrorSchema, reader.ownBytes());
+  return fromBinary(compact.errorpb_Error, reader.ownBytes());
 }
 
 export function readKeyError(reader: Reader): KeyError {
-  const error = fromBinary(KeyErrorSchema, reader.ownBytes());
+  const error = fromBinary(compact.kvrpcpb_KeyError, reader.ownBytes());
   const { conflict } = error;
   if (conflict?.reason === WriteConflict_Reason.RcCheckTs) conflict.key = plainKeyOf(conflict);
   return error;

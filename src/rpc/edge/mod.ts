@@ -33,6 +33,8 @@
  * @module
  */
 
+export { connectTxn, type TxnConnectOptions } from "../../client/connect_txn.ts";
+export type { TxnClient } from "../../client/txn_client.ts";
 export { cloudflareDialer, type CloudflareSocket } from "./cloudflare.ts";
 export type { Dialer, DialOptions, DialTls, Duplex } from "./dialer.ts";
 export { streamTransport } from "./transport.ts";

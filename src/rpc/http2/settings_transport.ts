@@ -7,7 +7,7 @@ import { checkMethods } from "../../config/checks.ts";
 import type { DialTarget, Settings } from "../../config/settings.ts";
 import type { Endpoint, Transport } from "../transport.ts";
 import { parseAddress } from "./address.ts";
-import { createHttp2Transport, type Http2TransportOptions, type TransportMaker } from "./transport.ts";
+import type { Http2TransportOptions, TransportMaker } from "./transport.ts";
 
 /** The settings that a transport reads. */
 export type TransportSettings = Pick<
@@ -47,7 +47,7 @@ export function checkTransport(value: unknown): void {
 export async function openTransport(
   settings: TransportSettings,
   isTls: boolean,
-  given: Transport | TransportMaker = createHttp2Transport,
+  given: Transport | TransportMaker,
 ): Promise<ClientTransport> {
   if (typeof given !== "function") return { transport: given, close: () => undefined };
   const transport = await given(optionsOfSettings(settings, isTls));

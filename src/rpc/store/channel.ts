@@ -15,7 +15,7 @@ import type { BatchAnswers, HealthReport } from "../batch/wire.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
 import { messageSize, readHealthReport, wholeMessage } from "../batch/wire.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
-import { COMMANDS } from "../commands/table.ts";
+import * as COMMANDS from "../commands/descriptors.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Transport } from "../transport.ts";
 import { isRecorded, recordAttempt, type Recorders } from "./ended_request.ts";

@@ -1,10 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { fromBinary } from "@bufbuild/protobuf";
-import {
-  HealthCheckResponse_ServingStatus as Serving,
-  HealthCheckResponseSchema,
-} from "../../../gen/grpc/health/v1/health_pb.ts";
+import * as compact from "../../../gen/compact.ts";
+import { HealthCheckResponse_ServingStatus as Serving } from "../../../gen/grpc/health/v1/health_pb.ts";
 import type { Clock } from "../../async/clock.ts";
 import { Deadline } from "../../async/deadline.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
@@ -32,7 +30,7 @@ export async function probeStore(
   const deadline = Deadline.after(clock, timeoutMs, signal);
   try {
     const reply = await transport.unary({ address, kind: "store" }, HEALTH_CHECK_PATH, REQUEST, { deadline });
-    const { status } = fromBinary(HealthCheckResponseSchema, reply.message);
+    const { status } = fromBinary(compact.grpc_health_v1_HealthCheckResponse, reply.message);
     return OF_STATUS[status] ?? "unreachable";
   } catch (error) {
     // A peer that does not know the question is there to say so.

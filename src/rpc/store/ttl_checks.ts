@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { EMPTY } from "../../bytes/concat.ts";
-import { COMMANDS, type ReplyOf } from "../commands/table.ts";
+import * as COMMANDS from "../commands/descriptors.ts";
+import type { ReplyOf } from "../commands/table.ts";
 import { encodeRegionContext } from "../commands/context.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { ChannelRequest } from "./channel.ts";

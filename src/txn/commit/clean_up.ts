@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { STALE } from "../../region/stale.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { CommitRun } from "./run.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
 import { startInBackground } from "../background.ts";

@@ -6,7 +6,7 @@ import type { Operation } from "../../async/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { TikvError } from "../../errors.ts";
 import { STALE } from "../../region/stale.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import type { CommitRun } from "./run.ts";
 import { writeErrorOf } from "../locks/write_error.ts";

@@ -2,7 +2,7 @@
 
 import type { Operation } from "../../async/operation.ts";
 import { sendToKey } from "../../plan/dispatch.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { CommitRun } from "./run.ts";
 
 /**

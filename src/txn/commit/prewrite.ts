@@ -9,7 +9,7 @@ import { type PartSource, runParts } from "../../plan/run.ts";
 import { cutByBytes, shardItems } from "../../plan/shard.ts";
 import { STALE, type Stale } from "../../region/stale.ts";
 import type { PrewriteReply } from "../../rpc/commands/bodies.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { conflictWithLock, lockWaitError } from "../locks/write_error.ts";
 import { around } from "../key_requests.ts";
 import type { CommitRun } from "./run.ts";

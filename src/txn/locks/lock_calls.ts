@@ -12,7 +12,8 @@ import { type RequestSender, type Routing, sendItems, sendToKey } from "../../pl
 import type { Region } from "../../region/cache/region.ts";
 import type { RegionRequest } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
-import { type BodyOf, COMMANDS, type ReplyOf } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
+import type { BodyOf, ReplyOf } from "../../rpc/commands/table.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import { MAX_TS } from "../timestamps.ts";
 import { keyErrorOf } from "./key_error.ts";

@@ -14,7 +14,7 @@ import { TikvError } from "../../errors.ts";
 import type { Routing } from "../../plan/dispatch.ts";
 import type { Region } from "../../region/cache/region.ts";
 import { STALE } from "../../region/stale.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { countLocks } from "./lock.ts";
 import type { LockResolver } from "./lock_resolver.ts";
 

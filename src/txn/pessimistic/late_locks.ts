@@ -5,7 +5,7 @@ import type { Operation } from "../../async/operation.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { STALE } from "../../region/stale.ts";
 import type { PessimisticLockReply } from "../../rpc/commands/bodies.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { RpcError } from "../../rpc/grpc_status.ts";
 import { startInBackground } from "../background.ts";
 import { releaseLocks } from "./lock_releases.ts";

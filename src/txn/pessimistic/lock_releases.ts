@@ -2,7 +2,7 @@
 
 import type { Operation } from "../../async/operation.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { STALE } from "../../region/stale.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { writeErrorOf } from "../locks/write_error.ts";

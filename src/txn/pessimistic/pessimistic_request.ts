@@ -20,7 +20,7 @@ import type { Region } from "../../region/cache/region.ts";
 import type { LateAnswers } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import type { PessimisticLockBody, PessimisticLockReply } from "../../rpc/commands/bodies.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
 import { lockWaitError, writeErrorOf } from "../locks/write_error.ts";
 import { ownerText, singleLocksOf } from "../locks/lock.ts";

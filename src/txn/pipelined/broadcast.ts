@@ -3,7 +3,7 @@
 import { Deadline } from "../../async/deadline.ts";
 import { Operation } from "../../async/operation.ts";
 import { runParts } from "../../plan/run.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { TxnIdentity } from "../identity.ts";
 
 /** How a transaction with very many locks is doing. */

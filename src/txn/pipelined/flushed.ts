@@ -9,7 +9,7 @@ import { type PageCalls, type PageRequest, type PartialPage, scanPages } from ".
 import type { ScanRequest } from "../../plan/scan_request.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import { STALE } from "../../region/stale.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { Op } from "../../../gen/kvrpcpb_pb.ts";
 import type { TxnIdentity } from "../identity.ts";
 import type { LayerEntry } from "./layers.ts";

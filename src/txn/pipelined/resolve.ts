@@ -6,7 +6,7 @@ import type { KeyRange } from "../../bytes/key_range.ts";
 import { runParts } from "../../plan/run.ts";
 import { type RangePart, shardRange } from "../../plan/shard.ts";
 import { STALE } from "../../region/stale.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { sendToKey } from "../../plan/dispatch.ts";
 import { repeating } from "../locks/lock_calls.ts";

@@ -8,7 +8,7 @@ import { Operation } from "../../async/operation.ts";
 import { outside } from "../../async/outside.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
-import type { SnapshotBound } from "../../pd/cluster_state.ts";
+import type { SnapshotBound } from "../../pd/snapshot_bounds.ts";
 import type { Timestamp } from "../../types.ts";
 import { MAX_TS } from "../timestamps.ts";
 

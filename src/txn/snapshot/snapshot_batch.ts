@@ -9,7 +9,7 @@ import { ItemsSource } from "../../plan/part_source.ts";
 import { halvesOf, type ItemsPart, shardItems } from "../../plan/shard.ts";
 import { STALE } from "../../region/stale.ts";
 import type { BatchGetReply } from "../../rpc/commands/bodies.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { locksInError } from "../locks/key_error.ts";
 import type { Moment, ReadFacts } from "./moment.ts";
 import type { Versioned } from "./snapshot_cache.ts";

@@ -12,7 +12,7 @@ import { requestBounds } from "../../plan/scan.ts";
 import type { Session } from "../../plan/session.ts";
 import type { Region } from "../../region/cache/region.ts";
 import { STALE, type Stale } from "../../region/stale.ts";
-import { COMMANDS } from "../../rpc/commands/table.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { Moment } from "./moment.ts";
 import { LockedRead } from "./snapshot_locks.ts";

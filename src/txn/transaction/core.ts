@@ -17,8 +17,8 @@ import { Heartbeat } from "../heartbeat.ts";
 import type { FlagChange } from "../buffer/key_flags.ts";
 import { measured } from "./measured.ts";
 import type { HeldLock } from "../pessimistic/held_locks.ts";
-import { Pipeline } from "../pipelined/pipeline.ts";
-import { PipelinedSource } from "../pipelined/source.ts";
+import type { Pipeline } from "../pipelined/pipeline.ts";
+import type { Pipelining } from "../pipelined/pipelining.ts";
 import { PessimisticLocks } from "../pessimistic/pessimistic.ts";
 import { ReadSet } from "../serializable/read_set.ts";
 import type { ValidationSource } from "../serializable/validation.ts";
@@ -41,6 +41,7 @@ export interface TransactionParts {
   readonly defaults: CallOptions;
   readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
   readonly validationSource: ValidationSource;
+  readonly pipelining: Pipelining | undefined;
 }
 
 /** The life of one transaction. */
@@ -66,7 +67,9 @@ export class TransactionCore implements TransactionData {
   #ending: Promise<CommitResult> | undefined;
   #rollback: Promise<void> | undefined;
 
-  constructor({ txn, settings, readTs, defaults, snapshotAt, validationSource }: TransactionParts) {
+  constructor(
+    { txn, settings, readTs, defaults, snapshotAt, validationSource, pipelining }: TransactionParts,
+  ) {
     this.txn = txn;
     this.settings = settings;
     this.validationSource = validationSource;
@@ -77,7 +80,7 @@ export class TransactionCore implements TransactionData {
       onMemoryChange: onMemoryChange &&
         (() => tellCaller(txn, { name: "onMemoryChange", callback: onMemoryChange }, this.memoryBytes)),
     });
-    const pipeline = this.pipeline = this.#newPipeline();
+    const pipeline = this.pipeline = this.#newPipeline(pipelining);
     this.#heartbeat = new Heartbeat(txn);
     this.locks = new PessimisticLocks({
       txn,
@@ -89,7 +92,9 @@ export class TransactionCore implements TransactionData {
       locks: this.locks,
       readTs,
       readSet: settings.isSerializable ? new ReadSet(settings.maxReadSetBytes) : undefined,
-      snapshotAt: pipeline === undefined ? snapshotAt : (ts) => new PipelinedSource(pipeline, snapshotAt(ts)),
+      snapshotAt: pipeline && pipelining
+        ? (ts) => pipelining.sourceOver(pipeline, snapshotAt(ts))
+        : snapshotAt,
     });
     this.#defaults = defaults;
     this.#commitWait = settings.commitWait;
@@ -394,10 +399,10 @@ export class TransactionCore implements TransactionData {
     this.#stopWatching?.();
   }
 
-  #newPipeline(): Pipeline | undefined {
+  #newPipeline(pipelining: Pipelining | undefined): Pipeline | undefined {
     const { pipelined, failsOnLock, assertionLevel, onMemoryChange } = this.settings;
     if (pipelined === undefined) return undefined;
-    return new Pipeline({
+    return pipelining?.create({
       txn: this.txn,
       settings: pipelined,
       buffer: this.buffer,

@@ -1,7 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 // Written by `deno task api`. Do not edit.
 
-import type { Clock, ErrorKind, TikvError, TikvErrorOptions, TimeoutError, Transport } from "./client.d.ts";
+import type {
+  CallOptions,
+  Client,
+  Clock,
+  ConnectOptions,
+  EmbeddedCluster,
+  ErrorKind,
+  TikvError,
+  TikvErrorOptions,
+  TimeoutError,
+  Transport,
+} from "./client.d.ts";
 import type { Http2TransportOptions } from "./connect-node.d.ts";
 export { Transport } from "./client.d.ts";
 export { Http2TransportOptions } from "./connect-node.d.ts";
@@ -114,6 +125,13 @@ export interface StreamHandlers {
   onOutdated?(): void;
   onClose(status: WireStatus): void;
 }
+export interface TxnClient
+  extends
+    Pick<Client, "transaction" | "begin" | "snapshot" | "warmUp" | "clusterId" | "isClosed" | "close">,
+    AsyncDisposable {
+  with(options: CallOptions): TxnClient;
+}
+export type TxnConnectOptions = Omit<ConnectOptions, "meter" | "resourceControl" | "gc">;
 export interface UnaryReply {
   readonly headers: Metadata;
   readonly trailers: Metadata;
@@ -145,6 +163,10 @@ export interface WireStream {
   cancel(cause: unknown): void;
 }
 export declare function cloudflareDialer(connect: (address: string) => CloudflareSocket): Dialer;
+export declare function connectTxn(
+  pd: string | readonly string[] | EmbeddedCluster,
+  options?: TxnConnectOptions,
+): Promise<TxnClient>;
 export declare function errorOfStatus(status: WireStatus, path: string, address: string): RpcError;
 export declare function streamTransport(dial: Dialer): (options?: Http2TransportOptions) => Transport;
 export declare function webSocketDialer(url: string | URL, options: WebSocketDialerOptions): Dialer;

@@ -5,12 +5,17 @@ import { test } from "node:test";
 import { Deadline } from "../../../src/async/deadline.ts";
 import { systemEnvironment } from "../../../src/async/clock.ts";
 import { openTransport } from "../../../src/rpc/http2/settings_transport.ts";
+import { createHttp2Transport } from "../../../src/rpc/http2/transport.ts";
 import { type ResolveAddress, resolveSettings } from "../../../src/config/settings.ts";
 
 test("what resolveAddress gives is named when nothing can be dialled by it", async () => {
   for (const given of [5, {}, { host: "127.0.0.1" }, { host: "", port: 1 }, { host: "127.0.0.1", port: 0 }]) {
     const resolveAddress = (() => given) as unknown as ResolveAddress;
-    const { transport } = await openTransport(resolveSettings({ resolveAddress }), false);
+    const { transport } = await openTransport(
+      resolveSettings({ resolveAddress }),
+      false,
+      createHttp2Transport,
+    );
     const options = { deadline: Deadline.after(systemEnvironment.clock, 5_000) };
     const call = transport.unary(
       { address: "store-1:20160", kind: "store" },

@@ -8,7 +8,7 @@ import { Deadline } from "../../../../src/async/deadline.ts";
 import { Operation } from "../../../../src/async/operation.ts";
 import { TikvError } from "../../../../src/errors.ts";
 import type { ClientEvent } from "../../../../src/observe/events.ts";
-import type { SnapshotBound } from "../../../../src/pd/cluster_state.ts";
+import type { SnapshotBound } from "../../../../src/pd/snapshot_bounds.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../../src/testing/seeded_random.ts";

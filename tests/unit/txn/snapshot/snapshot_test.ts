@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TikvError } from "../../../../src/errors.ts";
-import type { SnapshotBound } from "../../../../src/pd/cluster_state.ts";
+import type { SnapshotBound } from "../../../../src/pd/snapshot_bounds.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import { SafePoint } from "../../../../src/txn/snapshot/safe_point.ts";

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { checkOptions, settingsOf } from "../config/settings.ts";
+import { type ConnectOptions, connectWith, type EmbeddedCluster } from "./connect.ts";
+import { assembleCore } from "./core_layers.ts";
+import { ConnectedTxnClient, type TxnClient } from "./txn_client.ts";
+
+/** Options of {@linkcode connectTxn}. `transport` is required unless the cluster is in this process. */
+export type TxnConnectOptions = Omit<ConnectOptions, "meter" | "resourceControl" | "gc">;
+
+/**
+ * Like `connect()`, for a client that has only transactions and snapshots. A bundle with it omits raw data, change
+ * feeds, pipelined transactions, administration, metrics and the `node:http2` transport.
+ *
+ * @example Run a transaction
+ * ```ts
+ * import assert from "node:assert/strict";
+ * import { connectTxn } from "@tikv/client/edge";
+ * import { Playground } from "@tikv/client/playground";
+ *
+ * const cluster = await Playground.start();
+ * const client = await connectTxn(cluster);
+ * await client.transaction((txn) => txn.put("greeting", "hello"));
+ * const snapshot = await client.snapshot();
+ * assert.deepEqual(await snapshot.get("greeting"), new TextEncoder().encode("hello"));
+ * await client.close();
+ * await cluster.close();
+ * ```
+ */
+export async function connectTxn(
+  pd: string | readonly string[] | EmbeddedCluster,
+  options: TxnConnectOptions = {},
+): Promise<TxnClient> {
+  const parts = await connectWith(pd, options, {
+    resolve: (given) => {
+      const checked = checkOptions(given);
+      const name = FULL_ONLY.find((one) => checked[one]);
+      if (name === undefined && checked.mode !== "raw") return settingsOf({ ...checked, mode: "txn" });
+      const what = name === undefined ? '"mode" "raw"' : `"${name}"`;
+      throw new TypeError(`Cannot use ${what} with connectTxn(): use connect()`);
+    },
+    assemble: ({ transport, ...rest }, deadline) => {
+      if (transport !== undefined) return assembleCore({ ...rest, transport }, deadline);
+      throw new TypeError('connectTxn() needs the option "transport", such as streamTransport(dialer)');
+    },
+  });
+  return new ConnectedTxnClient(parts, {});
+}
+
+const FULL_ONLY = ["meter", "resourceControl", "gc"] as const;

@@ -1,0 +1,318 @@
+// SPDX-License-Identifier: Apache-2.0
+// Puts together the layers that every client has, each on those below. `layers.ts` adds the rest, so that a bundle
+// with only `connectTxn()` does not contain it.
+
+import type { Deadline } from "../async/deadline.ts";
+import { Operation } from "../async/operation.ts";
+import { outside } from "../async/outside.ts";
+import { Running } from "../async/running.ts";
+import { Turnstile } from "../async/turnstile.ts";
+import type { ApiKeyCodec } from "../codec/keyspace.ts";
+import { TikvError } from "../errors.ts";
+import { enabledKeyspace } from "../pd/keyspace_calls.ts";
+import type { PdMeta } from "../pd/meta.ts";
+import { parsePdAddresses } from "../pd/pd_address.ts";
+import { openPdCore, type PdCore } from "../pd/pd_core.ts";
+import { runnerOf } from "../pd/pd_run.ts";
+import { PdService } from "../pd/pd_service.ts";
+import type { RequestSender, Routing } from "../plan/dispatch.ts";
+import type { StoreTargets } from "../plan/plan.ts";
+import { namedSender } from "../plan/resource_group.ts";
+import type { Session } from "../plan/session.ts";
+import { createStoreTargets } from "../plan/store_targets.ts";
+import { RegionCache } from "../region/cache/regions.ts";
+import { startRefresh } from "../region/cache/refresher.ts";
+import { RegionLoader } from "../region/cache/loader.ts";
+import { RegionSender } from "../region/send.ts";
+import { StoreCache } from "../region/cache/stores.ts";
+import { type ApiCodec, type ApiOf, createApiCodec } from "../rpc/commands/keyspace_codec.ts";
+import { openTransport } from "../rpc/http2/settings_transport.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
+import { StoreClient } from "../rpc/store/client.ts";
+import type { Liveness } from "../rpc/store/probe.ts";
+import type { TransportMaker } from "../rpc/http2/transport.ts";
+import type { Transport } from "../rpc/transport.ts";
+import type { Settings } from "../config/settings.ts";
+import { keysOf, type Keyspace, storeApis } from "./keys.ts";
+import { type DataMode, ModeGuard } from "./mode_guard.ts";
+import { Shutdown } from "./shutdown.ts";
+import { createTxnLayers, type SafeTsStores, type TxnCoreLayers } from "../admin/txn_layers.ts";
+
+/** What every client is made of. */
+export interface CoreParts {
+  /** For raw data. */
+  readonly session: Session;
+  /** For what is of neither kind, such as the health, with the keys of the one that is used. */
+  readonly anySession: () => Session;
+  readonly clusterId: bigint;
+  /** The cache of the regions of the kind of data that is used. */
+  readonly regions: () => RegionCache;
+  readonly storeTargets: StoreTargets;
+  /** What transactions are built on, made when the first one begins. */
+  readonly txn: () => TxnCoreLayers;
+  readonly keyspace: Keyspace | undefined;
+  readonly guard: ModeGuard;
+  readonly transport: Transport;
+  readonly stores: StoreCache;
+  readonly ofMode: (mode: DataMode) => OfMode;
+  /** Creates a region cache and a sender for keys outside the client's keyspace. */
+  readonly routingOf: (keys: ApiKeyCodec, meta: PdMeta) => OfMode["routing"];
+  /** Asks the server at an address whether it is alive. */
+  readonly probe: (address: string, deadline: Deadline) => Promise<Liveness>;
+  /** The calls that are under way. */
+  readonly running: Running;
+  /** Lets what runs finish, and ends all of it, within the time: see {@linkcode Shutdown}. */
+  close(timeoutMs?: number): Promise<void>;
+}
+
+/** Limits requests by resource group. */
+export interface Throttle {
+  wrap(sender: RequestSender): RequestSender;
+  close(reason: unknown): void;
+}
+
+/** What the core layers are made with. */
+export interface CoreOptions {
+  readonly endpoints: readonly string[];
+  readonly settings: Settings;
+  /** The client closes only what it makes. */
+  readonly transport: Transport | TransportMaker;
+  readonly throttleOf?: (pd: PdService, settings: Settings) => Throttle | undefined;
+  /** Loads metadata before it is needed, to save the first call round trips. */
+  readonly prefetches?: boolean | undefined;
+}
+
+/** Connects to PD and makes the layers of a client. What fails leaves nothing behind. */
+export async function assembleCore(options: CoreOptions, deadline: Deadline): Promise<CoreParts> {
+  const { settings, throttleOf, prefetches = false } = options;
+  const endpoints = parsePdAddresses(options.endpoints);
+  const isTls = endpoints.isTls ?? settings.tls !== undefined;
+  const { transport, close } = await openTransport(settings, isTls, options.transport);
+  const running = new Running();
+  const prefetchKeyspace = prefetches ? settings.keyspace : undefined;
+  const parts = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
+  const pd = await openPdCore(parts, deadline);
+  try {
+    // The first timestamp of a keyspace needs it.
+    if (prefetchKeyspace !== undefined) pd.mode.keepFresh(0);
+    const keyspace = await lookUpKeyspace(settings, pd, deadline);
+    return layersOf(settings, { pd, running, transport, keyspace, prefetches, throttleOf });
+  } catch (error) {
+    await pd.close();
+    throw error;
+  }
+}
+
+async function lookUpKeyspace(
+  settings: Settings,
+  core: PdCore,
+  deadline: Deadline,
+): Promise<Keyspace | undefined> {
+  const { keyspace: name } = settings;
+  if (name === undefined) return undefined;
+  deadline.throwIfOver("look up the keyspace");
+  const options = { timeoutMs: deadline.remainingMs(), signal: deadline.signal };
+  return await runnerOf(core)(
+    "pd.keyspaces.getEnabled",
+    options,
+    (call) => enabledKeyspace(core.link, name, call),
+  );
+}
+
+/** What differs between raw data and transactions. */
+export interface OfMode {
+  readonly pd: PdService;
+  readonly routing: Routing & { readonly regions: RegionCache };
+}
+
+/** How stores are reached. */
+interface StoreLayers {
+  /** Sends requests to them. */
+  readonly client: StoreClient;
+  /** What is known of each. */
+  readonly stores: StoreCache;
+  /** Asks each as a whole. */
+  readonly targets: StoreTargets;
+}
+
+/** What the layers of a client are made of. */
+interface Foundation {
+  readonly settings: Settings;
+  /** With the keys of raw data. */
+  readonly pd: PdService;
+  readonly transport: Transport;
+  /** Of resource groups, where the client keeps to them. */
+  readonly throttle: Throttle | undefined;
+}
+
+function storeLayersOf(
+  { settings, pd, transport }: Foundation,
+  apiOf: ApiOf,
+): StoreLayers {
+  const { environment, observe } = settings;
+  const { meta } = pd;
+  const client = new StoreClient({
+    transport,
+    environment,
+    settings,
+    observer: observe,
+    dials: settings.dials,
+    interceptors: settings.interceptors,
+    time: pd.tso,
+    // Answers come later than `stores`, which is made of the client.
+    onHealthFeedback: (_, { storeId, slowScore }) => stores.onSlowScore(storeId, slowScore),
+  });
+  const targets = createStoreTargets({
+    client,
+    apiOf,
+    clusterId: pd.clusterId,
+    attemptTimeoutMs: settings.longAttemptTimeoutMs,
+    stores: ({ deadline }) => meta.stores({ deadline }),
+  });
+  const stores: StoreCache = new StoreCache({
+    meta,
+    environment,
+    settings,
+    observe,
+    probe: (address, until) => client.probe(address, until),
+    closeAddress: (address) => client.closeAddress(address),
+    askSlowness: async (store, deadline) => {
+      const operation = new Operation("stores.slowness", { deadline, environment, observer: observe });
+      const question = { command: COMMANDS.GetHealthFeedback, body: {} };
+      return (await targets.send(store, question, operation)).healthFeedback?.slowScore ?? 1;
+    },
+  });
+  return { client, stores, targets };
+}
+
+/** The way to the regions of one kind of data: their borders look different to each. */
+function routingOf(
+  { settings, throttle, pd: { clusterId } }: Foundation,
+  { client, stores }: StoreLayers,
+  { api, meta }: { readonly api: ApiCodec; readonly meta: PdMeta },
+): OfMode["routing"] {
+  const { environment, observe } = settings;
+  const loader = new RegionLoader({ meta, stores, environment, settings, observe });
+  const { regionCacheBytes, regionsRefreshMs } = settings;
+  // What is read anew at an interval must live until then.
+  const regionCacheTtlMs = Math.max(settings.regionCacheTtlMs, 2 * regionsRefreshMs);
+  const cacheSettings = { regionCacheBytes, regionCacheTtlMs };
+  const regions = new RegionCache({ loader, environment, settings: cacheSettings, observe });
+  const ofRegions = new RegionSender({ client, regions, stores, loader, api, settings, clusterId });
+  const { resourceGroup } = settings;
+  const budgeted = throttle?.wrap(ofRegions) ?? ofRegions;
+  const sender = resourceGroup === undefined ? budgeted : namedSender(budgeted, resourceGroup);
+  return { regions, sender, concurrency: settings.maxConcurrentParts };
+}
+
+/** How transactions ask stores up to which timestamp they have everything. */
+function safeTsStoresOf({ pd: { meta } }: Foundation, { targets }: StoreLayers): SafeTsStores {
+  return {
+    stores: async ({ deadline }) => {
+      const all = await meta.stores({ deadline });
+      return all.filter(({ state, address }) => state !== "tombstone" && address !== "");
+    },
+    ask: async (store, operation) => {
+      const question = { command: COMMANDS.GetStoreSafeTS, body: {} };
+      return (await targets.send(store, question, operation)).safeTs;
+    },
+  };
+}
+
+function layersOf(
+  settings: Settings,
+  { pd: core, running, transport, keyspace, prefetches, throttleOf }: {
+    readonly pd: PdCore;
+    readonly running: Running;
+    readonly transport: Transport;
+    readonly keyspace: Keyspace | undefined;
+    readonly prefetches: boolean;
+    readonly throttleOf: CoreOptions["throttleOf"];
+  },
+): CoreParts {
+  const keys = keysOf(settings, keyspace, "raw");
+  const api = createApiCodec(keys, keyspace?.name);
+  const pd = new PdService(core, keys);
+  const throttle = throttleOf?.(pd, settings);
+  const foundation: Foundation = { settings, pd, transport, throttle };
+  const guard = new ModeGuard(settings.mode, keyspace !== undefined);
+  const ofStores = storeLayersOf(foundation, storeApis(api, keyspace, guard));
+  const { client, stores, targets: storeTargets } = ofStores;
+
+  const closing = new AbortController();
+  const turnstile = new Turnstile(settings.environment.clock);
+  const common = { settings, closing: closing.signal, running, turnstile };
+
+  let isCold = prefetches;
+  const use = (mode: DataMode): void => {
+    guard.use(mode);
+    if (!isCold) return;
+    isCold = false;
+    outside(() => {
+      stores.prefetch();
+      // A raw call looks up its region at once, but a transaction has no key until its timestamp has arrived.
+      if (mode === "txn") txn?.routing.regions.prefetch(closing.signal);
+    });
+  };
+
+  const ofRaw: OfMode = { pd, routing: routingOf(foundation, ofStores, { api, meta: pd.meta }) };
+  const session: Session = { routing: ofRaw.routing, ...common, onUse: () => use("raw") };
+
+  let txn: OfMode & { readonly layers: TxnCoreLayers } | undefined;
+  const openTxn = (): NonNullable<typeof txn> => {
+    const txnKeys = keysOf(settings, keyspace, "txn");
+    const txnApi = createApiCodec(txnKeys, keyspace?.name);
+    const txnPd = new PdService(core, txnKeys);
+    const routing = routingOf(foundation, ofStores, { api: txnApi, meta: txnPd.meta });
+    const layers = createTxnLayers({
+      ...common,
+      pd: txnPd,
+      routing,
+      stores: safeTsStoresOf(foundation, ofStores),
+      targets: storeTargets,
+      onUse: () => use("txn"),
+    });
+    return { layers, routing, pd: txnPd };
+  };
+  const ofMode = (mode: DataMode | undefined): OfMode => mode === "txn" ? txn ??= openTxn() : ofRaw;
+
+  if (settings.regionsRefreshMs > 0) {
+    const { environment, observe, regionsRefreshMs: intervalMs } = settings;
+    const caches = () => [ofRaw, txn].flatMap((one) => one?.routing.regions ?? []);
+    startRefresh({ environment, observe, intervalMs, closing: closing.signal, caches });
+  }
+
+  const shutdown = new Shutdown({
+    clock: settings.environment.clock,
+    running,
+    end: async (deadline) => {
+      // From the top: first those who wait, then what works in the background, then what both
+      // are built on. PD goes last, and takes the client's own transport along.
+      closing.abort(new TikvError("closed", "The client was closed"));
+      throttle?.close(closing.signal.reason);
+      await txn?.layers.finish(deadline);
+      client.close();
+      ofRaw.routing.regions.close();
+      txn?.routing.regions.close();
+      await stores.close();
+      await core.close();
+    },
+  });
+  return {
+    session,
+    anySession: () => ({ routing: ofMode(guard.mode).routing, ...common }),
+    clusterId: pd.clusterId,
+    regions: () => ofMode(guard.mode).routing.regions,
+    probe: (address, until) => client.probe(address, until),
+    txn: () => (txn ??= openTxn()).layers,
+    storeTargets,
+    keyspace,
+    guard,
+    transport,
+    stores,
+    ofMode,
+    routingOf: (other, meta) => routingOf(foundation, ofStores, { api: createApiCodec(other), meta }),
+    running,
+    close: (timeoutMs = settings.closeTimeoutMs) => shutdown.close(timeoutMs),
+  };
+}

@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { Operation } from "../async/operation.ts";
+import { CALL_NAMES, checkNames } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
+import { narrowDefaults } from "../plan/session.ts";
+import { openSnapshot, type Snapshot } from "../txn/snapshot/snapshot.ts";
+import type { SnapshotOptions } from "../txn/snapshot/snapshot_options.ts";
+import type { Transaction } from "../txn/transaction/api.ts";
+import type { BeginOptions } from "../txn/transaction/options.ts";
+import { type TransactionOptions, Transactions } from "../txn/transactions.ts";
+import type { CallOptions, Timestamp } from "../types.ts";
+import type { Client, CloseOptions } from "./client.ts";
+import type { CoreParts } from "./core_layers.ts";
+import { loadRegions, type WarmUp, type WarmUpOptions } from "./health.ts";
+import { type ClientInternals, createInternals, INTERNALS } from "./internals.ts";
+
+/** The part of a {@linkcode Client} that runs transactions and snapshots. Every `Client` is one. */
+export interface TxnClient
+  extends
+    Pick<Client, "transaction" | "begin" | "snapshot" | "warmUp" | "clusterId" | "isClosed" | "close">,
+    AsyncDisposable {
+  /** Returns a view with other default call options. It shares this client's connections. */
+  with(options: CallOptions): TxnClient;
+}
+
+/** Implements {@linkcode TxnClient}, and is the base of the full client. */
+export class ConnectedTxnClient implements TxnClient {
+  readonly #parts: CoreParts;
+  readonly #defaults: CallOptions;
+  #transactionsOfView: Transactions | undefined;
+
+  constructor(parts: CoreParts, defaults: CallOptions, feeds?: ClientInternals["feeds"]) {
+    this.#parts = parts;
+    this.#defaults = defaults;
+    Object.defineProperty(this, INTERNALS, { value: createInternals(parts, feeds) });
+  }
+
+  get clusterId(): bigint {
+    return this.#parts.clusterId;
+  }
+
+  get isClosed(): boolean {
+    return this.#parts.running.isShut;
+  }
+
+  async transaction<T>(
+    body: (txn: Transaction) => Promise<T> | T,
+    options?: TransactionOptions,
+  ): Promise<T> {
+    return await this.#transactions().run(body, options);
+  }
+
+  async begin(options?: BeginOptions): Promise<Transaction> {
+    return await this.#transactions().begin(options);
+  }
+
+  async snapshot(options: SnapshotOptions = {}): Promise<Snapshot> {
+    const parts = this.#parts.txn();
+    const timestamp = (operation: Operation): Promise<Timestamp> => parts.session.oracle.timestamp(operation);
+    return await openSnapshot(parts, options, { defaults: this.#defaults, timestamp });
+  }
+
+  warmUp(options?: WarmUpOptions): Promise<WarmUp> {
+    return loadRegions(this.#parts, { options, defaults: this.#defaults });
+  }
+
+  async close(options: CloseOptions = {}): Promise<void> {
+    await this.#parts.close(CLOSE.read("the options of the close", options).timeoutMs);
+  }
+
+  #transactions(): Transactions {
+    return this.#transactionsOfView ??= new Transactions(this.#parts.txn(), this.#defaults);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  with(options: CallOptions): TxnClient {
+    return new ConnectedTxnClient(this.#parts, defaultsOfView(this.#defaults, options));
+  }
+}
+
+/** Returns the default call options of a view that `with()` creates. */
+export function defaultsOfView(defaults: CallOptions, options: CallOptions): CallOptions {
+  checkNames("the options of a view", options, CALL_NAMES);
+  return narrowDefaults(defaults, options);
+}
+
+const CLOSE = schema.object<CloseOptions, { timeoutMs: number | undefined }>({ timeoutMs: schema.number(0) });

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+// Writes gen/compact.ts: one export for each message and method that the client uses, so that a bundler drops
+// the others. `gen/compact_descriptors.ts` describes the format.
+
+import type { DescEnum, DescField, DescMessage, DescMethod, FileRegistry } from "@bufbuild/protobuf";
+import { DefinitionError } from "./gen_entry.ts";
+
+type Desc = DescMessage | DescEnum | DescMethod;
+
+/** Returns the names that sources take from the module, which they import as `compact`. */
+export function usedNames(sources: Iterable<string>): Set<string> {
+  return new Set([...sources].flatMap((text) => text.match(/(?<=\bcompact\.)[A-Za-z]\w*_\w+/g) ?? []));
+}
+
+/** Returns the module's text. Messages are named `package_Message`, and methods `Service_Method`. */
+export function compactModule(registry: FileRegistry, names: Iterable<string>): string {
+  const known = new Map<string, Desc>();
+  for (const type of registry) {
+    const descriptors = type.kind === "service" ? type.methods : type.kind === "message" ? [type] : [];
+    for (const one of descriptors) known.set(exportName(one), one);
+  }
+  const declarations = new Map<Desc, string>();
+  const declare = (desc: Desc, users: readonly unknown[]): void => {
+    if (declarations.has(desc) || users.at(-1) === desc) return;
+    if (users.includes(desc)) throw new DefinitionError(`Cannot describe ${desc}: it is mutually recursive`);
+    for (const one of typesIn(desc)) declare(one, [...users, desc]);
+    declarations.set(desc, declarationOf(desc));
+  };
+  for (const name of [...names].sort()) {
+    const desc = known.get(name);
+    if (desc === undefined) throw new DefinitionError(`Unknown message or method "compact.${name}"`);
+    declare(desc, []);
+  }
+  const imports = [...new Set([...declarations.keys()].filter(({ kind }) => kind !== "enum").map(fileName))]
+    .sort()
+    .map((file) => `import type * as ${namespaceOf(file)} from "./${file}_pb.ts";\n`);
+  return [
+    "// SPDX-License-Identifier: Apache-2.0\n// Written by tools/gen.ts. Do not edit.\n",
+    'import type { DescEnum } from "@bufbuild/protobuf";',
+    `import { enumeration, list, map, message, method } from "./compact_descriptors.ts";\n${
+      imports.join("")
+    }`,
+    ...declarations.values(),
+  ].join("\n");
+}
+
+function typesIn(desc: Desc): Desc[] {
+  if (desc.kind === "rpc") return [desc.input, desc.output];
+  return desc.kind === "enum" ? [] : desc.fields.flatMap((field) => field.message ?? field.enum ?? []);
+}
+
+function declarationOf(desc: Desc): string {
+  if (desc.kind === "rpc") return methodDeclaration(desc);
+  if (desc.kind === "message") return messageDeclaration(desc);
+  const values = desc.values.map(({ name, number }) => `${name}: ${number}`).join(", ");
+  const call = `enumeration("${desc.typeName}", { ${values} })`;
+  return `const ${exportName(desc)}: DescEnum = /* @__PURE__ */\n  ${call};\n`;
+}
+
+function exportName(desc: Desc): string {
+  return desc.kind === "rpc" ? `${desc.parent.name}_${desc.name}` : desc.typeName.replaceAll(".", "_");
+}
+
+function fileName(desc: Desc): string {
+  return (desc.kind === "rpc" ? desc.parent : desc).file.name;
+}
+
+function namespaceOf(file: string): string {
+  return file.slice(file.lastIndexOf("/") + 1);
+}
+
+function declaration(desc: Desc, generated: string, call: string): string {
+  const type = `typeof ${namespaceOf(fileName(desc))}.${generated}`;
+  return `export const ${exportName(desc)}: ${type} = /* @__PURE__ */\n  ${call};\n`;
+}
+
+function methodDeclaration(desc: DescMethod): string {
+  const { parent, name, localName, methodKind, input, output } = desc;
+  const args = [`"${parent.typeName}/${name}"`, `"${methodKind}"`, exportName(input), exportName(output)];
+  return declaration(desc, `${parent.name}.method.${localName}`, `method(${args.join(", ")})`);
+}
+
+function messageDeclaration(desc: DescMessage): string {
+  const fields = desc.fields.map((field, index) => {
+    const oneof = field.proto.proto3Optional ? `_${field.name}` : field.oneof?.name;
+    const isNext = field.number === (desc.fields[index - 1]?.number ?? 0) + 1;
+    if (isNext && oneof === undefined) return `${field.name}: ${typeOf(field)}`;
+    const parts = [field.number, typeOf(field), ...oneof === undefined ? [] : [`"${oneof}"`]];
+    return `${field.name}: [${parts.join(", ")}]`;
+  });
+  const schema = `${desc.typeName.slice(desc.file.proto.package.length + 1).replaceAll(".", "_")}Schema`;
+  return declaration(desc, schema, `message("${desc.typeName}", () => ({ ${fields.join(", ")} }))`);
+}
+
+function typeOf(field: DescField): string {
+  const desc = field.message ?? field.enum;
+  const type = desc === undefined ? `${field.scalar}` : exportName(desc);
+  if (field.fieldKind === "map") return `map(${field.mapKey}, ${type})`;
+  return field.fieldKind === "list" ? `list(${type})` : type;
+}
