@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { HAS_REQUEST_SCOPES } from "../async/request_scope.ts";
 import { keyAfter } from "../bytes/key_range.ts";
 import { nameOf } from "../bytes/utf8.ts";
+import { internalsOf } from "../client/internals.ts";
 import type { Client } from "../client/client.ts";
 import type { Sweeper } from "../expiry/types.ts";
 import { checkMethods } from "../config/checks.ts";
@@ -136,6 +138,7 @@ class Database implements Kv {
     const states = statesOf(this.#store, packed, AbortSignal.any([this.#end.signal, end.signal]));
     return new ReadableStream({
       pull: async (controller) => {
+        internalsOf(this.#store.client).assertInScope?.();
         try {
           const { done, value } = await states.next();
           if (end.signal.aborted) return;
@@ -147,7 +150,8 @@ class Database implements Kv {
         }
       },
       cancel: () => end.abort(),
-    });
+      // In a Worker, a read must not wait for a pull that another request started: that request may have ended.
+    }, { highWaterMark: HAS_REQUEST_SCOPES ? 0 : 1 });
   }
 
   commitVersionstamp(): symbol {

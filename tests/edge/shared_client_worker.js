@@ -4,6 +4,7 @@
 import { connect as connectSocket } from "cloudflare:sockets";
 import { connect } from "@tikv/client";
 import { cloudflareDialer, streamTransport } from "@tikv/client/edge";
+import { openKv } from "@tikv/client/kv";
 import { Pd } from "@tikv/client/pd";
 
 const transport = streamTransport(cloudflareDialer(connectSocket));
@@ -20,7 +21,9 @@ async function open(address) {
   const feed = changes[Symbol.asyncIterator]();
   await feed.next();
   const [snapshot, txn] = [await client.snapshot(), await client.begin()];
-  return { client, pd, locking, snapshot, txn, watch, changes, feed };
+  const entries = openKv(client).watch([["never written"]]).getReader();
+  await entries.read();
+  return { client, pd, locking, snapshot, txn, watch, changes, feed, entries };
 }
 
 /** Reads until the iterator reports a write. */
@@ -38,7 +41,8 @@ export default {
     const outcomeOf = (call) => call().then(() => "ok", ({ kind, message }) => `${kind}: ${message}`);
     if (key === "/default") return Response.json([await outcomeOf(() => connect(PD_ADDRESS))]);
     const isOwner = shared === undefined;
-    const { client, pd, locking, snapshot, txn, watch, changes, feed } = await (shared ??= open(PD_ADDRESS));
+    const { client, pd, locking, snapshot, txn, watch, changes, feed, entries } =
+      await (shared ??= open(PD_ADDRESS));
     const outcomes = [];
     for (
       const call of [
@@ -51,7 +55,7 @@ export default {
         () => nextChange(feed),
         () => nextChange(watch),
         () => nextChange(changes[Symbol.asyncIterator]()),
-        ...isOwner ? [] : [() => feed.return(), () => watch.return()],
+        ...isOwner ? [] : [() => feed.return(), () => watch.return(), () => entries.read()],
         // Ending a transaction releases its locks in the background, even if the call itself fails.
         ...isOwner ? [] : [() => locking.commit(), () => locking.rollback()],
       ]
