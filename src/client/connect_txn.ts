@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { checkOptions, settingsOf } from "../config/settings.ts";
-import { type ConnectOptions, connectWith, type EmbeddedCluster } from "./connect.ts";
+import { type ConnectOptions, connectWith, type EmbeddedCluster } from "./connect_with.ts";
 import { assembleCore } from "./core_layers.ts";
 import { ConnectedTxnClient, type TxnClient } from "./txn_client.ts";
 

@@ -3,7 +3,7 @@
 // and run in each runtime.
 
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { copyFile, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
@@ -11,6 +11,7 @@ import { Playground } from "../../src/playground/mod.ts";
 import { markdownExamples } from "../../tools/doc_examples.ts";
 import { pack } from "../../tools/pack/pack.ts";
 import { runtimeBinary } from "../../tools/runtimes.ts";
+import { assertBundleWithin, PROGRAMS } from "../edge/bundle_limits.ts";
 import { cloneOf, Consumer, run, runTool } from "./consumer.ts";
 
 const CHECKOUT: string = join(import.meta.dirname ?? ".", "..", "..");
@@ -47,6 +48,15 @@ test("npm installs the package: its types are good, and it and the README run in
   await consumer.runs("oldestNode", "hello.js", /Ada/);
   await writeFile(join(consumer.folder, "old.cjs"), 'console.log(typeof require("@tikv/client").connect);');
   await consumer.runs("oldestNode", "old.cjs", /^function$/m);
+});
+
+test("programs bundled from the package are within the same size limits as from the sources", async () => {
+  await using consumer = await Consumer.create();
+  await runTool("npm", ["install", tarball], consumer.folder);
+  for (const [, file, maxBytes] of PROGRAMS) {
+    await copyFile(join(CHECKOUT, "tests", "edge", file), join(consumer.folder, file));
+    await assertBundleWithin(join(consumer.folder, file), maxBytes);
+  }
 });
 
 test("the entry for connect-node says what to install, and runs when that is there; no other entry needs it", async () => {

@@ -48,7 +48,8 @@ async function bundle(): Promise<RolldownOptions & { output: object }> {
       cleanDir: true,
       format: "esm",
       banner: ({ name }) => name === programName ? `#!/usr/bin/env node\n${NOTICE}` : NOTICE,
-      comments: false,
+      // A user's bundler needs the `@__PURE__` annotations to drop unused protobuf descriptors.
+      comments: { annotation: true, jsdoc: false, legal: false },
       // What mod.ts shares has the name of its folder, which is anything.
       chunkFileNames: ({ name }) => `shared/${name === basename(resolve()) ? "client" : "[name]"}-[hash].js`,
     },

@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+// What `connect()` and `connectTxn()` share. It must not import the full client: the npm package groups modules into
+// files by their imports, and a bundler cannot drop all of a file that is partly used.
+
+import { type Environment, systemClock } from "../async/clock.ts";
+import { Deadline } from "../async/deadline.ts";
+import { nameOf } from "../bytes/utf8.ts";
+import { checkSignal } from "../config/checks.ts";
+import type { ClientOptions } from "../config/client_options.ts";
+import type { Settings } from "../config/settings.ts";
+import { spanFor } from "../plan/session.ts";
+import { checkTransport } from "../rpc/http2/settings_transport.ts";
+import type { TransportMaker } from "../rpc/http2/transport.ts";
+import type { Transport } from "../rpc/transport.ts";
+import type { ApiVersionInput } from "../types.ts";
+import type { AssembleOptions } from "./layers.ts";
+import { oneKeyspace, splitTikvUrl } from "./url.ts";
+
+/** Options of `connect()`. */
+export interface ConnectOptions extends ClientOptions {
+  /** Cancels connecting; it has no effect afterwards. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * A transport factory, such as `createConnectNodeTransport`, or an existing transport. The client closes
+   * only a transport that the factory created.
+   *
+   * @default HTTP/2 of the runtime
+   */
+  readonly transport?: Transport | TransportMaker | undefined;
+}
+
+/**
+ * An in-process cluster, such as the playground.
+ *
+ * Its clients have shorter default timeouts, below those of most test runners: 1 second per request
+ * (`attemptTimeoutMs`, `pdTimeoutMs`) and for `close()`, and 4 seconds per call (`timeoutMs`). With a custom
+ * clock, the usual defaults apply.
+ */
+export interface EmbeddedCluster {
+  /** How the cluster is reached from within this process. */
+  connectOptions(): {
+    readonly pd: readonly string[];
+    readonly transport: Transport;
+    readonly environment: Environment;
+    readonly apiVersion: ApiVersionInput;
+    readonly mode?: "raw" | "txn" | undefined;
+  };
+}
+
+/** The steps in which the kinds of client differ. */
+interface ClientKind<P> {
+  readonly resolve: (options: ClientOptions) => Settings;
+  readonly assemble: (options: AssembleOptions, deadline: Deadline) => Promise<P>;
+}
+
+/** Checks the arguments of a connect function, and returns the client's parts. */
+export async function connectWith<P>(
+  pd: string | readonly string[] | EmbeddedCluster,
+  options: ConnectOptions,
+  { resolve, assemble }: ClientKind<P>,
+): Promise<P> {
+  // What can be iterated has no fields, and would be no options at all.
+  if (typeof options !== "object" || options === null || Symbol.iterator in options) {
+    throw new TypeError(`Cannot use ${nameOf(options)} as the options: expected an object`);
+  }
+  const target = targetOf(pd);
+  const { signal, transport = target.transport, ...own } = options;
+  checkSignal(signal);
+  checkTransport(transport);
+  // Only what is undefined is absent: a keyspace that is null is a mistake, and not the default one.
+  const { keyspace = target.keyspace, mode = target.mode, environment = target.environment } = own;
+  const { apiVersion = own.keyspace === undefined ? target.apiVersion : undefined } = own;
+  const isEmbedded = target.environment?.clock === systemClock && own.environment === undefined;
+  const limits = isEmbedded ? limitsInProcess(own) : {};
+  const settings = resolve({ ...own, ...limits, keyspace, apiVersion, mode, environment });
+  const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, signal);
+  // A cluster in this process has no round trips to save.
+  const prefetches = target.transport === undefined;
+  const open = () => assemble({ endpoints: target.endpoints, settings, transport, prefetches }, deadline);
+  const inSpan = settings.tracer?.ofParts && spanFor({ settings }, "connect");
+  return await (inSpan === undefined ? open() : inSpan(open));
+}
+
+interface Target {
+  readonly endpoints: readonly string[];
+  readonly keyspace: string | undefined;
+  readonly apiVersion: ApiVersionInput | undefined;
+  readonly mode: "raw" | "txn" | undefined;
+  readonly transport: Transport | undefined;
+  readonly environment: Environment | undefined;
+}
+
+function targetOf(pd: string | readonly string[] | EmbeddedCluster): Target {
+  if (typeof pd === "object" && pd !== null && "connectOptions" in pd) {
+    const { pd: endpoints, ...own } = pd.connectOptions();
+    return { mode: undefined, ...own, endpoints, keyspace: undefined };
+  }
+  const texts: readonly unknown[] = typeof pd === "string" ? [pd] : pd;
+  if (!Array.isArray(texts)) {
+    throw new TypeError(
+      `Cannot connect to ${nameOf(pd)}: expected an address of PD, an array of them, or a cluster`,
+    );
+  }
+  let keyspace: string | undefined;
+  const endpoints = texts.map((text: unknown) => {
+    if (typeof text !== "string") {
+      throw new TypeError(`Cannot connect to ${nameOf(text)}: expected an address of PD`);
+    }
+    const split = splitTikvUrl(text);
+    keyspace = oneKeyspace([keyspace, split.keyspace]);
+    return split.endpoints;
+  });
+  return {
+    endpoints,
+    keyspace,
+    apiVersion: undefined,
+    mode: undefined,
+    transport: undefined,
+    environment: undefined,
+  };
+}
+
+/** The limits of a client whose cluster is in this process; see {@linkcode EmbeddedCluster}. */
+function limitsInProcess(
+  { timeoutMs = 4_000, attemptTimeoutMs = 1_000, pdTimeoutMs = 1_000, closeTimeoutMs = 1_000 }:
+    ConnectOptions,
+): ConnectOptions {
+  return { timeoutMs, attemptTimeoutMs, pdTimeoutMs, closeTimeoutMs };
+}

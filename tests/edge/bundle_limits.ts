@@ -1,0 +1,21 @@
+// SPDX-License-Identifier: Apache-2.0
+// The size limits of bundled programs, for the sources and for the npm package. docs/recipes/bundling.md states the
+// current sizes.
+
+import assert from "node:assert/strict";
+import { bundle } from "./workerd.ts";
+
+/** The connect function, the program in this folder that calls it, and the limit in bytes. */
+export const PROGRAMS: readonly (readonly [name: string, file: string, maxBytes: number])[] = [
+  ["connectTxn()", "one_transaction_edge.js", 550_000],
+  ["connect()", "one_transaction.ts", 750_000],
+];
+
+/** Bundles a program without Node built-ins, and checks its size. */
+export async function assertBundleWithin(path: string, maxBytes: number): Promise<void> {
+  const code = await bundle(path);
+  const { length } = new TextEncoder().encode(code);
+  console.log(`bundle of ${path}: ${length} bytes`);
+  assert.match(code, /KvPrewrite/);
+  assert.ok(length <= maxBytes, `The bundle of ${path} has ${length} bytes; the limit is ${maxBytes}`);
+}
