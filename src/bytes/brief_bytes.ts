@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { concatBytes, copyInto } from "./concat.ts";
+import { concatBytes, copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "./concat.ts";
 
 /**
  * Makes the bytes of a prefix and an ASCII text, for the time of one call. They share blocks of memory with those of
@@ -27,8 +27,8 @@ export function briefBytes(prefix: Uint8Array, text: string): Uint8Array | undef
 /** Copies a prefix and bytes into the same blocks; long ones get an array of their own. */
 export function briefCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
   const length = prefix.length + bytes.length;
-  // The constructor does not zero the memory first.
-  if (length > LONGEST_COPY) return prefix.length === 0 ? new Uint8Array(bytes) : concatBytes(prefix, bytes);
+  if (prefix.length === 0 && (length > LONGEST_COPY || HAS_CHEAP_ARRAYS)) return copyBytes(bytes);
+  if (length > LONGEST_COPY) return concatBytes(prefix, bytes);
   const start = reserve(length);
   copyInto(block, start, prefix);
   copyInto(block, start + prefix.length, bytes);

@@ -30,14 +30,15 @@ export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
  * Unlike `slice()`, which on a Node `Buffer` shares the memory, it always copies.
  */
 export function copyBytes(bytes: Uint8Array): Uint8Array {
-  const copy = new Uint8Array(bytes.length);
-  copy.set(bytes);
-  return copy;
+  // The constructor does not zero the memory first.
+  return new Uint8Array(bytes);
 }
 
-/** Writes bytes into others. A call to the runtime's own copying costs more than some twenty bytes. */
+/** Writes bytes into others. For a few bytes, a loop is faster than `set()`. */
 export function copyInto(target: Uint8Array, at: number, bytes: Uint8Array): void {
   const length = bytes.length;
-  if (length > 24) target.set(bytes, at);
+  if (length > LONGEST_LOOP) target.set(bytes, at);
   else for (let i = 0; i < length; i++) target[at + i] = bytes[i] as number;
 }
+
+const LONGEST_LOOP = HAS_CHEAP_ARRAYS ? 32 : 12;

@@ -95,8 +95,11 @@ export class KeyTable {
   #findAmongFew(key: KeyInput): number {
     const sought = typeof key === "string" && isAscii(key) ? key : toBytes(key);
     if (this.#flooded !== undefined) return this.#flooded.get(contentOf(sought)) ?? -1;
+    // Most keys differ in their last byte.
+    const last = sought.length - 1;
+    const tail = typeof sought === "string" ? sought.charCodeAt(last) : sought[last];
     for (let number = 0; number < this.keys.length; number++) {
-      if (this.#isEqual(number, sought)) return number;
+      if ((last < 0 || this.keys[number]?.[last] === tail) && this.#isEqual(number, sought)) return number;
     }
     return -1;
   }

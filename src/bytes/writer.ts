@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { copyInto } from "./concat.ts";
 import { utf8Encode } from "./utf8.ts";
 
 /**
@@ -133,16 +134,9 @@ export class Writer {
 
   /** Bytes as they are, without a length: fields that are encoded already. */
   raw(bytes: Uint8Array): this {
-    const length = bytes.length;
-    this.#reserve(length);
-    const pos = this.#pos;
-    if (length > SHORT) {
-      this.#buf.set(bytes, pos);
-    } else {
-      const buf = this.#buf;
-      for (let i = 0; i < length; i++) buf[pos + i] = bytes[i] as number;
-    }
-    this.#pos = pos + length;
+    this.#reserve(bytes.length);
+    copyInto(this.#buf, this.#pos, bytes);
+    this.#pos += bytes.length;
     return this;
   }
 
@@ -248,9 +242,6 @@ const MAX_VARINT = 10;
 const SLACK = 64; // for the tags and lengths that follow a large value
 const MAX_SAFE = BigInt(Number.MAX_SAFE_INTEGER);
 const MAX_UINT64 = 0xffff_ffff_ffff_ffffn;
-
-// Up to here a loop beats the call into the engine's copy.
-const SHORT = 32;
 
 // Never read across calls: each use writes it first.
 const SCRATCH = new DataView(new ArrayBuffer(8));
