@@ -36,11 +36,8 @@ export interface ReadonlyKeyMap<V, K = Uint8Array, A = KeyArgument<K>> extends I
 /** Sets the value of a key of which it is known that it is not in the map: nobody looks for it. */
 export let setNew: <V>(map: KeyMap<V>, key: Uint8Array, value: V) => void;
 
-/** Returns the map's own lists, for a loop without iterators. A removed entry has no key. */
-export let listsOf: <V>(map: KeyMap<V>) => {
-  readonly keys: readonly (Uint8Array | undefined)[];
-  readonly values: readonly (V | undefined)[];
-};
+/** Returns the map's own storage, for a loop without iterators. */
+export let entriesOf: <V>(map: KeyMap<V>) => { readonly table: KeyTable; readonly values: (V | undefined)[] };
 
 /**
  * A map whose keys are byte strings compared by content: another `Uint8Array` with the same
@@ -53,7 +50,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
 
   static {
     setNew = (map, key, value) => map.#append(key, value);
-    listsOf = (map) => ({ keys: map.#entries.table.keys, values: map.#entries.values });
+    entriesOf = (map) => map.#entries;
   }
 
   constructor(entries: Iterable<readonly [KeyInput, V]> = []) {

@@ -6,11 +6,11 @@ import { Pace } from "../async/pace.ts";
 import { briefBytes, briefCopy } from "../bytes/brief_bytes.ts";
 import { concatBytes, copyBytes, EMPTY } from "../bytes/concat.ts";
 import {
+  entriesOf,
   type KeyArgument,
-  KeyMap,
-  listsOf,
+  type KeyCoding,
+  type KeyMap,
   type ReadonlyKeyMap,
-  setNew,
   TypedKeyMap,
 } from "../bytes/key_map.ts";
 import {
@@ -75,6 +75,11 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   // Bytes need no codec, and may be given as strings, which the codec of bytes refuses.
   readonly #hasByteKeys: boolean;
   readonly #hasByteValues: boolean;
+  readonly #mapKeys: KeyCoding<KeyOut<K>, KeyIn<K>> = {
+    encode: (key) => this.prefix.length === 0 ? this.#encodeOwn(key) : this.encodeKeyBriefly(key),
+    // The map still needs the original for lookups.
+    decode: (encoded) => this.#decodeOwn(copyBytes(this.stripPrefix(encoded))),
+  };
 
   constructor(prefix: Uint8Array, keys: K, values: V) {
     this.prefix = prefix;
@@ -155,34 +160,24 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return this.prefix.length === 0 ? own : underPrefix(this.prefix, own);
   }
 
-  /** The map that a caller gets of one whose keys are those of this view, without its prefix. */
-  mapOf<T>(found: KeyMap<T>): ReadonlyKeyMap<T, KeyOut<K>> {
-    return new TypedKeyMap<T, KeyOut<K>, KeyIn<K>>({
-      encode: (key) => this.#encodeOwn(key),
-      // The map still needs the original for lookups.
-      decode: (encoded) => this.#decodeOwn(copyBytes(encoded)),
-    }, found);
-  }
-
   /**
-   * The same of a map whose keys have the prefix, and whose values are still to be read, without those that
-   * are undefined. Of a large one others have their turn in between.
+   * Turns a map of stored keys and values into the caller's, without its undefined values. Decodes in place, so
+   * nothing else may refer to `found`, and in time slices.
    */
   async decodeMap<T, U>(
     found: KeyMap<T | undefined>,
     decode: (value: T) => U,
     clock: Clock,
   ): Promise<ReadonlyKeyMap<U, KeyOut<K>>> {
-    const own = new KeyMap<U>().reserve(found.size);
     const pace = new Pace(clock);
-    const { keys, values } = listsOf(found);
-    for (let index = 0; index < keys.length; index++) {
-      const key = keys[index];
+    const { table, values } = entriesOf<unknown>(found);
+    for (let index = 0; index < values.length; index++) {
       const value = values[index];
-      if (key !== undefined && value !== undefined) setNew(own, this.stripPrefix(key), decode(value));
+      if (value === undefined) table.remove(index);
+      else values[index] = decode(value as T);
       if (pace.isOver()) await pace.next();
     }
-    return this.mapOf(own);
+    return new TypedKeyMap(this.#mapKeys, found as KeyMap<unknown> as KeyMap<U>);
   }
 
   #valueBytes(value: ValueIn<V>): Uint8Array {

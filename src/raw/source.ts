@@ -56,7 +56,7 @@ export class RawSource implements ByteSource {
     const encoded = encodeAll(keys, (key) => assertKeySize(scope.session.settings, encode(key)), this.clock);
     return runCall(scope, NAMES.batchGet, {
       options,
-      work: async (operation) => getValues(scope, await encoded, operation),
+      work: async (operation) => await getValues(scope, await encoded, operation),
     });
   }
 
@@ -107,7 +107,7 @@ function loaderOf({ session, columnFamily }: RawScope, scan: ScanRequest): LoadP
     });
     const reply = await sender.send(page.region, request, operation);
     if (reply === STALE) return STALE;
-    for (const { error } of reply.kvs) assertNoPairError("RawScan", error);
+    assertNoPairError("RawScan", reply.kvs.find(({ error }) => error !== undefined)?.error);
     return entriesOf(reply.kvs, settings);
   };
 }
