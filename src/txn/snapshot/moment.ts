@@ -14,6 +14,7 @@ import type { LockClock } from "../locks/lock_clock.ts";
 import type { LockResolver } from "../locks/lock_resolver.ts";
 import type { LockWaitLimit } from "../locks/lock_settlement.ts";
 import { KnownLocks } from "./known_locks.ts";
+import type { ReadDetails } from "./read_details.ts";
 import type { RoutedRequest } from "./read_route.ts";
 import type { SafePoint } from "./safe_point.ts";
 import type { SnapshotSettings } from "./snapshot_options.ts";
@@ -97,28 +98,13 @@ export class Moment {
   }
 
   /** Sends something and counts it, if somebody wants to know. */
-  async counted<R>(
+  counted<R>(
     request: RegionRequest<unknown, unknown>,
     operation: Operation,
     send: () => Promise<R>,
   ): Promise<R> {
     const { details } = this.settings;
-    if (details === undefined) return await send();
-    const { clock } = operation.environment;
-    const [sentAt, before] = [clock.now(), operation.attempts];
-    let reply: R | undefined;
-    const records: AttemptRecord[] = request.records = [];
-    try {
-      return reply = await send();
-    } finally {
-      details.addTraffic(trafficOf(records));
-      if (request.units !== undefined) details.addUnits(request.units);
-      details.addReply(request.command.name, {
-        attempts: operation.attempts - before,
-        durationMs: clock.now() - sentAt,
-        reply: typeof reply === "object" ? measuredOf(reply as object, records) : undefined,
-      });
-    }
+    return details === undefined ? send() : count(details, { request, operation, send });
   }
 
   /** Refuses what would show several moments as one. */
@@ -131,6 +117,31 @@ export class Moment {
   errorOf(method: string, error: Parameters<typeof keyErrorOf>[0]): TikvError {
     const { revealKeys } = this.parts.session.settings;
     return keyErrorOf(error, { method, revealKeys });
+  }
+}
+
+async function count<R>(
+  details: ReadDetails,
+  { request, operation, send }: {
+    readonly request: RegionRequest<unknown, unknown>;
+    readonly operation: Operation;
+    readonly send: () => Promise<R>;
+  },
+): Promise<R> {
+  const { clock } = operation.environment;
+  const [sentAt, before] = [clock.now(), operation.attempts];
+  let reply: R | undefined;
+  const records: AttemptRecord[] = request.records = [];
+  try {
+    return reply = await send();
+  } finally {
+    details.addTraffic(trafficOf(records));
+    if (request.units !== undefined) details.addUnits(request.units);
+    details.addReply(request.command.name, {
+      attempts: operation.attempts - before,
+      durationMs: clock.now() - sentAt,
+      reply: typeof reply === "object" ? measuredOf(reply as object, records) : undefined,
+    });
   }
 }
 

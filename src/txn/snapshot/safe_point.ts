@@ -100,10 +100,11 @@ export class SafePoint {
 
   #check(use: Use, operation: Operation): void | Promise<void> {
     const known = this.#known;
-    if (known === undefined || !this.#isValid || this.#age >= use.maxAgeMs) {
+    const age = this.#age;
+    if (known === undefined || age >= Math.min(this.#times.validMs, use.maxAgeMs)) {
       return this.#checkLater(use, operation);
     }
-    if (this.#age >= this.#times.refreshMs) outside(() => this.#refresh());
+    if (age >= this.#times.refreshMs) outside(() => this.#refresh());
     assertUncollected(use, known.ts);
   }
 

@@ -29,7 +29,6 @@ import type { Versioned } from "./snapshot_cache.ts";
 import {
   checkReadTs,
   checkSnapshotOptions,
-  type Moment,
   type SnapshotOptions,
   type SnapshotScanOptions,
 } from "./snapshot_options.ts";
@@ -126,28 +125,23 @@ export async function openSnapshot(
   const settings = checkSnapshotOptions(options, parts.session.settings.labels);
   const { signal, timeoutMs } = options;
   const ofSnapshot = narrowDefaults(defaults, { signal, timeoutMs });
-  const { staleTime } = parts;
-  const labels = settings.routes?.labels ?? new Map();
-  const tsOf = async (
-    { ts, staleMs, maxStaleMs }: Moment,
-    operation: Operation,
-  ): Promise<Timestamp | undefined> => {
-    if (staleMs !== undefined) return await staleTime.ago(staleMs, operation);
-    if (maxStaleMs !== undefined) return await staleTime.newest(maxStaleMs, labels, operation);
-    return ts;
-  };
-  const reads = await runOperation(
+  return await runOperation(
     parts.session,
     { name: "snapshot", options: undefined, defaults: ofSnapshot },
     async (operation) => {
-      const ts = await tsOf(settings, operation);
+      const { staleMs, maxStaleMs, routes } = settings;
+      let { ts } = settings;
+      if (staleMs !== undefined) ts = await parts.staleTime.ago(staleMs, operation);
+      else if (maxStaleMs !== undefined) {
+        ts = await parts.staleTime.newest(maxStaleMs, routes?.labels ?? new Map(), operation);
+      }
       const begun = { ...parts, session: sessionOfBegun(parts.session) };
-      const opened = new SnapshotReads(begun, ts ?? await timestamp(operation), settings);
-      await opened.prepare(operation);
-      return opened;
+      const reads = new SnapshotReads(begun, ts ?? await timestamp(operation), settings);
+      const preparing = reads.prepare(operation);
+      if (preparing !== undefined) await preparing;
+      return new SnapshotView<ByteKeys, ByteValues>(new SnapshotViewSource(reads, ofSnapshot), ROOT_CODING);
     },
   );
-  return new SnapshotView<ByteKeys, ByteValues>(new SnapshotViewSource(reads, ofSnapshot), ROOT_CODING);
 }
 
 class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>

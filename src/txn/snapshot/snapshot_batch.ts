@@ -28,7 +28,7 @@ interface BatchRead extends ReadFacts {
 }
 
 /** Reads keys of any regions, several requests at a time. */
-export async function batchGetFromStores(
+export function batchGetFromStores(
   moment: Moment,
   keys: readonly Uint8Array[],
   read: BatchRead,
@@ -36,10 +36,15 @@ export async function batchGetFromStores(
 ): Promise<void> {
   const { regions, concurrency } = moment.parts.session.routing;
   const isRetry = operation.attempts > 0;
-  const parts = new ItemsSource({ regions, items: keys, keyOf, most: KEYS_PER_REQUEST, sizeOf });
-  await runParts<ReadPart>(
+  const region = keys[0] && regions.peek(keys[0]);
+  const isOneRequest = region !== undefined && keys.length <= KEYS_PER_REQUEST &&
+    keys.every((key) => regions.peek(key) === region);
+  const parts = isOneRequest
+    ? [{ region, items: keys }]
+    : new ItemsSource({ regions, items: keys, keyOf, most: KEYS_PER_REQUEST, sizeOf });
+  return runParts<ReadPart>(
     parts,
-    (part, ofPart) => readPart(moment, { isRetry, ...part }, { read, operation: ofPart }),
+    (part, ofPart) => readPart(moment, isRetry ? { ...part, isRetry } : part, { read, operation: ofPart }),
     { operation, concurrency },
   );
 }

@@ -62,7 +62,8 @@ export class SnapshotCache {
   ): Promise<void> {
     let sizeBytes = 0;
     const found: (Versioned | undefined)[] = [];
-    for (const key of keys) {
+    while (found.length < keys.length) {
+      const key = keys[found.length] as Uint8Array;
       const read = reads.get(key);
       found.push(read);
       sizeBytes += sizeOfRead(key, read?.value);

@@ -22,16 +22,13 @@ export async function getFromStore(
   const { sender } = moment.parts.session.routing;
   const body = { key, version: moment.ts, needCommitTs: needsCommitTs };
   const { known } = moment;
-  const hasDetails = moment.settings.details !== undefined;
   let locked: LockedRead | undefined;
   try {
     for (;;) {
       const hasMetLock = locked !== undefined;
       const turn = { isFirst: !hasMetLock, known, keys: 1, hasMetLock };
       const request = sender.request(COMMANDS.KvGet, body, moment.requestOptions(turn));
-      const reply = hasDetails
-        ? await moment.counted(request, operation, () => send(moment, key, { request, operation }))
-        : await send(moment, key, { request, operation });
+      const reply = await moment.counted(request, operation, () => send(moment, key, { request, operation }));
       if (reply.error === undefined) {
         // An empty value is one: this client writes none, others may.
         return reply.notFound ? undefined : versionedOf(reply, needsCommitTs);

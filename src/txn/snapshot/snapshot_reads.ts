@@ -87,18 +87,19 @@ export class SnapshotReads extends Moment {
    * included that do not exist.
    */
   async batchGetVersioned(
-    keys: readonly Uint8Array[],
+    encoded: readonly Uint8Array[] | Promise<readonly Uint8Array[]>,
     operation: Operation,
-    facts: ReadFacts = {},
+    { needsCommitTs = false, hasMetLock }: ReadFacts = {},
   ): Promise<KeyMap<Versioned | undefined>> {
-    const { needsCommitTs = false } = facts;
+    const keys = encoded instanceof Promise ? await encoded : encoded;
     this.assertOneMoment("read several keys");
     const cache = this.cache?.sizeBytes === 0 ? undefined : this.cache;
     // Every key has its place from the start; answers come in any order.
     const found = new KeyMap<Versioned | undefined>().reserve(keys.length);
     const rest: Uint8Array[] = [];
     const pace = new Pace(operation.deadline.clock);
-    for (const key of keys) {
+    for (let index = 0; index < keys.length; index++) {
+      const key = keys[index] as Uint8Array;
       if (pace.isOver()) await pace.next();
       if (!found.add(key, undefined)) continue;
       const known = cache?.get(key, needsCommitTs);
@@ -107,25 +108,17 @@ export class SnapshotReads extends Moment {
     }
     const { details } = this.settings;
     details?.addCacheHits(found.size - rest.length);
-    if (rest.length > 0) await this.#batchGetFresh(rest, { ...facts, found }, operation);
-    return found;
-  }
-
-  async #batchGetFresh(
-    keys: readonly Uint8Array[],
-    read: ReadFacts & { readonly found: KeyMap<Versioned | undefined> },
-    operation: Operation,
-  ): Promise<void> {
-    const { safePoint } = this.parts;
+    if (rest.length === 0) return found;
     try {
       const preparing = this.prepare(operation);
       if (preparing !== undefined) await preparing;
-      await batchGetFromStores(this, keys, read, operation);
-      const checking = safePoint.check(this.ts, operation);
+      await batchGetFromStores(this, rest, { needsCommitTs, hasMetLock, found }, operation);
+      const checking = this.parts.safePoint.check(this.ts, operation);
       if (checking !== undefined) await checking;
     } finally {
-      this.settings.details?.addWaits(operation);
+      details?.addWaits(operation);
     }
-    await this.cache?.setAll(keys, read.found, new Pace(operation.deadline.clock));
+    await this.cache?.setAll(rest, found, new Pace(operation.deadline.clock));
+    return found;
   }
 }

@@ -47,11 +47,7 @@ export class SnapshotViewSource implements ByteSource {
   ): Promise<KeyMap<Versioned | undefined>> {
     const name = facts?.needsCommitTs === true ? "snapshot.batchGetVersioned" : NAMES.batchGet;
     const encoded = encodeAll(keys, encode, this.clock);
-    return this.#run(
-      name,
-      options,
-      async (operation) => this.reads.batchGetVersioned(await encoded, operation, facts),
-    );
+    return this.#run(name, options, (operation) => this.reads.batchGetVersioned(encoded, operation, facts));
   }
 
   scan(scan: SnapshotScan): ScanPass {
