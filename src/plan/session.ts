@@ -105,7 +105,8 @@ export function runOperation<T>(
   work: (operation: Operation) => Promise<T>,
 ): Promise<T> {
   const { observe, slowCallMs } = session.settings;
-  if (observe === noObserver) return perform(session, start, work);
+  // A copy, because V8 would pretenure the caller's literal.
+  if (observe === noObserver) return perform(session, { ...start }, work);
   return told(
     session,
     start.name,

@@ -19,7 +19,8 @@ export async function getValue(
   operation: Operation,
 ): Promise<Uint8Array | undefined> {
   const { routing } = scope.session;
-  const request = routing.sender.request(COMMANDS.RawGet, { key, cf: scope.columnFamily });
+  // A spread copy, which V8 does not pretenure.
+  const request = routing.sender.request(COMMANDS.RawGet, { ...EMPTY_GET, key, cf: scope.columnFamily });
   const first = await sendToCached(routing, key, request, operation);
   const reply = first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
   assertNoError("RawGet", reply.error);
@@ -118,3 +119,5 @@ export async function swapValue(
     previous: reply.previousNotExist ? undefined : reply.previousValue,
   };
 }
+
+const EMPTY_GET = { key: EMPTY, cf: undefined };
