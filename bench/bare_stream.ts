@@ -4,6 +4,10 @@
 
 import { microtask, systemClock } from "../src/async/clock.ts";
 import { Deadline } from "../src/async/deadline.ts";
+import { Pace } from "../src/async/pace.ts";
+import { briefCopy } from "../src/bytes/brief_bytes.ts";
+import { EMPTY } from "../src/bytes/concat.ts";
+import { KeyMap } from "../src/bytes/key_map.ts";
 import { Reader } from "../src/bytes/reader.ts";
 import { Writer } from "../src/bytes/writer.ts";
 import { returnBuffer, takeBuffer } from "../src/rpc/batch/spare_buffers.ts";
@@ -11,8 +15,10 @@ import { BATCH_COMMANDS_PATH, sendMessage } from "../src/rpc/batch/stream.ts";
 import { BatchAnswers, type BatchItem, writeBatchRequest } from "../src/rpc/batch/wire.ts";
 import { encodeRegionContext } from "../src/rpc/commands/context.ts";
 import type { Descriptor } from "../src/rpc/commands/descriptor.ts";
+import { COMMANDS } from "../src/rpc/commands/table.ts";
 import { createHttp2Transport, type Http2Transport } from "../src/rpc/http2/transport.ts";
 import type { WireStream } from "../src/rpc/transport.ts";
+import { SnapshotCache, type Versioned } from "../src/txn/snapshot/snapshot_cache.ts";
 
 const MAX_BATCH = 128;
 
@@ -63,13 +69,13 @@ export class BareStream {
   }
 
   /** Encodes a request at once, which is the one copy that buffer ownership requires. */
-  call<I>(command: Descriptor<I, unknown>, plain: I): Promise<unknown> {
-    return new Promise((resolve, reject) => {
+  call<I, O>(command: Descriptor<I, O>, plain: I): Promise<O> {
+    return new Promise<unknown>((resolve, reject) => {
       if (this.#queue.length === 0) microtask(() => this.#flush());
       const tag = command.batchTag ?? 0;
       const body = command.encode(plain);
       this.#queue.push({ id: ++this.#lastId, tag, context: CONTEXT, body, command, resolve, reject });
-    });
+    }) as Promise<O>;
   }
 
   async close(): Promise<void> {
@@ -100,4 +106,14 @@ export class BareStream {
     });
     if (message === this.#assembled) returnBuffer(message);
   }
+}
+
+/** A batch read with only the per-key work that a snapshot's API requires: key copies, a result map and a cache. */
+export async function cachedBatchGet(stream: BareStream, given: readonly Uint8Array[]): Promise<unknown> {
+  const found = new KeyMap<Versioned | undefined>();
+  const keys = given.map((key) => briefCopy(EMPTY, key)).filter((key) => found.add(key, undefined));
+  const { pairs } = await stream.call(COMMANDS.KvBatchGet, { keys, version: 1n });
+  pairs.forEach((pair) => found.set(pair.key, pair));
+  await new SnapshotCache(2 ** 24).setAll(keys, found, new Pace(systemClock));
+  return found;
 }

@@ -5,6 +5,7 @@
 //   public        `connect()` and its calls: region cache, deadline, retries, all that a user gets
 //   connect-node  the same over the HTTP/2 sessions of `@connectrpc/connect-node`
 //   bare          a batch stream straight on the transport: the ceiling of what the layers above can reach
+//   contract      `bare`, plus the key copies, result map and cache that `snapshotBatchGet` must provide
 
 import process from "node:process";
 import { createInterface } from "node:readline";
@@ -12,7 +13,7 @@ import { parseArgs } from "node:util";
 import { connect, type ConnectOptions } from "../mod.ts";
 import { SCAN_RAW_ENTRIES } from "../src/rpc/commands/entry_scans.ts";
 import { COMMANDS } from "../src/rpc/commands/table.ts";
-import { BareStream } from "./bare_stream.ts";
+import { BareStream, cachedBatchGet } from "./bare_stream.ts";
 import {
   BATCH_GET_KEYS,
   benchKeys,
@@ -67,13 +68,15 @@ async function publicClient(pd: string, transport: ConnectOptions["transport"]):
   };
 }
 
-async function bareStream(store: string): Promise<Subject> {
+async function bareStream(store: string, hasContract: boolean): Promise<Subject> {
   const stream = await BareStream.open(store);
   const calls: Readonly<Record<string, Call>> = {
     get: (turn) => stream.call(COMMANDS.RawGet, { key: key(turn) }),
     put: (turn) => stream.call(COMMANDS.RawPut, { key: key(turn), value: VALUE }),
     scan: (turn) => stream.call(SCAN_RAW_ENTRIES, { startKey: key(turn), limit: SCAN_ROWS }),
-    snapshotBatchGet: (turn) => stream.call(COMMANDS.KvBatchGet, { keys: someKeys(turn), version: 1n }),
+    snapshotBatchGet: hasContract
+      ? (turn) => cachedBatchGet(stream, someKeys(turn))
+      : (turn) => stream.call(COMMANDS.KvBatchGet, { keys: someKeys(turn), version: 1n }),
   };
   return {
     call: (operation) => calls[operation] ?? unknownOperation(operation),
@@ -97,12 +100,14 @@ const { values: options } = parseArgs({
     client: { type: "string", default: "public" },
   },
 });
-const subject = options.client === "bare" ? await bareStream(options.pd) : await publicClient(
-  options.pd,
-  options.client === "connect-node"
-    ? (await import("../src/rpc/connect_node/mod.ts")).createConnectNodeTransport
-    : undefined,
-);
+const subject = ["bare", "contract"].includes(options.client)
+  ? await bareStream(options.pd, options.client === "contract")
+  : await publicClient(
+    options.pd,
+    options.client === "connect-node"
+      ? (await import("../src/rpc/connect_node/mod.ts")).createConnectNodeTransport
+      : undefined,
+  );
 try {
   for await (const line of createInterface({ input: process.stdin })) {
     const phase = parsePhase(line);
