@@ -146,7 +146,10 @@ export function feedSafetySuite(backend: Backend): void {
       await write(scene, { a: "up", z: "up" });
       await control.stopStore(id);
       try {
-        await write(scene, { a: `${id}`, z: `${id}` });
+        // An async commit would be undetermined if it lost a prewrite and then met a lock of the last write.
+        await client.transaction((txn) => {
+          for (const key of ["a", "z"]) txn.put(prefix + key, `${id}`);
+        }, { commit: "2pc" });
         const seen = await changesUpTo(feed, await client.pd.timestamp());
         assert.deepEqual(seen, ["a=up", "z=up", `a=${id}`, `z=${id}`]);
         while ((await watch.next()).value.entries.get(`${prefix}z`) !== `${id}`);

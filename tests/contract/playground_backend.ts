@@ -41,6 +41,7 @@ export function playgroundBackend(
         stores: 3,
         apiVersion: version,
         mode,
+        feedIntervalMs: 100,
         services: hasServices ? {} : undefined,
         ...(hasPorts ? { ports: { tls: tls?.servers } } : {}),
       });

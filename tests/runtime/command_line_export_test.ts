@@ -311,13 +311,12 @@ test("an import that was stopped says where to go on", async () => {
     await from.put(rows(20_000));
     const wanted = await from.checksum();
     assert.equal((await from.txn("export", file("a.tikv"))).code, 0);
-    const early = to.cluster.faults.add(
-      { method: "KvPrewrite", key: "row/000000" },
-      fault.requestError("no"),
-    );
+    // An error that is not retried until the timeout.
+    const refusal = fault.flashbackInProgress();
+    const early = to.cluster.faults.add({ method: "KvPrewrite", key: "row/000000" }, refusal);
     assert.match((await to.txn("import", file("a.tikv"))).err, /resume with --replace/);
     early.remove();
-    const rule = to.cluster.faults.add({ method: "KvPrewrite", key: "row/010000" }, fault.requestError("no"));
+    const rule = to.cluster.faults.add({ method: "KvPrewrite", key: "row/010000" }, refusal);
     const stopped = await to.txn("import", file("a.tikv"), "--replace");
     rule.remove();
     const [, skip = ""] = /of 20000 entries are written.* --skip-rows (\d+)/.exec(stopped.err) ?? [];

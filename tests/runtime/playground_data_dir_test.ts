@@ -331,10 +331,11 @@ test("a failed compaction leaves the old log complete", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const temporary = `${walOf(dataDir)}.tmp`;
-  const closed = session({ dataDir }, async ({ raw }) => {
+  const clock = new ManualClock();
+  const closed = session({ dataDir, clock }, async ({ raw }) => {
     await raw.put("a", "1");
     mkdirSync(temporary);
-    await assert.rejects(raw.put("b", new Uint8Array(1_100_000)), { kind: "undetermined" });
+    await assert.rejects(clock.run(raw.put("b", new Uint8Array(1_100_000))), { kind: "undetermined" });
   });
   await assert.rejects(closed, /^Error: Cannot write to the data directory .*EISDIR/);
   rmSync(temporary, { recursive: true });
