@@ -14,8 +14,8 @@ const LIMIT_MS = 900_000;
 
 const PROMISE = "whatever a seed draws, nothing that was told is wrong, and all goes on afterwards";
 
-// That a seed is the same run in each runtime shows in `tests/tools/simulate_test.ts`, so each plays others: 300
-// in all. The nightly workflow continues from there.
+// That a seed is the same run in each runtime shows in `tests/tools/simulate_test.ts`, so each plays others.
+// The gate plays Deno's 100. The nightly workflow plays all 300, and continues from there.
 test(`simulator: ${PROMISE}`, { timeout: LIMIT_MS }, async () => {
   const seen = { committed: 0, raw: 0, requests: 0 };
   const isGate = await forEachSeed(100, async (seed) => {

@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { syncFolder } from "../../tools/api/sync_folder.ts";
+import { execute } from "../../tools/gate/execute.ts";
 import { FAILED, type Outcome, PASSED, runSteps, selectSteps, type Step } from "../../tools/gate/step.ts";
 import { ALL_STEPS, QUICK_STEPS } from "../../tools/gate/steps.ts";
 import { runSuite, RUNTIMES, testFiles } from "../../tools/gate/suite.ts";
@@ -34,6 +35,17 @@ test("every test file belongs to a step", () => {
   assert.deepEqual(orphans(ALL_STEPS.filter(({ name }) => !name.startsWith("chaos"))), testFiles("chaos"));
   assert.throws(() => testFiles("no-such-folder"), /ENOENT/);
   assert.throws(() => selectSteps(ALL_STEPS, "unit,typo"), /Unknown step "typo"/);
+});
+
+test("the nightly run repeats in every runtime what the gate runs in one or two", async () => {
+  const args = ["run", "-A", "tools/test_all.ts", "--full", "--list"];
+  const { text } = await execute(Deno.execPath(), args, { env: { TIKV_MATRIX: "full" } });
+  const halves = ["contract in memory 1/2", "contract in memory 2/2"];
+  for (const title of [...halves, "model", "simulator", "fault points", "Porcupine and Elle"]) {
+    for (const runtime of RUNTIMES) {
+      assert.ok(text.includes(`\n${title} (${runtime})`), `${title}, ${runtime}`);
+    }
+  }
 });
 
 test("the quick steps have no prerequisites", () => {

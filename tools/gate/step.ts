@@ -43,6 +43,9 @@ export const PASSED: Outcome = { passed: 1, failed: 0, skipped: 0 };
 export const FAILED: Outcome = { passed: 0, failed: 1, skipped: 0 };
 const SKIPPED: Outcome = { passed: 0, failed: 0, skipped: 1 };
 
+/** Without it, one step that mostly waits would keep a CPU-bound step from using the rest of its core. */
+const OVERCOMMIT = 0.75;
+
 /** Adds up counts. */
 export function sum(outcomes: readonly Outcome[]): Outcome {
   const total = (field: keyof Outcome): number => outcomes.reduce((count, one) => count + one[field], 0);
@@ -83,7 +86,8 @@ export async function runSteps(
       [`== ${step.name}: ${summary(outcome)}, ${secondsSince(start)}`, ...lines].filter(Boolean).join("\n"),
     );
   };
-  await runSideBySide(steps.map((step) => ({ ...step, run: () => run(step) })), availableParallelism());
+  const room = availableParallelism() + OVERCOMMIT;
+  await runSideBySide(steps.map((step) => ({ ...step, run: () => run(step) })), room);
   log(`\nRan ${outcomes.length} of ${steps.length} steps in ${secondsSince(startedAt)}`);
   if (failed.length > 0) log(`Failed: ${failed.map(({ name }) => name).join("; ")}`);
   return sum(outcomes);

@@ -22,14 +22,15 @@ const INSTALLED_OLD = "install Node 22";
 const BUILT = "build Go programs";
 const WITH_GO: Traits = { prerequisites: [GO], needs: [INSTALLED, BUILT] };
 
-/** The CPU load of a step that mostly waits for servers or timers. */
-const WAITING = 0.25;
+/** The CPU load of a step that mostly waits for servers or timers, and of one that waits part of the time. */
+const WAITING = 0.35;
+const MIXED = 0.6;
 
-/** The slowest suites are split between the runtimes, unless `TIKV_MATRIX=full` runs them whole in each. */
-const IS_SHARDED = Deno.env.get("TIKV_MATRIX") !== "full";
+/** The nightly run sets `TIKV_MATRIX=full`: it shards nothing between the runtimes, and omits no repetition. */
+const IS_NIGHTLY = Deno.env.get("TIKV_MATRIX") === "full";
 
 function shardOf(index: number, count: number = RUNTIMES.length): string {
-  return IS_SHARDED ? `${index % count + 1}/${count}` : "1/1";
+  return IS_NIGHTLY ? "1/1" : `${index % count + 1}/${count}`;
 }
 
 /** A step that is one command. Its output is printed if it fails. */
@@ -64,10 +65,15 @@ function everywhere(title: string, traits: SuiteTraits): Step[] {
   return RUNTIMES.map((runtime) => suite(title, runtime, traits));
 }
 
+/** A runtime-independent suite. Only the nightly run repeats it in Bun and Node. */
+function once(title: string, traits: SuiteTraits): Step[] {
+  return IS_NIGHTLY ? everywhere(title, traits) : [suite(title, "deno", traits)];
+}
+
 /** Splits a suite that reads `TIKV_SHARD` between the runtimes. */
-function sharded(title: string, traits: Omit<SuiteTraits, "env">): Step[] {
-  return RUNTIMES.map((runtime, index) =>
-    suite(title, runtime, { ...traits, env: { TIKV_SHARD: shardOf(index) } })
+function sharded(title: string, traits: Omit<SuiteTraits, "env">, runtimes = RUNTIMES): Step[] {
+  return (IS_NIGHTLY ? RUNTIMES : runtimes).map((runtime, index) =>
+    suite(title, runtime, { ...traits, env: { TIKV_SHARD: shardOf(index, runtimes.length) } })
   );
 }
 
@@ -152,6 +158,7 @@ function except(files: readonly string[], others: readonly string[]): string[] {
 }
 
 const SWEEPS = testFiles("protocol/txn_commit_faults_test.ts", "protocol/txn_resolver_faults_test.ts");
+const LOCK_SWEEP = testFiles("protocol/txn_lock_faults_test.ts");
 const OWNERSHIP = testFiles("protocol/buffer_ownership_test.ts");
 const MEMORY = testFiles("protocol/memory_cost_test.ts");
 const SIMULATOR = testFiles("model/simulator_test.ts");
@@ -160,29 +167,29 @@ const CHECKERS = testFiles("tools/gate_test.ts", "tools/known_bugs_test.ts");
 const HTTP2 = ["calls", "connections", "peers", "tls"].map((what) => `runtime/http2_${what}_test.ts`);
 const CONNECT = ["connect", "guard", "dashboard"].map((what) => `contract/${what}_test.ts`);
 
-/** Tests of every layer. `share` selects the part of the contract suite and the models that this runtime runs. */
-function layers(runtime: RuntimeName, share: string): Step[] {
+/** Tests of every layer. As with {@linkcode once}, the slow runtime-independent ones are not repeated. */
+function layers(runtime: RuntimeName): Step[] {
+  const isWhole = runtime === "deno" || IS_NIGHTLY;
+  const contracts = ["1/2", "2/2"].map((shard) =>
+    suite(`contract in memory ${shard}`, runtime, {
+      files: testFiles("contract/playground_test.ts"),
+      env: { TIKV_SHARD: shard },
+      load: WAITING,
+    })
+  );
+  const model = suite("model", runtime, { files: except(testFiles("model"), SIMULATOR) });
+  const elsewhere = [...SWEEPS, ...OWNERSHIP, ...MEMORY, ...isWhole ? [] : LOCK_SWEEP];
   return [
-    ...["1/2", "2/2"].filter(sharding(share)).map((shard) =>
-      suite(`contract in memory ${shard}`, runtime, {
-        files: testFiles("contract/playground_test.ts"),
-        env: { TIKV_SHARD: shard },
-        load: WAITING,
-      })
-    ),
-    suite("runtime", runtime, { files: testFiles("runtime"), load: 2 * WAITING }),
-    suite("protocol", runtime, {
-      files: except(testFiles("protocol"), [...SWEEPS, ...OWNERSHIP, ...MEMORY]),
-    }),
+    suite("runtime", runtime, { files: testFiles("runtime"), load: MIXED }),
+    suite("protocol", runtime, { files: except(testFiles("protocol"), elsewhere) }),
+    ...isWhole ? [...contracts, model] : [],
     suite("unit", runtime, { files: testFiles("unit", "types") }),
-    suite("model", runtime, { files: except(testFiles("model"), SIMULATOR).filter(sharding(share)) }),
   ];
 }
 
 const SOURCES = ["mod.ts", "src/", "gen/mod.ts", "cli/", "tests/", "tools/", "bench/"];
 
-/** What needs only Node and npm, and takes at most five minutes on two cores. */
-export const QUICK_STEPS: readonly Step[] = [
+const CHECKS: readonly Step[] = [
   command("types", ["check", "--quiet", ...SOURCES], { isFatal: true }),
   command("format", ["fmt", "--check"], { isFatal: true }),
   command("lint", ["lint"], { isFatal: true }),
@@ -190,24 +197,31 @@ export const QUICK_STEPS: readonly Step[] = [
   command("API report", ["task", "api", "--check"]),
   // No test starts before the checks above have passed.
   command("manifests", ["run", "-A", "tools/check_manifests.ts"], { isAlone: true }),
-  ...layers("deno", "1/1"),
-  ...everywhere("smoke", { files: testFiles("compat", ...CONNECT), load: 2 * WAITING }),
+];
+
+const QUICK_TESTS: readonly Step[] = [
+  ...layers("deno"),
+  ...everywhere("smoke", { files: testFiles("compat", ...CONNECT), load: MIXED }),
   suite("checkers", "deno", { files: CHECKERS }),
   ...RUNTIMES.map(demo),
 ];
 
+/** What needs only Node and npm, and takes at most five minutes on two cores. */
+export const QUICK_STEPS: readonly Step[] = [...CHECKS, ...QUICK_TESTS];
+
 /** The full gate. */
 export const ALL_STEPS: readonly Step[] = [
-  ...QUICK_STEPS,
+  ...CHECKS,
   install(INSTALLED_OLD, ["node22", "oldestNode"]),
   buildGo(),
+  ...QUICK_TESTS,
   ...goServerSteps(),
-  suite("chaos", "deno", { files: testFiles("chaos"), ...WITH_GO, load: 2 * WAITING }),
+  suite("chaos", "deno", { files: testFiles("chaos"), ...WITH_GO, load: MIXED }),
   ...sharded("contract on ports", { files: testFiles("contract/ports_test.ts"), load: WAITING }),
   suite("connect-node", "node", {
     files: testFiles(...HTTP2, "contract/connect_node_test.ts"),
     env: { TIKV_TRANSPORT: "connect-node" },
-    load: 2 * WAITING,
+    load: MIXED,
   }),
   suite("edge transport", "bun", {
     files: testFiles(
@@ -217,7 +231,7 @@ export const ALL_STEPS: readonly Step[] = [
       "contract/edge_test.ts",
     ),
     env: { TIKV_TRANSPORT: "edge", TIKV_SHARD: shardOf(0) },
-    load: 2 * WAITING,
+    load: MIXED,
   }),
   suite("workerd", "deno", { files: testFiles("edge") }),
   command("known bugs", ["task", "known-bugs", "--jobs", "1"]),
@@ -226,29 +240,30 @@ export const ALL_STEPS: readonly Step[] = [
     needs: [INSTALLED, INSTALLED_OLD],
     prerequisites: [GIT],
   }),
-  suite("cluster tool", "deno", { files: CLUSTER_TOOL, load: 2 * WAITING }),
-  suite("tools", "deno", { files: except(testFiles("tools"), [...CHECKERS, ...CLUSTER_TOOL]) }),
-  suite("interfaces", "deno", { files: testFiles("interfaces"), load: 2 * WAITING }),
+  suite("cluster tool", "deno", { files: CLUSTER_TOOL, load: MIXED }),
+  suite("tools", "deno", { files: except(testFiles("tools"), [...CHECKERS, ...CLUSTER_TOOL]), load: MIXED }),
+  suite("interfaces", "deno", { files: testFiles("interfaces"), load: MIXED }),
   ...RUNTIMES.map((runtime, index) =>
     suite("interop with client-go", runtime, {
       files: testFiles("interop").filter(sharding(shardOf(index))),
       ...WITH_GO,
-      load: 2 * WAITING,
+      load: MIXED,
     })
   ),
   ...everywhere("recipes", { files: testFiles("recipes"), load: WAITING }),
-  ...layers("node", shardOf(0, 2)),
-  ...layers("bun", shardOf(1, 2)),
+  // Node's test runner tracks every promise, which makes these 70% slower there.
+  ...sharded("fault points", { files: SWEEPS }, ["deno", "bun"]),
+  ...layers("node"),
+  ...layers("bun"),
   command("documentation", ["task", "docs"]),
   command("site", ["task", "site"], { needs: [INSTALLED] }),
-  ...sharded("fault points", { files: SWEEPS }),
+  ...once("simulator", { files: SIMULATOR }),
   ...everywhere("buffer ownership", { files: OWNERSHIP }),
   // In a process of its own: garbage of other tests would distort the heap sizes.
   ...everywhere("memory", { files: MEMORY }),
-  ...everywhere("simulator", { files: SIMULATOR }),
   command("publish dry run", ["publish", "--dry-run", "--allow-dirty", "--quiet"]),
   command("generated code", ["task", "gen", "--check"], { prerequisites: [GO] }),
-  ...everywhere("Porcupine and Elle", { files: testFiles("judges"), ...WITH_GO, prerequisites: [GO, CC] }),
+  ...once("Porcupine and Elle", { files: testFiles("judges"), ...WITH_GO, prerequisites: [GO, CC] }),
   suite("benchmark", "deno", { files: testFiles("bench"), ...WITH_GO }),
   command("Deno example", ["task", "--config", "examples/deno-test/deno.json", "test"], {
     prerequisites: [JSR],
