@@ -11,7 +11,7 @@ import type { Workload } from "./workloads.ts";
 
 /** A client program. Its last argument is the address of PD. */
 export interface Contender {
-  /** The column of its results. This client's are `public`, `bare` and `before`, once per runtime. */
+  /** The column of its results. This client's are `public`, `bare`, `contract` and `before`, once per runtime. */
   readonly name: string;
   readonly program: string;
   readonly args: readonly string[];
@@ -24,6 +24,7 @@ export interface ContenderOptions {
   readonly runtimes: readonly RuntimeName[];
   readonly hasRust: boolean;
   readonly hasBare: boolean;
+  readonly hasContract: boolean;
   readonly peers: readonly string[];
   /** Another checkout of this repository. */
   readonly against: string | undefined;
@@ -67,6 +68,7 @@ export async function buildContenders(options: ContenderOptions): Promise<Conten
     add("public", current, "public");
     if (before) add("before", before, "public");
     if (options.hasBare) add("bare", current, "bare");
+    if (options.hasBare && options.hasContract) add("contract", current, "contract");
   }
   return all;
 }
@@ -83,6 +85,7 @@ export async function compare(
   const { operation, callers, valueBytes } = workload;
   const clients = contenders
     .filter(({ name }) => name !== "bare" || BARE_OPERATIONS.includes(operation))
+    .filter(({ name }) => name !== "contract" || operation === "snapshotBatchGet")
     .map(({ name, program, args, env }) =>
       new BenchProcess(name, program, [...args, pd], { ...env, BENCH_VALUE_BYTES: `${valueBytes}` })
     );

@@ -37,6 +37,7 @@ What is measured (default: raw calls next to client-go):
   --seconds N          of each round (default: 0.5)
   --warm-up N          seconds before the first round of each operation (default: 1)
   --against FOLDER     another version of the sources, measured in the same rounds as "before"
+  --contract           adds a floor for snapshotBatchGet: bare, plus the per-key work that the API requires
   --no-rust            leaves the official Rust client out, whose first build takes minutes
   --peer PROGRAM       one more client: it gets the address of PD, and reads and writes lines as rust/ does
   --playground         measures against the embedded cluster instead of the stub
@@ -71,6 +72,7 @@ const { values: options } = parseArgs({
     callers: { type: "string" },
     rounds: { type: "string", default: "3" },
     seconds: { type: "string", default: "0.5" },
+    contract: { type: "boolean", default: false },
     "no-rust": { type: "boolean", default: false },
     json: { type: "boolean", default: false },
     playground: { type: "boolean", default: false },
@@ -163,6 +165,7 @@ const contenders = await buildContenders({
   hasRust: !options.quick && !options["no-rust"],
   // The bare stream has the stub's region built in.
   hasBare: isStub && figures === undefined && !options["half-load"],
+  hasContract: options.contract,
   peers: options.peer,
   against: options.against,
 });

@@ -41,7 +41,7 @@ export function briefTable(measured: readonly Measured[], { title, isRatio, of }
 export function summaryTable(measured: readonly Measured[]): string {
   const names = [...new Set(measured.flatMap(({ results }) => results.map(({ client }) => client)))];
   const compared = names.filter((name) => name !== REFERENCE);
-  const others = names.filter((name) => !["public", "bare", "before"].includes(name));
+  const others = names.filter((name) => !["public", "bare", "contract", "before"].includes(name));
   const hasGoals = measured.some(({ workload }) => workload.goal !== undefined);
   const rows = measured.map(({ workload, results }) => {
     const medians = (name: string, { of }: Figure): number[] => {
