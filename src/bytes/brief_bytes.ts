@@ -24,7 +24,7 @@ export function briefBytes(prefix: Uint8Array, text: string): Uint8Array | undef
   return new Uint8Array(memory, start, length);
 }
 
-/** Copies a prefix and bytes into the same blocks; long ones get an array of their own. */
+/** Copies a prefix and bytes into the same blocks; uses a new array if they are long, or where that is cheaper. */
 export function briefCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
   const length = prefix.length + bytes.length;
   if (prefix.length === 0 && (length > LONGEST_COPY || HAS_CHEAP_ARRAYS)) return copyBytes(bytes);

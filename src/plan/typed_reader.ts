@@ -41,7 +41,7 @@ export interface ByteSource {
   /** The schema of its scans, if not `SCAN_OPTIONS`. Every option in it arrives in the request. */
   readonly scanOptions?: Pick<typeof SCAN_OPTIONS, "read">;
   get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<Found | undefined>;
-  /** The result is in the order of the keys. The source decides whether they are encoded in time slices. */
+  /** Returns a new map, in the order of the keys. The source decides whether to encode them in time slices. */
   batchGet<T>(
     keys: Iterable<T>,
     encode: (key: T) => Uint8Array,
