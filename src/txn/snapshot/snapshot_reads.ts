@@ -91,7 +91,8 @@ export class SnapshotReads extends Moment {
     operation: Operation,
     { needsCommitTs = false, hasMetLock }: ReadFacts = {},
   ): Promise<KeyMap<Versioned | undefined>> {
-    const keys = encoded instanceof Promise ? await encoded : encoded;
+    // Not `instanceof Promise`, which is false where a library has replaced the global.
+    const keys = "then" in encoded ? await encoded : encoded;
     this.assertOneMoment("read several keys");
     const cache = this.cache?.sizeBytes === 0 ? undefined : this.cache;
     // Every key has its place from the start; answers come in any order.

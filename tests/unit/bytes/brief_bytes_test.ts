@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { briefBytes } from "../../../src/bytes/brief_bytes.ts";
-import { concatBytes } from "../../../src/bytes/concat.ts";
+import { briefBytes, briefCopy } from "../../../src/bytes/brief_bytes.ts";
+import { concatBytes, EMPTY } from "../../../src/bytes/concat.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 
 const PREFIX = Uint8Array.of(0, 0xff, 1);
@@ -21,4 +22,16 @@ test("briefBytes() leaves long texts and those that are not ASCII to others", ()
   assert.equal(briefBytes(PREFIX, "x".repeat(253))?.length, 256);
   for (const text of ["ä", "a key with a 🔑", "\ud800"]) assert.equal(briefBytes(PREFIX, text), undefined);
   assert.deepEqual(briefBytes(PREFIX, "next"), concatBytes(PREFIX, utf8Encode("next")));
+});
+
+test("briefCopy() copies a Buffer of any length, with and without a prefix", () => {
+  for (const prefix of [EMPTY, PREFIX]) {
+    for (const length of [0, 1, 12, 13, 32, 33, 2_045, 2_046, 2_048, 2_049]) {
+      const content = Uint8Array.from({ length }, (_, i) => i % 255 + 1);
+      const source = Buffer.from([9, ...content, 9]).subarray(1, -1);
+      const copy = briefCopy(prefix, source);
+      source.fill(0);
+      assert.deepEqual(copy, concatBytes(prefix, content));
+    }
+  }
 });

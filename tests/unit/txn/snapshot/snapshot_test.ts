@@ -2,13 +2,17 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { runInNewContext } from "node:vm";
+import { utf8 } from "../../../../src/codec/scalars.ts";
 import { TikvError } from "../../../../src/errors.ts";
 import type { SnapshotBound } from "../../../../src/pd/snapshot_bounds.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import { SafePoint } from "../../../../src/txn/snapshot/safe_point.ts";
 import { ReadDetails } from "../../../../src/txn/snapshot/read_details.ts";
-import { text } from "../../../helpers/fake_store.ts";
+import { checkSnapshotOptions } from "../../../../src/txn/snapshot/snapshot_options.ts";
+import { SnapshotReads } from "../../../../src/txn/snapshot/snapshot_reads.ts";
+import { bytes, text } from "../../../helpers/fake_store.ts";
 import { SnapshotWorld } from "../../../helpers/snapshot_world.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
@@ -197,4 +201,48 @@ test("[TXN-155] typed views of a snapshot share what it has read", async () => {
   assert.equal(shown(await world.run(snapshot.get("user/ada"))), "user/ada!");
   assert.deepEqual(world.takeCalls(), {});
   assert.deepEqual((await world.run(users.scanKeys({}).toArray())).map(text), ["ada"]);
+});
+
+test("[TXN-142] a batch within one cached region is one request of up to 5120 keys, and survives a split", async () => {
+  await using world = await SnapshotWorld.start();
+  const keys = Array.from({ length: 5_121 }, (_, index) => `n${String(index).padStart(4, "0")}`);
+  await world.put("n0000", "n5119");
+  const snapshot = await world.snapshot({ cacheBytes: 0 });
+  const requestsFor = async (some: readonly string[]): Promise<number | undefined> => {
+    world.takeCalls();
+    const found = await world.run(snapshot.batchGet(some));
+    assert.deepEqual([...found.values()].map(text), ["n0000!", "n5119!"]);
+    return world.takeCalls()["KvBatchGet"];
+  };
+  assert.equal(await requestsFor(keys.slice(0, -1)), 1);
+  assert.equal(await requestsFor(keys), 2);
+  await world.cluster.split("n3");
+  // The first and the last key are in the same region.
+  const spread = ["n0000", "n5119", "n0001"];
+  assert.equal(await requestsFor(spread), 3);
+  assert.equal(await requestsFor(spread), 2);
+});
+
+test("[TXN-155] the result of a typed batch has the view's keys, and leaves the cache undecoded", async () => {
+  await using world = await SnapshotWorld.start();
+  await world.put("user/", "user/ada");
+  const snapshot = await world.snapshot();
+  const users = snapshot.sub("user/", { key: utf8, value: utf8 });
+  for (const source of ["store", "cache"]) {
+    const found = await world.run(users.batchGet(["none", "ada", "", "ada"]));
+    assert.deepEqual([...found], [["ada", "user/ada!"], ["", "user/!"]], source);
+    assert.deepEqual([found.size, found.get("ada"), found.get("")], [2, "user/ada!", "user/!"]);
+    assert.deepEqual([found.has("none"), found.has("user/ada")], [false, false]);
+  }
+  assert.deepEqual(await world.run(snapshot.get("user/ada")), bytes("user/ada!"));
+});
+
+test("[TXN-142] a batch waits for keys whose promise is not an instance of the global Promise", async () => {
+  await using world = await SnapshotWorld.start();
+  await world.put("a");
+  const reads = new SnapshotReads(world.snapshotParts, await world.ts(), checkSnapshotOptions({}, new Map()));
+  // As is the promise of every async function once a library has replaced `globalThis.Promise`.
+  const keys: Promise<Uint8Array[]> = runInNewContext("Promise.resolve(keys)", { keys: [bytes("a")] });
+  const found = await world.run(reads.batchGetVersioned(keys, world.operation()));
+  assert.equal(shown(found.get("a")?.value), "a!");
 });
