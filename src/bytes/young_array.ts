@@ -5,4 +5,7 @@ export function youngArray<T>(): T[] {
   return NONE.slice();
 }
 
+/** An object literal that begins with `...YOUNG` is a spread copy, which V8 never pretenures either. */
+export const YOUNG: Record<never, never> = {};
+
 const NONE: never[] = [];

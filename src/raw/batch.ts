@@ -4,6 +4,7 @@
 import type { Operation } from "../async/operation.ts";
 import { KeyMap, KeySet } from "../bytes/key_map.ts";
 import { type KeyInput, toBytes } from "../bytes/utf8.ts";
+import { YOUNG } from "../bytes/young_array.ts";
 import { sendItems } from "../plan/dispatch.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { RawScope } from "./scope.ts";
@@ -28,6 +29,7 @@ export async function getValues(
   const { routing } = scope.session;
   const found = new KeyMap<Uint8Array | undefined>().reserve(keys.length);
   await sendItems(routing, {
+    ...YOUNG,
     items: keys,
     keyOf: same,
     admits: (key) => found.add(key, undefined),

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // What goes in: the caller's keys and values as bytes, checked against the limits.
 
+import { EMPTY } from "../bytes/concat.ts";
 import type { Clock } from "../async/clock.ts";
 import { encodeAll, type Encoded } from "../async/pace.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
@@ -39,7 +40,12 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   /** An entry for the time of one call. */
   entry(key: KeyIn<K>, value: ValueIn<V>, ttl: bigint): PointEntry {
     const coding = this.#coding;
-    const entry = { key: coding.encodeKeyBriefly(key), value: coding.encodeValueBriefly(value), ttl };
+    const entry = {
+      ...EMPTY_ENTRY,
+      key: coding.encodeKeyBriefly(key),
+      value: coding.encodeValueBriefly(value),
+      ttl,
+    };
     assertEntrySize(this.#scope, entry.key, entry.value);
     return entry;
   }
@@ -80,3 +86,6 @@ function isPair<K, V>(entry: PutEntry<K, V>): entry is Extract<PutEntry<K, V>, r
 }
 
 const ENTRY_NAMES: ReadonlySet<string> = new Set(["key", "value", "ttlSeconds"]);
+
+/** V8 does not pretenure a spread copy. */
+const EMPTY_ENTRY: PointEntry = { key: EMPTY, value: EMPTY, ttl: 0n };

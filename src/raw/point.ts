@@ -19,7 +19,6 @@ export async function getValue(
   operation: Operation,
 ): Promise<Uint8Array | undefined> {
   const { routing } = scope.session;
-  // A spread copy, which V8 does not pretenure.
   const request = routing.sender.request(COMMANDS.RawGet, { ...EMPTY_GET, key, cf: scope.columnFamily });
   const first = await sendToCached(routing, key, request, operation);
   const reply = first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
@@ -42,7 +41,7 @@ export async function putValue(
   operation: Operation,
 ): Promise<void> {
   const { routing } = scope.session;
-  const body = { key, value, cf: scope.columnFamily, ttl, forCas: scope.isAtomic };
+  const body = { ...EMPTY_PUT, key, value, cf: scope.columnFamily, ttl, forCas: scope.isAtomic };
   const request = routing.sender.request(writeCommandsOf(scope).RawPut, body);
   const first = await sendToCached(routing, key, request, operation);
   const reply = first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
@@ -120,4 +119,6 @@ export async function swapValue(
   };
 }
 
+// V8 does not pretenure a spread copy. With all fields in place, it is faster than one of `YOUNG`.
 const EMPTY_GET = { key: EMPTY, cf: undefined };
+const EMPTY_PUT = { key: EMPTY, value: EMPTY, cf: undefined, ttl: 0n, forCas: false };

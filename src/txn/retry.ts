@@ -5,6 +5,7 @@ import { fittingWaitMs, nextWaitMs } from "../async/backoff.ts";
 import { noteCallers } from "../async/caller_frames.ts";
 import type { Operation } from "../async/operation.ts";
 import { KeySet } from "../bytes/key_map.ts";
+import { YOUNG } from "../bytes/young_array.ts";
 import { type AnyTikvError, type ErrorKind, TikvError, TimeoutError, withContext } from "../errors.ts";
 import { hasYielded, queueKeyOf } from "./serializable/range_queue.ts";
 
@@ -65,6 +66,7 @@ export async function runTransaction<H, T>(
   for (let number = 1;; number++) {
     const ahead = isPessimistic && conflicts >= options.pessimisticAfter ? [...contested] : [];
     const result = await tryOnce(body, {
+      ...YOUNG,
       plan: { number, isPessimistic, contested: ahead },
       options,
       operation,
@@ -100,7 +102,7 @@ async function tryOnce<H, T>(
     const attempt = await options.begin(plan, part);
     try {
       await attempt.prepare(part);
-      const value = await runBody(body, { attempt, closing: options.closing }, part);
+      const value = await runBody(body, { ...YOUNG, attempt, closing: options.closing }, part);
       await attempt.finish(part);
       return { value };
     } catch (error) {

@@ -3,6 +3,7 @@
 import type { Operation } from "../async/operation.ts";
 import { runOperation, sessionOfBegun } from "../plan/session.ts";
 import { Instant } from "../async/instant.ts";
+import { YOUNG } from "../bytes/young_array.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
 import type { WriteFate } from "../errors.ts";
 import {
@@ -80,45 +81,54 @@ export class Transactions {
     }
     const call = { timeoutMs: options.timeoutMs, signal: options.signal };
     const start = { name: "transaction", options: call, defaults: this.#defaults };
-    return await runOperation(session, start, (operation) =>
-      runTransaction(body, {
-        maxAttempts,
-        pessimisticAfter,
-        isPessimistic: settings.isPessimistic,
-        closing: session.closing,
-        begin: async ({ number, isPessimistic, contested }, ofAttempt) => {
-          // Whose lock it would wait for may wait for those of its own, and no store finds that out. Where the
-          // locks come first they do.
-          const yieldsToLocks = !isPessimistic && pessimisticAfter < maxAttempts;
-          const canQueue = number < maxAttempts && pessimisticAfter < maxAttempts;
-          const queueRole = contested.length > 0 ? "holds" : canQueue ? "yields" : undefined;
-          const core = await this.#open({ ...settings, isPessimistic, yieldsToLocks, queueRole }, ofAttempt);
-          return {
-            handle: faceOf(core),
-            isUndone: () => core.isUndone,
-            whyUnfinished: () =>
-              whyUnfinished({
-                startTs: core.txn.startTs,
-                waits: this.#parts.locks.waits.list(),
-                calls: core.callNames,
-                revealKeys: session.settings.revealKeys,
-              }),
-            prepare: async (ofPart) => {
-              if (contested.length > 0) await core.lockAhead(contested, ofPart);
-            },
-            finish: (ofPart) => core.finish(ofPart),
-            abandon: (reason, ofPart) => core.abandon(reason, ofPart),
-          };
-        },
-        onRetry: (error, attempt, waitMs) =>
-          session.settings.observe({
-            type: "retry",
-            operation: "transaction",
-            reason: error.kind,
-            attempt,
-            waitMs,
-          }),
-      }, operation));
+    return await runOperation(
+      session,
+      start,
+      (operation) =>
+        runTransaction(body, {
+          ...YOUNG,
+          maxAttempts,
+          pessimisticAfter,
+          isPessimistic: settings.isPessimistic,
+          closing: session.closing,
+          begin: async ({ number, isPessimistic, contested }, ofAttempt) => {
+            // Whose lock it would wait for may wait for those of its own, and no store finds that out. Where the
+            // locks come first they do.
+            const yieldsToLocks = !isPessimistic && pessimisticAfter < maxAttempts;
+            const canQueue = number < maxAttempts && pessimisticAfter < maxAttempts;
+            const queueRole = contested.length > 0 ? "holds" : canQueue ? "yields" : undefined;
+            const core = await this.#open(
+              { ...settings, isPessimistic, yieldsToLocks, queueRole },
+              ofAttempt,
+            );
+            return {
+              ...YOUNG,
+              handle: faceOf(core),
+              isUndone: () => core.isUndone,
+              whyUnfinished: () =>
+                whyUnfinished({
+                  startTs: core.txn.startTs,
+                  waits: this.#parts.locks.waits.list(),
+                  calls: core.callNames,
+                  revealKeys: session.settings.revealKeys,
+                }),
+              prepare: async (ofPart) => {
+                if (contested.length > 0) await core.lockAhead(contested, ofPart);
+              },
+              finish: (ofPart) => core.finish(ofPart),
+              abandon: (reason, ofPart) => core.abandon(reason, ofPart),
+            };
+          },
+          onRetry: (error, attempt, waitMs) =>
+            session.settings.observe({
+              type: "retry",
+              operation: "transaction",
+              reason: error.kind,
+              attempt,
+              waitMs,
+            }),
+        }, operation),
+    );
   }
 
   async #open(settings: TxnSettings, operation: Operation): Promise<TransactionCore> {
@@ -156,6 +166,7 @@ export class Transactions {
       ? reads
       : { ...reads, context: { ...reads.context, resolvedLocks: [startTs] } };
     const txn: TxnIdentity = {
+      ...YOUNG,
       session,
       locks,
       startTs,

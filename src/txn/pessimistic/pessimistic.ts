@@ -6,6 +6,7 @@ import { Semaphore } from "../../async/semaphore.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
+import { YOUNG } from "../../bytes/young_array.ts";
 import { TikvError } from "../../errors.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { FairStage } from "./fair_locking.ts";
@@ -54,6 +55,7 @@ export class PessimisticLocks {
   constructor({ txn, heartbeat, onHeld }: PessimisticLocksParts) {
     this.#txn = txn;
     this.#late = new LateLocks({
+      ...YOUNG,
       txn,
       isHeld: (key) => this.#held.has(key) || this.#fair?.has(key) === true,
       isAsked: (key) => this.#asked.has(key),

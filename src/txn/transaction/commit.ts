@@ -3,6 +3,7 @@
 
 import type { Operation } from "../../async/operation.ts";
 import { withJson } from "../../bytes/json_form.ts";
+import { YOUNG } from "../../bytes/young_array.ts";
 import { kindOf } from "../../errors.ts";
 import { noObserver } from "../../observe/events.ts";
 import { commitTransaction } from "../commit/committer.ts";
@@ -43,7 +44,7 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
     return { commitTs: undefined, path: "none" };
   }
   const { mutations } = plan;
-  return await commitLatched(data, { mutations, operation }, async () => {
+  return await commitLatched(data, { ...YOUNG, mutations, operation }, async () => {
     const run = new CommitRun(committerOptionsOf(source, plan));
     onRun(run);
     // Whatever it has read comes before it, also where no store is asked for a timestamp.
@@ -162,6 +163,7 @@ function committerOptionsOf(
   const { txn, settings, locks, reads, commitsLocked } = data;
   const { isCausal, acceptsCommitTs, checkSchema, failsOnLock, yieldsToLocks, assertionLevel } = settings;
   return {
+    ...YOUNG,
     txn,
     ...plan,
     isPessimistic: commitsLocked,

@@ -4,6 +4,7 @@
 import { onAborted } from "../../async/abort_listeners.ts";
 import type { Operation } from "../../async/operation.ts";
 import type { Timer } from "../../async/clock.ts";
+import { YOUNG } from "../../bytes/young_array.ts";
 import { TikvError } from "../../errors.ts";
 import { eitherOf, runOperation, spanFor, told } from "../../plan/session.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
@@ -88,6 +89,7 @@ export class TransactionCore implements TransactionData {
       onHeld: (key, lock) => this.buffer.updateFlags(key, flagsOf(lock)),
     });
     this.reads = new TransactionReads({
+      ...YOUNG,
       txn,
       locks: this.locks,
       readTs,
@@ -194,7 +196,7 @@ export class TransactionCore implements TransactionData {
   /** Does a step that the caller waits for; see `details`. */
   measured<T>(step: TransactionStep, operation: Operation, work: () => Promise<T>): Promise<T> {
     const { details } = this.settings;
-    return measured({ details, session: this.txn.session }, { step, operation }, work);
+    return measured({ details, session: this.txn.session }, { ...YOUNG, step, operation }, work);
   }
 
   /** Locks keys before anything is read, and reads from then on at the moment of the locks. */
@@ -310,6 +312,7 @@ export class TransactionCore implements TransactionData {
   ): Promise<CommitResult> {
     try {
       const source: CommitSource = {
+        ...YOUNG,
         data: this,
         commitWait: this.#commitWait,
         keepAlive: (primary, options) => this.#heartbeat.start(primary, options),

@@ -9,6 +9,7 @@ import { copyBytes } from "../../bytes/concat.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { ALL_KEYS } from "../../bytes/key_range.ts";
+import { YOUNG } from "../../bytes/young_array.ts";
 import { AssertionFailedError, KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { BufferEntry } from "../buffer/pending_write.ts";
@@ -84,6 +85,7 @@ export async function planOf(data: TransactionData, operation: Operation): Promi
   const primary = primaryOf(data, mutations);
   if (data.commitsLocked) data.locks.usePrimary(primary);
   return {
+    ...YOUNG,
     mutations,
     primary,
     canUseAsyncCommit: isDecidable && isRecoverable && isSmall(data, mutations) &&

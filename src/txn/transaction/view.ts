@@ -2,6 +2,7 @@
 
 import { KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { type KeyInput, nameOf } from "../../bytes/utf8.ts";
+import { YOUNG } from "../../bytes/young_array.ts";
 import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import {
   type ByteKeys,
@@ -87,7 +88,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       readonly isUnvalidated: boolean;
     },
   ) {
-    super(new TransactionSource(core, { writes: core.buffer, isUnvalidated }), coding);
+    super(new TransactionSource(core, { ...YOUNG, writes: core.buffer, isUnvalidated }), coding);
     this.#core = core;
     this.#coding = coding;
     this.#handle = handle;
