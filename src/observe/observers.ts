@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Those who are told what a client does: what they throw fails no call, and does not vanish either.
 
+import { isPromise } from "../async/is_promise.ts";
 import { withJson } from "../bytes/json_form.ts";
 import type { DialTimes } from "./dial_times.ts";
 import { type ClientEvent, noObserver, type Observer, ONLY_COUNTS } from "./events.ts";
@@ -63,7 +64,7 @@ function tell(
   try {
     const result = listener.hear(event);
     // An async function is an observer too; what it rejects with would end the process.
-    if (result instanceof Promise) result.catch((cause) => onFault(listener, event, cause));
+    if (isPromise(result)) result.then(undefined, (cause) => onFault(listener, event, cause));
   } catch (cause) {
     onFault(listener, event, cause);
   }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Entries of a source that may be endless: read as fast as the stores take them.
 
+import { isPromise } from "../async/is_promise.ts";
 import * as schema from "../config/schema.ts";
 import type { PutOptions } from "./options.ts";
 
@@ -152,10 +153,6 @@ class Loader<T, E extends Sized> {
 
 function iteratorOf<T>(source: AsyncIterable<T> | Iterable<T>): AsyncIterator<T> | Iterator<T> {
   return Symbol.asyncIterator in source ? source[Symbol.asyncIterator]() : source[Symbol.iterator]();
-}
-
-function isPromise<T>(value: T | Promise<T>): value is Promise<T> {
-  return typeof value === "object" && value !== null && "then" in value;
 }
 
 async function leave(source: AsyncIterator<unknown> | Iterator<unknown>): Promise<void> {

@@ -3,6 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { runInNewContext } from "node:vm";
 import {
   codec,
   type Reader,
@@ -448,4 +449,16 @@ test("[TXN-004] begin() with await using rolls back what is not committed, and r
   assert.equal(await scene.valueOf("a"), "2");
   await clock.advance(1_000);
   assert.deepEqual(await scene.lockedKeys(), []);
+});
+
+test("update() waits for a promise that is not an instance of the global Promise", async () => {
+  await using scene = await startScene();
+  const later = (value: unknown): Promise<unknown> => runInNewContext("Promise.resolve(value)", { value });
+  await scene.run(scene.client.transaction(async (txn) => {
+    const documents = txn.sub("", { value: codec.json() });
+    await documents.update("promised", () => later({ count: 1 }));
+    await documents.update("plain", () => ({ then: "a field" }));
+  }));
+  assert.equal(await scene.valueOf("promised"), '{"count":1}');
+  assert.equal(await scene.valueOf("plain"), '{"then":"a field"}');
 });

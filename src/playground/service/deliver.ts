@@ -3,6 +3,7 @@
 
 import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
+import { isPromise } from "../../async/is_promise.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerStatus } from "../../rpc/server.ts";
 import type { Cluster } from "../state/cluster.ts";
@@ -102,7 +103,7 @@ function finish(delivery: Delivery, isExecuted: boolean, then: () => void): void
 function execute(delivery: Delivery, then: (reply: Message) => void): void {
   try {
     const reply = delivery.execute();
-    if (reply instanceof Promise) {
+    if (isPromise(reply)) {
       reply.then(then).catch((error: unknown) => refuse(delivery, error));
     } else then(reply);
   } catch (error) {

@@ -10,6 +10,7 @@ import type {
   MessageShape,
 } from "@bufbuild/protobuf";
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
+import { isPromise } from "../../async/is_promise.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall, ServerHandlers, ServerStatus, Service } from "../../rpc/server.ts";
 
@@ -139,7 +140,7 @@ export class ServiceTable {
 function run<T>(call: ServerCall, proceed: () => T | Promise<T>, done: (value: T) => void): void {
   try {
     const value = proceed();
-    if (value instanceof Promise) value.then(done).catch((error: unknown) => call.end(statusOf(error)));
+    if (isPromise(value)) value.then(done).catch((error: unknown) => call.end(statusOf(error)));
     else done(value);
   } catch (error) {
     call.end(statusOf(error));

@@ -2,6 +2,7 @@
 
 import type { Message } from "@bufbuild/protobuf";
 import { toBinary } from "@bufbuild/protobuf";
+import { isPromise } from "../../async/is_promise.ts";
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { Service } from "../../rpc/server.ts";
@@ -124,7 +125,7 @@ function hostOf(scope: StoreScope, processes: StoreProcesses): BatchHost {
           );
           return reply;
         };
-        return reply instanceof Promise ? reply.then(noted, stopped) : noted(reply);
+        return isPromise(reply) ? reply.then(noted, stopped) : noted(reply);
       } catch (error) {
         return stopped(error);
       }

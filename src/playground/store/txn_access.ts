@@ -8,6 +8,7 @@ import type {
   MessageInitShape,
   MessageShape,
 } from "@bufbuild/protobuf";
+import { isPromise } from "../../async/is_promise.ts";
 import type { Context, ExecDetailsV2Schema } from "../../../gen/kvrpcpb_pb.ts";
 import { DiskFullOpt, IsolationLevel, RequestOrigin } from "../../../gen/kvrpcpb_pb.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
@@ -44,7 +45,7 @@ export function txnCommand<I extends DescMessage, O extends DescMessage>(
   return storeCommand(method, batchCase, (scope, request) => {
     try {
       const reply = run(scope, request);
-      return reply instanceof Promise ? reply.catch(refuse) : reply;
+      return isPromise(reply) ? reply.catch(refuse) : reply;
     } catch (error) {
       return refuse(error);
     }

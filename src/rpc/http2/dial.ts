@@ -8,6 +8,7 @@
 
 import type { ClientHttp2Session } from "node:http2";
 import type { Socket } from "node:net";
+import { isPromise } from "../../async/is_promise.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 import { builtin, missingBuiltin } from "./builtin.ts";
@@ -143,7 +144,7 @@ class DialAttempt implements Dialing {
         this.#listener.connected({ h2, link, socket });
       });
     };
-    if (!(link.session instanceof Promise)) listen(link.session);
+    if (!isPromise(link.session)) listen(link.session);
     else link.session.then(listen, (error) => this.#broken(error, target, material));
   }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { isPromise } from "../../async/is_promise.ts";
 import type { Clock, Timer } from "../../async/clock.ts";
 import type { ConnectionId, Metadata } from "../transport.ts";
 import { ConnectionLost } from "./connection_lost.ts";
@@ -159,7 +160,7 @@ export class Session {
     }
     this.#calls.add(call);
     this.#wakeWithin(this.#plan.limits.pingIntervalMs);
-    if (stream instanceof Promise) this.#openSoon(call, stream);
+    if (isPromise(stream)) this.#openSoon(call, stream);
     else call.opened(stream);
     return true;
   }

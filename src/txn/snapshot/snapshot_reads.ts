@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Reads at one timestamp, in bytes.
 
+import { isPromise } from "../../async/is_promise.ts";
 import type { Operation } from "../../async/operation.ts";
 import { Pace } from "../../async/pace.ts";
 import { EMPTY } from "../../bytes/concat.ts";
@@ -91,8 +92,7 @@ export class SnapshotReads extends Moment {
     operation: Operation,
     { needsCommitTs = false, hasMetLock }: ReadFacts = {},
   ): Promise<KeyMap<Versioned | undefined>> {
-    // Not `instanceof Promise`, which is false where a library has replaced the global.
-    const keys = "then" in encoded ? await encoded : encoded;
+    const keys = isPromise(encoded) ? await encoded : encoded;
     this.assertOneMoment("read several keys");
     const cache = this.cache?.sizeBytes === 0 ? undefined : this.cache;
     // Every key has its place from the start; answers come in any order.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { isPromise } from "../../async/is_promise.ts";
 import { KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { type KeyInput, nameOf } from "../../bytes/utf8.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
@@ -399,7 +400,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
         read,
         change: (current) => {
           const changed = change(current === undefined ? undefined : coding.decodeValue(current));
-          return changed instanceof Promise ? changed.then(encode) : encode(changed);
+          return isPromise(changed) ? Promise.resolve(changed).then(encode) : encode(changed);
         },
       });
       return value === undefined ? undefined : coding.decodeValue(value);
