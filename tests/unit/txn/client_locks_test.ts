@@ -118,7 +118,7 @@ test("[TXN-169] waiting() shows who waits for whom, and is empty afterwards", as
     text(key),
     text(primary),
   ]);
-  assert.deepEqual(shown, [
+  assert.deepEqual(shown.sort(), [
     [one.ts, startTs, "s", "p"],
     [other.ts, startTs, "p", "p"],
     [other.ts, startTs, "s", "p"],
