@@ -7,6 +7,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { Server } from "../../tools/cluster/server.ts";
 import { runOnCluster } from "../../tools/gate/cluster_steps.ts";
 import { execute, ROOT } from "../../tools/gate/execute.ts";
 
@@ -103,6 +104,20 @@ for (
     assert.ok(output.includes(`store0 ${expected}`), output);
   });
 }
+
+test("a server counts as running during exec(), when it has no command line", async () => {
+  await using bin = await standIns();
+  const server = new Server(join(bin.folder, "store0"));
+  const program = join(bin.folder, "wrapper");
+  await writeFile(program, `#!/bin/sh\nexec "$0" "$@"\n`, { mode: 0o755 });
+  await server.start({ program, args: [server.path], address: "" });
+  try {
+    for (let i = 0; i < 30; i++) assert.equal(server.exit(), undefined);
+  } finally {
+    await server.stop();
+  }
+  assert.ok(server.isStopped);
+});
 
 test("cluster refuses invalid arguments and a folder without binaries", async () => {
   await using bin = await standIns();

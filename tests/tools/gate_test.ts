@@ -62,6 +62,14 @@ test("a missing prerequisite is a skip with its remedy, or a failure if required
   assert.deepEqual(await runSteps(steps, { log, required: ["go"] }), FAILED);
 });
 
+test("the output of a failed step is repeated at the end", async () => {
+  const fail = (print: (text: string) => void) => Promise.resolve(FAILED).finally(() => print("the cause"));
+  const steps = [{ name: "a", run: fail }, { name: "b", needs: ["a"], run: () => Promise.resolve(PASSED) }];
+  let output = "";
+  await runSteps(steps, { log: (text) => output += `${text}\n` });
+  assert.match(output, /== b: 1 passed.*\n\nFailures:\n== a: .*\nthe cause\n\nRan 2 of 2 steps/);
+});
+
 for (const broken of ["format", "lint", "types"]) {
   test(`no test starts after a failure of ${broken}`, async () => {
     const started: Step[] = [];

@@ -87,7 +87,9 @@ export class Server {
   }
 
   #isRunning(): boolean {
-    return this.#status().includes(this.path);
+    const status = this.#status();
+    // During exec() a process has no command line, and `ps` prints its name in brackets or parentheses.
+    return status.includes(this.path) || /^[^Z]\S*\s+[[(].*[\])]$/.test(status);
   }
 
   #status(): string {

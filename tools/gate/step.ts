@@ -46,6 +46,9 @@ const SKIPPED: Outcome = { passed: 0, failed: 0, skipped: 1 };
 /** Without it, one step that mostly waits would keep a CPU-bound step from using the rest of its core. */
 const OVERCOMMIT = 0.75;
 
+/** How much of a failed step's output is repeated at the end, where a truncated log still has it. */
+const REPEATED_CHARACTERS = 1_500;
+
 /** Adds up counts. */
 export function sum(outcomes: readonly Outcome[]): Outcome {
   const total = (field: keyof Outcome): number => outcomes.reduce((count, one) => count + one[field], 0);
@@ -75,19 +78,23 @@ export async function runSteps(
   const startedAt = performance.now();
   const outcomes: Outcome[] = [];
   const failed: Step[] = [];
+  const failures: string[] = [];
   const run = async (step: Step): Promise<void> => {
     if (failed.some(({ isFatal }) => isFatal)) return;
     const start = performance.now();
     const lines: string[] = [];
     const outcome = await attempt(step, required, (text) => void lines.push(text.trimEnd()));
     outcomes.push(outcome);
-    if (outcome.failed > 0) failed.push(step);
-    log(
-      [`== ${step.name}: ${summary(outcome)}, ${secondsSince(start)}`, ...lines].filter(Boolean).join("\n"),
-    );
+    const heading = `== ${step.name}: ${summary(outcome)}, ${secondsSince(start)}`;
+    const output = [heading, ...lines].filter(Boolean).join("\n");
+    log(output);
+    if (outcome.failed === 0) return;
+    failed.push(step);
+    failures.push(output.slice(0, REPEATED_CHARACTERS));
   };
   const room = availableParallelism() + OVERCOMMIT;
   await runSideBySide(steps.map((step) => ({ ...step, run: () => run(step) })), room);
+  if (failures.length > 0) log(`\nFailures:\n${failures.join("\n")}`);
   log(`\nRan ${outcomes.length} of ${steps.length} steps in ${secondsSince(startedAt)}`);
   if (failed.length > 0) log(`Failed: ${failed.map(({ name }) => name).join("; ")}`);
   return sum(outcomes);
