@@ -5,6 +5,7 @@
 import { existsSync } from "node:fs";
 import { mkdir, rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 
 /** Folder of everything that is installed or built for development; never committed. */
 export const CACHE_DIR: string = join(import.meta.dirname ?? ".", "..", ".cache");
@@ -93,12 +94,19 @@ export async function installPackages(
     cwd: folder,
     stdin: "null",
   });
-  const { success, stderr } = await command.output();
-  if (!success) {
-    const names = specifiers.map(([, specifier]) => specifier).join(", ");
-    throw new Error(`Cannot install ${names}: ${new TextDecoder().decode(stderr).trim()}`);
+  for (let attempt = 1;; attempt++) {
+    const { success, stderr } = await command.output();
+    if (success) return;
+    if (attempt === INSTALL_ATTEMPTS) {
+      const names = specifiers.map(([, specifier]) => specifier).join(", ");
+      throw new Error(`Cannot install ${names}: ${new TextDecoder().decode(stderr).trim()}`);
+    }
+    await sleep(attempt * 2_000);
   }
 }
+
+/** A registry error is often transient. */
+const INSTALL_ATTEMPTS = 3;
 
 if (import.meta.main) {
   for (const name of Deno.args.length > 0 ? Deno.args : ["bun", "node", "node22"]) {
