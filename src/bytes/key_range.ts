@@ -37,6 +37,9 @@ export interface BoundsInput<B = KeyInput> {
 /** A range as callers write it: a prefix, or bounds. `{}` is every key. */
 export type RangeInput = PrefixInput | BoundsInput;
 
+/** V8 does not pretenure a spread copy. */
+const WHOLE: KeyRange = { start: EMPTY, end: EMPTY };
+
 /** Every key. */
 export const ALL_KEYS: KeyRange = Object.freeze({ start: EMPTY, end: EMPTY });
 
@@ -90,7 +93,7 @@ export function orderedRange(start: Uint8Array, end: Uint8Array): KeyRange {
     const bounds = `start ${shortKey(start, false)}, end ${shortKey(end, false)}`;
     throw new RangeError(`Cannot use the range: start is after end: ${bounds}`);
   }
-  return { start, end };
+  return { ...WHOLE, start, end };
 }
 
 /** The same range in arrays of its own. */
@@ -171,7 +174,7 @@ export function isEmptyRange(range: KeyRange): boolean {
 export function intersect(a: KeyRange, b: KeyRange): KeyRange | undefined {
   const start = compareBytes(a.start, b.start) >= 0 ? a.start : b.start;
   const end = compareEnds(a.end, b.end) <= 0 ? a.end : b.end;
-  const both = { start, end };
+  const both = { ...WHOLE, start, end };
   return isEmptyRange(both) ? undefined : both;
 }
 

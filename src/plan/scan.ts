@@ -3,9 +3,11 @@
 import { CallTimes } from "../async/call_times.ts";
 import { prefetch } from "../async/prefetch.ts";
 import type { Operation } from "../async/operation.ts";
+import type { Running } from "../async/running.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { compareEnds, intersect, isEmptyRange, keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
+import { YOUNG } from "../bytes/young_array.ts";
 import { TikvError } from "../errors.ts";
 import { noObserver } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";
@@ -51,6 +53,8 @@ export interface PageCalls {
   readonly startOperation: (signal: AbortSignal | undefined) => Operation;
   /** Does the work of one page in a span. */
   readonly inSpan?: InSpan | undefined;
+  /** Counts each page as a call in flight. */
+  readonly running?: Running | undefined;
   /** Called for each page that was read, or could not be. */
   readonly onPage?: ((operation: Operation, error: unknown) => void) | undefined;
   /** @default {"ahead"} */
@@ -73,24 +77,18 @@ export function pageCallsOf(
 ): PageCalls {
   const { timeoutMs } = options ?? {};
   const { running, settings: { observe, slowCallMs, scanPageBytes } } = session;
-  const inSpan = spanFor(session, name);
   return {
+    ...YOUNG,
     regions: session.routing.regions,
     pageBytes: scanPageBytes,
     timing,
     signal: eitherOf(defaults.signal, options?.signal),
-    inSpan: async (work) => {
-      running?.enter();
-      try {
-        return await (inSpan === undefined ? work() : inSpan(work));
-      } finally {
-        running?.leave();
-      }
-    },
+    inSpan: spanFor(session, name),
+    running,
     startOperation: (signal) => {
-      const times = slowCallMs === Infinity ? session.times : new CallTimes(session.times);
+      const timed = slowCallMs === Infinity ? session : { ...session, times: new CallTimes(session.times) };
       const start = { name, options: { timeoutMs }, defaults: { ...defaults, signal } };
-      return startOperation({ ...session, times }, start);
+      return startOperation(timed, start);
     },
     onPage: observe === noObserver ? undefined : (operation, error) => tellCall(session, operation, error),
   };
@@ -117,10 +115,10 @@ export function scanPages<E extends PageEntry>(
   calls: PageCalls,
 ): Pages<E> {
   const { signal, timing } = calls;
-  if (timing === "on-demand") return loadPages(scan, load, calls);
+  if (timing === "on-demand") return new PageReader(scan, load, calls);
   const leave = new AbortController();
   const both = signal === undefined ? leave.signal : AbortSignal.any([signal, leave.signal]);
-  const pages = prefetch(loadPages(scan, load, { ...calls, signal: both }), () => leave.abort(LEFT));
+  const pages = prefetch(new PageReader(scan, load, { ...calls, signal: both }), () => leave.abort(LEFT));
   return endWith(pages, signal);
 }
 
@@ -135,79 +133,102 @@ async function* endWith<T>(
   }
 }
 
-/** The same pages as {@linkcode scanPages}, each read when it is asked for. */
-async function* loadPages<E extends PageEntry>(
-  scan: ScanRequest,
-  load: LoadPage<E>,
-  calls: PageCalls,
-): Pages<E> {
-  const isReverse = scan.reverse;
-  const size = new PageSize(scan.batchSize, calls.pageBytes);
-  let rest = scan.range;
-  let remaining = scan.limit;
-  while (remaining > 0 && !isEmptyRange(rest)) {
-    const operation = calls.startOperation(calls.signal);
-    let isTold = false;
-    try {
-      const work = () =>
-        loadPage(rest, { regions: calls.regions, isReverse, load, operation, size, remaining });
-      const { range, page } = await (calls.inSpan === undefined ? work() : calls.inSpan(work));
-      calls.onPage?.(operation, undefined);
-      isTold = true;
-      const { entries, lastKey } = page;
-      remaining -= entries.length;
-      if (remaining <= 0) {
-        yield entries;
-        return;
+/** Reads each page on demand. Not a generator, which would add a tenth to the CPU time of a short scan. */
+class PageReader<E extends PageEntry> implements Pages<E> {
+  readonly #load: LoadPage<E>;
+  readonly #calls: PageCalls;
+  readonly #isReverse: boolean;
+  readonly #size: PageSize;
+  /** Undefined during a read, and after the last page or an error. */
+  #rest: KeyRange | undefined;
+  #remaining: number;
+  #reading: Promise<unknown> | undefined;
+  #isClosed = false;
+
+  constructor(scan: ScanRequest, load: LoadPage<E>, calls: PageCalls) {
+    this.#load = load;
+    this.#calls = calls;
+    this.#isReverse = scan.reverse;
+    this.#size = new PageSize(scan.batchSize, calls.pageBytes);
+    this.#rest = scan.limit > 0 ? scan.range : undefined;
+    this.#remaining = scan.limit;
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  next(): Promise<IteratorResult<readonly E[], void>> {
+    if (this.#rest === undefined) return Promise.resolve({ done: true, value: undefined });
+    return this.#reading = this.#next();
+  }
+
+  async return(): Promise<IteratorResult<readonly E[], void>> {
+    this.#isClosed = true;
+    // Its error goes to the caller of `next()`.
+    await this.#reading?.catch(() => {});
+    return { done: true, value: undefined };
+  }
+
+  async #next(): Promise<IteratorResult<readonly E[], void>> {
+    const { inSpan, onPage, running, signal, startOperation } = this.#calls;
+    while (this.#rest !== undefined && !isEmptyRange(this.#rest) && !this.#isClosed) {
+      const rest = this.#rest;
+      this.#rest = undefined;
+      const operation = startOperation(signal);
+      const read = (): Promise<readonly E[]> => this.#read(rest, operation);
+      let entries: readonly E[];
+      running?.enter();
+      try {
+        entries = await (inSpan === undefined ? read() : inSpan(read));
+      } catch (error) {
+        // Whoever has left early wants no more.
+        if (error !== LEFT) onPage?.(operation, error);
+        throw operation.fail(error);
+      } finally {
+        running?.leave();
       }
-      size.note(entries);
-      const next = lastKey === undefined ? beyond(range, rest, isReverse) : after(lastKey, rest, isReverse);
-      if (entries.length > 0) yield entries;
-      if (next === undefined) return;
-      rest = next;
-    } catch (error) {
-      // Whoever has left early wants no more.
-      if (!isTold && error !== LEFT) calls.onPage?.(operation, error);
-      throw operation.fail(error);
+      onPage?.(operation, undefined);
+      if (entries.length > 0) return { done: false, value: entries };
+    }
+    return { done: true, value: undefined };
+  }
+
+  /** Loads the next page of `rest`, with as many tries as its operation allows. */
+  async #read(rest: KeyRange, operation: Operation): Promise<readonly E[]> {
+    const { regions } = this.#calls;
+    for (;;) {
+      operation.deadline.throwIfOver("scan");
+      const region = this.#isReverse
+        ? await regions.locateByEnd(rest.end, operation)
+        : regions.peek(rest.start) ?? await regions.locate(rest.start, operation);
+      const range = intersect(region, rest);
+      if (range === undefined) {
+        throw new TikvError(
+          "protocol",
+          `Cannot scan: the lookup returned region ${region.id}, which does not cover the range`,
+        );
+      }
+      const limit = Math.min(this.#size.next(), this.#remaining);
+      try {
+        const loaded = await this.#load({ ...YOUNG, region, range, limit }, operation);
+        if (loaded === STALE) continue;
+        return this.#advance(isWhole(loaded) ? pageOf(loaded, limit) : loaded, range, rest);
+      } catch (error) {
+        // The same request would be too large again; a smaller one need not be.
+        if (!TikvError.is(error) || error.kind !== "too-large" || !this.#size.shrink(limit)) throw error;
+      }
     }
   }
-}
 
-interface PageContext<E> {
-  readonly regions: RegionSource;
-  readonly isReverse: boolean;
-  readonly load: LoadPage<E>;
-  readonly operation: Operation;
-  readonly size: PageSize;
-  readonly remaining: number;
-}
-
-/** Loads the next page of `rest`, with as many tries as its operation allows. */
-async function loadPage<E extends PageEntry>(
-  rest: KeyRange,
-  { regions, isReverse, load, operation, size, remaining }: PageContext<E>,
-): Promise<{ range: KeyRange; page: PartialPage<E> }> {
-  for (;;) {
-    operation.deadline.throwIfOver("scan");
-    const region = isReverse
-      ? await regions.locateByEnd(rest.end, operation)
-      : regions.peek(rest.start) ?? await regions.locate(rest.start, operation);
-    const range = intersect(region, rest);
-    if (range === undefined) {
-      throw new TikvError(
-        "protocol",
-        `Cannot scan: the lookup returned region ${region.id}, which does not cover the range`,
-      );
-    }
-    const request = { region, range, limit: Math.min(size.next(), remaining) };
-    try {
-      const loaded = await load(request, operation);
-      if (loaded === STALE) continue;
-      return { range, page: isWhole(loaded) ? pageOf(loaded, request.limit) : loaded };
-    } catch (error) {
-      // The same request would be too large again; a smaller one need not be.
-      if (!TikvError.is(error) || error.kind !== "too-large" || !size.shrink(request.limit)) throw error;
-    }
+  /** Moves past a page that was read from `range`. */
+  #advance({ entries, lastKey }: PartialPage<E>, range: KeyRange, rest: KeyRange): readonly E[] {
+    this.#remaining -= entries.length;
+    if (this.#remaining <= 0) return entries;
+    this.#size.note(entries);
+    const isReverse = this.#isReverse;
+    this.#rest = lastKey === undefined ? beyond(range, rest, isReverse) : after(lastKey, rest, isReverse);
+    return entries;
   }
 }
 

@@ -3,6 +3,7 @@
 
 import { EMPTY } from "../bytes/concat.ts";
 import { contains, intersect, keyAfter, type KeyRange } from "../bytes/key_range.ts";
+import { YOUNG } from "../bytes/young_array.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { Coding, KeyIn, RawRange } from "../codec/coding.ts";
 import { type CursorScope, decodeCursor } from "./cursor.ts";
@@ -24,7 +25,7 @@ export function remainingRange<K extends KeyCodec<unknown>>(
   range: RawRange<K>,
   { after, cursor, reverse }: Partial<Pick<CheckedScan, "after" | "cursor">> & Pick<CheckedScan, "reverse">,
 ): { readonly rest: KeyRange; readonly scope: CursorScope } {
-  const scope = { range: coding.encodeRange(range), isReverse: reverse };
+  const scope = { ...YOUNG, range: coding.encodeRange(range), isReverse: reverse };
   const hasCursor = cursor !== undefined && cursor !== null;
   if (after !== undefined) {
     if (hasCursor) throw new TypeError('Cannot use "after" and "cursor" together: expected one of them');

@@ -20,24 +20,27 @@ export type PageTiming = "ahead" | "on-demand";
 export class ScanResult<T> implements AsyncIterable<T> {
   readonly #start: (timing: PageTiming) => AsyncGenerator<readonly T[], void, undefined>;
   readonly #readPage: (() => Promise<ScanPage<T>>) | undefined;
+  readonly #readAll: (() => Promise<T[]>) | undefined;
   readonly #runWhole: (<R>(work: () => Promise<R>) => Promise<R>) | undefined;
 
   /**
    * Created by the scan methods.
    *
    * @param start begins one pass over the range: prefetching one page, or reading on demand
-   * @param parts `readPage` reads up to the limit; `run` wraps a call that reads several pages, so that it is
-   * tracked as one
+   * @param parts `readPage` reads up to the limit; `readAll` is a faster `toArray()`; `run` wraps a call that
+   * reads several pages, so that it is tracked as one
    */
   constructor(
     start: (timing: "ahead" | "on-demand") => AsyncGenerator<readonly T[], void, undefined>,
     parts: {
       readonly readPage?: (() => Promise<ScanPage<T>>) | undefined;
+      readonly readAll?: (() => Promise<T[]>) | undefined;
       readonly run?: (<R>(work: () => Promise<R>) => Promise<R>) | undefined;
     } = {},
   ) {
     this.#start = start;
     this.#readPage = parts.readPage;
+    this.#readAll = parts.readAll;
     this.#runWhole = parts.run;
   }
 
@@ -53,14 +56,7 @@ export class ScanResult<T> implements AsyncIterable<T> {
 
   /** Reads everything into memory. Give the scan a `limit` unless the range is known to be small. */
   toArray(): Promise<T[]> {
-    return this.#run(async () => {
-      let all: T[] = [];
-      for await (const page of this.#start("on-demand")) {
-        if (all.length === 0) all = page.slice();
-        else for (const entry of page) all.push(entry);
-      }
-      return all;
-    });
+    return this.#run(this.#readAll ?? (() => collect(this.#start("on-demand"), (page) => page)));
   }
 
   /**
@@ -118,6 +114,19 @@ export class ScanResult<T> implements AsyncIterable<T> {
     };
     return this.#runWhole === undefined ? told() : this.#runWhole(told);
   }
+}
+
+/** Concatenates the changed pages. */
+export async function collect<T, U>(
+  pages: AsyncIterable<readonly T[]>,
+  change: (page: readonly T[]) => readonly U[],
+): Promise<U[]> {
+  let all: U[] | undefined;
+  for await (const page of pages) {
+    if (all === undefined) all = change(page).slice();
+    else for (const entry of change(page)) all.push(entry);
+  }
+  return all ?? [];
 }
 
 /**

@@ -17,10 +17,16 @@ import type { CallOptions, Entry } from "../types.ts";
 import { encodeCursor } from "./cursor.ts";
 import { checkScanOptions, type SCAN_OPTIONS, type ScanOptions } from "./scan_options.ts";
 import { remainingRange, type ScanRequest } from "./scan_request.ts";
-import { mapEach, type PageTiming, ScanResult } from "./scan_result.ts";
+import { collect, mapEach, type PageTiming, ScanResult } from "./scan_result.ts";
 
 /** The non-empty pages of a scan. */
-export type Pages<E = Entry> = AsyncGenerator<readonly E[], void, undefined>;
+export interface Pages<E = Entry> {
+  /** Must not be called before the previous call has settled. */
+  next(...none: [] | [undefined]): Promise<IteratorResult<readonly E[], void>>;
+  /** Ends the scan, and waits for the read in flight. */
+  return(value?: undefined): Promise<IteratorResult<readonly E[], void>>;
+  [Symbol.asyncIterator](): Pages<E>;
+}
 
 /** Starts one pass over the range of a scan, of at most `limit` entries. */
 export type ScanPass = (limit: number, timing: PageTiming) => Pages;
@@ -151,6 +157,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const { limit } = checked;
     return new ScanResult((timing) => mapEach(pass(limit, timing), decode), {
       run: (work) => this.#call(name, work),
+      readAll: () => collect(pass(limit, "on-demand"), decode),
       readPage: async () => {
         if (limit === Infinity) throw new TypeError('Cannot read one page: expected a scan with a "limit"');
         const entries: Entry[] = [];

@@ -62,9 +62,10 @@ export class RawSource implements ByteSource {
 
   scan(scan: ScanRequest): ScanPass {
     const scope = scopeOfScan(this.#scope);
-    const start = { name: scan.name, options: scan, defaults: scope.defaults };
-    return (limit, timing) =>
-      scanPages({ ...scan, limit }, loaderOf(scope, scan), pageCallsOf(scope.session, start, timing));
+    return (limit, timing) => {
+      const start = { name: scan.name, options: scan, defaults: scope.defaults };
+      return scanPages({ ...scan, limit }, loaderOf(scope, scan), pageCallsOf(scope.session, start, timing));
+    };
   }
 
   async count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined> {

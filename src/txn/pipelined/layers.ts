@@ -4,6 +4,7 @@
 import { compareBytes } from "../../bytes/compare.ts";
 import { copyBytes, EMPTY } from "../../bytes/concat.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
+import type { Pages } from "../../plan/typed_reader.ts";
 import type { Entry } from "../../types.ts";
 import type { BufferEntry, BufferView } from "../buffer/pending_write.ts";
 
@@ -25,12 +26,12 @@ export interface Layer {
 
 /** Entries that come in pages. */
 export class PageLayer implements Layer {
-  readonly #pages: AsyncGenerator<readonly LayerEntry[], void, undefined>;
+  readonly #pages: Pages<LayerEntry>;
   #page: readonly LayerEntry[] = [];
   #at = 0;
   #isLast = false;
 
-  constructor(pages: AsyncGenerator<readonly LayerEntry[], void, undefined>) {
+  constructor(pages: Pages<LayerEntry>) {
     this.#pages = pages;
   }
 

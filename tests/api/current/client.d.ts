@@ -1189,6 +1189,7 @@ export declare class ScanResult<T> implements AsyncIterable<T> {
     start: (timing: "ahead" | "on-demand") => AsyncGenerator<readonly T[], void, undefined>,
     parts?: {
       readonly readPage?: (() => Promise<ScanPage<T>>) | undefined;
+      readonly readAll?: (() => Promise<T[]>) | undefined;
       readonly run?: (<R>(work: () => Promise<R>) => Promise<R>) | undefined;
     },
   );

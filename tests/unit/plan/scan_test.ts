@@ -9,7 +9,8 @@ import { TikvError } from "../../../src/errors.ts";
 import { type LoadPage, type PageCalls, type PageRequest, scanPages } from "../../../src/plan/scan.ts";
 import { checkScanOptions } from "../../../src/plan/scan_options.ts";
 import type { ScanRequest } from "../../../src/plan/scan_request.ts";
-import { ScanResult } from "../../../src/plan/scan_result.ts";
+import { mapEach, ScanResult } from "../../../src/plan/scan_result.ts";
+import type { Pages } from "../../../src/plan/typed_reader.ts";
 import { STALE } from "../../../src/region/send.ts";
 import { Deadline } from "../../../src/async/deadline.ts";
 import { Operation } from "../../../src/async/operation.ts";
@@ -34,7 +35,7 @@ interface Table {
   readonly regions: FakeRegions;
   readonly requests: { range: string; limit: number }[];
   read(page: PageRequest, isReverse: boolean): Entry[];
-  scan(options?: Overrides): AsyncGenerator<readonly Entry[], void>;
+  scan(options?: Overrides): Pages;
 }
 
 /** A table in regions, and the requests that were sent for it. */
@@ -54,7 +55,7 @@ function tableOf(
     if (isReverse) found.reverse();
     return found.slice(0, limit).map((key) => ({ key, value }));
   };
-  const scan = (options: Overrides = {}): AsyncGenerator<readonly Entry[], void> => {
+  const scan = (options: Overrides = {}) => {
     const request = {
       ...checkScanOptions({}),
       name: "scan",
@@ -184,6 +185,24 @@ test("leaving early cancels the request that is under way", async () => {
   assert.equal(clock.pendingTimers, 0);
 });
 
+test("return() waits for the read in flight, and no other one follows", async () => {
+  for (const page of [[], [{ key: new Uint8Array(1), value: new Uint8Array(1) }]]) {
+    const table = tableOf({ keys: [] });
+    table.regions.cutAt(["m"]);
+    const response = Promise.withResolvers<Entry[]>();
+    let loads = 0;
+    const pages = table.scan({ timing: "on-demand", load: () => (loads++, response.promise) });
+    const first = pages.next();
+    let hasReturned = false;
+    const returning = pages.return().then(() => hasReturned = true);
+    await new Promise((resolve) => setImmediate(resolve));
+    assert.equal(hasReturned, false);
+    response.resolve(page);
+    await returning;
+    assert.deepEqual([(await first).done, (await pages.next()).done, loads], [page.length === 0, true, 1]);
+  }
+});
+
 test("an abort ends the scan with the caller's reason, also when the next page is there", async () => {
   const table = tableOf({ keys: keysOf(10) });
   const stop = new AbortController();
@@ -210,7 +229,7 @@ test("a failure while the caller is busy is not unhandled: it comes when the pag
 
 test("ScanResult reads nothing before it is asked, and each pass anew", async () => {
   const table = tableOf({ keys: keysOf(3) });
-  const result = new ScanResult(() => table.scan());
+  const result = new ScanResult(() => mapEach(table.scan(), (page) => page));
   assert.equal(table.requests.length, 0);
   assert.equal((await result.toArray()).length, 3);
   const found: Entry[] = [];
@@ -221,7 +240,8 @@ test("ScanResult reads nothing before it is asked, and each pass anew", async ()
 
 test("ScanResult gives entries in order also to a caller that does not wait for each", async () => {
   const table = tableOf({ keys: keysOf(5) });
-  const iterator = new ScanResult(() => table.scan({ batchSize: 2 }))[Symbol.asyncIterator]();
+  const iterator = new ScanResult(() => mapEach(table.scan({ batchSize: 2 }), (page) => page))
+    [Symbol.asyncIterator]();
   const results = await Promise.all([1, 2, 3, 4, 5, 6, 7].map(() => iterator.next()));
   assert.deepEqual(results.map(({ done }) => done), [false, false, false, false, false, true, true]);
   const keys = results.flatMap((result) => result.done === true ? [] : [utf8Decode(result.value.key)]);
