@@ -41,4 +41,4 @@ export function copyInto(target: Uint8Array, at: number, bytes: Uint8Array): voi
   else for (let i = 0; i < length; i++) target[at + i] = bytes[i] as number;
 }
 
-const LONGEST_LOOP = HAS_CHEAP_ARRAYS ? 32 : 12;
+const LONGEST_LOOP = 32;

@@ -71,7 +71,15 @@ export function sessionOfBegun<S extends Session>(session: S): S {
   return { ...session, isBegun: true };
 }
 
-function begin(session: Session, { name, options, defaults }: OperationStart): Operation {
+/** Counts a call until `session.running.leave()`. Returns a promise if it has to wait for its turn. */
+export function admit({ running, isBegun, turnstile }: Session, name: string): Promise<void> | undefined {
+  if (isBegun !== true) running?.assertOpen(name);
+  running?.enter();
+  return turnstile?.enter();
+}
+
+/** Creates the operation of a call that was admitted. */
+export function begin(session: Session, { name, options, defaults }: OperationStart): Operation {
   const { settings, closing } = session;
   if (closing.aborted) throw new TikvError("closed", `Cannot run ${name}: the client is closed`);
   session.onUse?.();
@@ -186,11 +194,8 @@ async function perform<T>(
   start: OperationStart,
   work: (operation: Operation) => Promise<T>,
 ): Promise<T> {
-  const { running } = session;
-  if (session.isBegun !== true) running?.assertOpen(start.name);
-  running?.enter();
+  const turn = admit(session, start.name);
   try {
-    const turn = session.turnstile?.enter();
     if (turn !== undefined) await turn;
     const operation = begin(session, start);
     const inSpan = spanFor(session, start.name);
@@ -202,7 +207,7 @@ async function perform<T>(
       throw withCallerFrames(operation.fail(error));
     }
   } finally {
-    running?.leave();
+    session.running?.leave();
   }
 }
 

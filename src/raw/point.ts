@@ -5,7 +5,8 @@ import type { Operation } from "../async/operation.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import { TikvError } from "../errors.ts";
 import { sendToCached, sendToKey } from "../plan/dispatch.ts";
-import { STALE } from "../region/send.ts";
+import { type RegionRequest, STALE } from "../region/send.ts";
+import type { RawGetBody, RawGetReply } from "../rpc/commands/bodies.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { Descriptors } from "../rpc/commands/table.ts";
 import type { RawScope } from "./scope.ts";
@@ -19,9 +20,18 @@ export async function getValue(
   operation: Operation,
 ): Promise<Uint8Array | undefined> {
   const { routing } = scope.session;
-  const request = routing.sender.request(COMMANDS.RawGet, { ...EMPTY_GET, key, cf: scope.columnFamily });
+  const request = getRequestOf(scope, key);
   const first = await sendToCached(routing, key, request, operation);
-  const reply = first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
+  return valueOf(first === STALE ? await sendToKey(routing, key, { request, operation }) : first);
+}
+
+/** Builds the request that reads a key. */
+export function getRequestOf(scope: RawScope, key: Uint8Array): RegionRequest<RawGetBody, RawGetReply> {
+  return scope.session.routing.sender.request(COMMANDS.RawGet, { ...EMPTY_GET, key, cf: scope.columnFamily });
+}
+
+/** Returns the value of a response, or throws its error. */
+export function valueOf(reply: RawGetReply): Uint8Array | undefined {
   assertNoError("RawGet", reply.error);
   return reply.notFound ? undefined : reply.value;
 }

@@ -17,6 +17,7 @@ import { TypedReader } from "../plan/typed_reader.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import type { PrefixIn, PutEntry, RawView } from "./api.ts";
 import { deleteKeys, putValues } from "./batch.ts";
+import { canGetDirectly, getDirectly } from "./direct_get.ts";
 import { checkLoadOptions, loadEntries, type LoadOptions, type LoadProgress } from "./load.ts";
 import {
   type BatchScanOptions,
@@ -43,6 +44,12 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     this.#scope = scope;
     this.#coding = coding;
     this.#encode = new ViewEncoder(scope, coding);
+  }
+
+  override get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
+    return canGetDirectly(this.#scope.session)
+      ? getDirectly(this.#scope, this.#coding, key, options)
+      : super.get(key, options);
   }
 
   async put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void> {

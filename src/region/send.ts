@@ -9,7 +9,7 @@ import { settleByAnswer } from "./failure/doubt.ts";
 import type { Region } from "./cache/region.ts";
 import { isStale } from "./replica/selector.ts";
 import type { RegionRequest, RequestOptions, SenderOptions } from "./request.ts";
-import { RegionCall } from "./call.ts";
+import { type CallParts, type Outcome, RegionCall } from "./call.ts";
 import { regionErrorOf } from "./failure/reply_error.ts";
 import { sendAttempt } from "./traced_attempt.ts";
 import type { Stale } from "./stale.ts";
@@ -43,37 +43,52 @@ export class RegionSender {
    * that does no harm, and is an `UndeterminedError` otherwise.
    */
   async send<I, O>(region: Region, request: RegionRequest<I, O>, operation: Operation): Promise<O | Stale> {
-    const options = this.#options;
-    const peer = region.leader;
-    const { store } = peer;
-    // Everything but the first attempt at a leader that seems alive is in `call.ts`: this
-    // runs for every request, and allocates nothing that the attempt does not need.
-    if (
-      request.options.route !== undefined || !region.isValid || store.liveness !== "reachable" ||
-      isStale(peer) || !store.hasAddress
-    ) {
-      return await new RegionCall(options, { region, request, operation }).run();
+    const answer = this.askLeader(region, request, operation);
+    if (answer === undefined) {
+      return await new RegionCall(this.#options, { region, request, operation }).run();
     }
-    // Throws here when nothing was sent, and rejects when something was.
-    const answer = this.#askLeader(region, request, operation);
     let reply: O;
     try {
       reply = await answer;
     } catch (error) {
-      return await new RegionCall(options, { region, request, operation }).runAfter({ error });
+      return await this.retry({ region, request, operation }, { error });
     }
-    if (regionErrorOf(reply, request.command) !== undefined) {
-      return await new RegionCall(options, { region, request, operation }).runAfter({ reply });
-    }
-    // An answer settles what an earlier attempt had left open.
-    if (operation.isInDoubt) settleByAnswer(request.command, reply, operation);
-    if (request.command.quirks.returnsBucketsVersion) noteBuckets(region, reply);
-    return options.api.decodeReply(request.command, reply);
+    const parts = { region, request, operation };
+    return this.accept(parts, reply) ?? await this.retry(parts, { reply });
   }
 
-  /** Not inline: the suspended `send()` would retain the literal, and V8 would pretenure it. */
-  #askLeader<I, O>(region: Region, request: RegionRequest<I, O>, operation: Operation): Promise<O> {
-    return sendAttempt(this.#options, { region, peer: region.leader, request, operation });
+  /**
+   * Sends the first attempt to a leader that seems alive; returns undefined if a replica has to be selected.
+   * Throws if nothing was sent. This runs for every request, and allocates only what the attempt needs.
+   */
+  askLeader<I, O>(
+    region: Region,
+    request: RegionRequest<I, O>,
+    operation: Operation,
+  ): Promise<O> | undefined {
+    const peer = region.leader;
+    const { store } = peer;
+    if (
+      request.options.route !== undefined || !region.isValid || store.liveness !== "reachable" ||
+      isStale(peer) || !store.hasAddress
+    ) {
+      return undefined;
+    }
+    return sendAttempt(this.#options, { region, peer, request, operation });
+  }
+
+  /** Returns the response of `askLeader()` in the caller's keys, or undefined if it needs a `retry()`. */
+  accept<I, O>({ region, request: { command }, operation }: CallParts<I, O>, reply: O): O | undefined {
+    if (regionErrorOf(reply, command) !== undefined) return undefined;
+    // An answer settles what an earlier attempt had left open.
+    if (operation.isInDoubt) settleByAnswer(command, reply, operation);
+    if (command.quirks.returnsBucketsVersion) noteBuckets(region, reply);
+    return this.#options.api.decodeReply(command, reply);
+  }
+
+  /** Continues after an `askLeader()` that failed or was not accepted. */
+  retry<I, O>(parts: CallParts<I, O>, outcome: Outcome<O>): Promise<O | Stale> {
+    return new RegionCall(this.#options, parts).runAfter(outcome);
   }
 
   /** The options with the tag of this request instead of the function that makes it. */

@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+// `raw.get()` in one async function. The general path takes four (`TypedReader.get`, `runOperation`, `getValue` and
+// `RegionSender.send`), which costs a quarter more CPU under load. Both must behave the same.
+
+import { withCallerFrames } from "../async/caller_frames.ts";
+import type { Codec, KeyCodec } from "../codec/codec.ts";
+import type { Coding, KeyIn, ValueOut } from "../codec/coding.ts";
+import { checkCallOptions } from "../config/checks.ts";
+import { noObserver } from "../observe/events.ts";
+import { sendToKey } from "../plan/dispatch.ts";
+import { assertKeySize } from "../plan/key_size.ts";
+import { admit, begin, type Session, spanFor } from "../plan/session.ts";
+import { RegionSender, STALE, type Stale } from "../region/send.ts";
+import type { RawGetReply } from "../rpc/commands/bodies.ts";
+import type { CallOptions } from "../types.ts";
+import { getRequestOf, valueOf } from "./point.ts";
+import type { RawScope } from "./scope.ts";
+
+const NAME = "raw.get";
+
+/** Whether no observer, tracer or resource group wraps the call. */
+export function canGetDirectly(session: Session): boolean {
+  return session.settings.observe === noObserver && session.routing.sender instanceof RegionSender &&
+    spanFor(session, NAME) === undefined;
+}
+
+/** Requires {@linkcode canGetDirectly}. */
+export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
+  scope: RawScope,
+  coding: Coding<K, V>,
+  given: KeyIn<K>,
+  options: CallOptions | undefined,
+): Promise<ValueOut<V> | undefined> {
+  const { session, session: { routing }, defaults } = scope;
+  const sender = routing.sender as RegionSender;
+  const key = coding.encodeKeyBriefly(given);
+  checkCallOptions(options);
+  assertKeySize(session.settings, key);
+  let value: Uint8Array | undefined;
+  const turn = admit(session, NAME);
+  try {
+    if (turn !== undefined) await turn;
+    const operation = begin(session, { name: NAME, options, defaults });
+    try {
+      const request = getRequestOf(scope, key);
+      const region = routing.regions.peek(key);
+      const answer = region && sender.askLeader(region, request, operation);
+      let reply: RawGetReply | Stale = STALE;
+      if (region !== undefined && answer !== undefined) {
+        let first: RawGetReply | undefined;
+        try {
+          first = await answer;
+        } catch (error) {
+          reply = await sender.retry({ region, request, operation }, { error });
+        }
+        if (first !== undefined) {
+          const parts = { region, request, operation };
+          reply = sender.accept(parts, first) ?? await sender.retry(parts, { reply: first });
+        }
+      }
+      value = valueOf(reply === STALE ? await sendToKey(routing, key, { request, operation }) : reply);
+    } catch (error) {
+      throw withCallerFrames(operation.fail(error));
+    }
+  } finally {
+    session.running?.leave();
+  }
+  return value === undefined ? undefined : coding.decodeValue(value);
+}
