@@ -4,10 +4,6 @@
 
 import { microtask, systemClock } from "../src/async/clock.ts";
 import { Deadline } from "../src/async/deadline.ts";
-import { Pace } from "../src/async/pace.ts";
-import { briefCopy } from "../src/bytes/brief_bytes.ts";
-import { EMPTY } from "../src/bytes/concat.ts";
-import { KeyMap } from "../src/bytes/key_map.ts";
 import { Reader } from "../src/bytes/reader.ts";
 import { Writer } from "../src/bytes/writer.ts";
 import { returnBuffer, takeBuffer } from "../src/rpc/batch/spare_buffers.ts";
@@ -15,10 +11,8 @@ import { BATCH_COMMANDS_PATH, sendMessage } from "../src/rpc/batch/stream.ts";
 import { BatchAnswers, type BatchItem, writeBatchRequest } from "../src/rpc/batch/wire.ts";
 import { encodeRegionContext } from "../src/rpc/commands/context.ts";
 import type { Descriptor } from "../src/rpc/commands/descriptor.ts";
-import { COMMANDS } from "../src/rpc/commands/table.ts";
 import { createHttp2Transport, type Http2Transport } from "../src/rpc/http2/transport.ts";
 import type { WireStream } from "../src/rpc/transport.ts";
-import { SnapshotCache, type Versioned } from "../src/txn/snapshot/snapshot_cache.ts";
 
 const MAX_BATCH = 128;
 
@@ -106,14 +100,4 @@ export class BareStream {
     });
     if (message === this.#assembled) returnBuffer(message);
   }
-}
-
-/** A batch read with only the per-key work that a snapshot's API requires: key copies, a result map and a cache. */
-export async function cachedBatchGet(stream: BareStream, given: readonly Uint8Array[]): Promise<unknown> {
-  const found = new KeyMap<Versioned | undefined>();
-  const keys = given.map((key) => briefCopy(EMPTY, key)).filter((key) => found.add(key, undefined));
-  const { pairs } = await stream.call(COMMANDS.KvBatchGet, { keys, version: 1n });
-  pairs.forEach((pair) => found.set(pair.key, pair));
-  await new SnapshotCache(2 ** 24).setAll(keys, found, new Pace(systemClock));
-  return found;
 }

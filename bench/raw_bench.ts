@@ -5,15 +5,19 @@
 //   public        `connect()` and its calls: region cache, deadline, retries, all that a user gets
 //   connect-node  the same over the HTTP/2 sessions of `@connectrpc/connect-node`
 //   bare          a batch stream straight on the transport: the ceiling of what the layers above can reach
-//   contract      `bare`, plus the key copies, result map and cache that `snapshotBatchGet` must provide
+//   contract      only the work that the API of `snapshotBatchGet` requires, in one function
 
 import process from "node:process";
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
 import { connect, type ConnectOptions } from "../mod.ts";
+import { connectWith } from "../src/client/connect_with.ts";
+import { assemble } from "../src/client/layers.ts";
+import { resolveSettings } from "../src/config/settings.ts";
 import { SCAN_RAW_ENTRIES } from "../src/rpc/commands/entry_scans.ts";
 import { COMMANDS } from "../src/rpc/commands/table.ts";
-import { BareStream, cachedBatchGet } from "./bare_stream.ts";
+import { BareStream } from "./bare_stream.ts";
+import { flatBatchGet } from "./flat_batch_get.ts";
 import {
   BATCH_GET_KEYS,
   benchKeys,
@@ -68,19 +72,26 @@ async function publicClient(pd: string, transport: ConnectOptions["transport"]):
   };
 }
 
-async function bareStream(store: string, hasContract: boolean): Promise<Subject> {
+async function bareStream(store: string): Promise<Subject> {
   const stream = await BareStream.open(store);
   const calls: Readonly<Record<string, Call>> = {
     get: (turn) => stream.call(COMMANDS.RawGet, { key: key(turn) }),
     put: (turn) => stream.call(COMMANDS.RawPut, { key: key(turn), value: VALUE }),
     scan: (turn) => stream.call(SCAN_RAW_ENTRIES, { startKey: key(turn), limit: SCAN_ROWS }),
-    snapshotBatchGet: hasContract
-      ? (turn) => cachedBatchGet(stream, someKeys(turn))
-      : (turn) => stream.call(COMMANDS.KvBatchGet, { keys: someKeys(turn), version: 1n }),
+    snapshotBatchGet: (turn) => stream.call(COMMANDS.KvBatchGet, { keys: someKeys(turn), version: 1n }),
   };
   return {
     call: (operation) => calls[operation] ?? unknownOperation(operation),
     close: () => stream.close(),
+  };
+}
+
+async function contractFloor(pd: string): Promise<Subject> {
+  const parts = await connectWith(pd, { mode: "mixed" }, { resolve: resolveSettings, assemble });
+  const ts = await parts.pd().timestamp();
+  return {
+    call: () => (turn) => flatBatchGet(parts.txn(), ts, someKeys(turn)),
+    close: () => parts.close(),
   };
 }
 
@@ -100,8 +111,10 @@ const { values: options } = parseArgs({
     client: { type: "string", default: "public" },
   },
 });
-const subject = ["bare", "contract"].includes(options.client)
-  ? await bareStream(options.pd, options.client === "contract")
+const subject = options.client === "bare"
+  ? await bareStream(options.pd)
+  : options.client === "contract"
+  ? await contractFloor(options.pd)
   : await publicClient(
     options.pd,
     options.client === "connect-node"

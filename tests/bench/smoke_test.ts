@@ -20,6 +20,13 @@ test("every workload with a goal has a CPU ratio", async () => {
   for (const [label, , , ratio = ""] of rows) assert.match(ratio, /^\d+\.\d\d$/, label);
 });
 
+test("--contract adds the floor of snapshotBatchGet", async () => {
+  const options = ["--goals", "--operations", "snapshotBatchGet", "--runtimes", "bun", "--contract"];
+  const [[, , , ...cells] = []] = await summaryRows(...options);
+  assert.equal(cells.length, 5);
+  for (const cell of cells.slice(0, 3)) assert.match(cell, /^\d+\.\d\d$/);
+});
+
 test("the client, the bare stream and another checkout run in all three runtimes", async () => {
   const [[, , ...cells] = []] = await summaryRows("--quick", "--against", ".");
   assert.equal(cells.length, 5);
