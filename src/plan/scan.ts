@@ -178,15 +178,17 @@ class PageReader<E extends PageEntry> implements Pages<E> {
       const operation = startOperation(signal);
       const read = (): Promise<readonly E[]> => this.#read(rest, operation);
       let entries: readonly E[];
-      running?.enter();
       try {
-        entries = await (inSpan === undefined ? read() : inSpan(read));
+        running?.enter();
+        try {
+          entries = await (inSpan === undefined ? read() : inSpan(read));
+        } finally {
+          running?.leave();
+        }
       } catch (error) {
         // Whoever has left early wants no more.
         if (error !== LEFT) onPage?.(operation, error);
         throw operation.fail(error);
-      } finally {
-        running?.leave();
       }
       onPage?.(operation, undefined);
       if (entries.length > 0) return { done: false, value: entries };

@@ -14,6 +14,7 @@ import type { Pages } from "../../../src/plan/typed_reader.ts";
 import { STALE } from "../../../src/region/send.ts";
 import { Deadline } from "../../../src/async/deadline.ts";
 import { Operation } from "../../../src/async/operation.ts";
+import { Running } from "../../../src/async/running.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import type { Entry } from "../../../src/types.ts";
@@ -201,6 +202,19 @@ test("return() waits for the read in flight, and no other one follows", async ()
     await returning;
     assert.deepEqual([(await first).done, (await pages.next()).done, loads], [page.length === 0, true, 1]);
   }
+});
+
+test("a page that is refused in another Worker request is reported, with its operation", async () => {
+  const refusal = new TikvError("misuse", "Cannot use a client of another request");
+  const running = new Running();
+  running.assertInScope = () => {
+    throw refusal;
+  };
+  const table = tableOf({ keys: keysOf(1) });
+  const reported: unknown[] = [];
+  const pages = table.scan({ running, onPage: (_, error) => reported.push(error) });
+  await assert.rejects(drain(pages), (error) => TikvError.is(error) && error.context.operation === "scan");
+  assert.deepEqual([reported, running.size, table.requests], [[refusal], 0, []]);
 });
 
 test("an abort ends the scan with the caller's reason, also when the next page is there", async () => {
