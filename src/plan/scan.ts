@@ -143,6 +143,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   #rest: KeyRange | undefined;
   #remaining: number;
   #reading: Promise<unknown> | undefined;
+  #isReading = false;
   #isClosed = false;
 
   constructor(scan: ScanRequest, load: LoadPage<E>, calls: PageCalls) {
@@ -159,6 +160,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   }
 
   next(): Promise<IteratorResult<readonly E[], void>> {
+    if (this.#isReading) throw new TikvError("misuse", "Cannot read the next page: one is still being read");
     if (this.#rest === undefined) return Promise.resolve({ done: true, value: undefined });
     return this.#reading = this.#next();
   }
@@ -180,9 +182,11 @@ class PageReader<E extends PageEntry> implements Pages<E> {
       let entries: readonly E[];
       try {
         running?.enter();
+        this.#isReading = true;
         try {
           entries = await (inSpan === undefined ? read() : inSpan(read));
         } finally {
+          this.#isReading = false;
           running?.leave();
         }
       } catch (error) {

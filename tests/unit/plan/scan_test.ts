@@ -186,6 +186,13 @@ test("leaving early cancels the request that is under way", async () => {
   assert.equal(clock.pendingTimers, 0);
 });
 
+test("next() during a read throws, instead of ending the scan early", async () => {
+  const pages = tableOf({ keys: keysOf(3) }).scan({ timing: "on-demand", batchSize: 2 });
+  const first = pages.next();
+  assert.throws(() => pages.next(), /still being read/);
+  assert.deepEqual([(await first).value?.length, (await pages.next()).value?.length], [2, 1]);
+});
+
 test("return() waits for the read in flight, and no other one follows", async () => {
   for (const page of [[], [{ key: new Uint8Array(1), value: new Uint8Array(1) }]]) {
     const table = tableOf({ keys: [] });
