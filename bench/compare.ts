@@ -85,7 +85,7 @@ export async function compare(
   const { operation, callers, valueBytes } = workload;
   const clients = contenders
     .filter(({ name }) => name !== "bare" || BARE_OPERATIONS.includes(operation))
-    .filter(({ name }) => name !== "contract" || operation === "snapshotBatchGet")
+    .filter(({ name }) => name !== "contract" || ["scan", "snapshotBatchGet"].includes(operation))
     .map(({ name, program, args, env }) =>
       new BenchProcess(name, program, [...args, pd], { ...env, BENCH_VALUE_BYTES: `${valueBytes}` })
     );

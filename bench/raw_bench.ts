@@ -5,7 +5,7 @@
 //   public        `connect()` and its calls: region cache, deadline, retries, all that a user gets
 //   connect-node  the same over the HTTP/2 sessions of `@connectrpc/connect-node`
 //   bare          a batch stream straight on the transport: the ceiling of what the layers above can reach
-//   contract      only the work that the API of `snapshotBatchGet` requires, in one function
+//   contract      only the work that the API of `scan` or `snapshotBatchGet` requires, in one function
 
 import process from "node:process";
 import { createInterface } from "node:readline";
@@ -17,7 +17,7 @@ import { resolveSettings } from "../src/config/settings.ts";
 import { SCAN_RAW_ENTRIES } from "../src/rpc/commands/entry_scans.ts";
 import { COMMANDS } from "../src/rpc/commands/table.ts";
 import { BareStream } from "./bare_stream.ts";
-import { flatBatchGet } from "./flat_batch_get.ts";
+import { flatBatchGet, flatScan } from "./flat_reads.ts";
 import {
   BATCH_GET_KEYS,
   benchKeys,
@@ -89,8 +89,12 @@ async function bareStream(store: string): Promise<Subject> {
 async function contractFloor(pd: string): Promise<Subject> {
   const parts = await connectWith(pd, { mode: "mixed" }, { resolve: resolveSettings, assemble });
   const ts = await parts.pd().timestamp();
+  const calls: Readonly<Record<string, Call>> = {
+    scan: (turn) => flatScan(parts.session, key(turn), SCAN_ROWS),
+    snapshotBatchGet: (turn) => flatBatchGet(parts.txn(), ts, someKeys(turn)),
+  };
   return {
-    call: () => (turn) => flatBatchGet(parts.txn(), ts, someKeys(turn)),
+    call: (operation) => calls[operation] ?? unknownOperation(operation),
     close: () => parts.close(),
   };
 }

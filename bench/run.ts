@@ -37,7 +37,7 @@ What is measured (default: raw calls next to client-go):
   --seconds N          of each round (default: 0.5)
   --warm-up N          seconds before the first round of each operation (default: 1)
   --against FOLDER     another version of the sources, measured in the same rounds as "before"
-  --contract           adds a floor for snapshotBatchGet: only the work that its API requires, in one function
+  --contract           adds floors for scan and snapshotBatchGet: only the work that their API requires
   --no-rust            leaves the official Rust client out, whose first build takes minutes
   --peer PROGRAM       one more client: it gets the address of PD, and reads and writes lines as rust/ does
   --playground         measures against the embedded cluster instead of the stub

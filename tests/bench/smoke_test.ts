@@ -20,11 +20,11 @@ test("every workload with a goal has a CPU ratio", async () => {
   for (const [label, , , ratio = ""] of rows) assert.match(ratio, /^\d+\.\d\d$/, label);
 });
 
-test("--contract adds the floor of snapshotBatchGet", async () => {
-  const options = ["--goals", "--operations", "snapshotBatchGet", "--runtimes", "bun", "--contract"];
-  const [[, , , ...cells] = []] = await summaryRows(...options);
-  assert.equal(cells.length, 5);
-  for (const cell of cells.slice(0, 3)) assert.match(cell, /^\d+\.\d\d$/);
+test("--contract adds two floors", async () => {
+  const options = ["--goals", "--operations", "scan,snapshotBatchGet", "--runtimes", "bun", "--contract"];
+  const rows = await summaryRows(...options);
+  assert.deepEqual(rows.map((row) => row.length), [8, 8]);
+  for (const cell of rows.flatMap((row) => row.slice(3, 6))) assert.match(cell, /^\d+\.\d\d$/);
 });
 
 test("the client, the bare stream and another checkout run in all three runtimes", async () => {
