@@ -17,6 +17,8 @@ const KNOWN_KEYS = 5_000_000;
 const KNOWN_DUMP_KEYS = 100_000;
 const SHOWN_ROWS = 5;
 const SHOWN_CHARACTERS = 60;
+/** These write transactional data without `--txn`. */
+const TXN_COMMANDS: ReadonlySet<string> = new Set(["txn import", "restore"]);
 
 /** How large what is stored may be. */
 export interface SizeLimits {
@@ -28,7 +30,8 @@ export interface SizeLimits {
 /** The limits that the client will have. */
 export async function limitsOf(line: CommandLine): Promise<SizeLimits> {
   const settings = resolveSettings(await connectOptionsOf(line));
-  return { keyBytes: mostKeyBytes(settings), entryBytes: settings.maxEntryBytes };
+  const mode = line.values.txn === true || TXN_COMMANDS.has(line.command) ? "txn" : "raw";
+  return { keyBytes: mostKeyBytes(settings, mode), entryBytes: settings.maxEntryBytes };
 }
 
 /** Why no store takes the entry; undefined if they do. */

@@ -1,25 +1,35 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { shortKey } from "../bytes/redact.ts";
+import type { KeyMode } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
 import type { Settings } from "../config/settings.ts";
 
-/** Returns the key, unless it is too large for the stores. */
-export function assertKeySize(settings: Settings, key: Uint8Array): Uint8Array {
-  const limit = mostKeyBytes(settings);
+/**
+ * Returns the key, unless it is too large for the stores. Pass `"txn"` only for a key that a transaction writes or
+ * locks: stores do not limit the keys of reads.
+ */
+export function assertKeySize(settings: Settings, key: Uint8Array, mode: KeyMode = "raw"): Uint8Array {
+  const limit = mostKeyBytes(settings, mode);
   if (key.length <= limit) return key;
   const shown = shortKey(key, settings.revealKeys);
+  const reason = mode === "txn" ? ` is ${settings.maxKeyBytes}, which applies after key encoding` : "";
   throw new TikvError(
     "too-large",
-    `Cannot use key ${shown}: it has ${key.length} bytes, the limit is ${limit} ("maxKeyBytes")`,
+    `Cannot use key ${shown}: it has ${key.length} bytes, the limit is ${limit} ("maxKeyBytes"${reason})`,
   );
 }
 
-/** The size of the largest key that stores take of a caller. */
+/**
+ * The length of the longest user key that stores accept. They measure a transactional key in its memcomparable
+ * encoding: 9 bytes for every 8, with at least one byte of padding (`sched_txn_command` in `src/storage/mod.rs`).
+ */
 export function mostKeyBytes(
   { maxKeyBytes, apiVersion }: Pick<Settings, "maxKeyBytes" | "apiVersion">,
+  mode: KeyMode,
 ): number {
-  return maxKeyBytes - (apiVersion === "v2" ? KEYSPACE_PREFIX_BYTES : 0);
+  const bytes = mode === "txn" ? Math.floor(maxKeyBytes / 9) * 8 - 1 : maxKeyBytes;
+  return bytes - (apiVersion === "v2" ? KEYSPACE_PREFIX_BYTES : 0);
 }
 
 // API version 2: a byte for the mode and three for the keyspace.

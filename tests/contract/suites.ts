@@ -15,6 +15,7 @@ import { planSuite } from "./plan_suite.ts";
 import { rawChangeSuite } from "./raw_change_suite.ts";
 import { rawSuite } from "./raw_suite.ts";
 import { scanSuite } from "./scan_suite.ts";
+import { txnSizeLimitsSuite } from "./size_limits_suite.ts";
 import { strictnessLimitsSuite } from "./strictness_limits_suite.ts";
 import { strictnessPdSuite } from "./strictness_pd_suite.ts";
 import { strictnessSuite } from "./strictness_suite.ts";
@@ -71,6 +72,7 @@ const TXN_SUITES: readonly ((backend: Backend) => void)[] = [
   collectionSuite,
   expirySuite,
   txnCountSuite,
+  txnSizeLimitsSuite,
   kvSuite,
   txnOptionsSuite,
   txnSettingsSuite,

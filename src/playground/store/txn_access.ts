@@ -145,8 +145,9 @@ export interface FinishOptions {
 export function finish(scope: RegionScope, txn: MvccTxn, options: FinishOptions = {}): void {
   const { cluster, storeId, region, context } = scope;
   if (txn.changes.length === 0) return;
+  // Pessimistic locks that exceed the leader's memory quota are proposed like any other write.
+  if (options.isSplit !== true) checkEntrySize(cluster, region, txn.sizeBytes());
   if (options.isInMemory !== true) {
-    if (options.isSplit !== true) checkEntrySize(cluster, region, txn.sizeBytes());
     const isForced = context?.diskFullOpt === DiskFullOpt.AllowedOnAlreadyFull;
     if (!isForced) checkRegion(cluster, storeId, context, { isWrite: true });
   }

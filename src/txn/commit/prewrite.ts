@@ -12,8 +12,8 @@ import type { PrewriteReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { conflictWithLock, lockWaitError } from "../locks/write_error.ts";
 import { around } from "../key_requests.ts";
+import { lockWeigher } from "../limits.ts";
 import type { CommitRun } from "./run.ts";
-import { sizeOfMutation } from "./mutation.ts";
 import type { CommitMutation } from "./mutation.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";
 import { onePcCommitTs } from "./one_phase.ts";
@@ -82,7 +82,7 @@ async function partsOf(
   const groups = await shardItems(mutations, { regions, operation, keyOf: ({ key }) => key, cut: whole });
   if (origin === undefined) run.regions = groups.length;
   const parts = groups.flatMap(({ region, items }) => {
-    const pieces = cutByBytes(items, sizeOfMutation, run.limits.batchBytes);
+    const pieces = cutByBytes(items, weigherOf(run), run.limits.batchBytes);
     const isSame = origin !== undefined && groups.length === 1 && pieces.length === 1;
     // Nobody knows any more how many keys are where: no reader may clean up key by key then.
     const txnSize = isSame ? origin.txnSize : origin === undefined ? BigInt(items.length) : MAX_TXN_SIZE;
@@ -102,6 +102,13 @@ async function partsOf(
   const at = parts.findIndex((part) => hasPrimary(run, part));
   const [first] = at > 0 ? parts.splice(at, 1) : [];
   return first === undefined ? parts : [first, ...parts];
+}
+
+function weigherOf({ options, limits }: CommitRun): (mutation: CommitMutation) => number {
+  return lockWeigher(options.primary, {
+    batchBytes: limits.batchBytes,
+    settings: options.txn.session.settings,
+  });
 }
 
 /**
@@ -144,7 +151,7 @@ class LargeCommit implements PartSource<PrewritePart> {
       items: mutations.filter((mutation) => !done.has(mutation)),
       keyOf: ({ key }) => key,
       most: run.limits.batchBytes,
-      sizeOf: sizeOfMutation,
+      sizeOf: weigherOf(run),
     });
     return first === undefined ? [] : [{ ...first, txnSize: MAX_TXN_SIZE }];
   }

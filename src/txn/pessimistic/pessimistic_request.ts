@@ -22,6 +22,7 @@ import { STALE } from "../../region/stale.ts";
 import type { PessimisticLockBody, PessimisticLockReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
+import { lockWeigher } from "../limits.ts";
 import { lockWaitError, writeErrorOf } from "../locks/write_error.ts";
 import { ownerText, singleLocksOf } from "../locks/lock.ts";
 import { repeating } from "../locks/lock_calls.ts";
@@ -145,12 +146,14 @@ async function lockPartsOf(
   targets: readonly LockTarget[],
   { operation, isRetry }: { readonly operation: Operation; readonly isRetry: boolean },
 ): Promise<LockPart[]> {
-  const { regions } = call.txn.session.routing;
+  const { routing: { regions }, settings } = call.txn.session;
+  const batchBytes = settings.commitBatchBytes;
+  const weigh = lockWeigher(call.primary, { batchBytes, settings });
   const parts = await shardItems(targets, {
     regions,
     operation,
     keyOf: ({ key }) => key,
-    cut: (items) => cutByBytes(items, ({ key }) => key.length, call.txn.session.settings.commitBatchBytes),
+    cut: (items) => cutByBytes(items, weigh, batchBytes),
   });
   return parts.map(({ region, items }) => ({ region, targets: items, isRetry }));
 }

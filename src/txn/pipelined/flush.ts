@@ -13,12 +13,12 @@ import { cutByBytes, shardItems } from "../../plan/shard.ts";
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf } from "../../rpc/commands/table.ts";
-import { type CommitMutation, sizeOfMutation } from "../commit/mutation.ts";
+import type { CommitMutation } from "../commit/mutation.ts";
 import { mutationBody } from "../commit/requests.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
 import { sendToKey } from "../../plan/dispatch.ts";
-import { COMMIT_LIMITS } from "../limits.ts";
+import { COMMIT_LIMITS, lockWeigher } from "../limits.ts";
 import { singleLocksOf } from "../locks/lock.ts";
 import { repeating } from "../locks/lock_calls.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";
@@ -53,11 +53,12 @@ export async function flushWrites(flush: Flush, operation: Operation): Promise<v
   const { batchBytes } = { ...COMMIT_LIMITS, ...session.limits };
   // A store that has done it already does nothing the second time (`GenerationOutOfOrder` in TiKV).
   const again = repeating(sender);
-  const parts = new FlushParts(flush.mutations, { regions, batchBytes });
+  const weigh = lockWeigher(flush.primary, { batchBytes, settings: session.settings });
+  const cut = (items: readonly CommitMutation[]) => cutByBytes(items, weigh, batchBytes);
+  const parts = new FlushParts(flush.mutations, { regions, cut });
   await runParts<FlushPart>(parts, async (part, ofPart) => {
     const rest = await flushPart(flush, part, { sender: again, operation: ofPart });
     if (rest === undefined) return undefined;
-    const cut = (items: readonly CommitMutation[]) => cutByBytes(items, sizeOfMutation, batchBytes);
     return await shardItems(rest, { regions, operation: ofPart, keyOf: ({ key }) => key, cut });
   }, { operation, concurrency: flush.concurrency });
 }

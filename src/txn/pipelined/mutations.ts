@@ -4,9 +4,9 @@
 import type { Operation } from "../../async/operation.ts";
 import { Pace } from "../../async/pace.ts";
 import type { PartSource } from "../../plan/run.ts";
-import { cutByBytes, type ItemsPart, type RegionSource } from "../../plan/shard.ts";
+import type { ItemsPart, RegionSource, ShardItemsOptions } from "../../plan/shard.ts";
 import type { WriteBuffer } from "../buffer/buffer.ts";
-import { assertionOf, type CommitMutation, opOf, sizeOfMutation } from "../commit/mutation.ts";
+import { assertionOf, type CommitMutation, opOf } from "../commit/mutation.ts";
 
 /** Some writes of one region, in one request. */
 export type FlushPart = ItemsPart<CommitMutation>;
@@ -30,24 +30,24 @@ export function* mutationsOf(
 }
 
 /**
- * Cuts mutations by region and by the bytes of keys and values. Only those of some requests are objects at a
+ * Cuts mutations by region and by size. Only those of some requests are objects at a
  * time: all of a flush would take several times the memory of its bytes.
  */
 export class FlushParts implements PartSource<FlushPart> {
   readonly #regions: RegionSource;
   readonly #mutations: Iterator<CommitMutation, void>;
-  readonly #batchBytes: number;
+  readonly #cut: ShardItemsOptions<CommitMutation>["cut"];
   /** What has not filled a request yet. */
   #open: FlushPart | undefined;
   isOver = false;
 
   constructor(
     mutations: Iterable<CommitMutation, void>,
-    { regions, batchBytes }: { readonly regions: RegionSource; readonly batchBytes: number },
+    { regions, cut }: Pick<ShardItemsOptions<CommitMutation>, "regions" | "cut">,
   ) {
     this.#regions = regions;
     this.#mutations = mutations[Symbol.iterator]();
-    this.#batchBytes = batchBytes;
+    this.#cut = cut;
   }
 
   async next(operation: Operation): Promise<FlushPart[]> {
@@ -63,10 +63,7 @@ export class FlushParts implements PartSource<FlushPart> {
         const isSame = open !== undefined && open.region === region;
         if (open !== undefined && !isSame) parts.push(open);
         const all = isSame ? [...open.items, ...items] : items;
-        const pieces = cutByBytes(all, sizeOfMutation, this.#batchBytes).map((piece) => ({
-          region,
-          items: piece,
-        }));
+        const pieces = this.#cut(all).map((piece) => ({ region, items: piece }));
         this.#open = pieces.pop();
         parts.push(...pieces);
       }

@@ -159,11 +159,11 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   assertExists(key: KeyIn<K>): void {
-    assertKey(this.#core, this.#keyOf(key), "exists");
+    assertKey(this.#core, this.#assertedKeyOf(key), "exists");
   }
 
   assertNotExists(key: KeyIn<K>): void {
-    assertKey(this.#core, this.#keyOf(key), "not-exists");
+    assertKey(this.#core, this.#assertedKeyOf(key), "not-exists");
   }
 
   lock(keys: Iterable<KeyIn<K>>, options: LockOptions = {}): Promise<void> {
@@ -408,7 +408,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   [MAX_KEY_BYTES](): number {
-    return mostKeyBytes(this.#core.txn.session.settings) - this.#coding.prefix.length;
+    return mostKeyBytes(this.#core.txn.session.settings, "txn") - this.#coding.prefix.length;
   }
 
   [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T> {
@@ -462,12 +462,17 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   #keyOf(key: KeyIn<K>): Uint8Array {
+    return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKey(key), "txn");
+  }
+
+  /** An assertion is sent only with a write or a lock of its key, and those check the stricter limit. */
+  #assertedKeyOf(key: KeyIn<K>): Uint8Array {
     return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKey(key));
   }
 
   /** For what is copied into the buffer. */
   #briefKeyOf(key: KeyIn<K>): Uint8Array {
-    return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKeyBriefly(key));
+    return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKeyBriefly(key), "txn");
   }
 
   #valuesOf(found: KeyMap<Uint8Array>): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
