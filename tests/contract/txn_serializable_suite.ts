@@ -267,6 +267,63 @@ export function txnSerializableSuite(backend: Backend): void {
     },
   );
 
+  for (const [name, { read, conflicts: [change = ""], needs = [] }] of Object.entries(DEPENDENCIES)) {
+    // Locks would block the change, and `current` statements do not nest.
+    if (change === "" || /ForUpdate|failed statement/.test(name)) continue;
+    contract(
+      backend,
+      `serializable: ${name} in a rerun statement is validated unless the final run repeats it`,
+      { needs },
+      async (scene) => {
+        for (const [first, final] of [[1, 0], [2, 1], [1, 1]] as const) {
+          await scene.client.transaction((txn) =>
+            [..."aceg"].forEach((key) => txn.delete(scene.prefix + key))
+          );
+          await write(scene, ROWS);
+          const txn = (await scene.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(scene.prefix);
+          let runs = 0;
+          await txn.statement(async () => {
+            await txn.get("z");
+            for (let left = ++runs === 1 ? first : final; left > 0; left--) await read(txn);
+            txn.put("z", "1");
+            if (runs > 1) return;
+            await scene.client.transaction((other) => {
+              other.put(`${scene.prefix}z`, "2");
+              if (change.startsWith("+")) other.put(scene.prefix + change.slice(1), "2");
+              else other.delete(scene.prefix + change.slice(1));
+            });
+          }, { current: true });
+          const conflict = await conflictOf(scene, txn);
+          assert.deepEqual(
+            [runs, conflict !== undefined],
+            [2, first > final],
+            `${first} reads, then ${final}`,
+          );
+        }
+      },
+    );
+  }
+
+  contract(
+    backend,
+    "serializable: a read concurrent with a rerun statement is validated",
+    {},
+    async (scene) => {
+      await write(scene, { x: "on", y: "on" });
+      const txn = (await scene.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(scene.prefix);
+      let runs = 0;
+      const increment = async (): Promise<void> => {
+        await txn.get("counter");
+        if (++runs === 1) await write(scene, { counter: "1" });
+        txn.put("counter", "2");
+      };
+      const [, y] = await Promise.all([txn.statement(increment, { current: true }), txn.get("y")]);
+      await write(scene, { y: "off" });
+      txn.put("x", "off");
+      assert.deepEqual([runs, text(y), await conflictOf(scene, txn)], [2, "on", "y"], "write skew");
+    },
+  );
+
   contract(
     backend,
     "serializable: 50 writers that each extend one range all finish",

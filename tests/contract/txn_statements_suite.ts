@@ -43,6 +43,31 @@ export function txnStatementsSuite(backend: Backend): void {
 
   contract(
     backend,
+    "a rerun statement gets locked values that no earlier run has modified",
+    {},
+    async (scene) => {
+      for (const isBatch of [false, true]) {
+        await write(scene, { a: "1", b: "1", c: "1" });
+        const txn = (await scene.client.begin({ mode: "pessimistic" })).sub(scene.prefix);
+        let runs = 0;
+        await txn.statement(async () => {
+          const value = isBatch ? (await txn.batchGetForUpdate(["a"])).get("a") : await txn.getForUpdate("a");
+          assert.ok(value !== undefined);
+          txn.put("a", value.fill((value[0] ?? 0) + 1));
+          const key = ++runs === 1 ? "b" : "c";
+          await txn.get(key);
+          if (runs <= 2) await write(scene, { [key]: "2" });
+          txn.put(key, "3");
+        }, CURRENT);
+        await txn.commit();
+        await settle(scene);
+        assert.deepEqual([runs, (await allOf(scene)).a], [3, "2"]);
+      }
+    },
+  );
+
+  contract(
+    backend,
     "[TXN-121] [T-41] a statement that fails leaves neither writes nor locks",
     {},
     async (scene) => {

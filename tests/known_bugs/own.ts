@@ -427,4 +427,34 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: { file: "tests/protocol/dead_owner_test.ts", failure: "Uncaught TimeoutError" },
   },
+  {
+    name: "rerun-reuses-modified-value",
+    effect: "A rerun statement gets a locked value as its first run modified it, and commits a wrong result",
+    from: "f15b5da",
+    changes: [{
+      file: "src/txn/pessimistic/fair_locking.ts",
+      text: "value: locked.value && copyBytes(locked.value)",
+      by: "value: locked.value",
+    }],
+    caughtBy: {
+      file: "tests/contract/playground_test.ts",
+      filter: "that no earlier run has modified",
+      failure: "+ '4' - '2'",
+    },
+  },
+  {
+    name: "rerun-drops-reads",
+    effect: "Reads made during a repeated statement run are not validated, which allows write skew",
+    from: "f15b5da",
+    changes: [{
+      file: "src/txn/transaction/statement.ts",
+      text: "earlier.push(run.log);",
+      by: "run.log.clear();",
+    }],
+    caughtBy: {
+      file: "tests/contract/playground_test.ts",
+      filter: "a read concurrent with a rerun statement",
+      failure: "write skew",
+    },
+  },
 ];

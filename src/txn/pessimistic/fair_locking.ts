@@ -2,6 +2,7 @@
 // What is locked by a statement that may be run again: not yet for good, and kept from run to run.
 
 import { equalBytes } from "../../bytes/compare.ts";
+import { copyBytes } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { KeyExistsError, TikvError } from "../../errors.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
@@ -101,14 +102,14 @@ export class FairStage {
     }
     this.#last.delete(key);
     this.#current.set(key, last);
-    return { ...last.locked, target, conflictTs: 0n };
+    return { ...withOwnValue(last.locked), target, conflictTs: 0n };
   }
 
   /** Notes a lock of this run. */
   add(lock: FairLock): void {
     const { key } = lock.locked.target;
     this.#last.delete(key);
-    this.#current.set(key, lock);
+    this.#current.set(key, { ...lock, locked: withOwnValue(lock.locked) });
   }
 
   /** Forgets a key that is being given back. */
@@ -138,4 +139,9 @@ export class FairStage {
     if (hasValue || locked.conflictTs > 0n) return true;
     return !wishes.returnsValues && (!wishes.checksExistence || locked.exists !== undefined);
   }
+}
+
+/** Each run of the statement owns the value that it gets, and may modify it. */
+function withOwnValue(locked: LockedKey): LockedKey {
+  return { ...locked, value: locked.value && copyBytes(locked.value) };
 }

@@ -22,7 +22,7 @@ export interface KeyRead {
 
 /** One page of a scan. */
 export interface RangeRead {
-  readonly scan: Pick<ScanRequest, "range" | "isKeysOnly">;
+  readonly scan: Pick<ScanRequest, "range" | "isKeysOnly" | "reverse" | "limit">;
   /** The part of the scan's range that contained exactly `rows`. */
   readonly range: KeyRange;
   /** In ascending key order. */
@@ -53,7 +53,8 @@ export interface ScannedPage extends Pick<RangeRead, "range" | "except"> {
 
 /**
  * The reads of one transaction. Reads survive savepoints and failed statements, because the caller has seen
- * their results. Only the reads of a statement run that is retried are discarded.
+ * their results. So do the reads of a statement run that is retried, unless a later run repeats them: a result
+ * may have outlived its run, in a cache or because the read was concurrent with the callback.
  */
 export class ReadSet {
   readonly #limitBytes: number;
@@ -62,6 +63,8 @@ export class ReadSet {
   #ts: bigint | undefined;
   #isOneSnapshot = true;
   #sizeBytes = 0;
+  /** The size of the reads that the current statement run is expected to supersede. */
+  #allowanceBytes = 0;
   /** Whether reads were dropped, because of the limit or the end of the transaction. */
   #isDropped = false;
   /** Records the reads outside of `current` statements. */
@@ -81,16 +84,19 @@ export class ReadSet {
     return this.#sizeBytes;
   }
 
-  /** Creates a log that can be discarded separately. */
-  createLog(): ReadLog {
-    const log: ReadLog = new ReadLog((ts, bytes) => this.#logs.has(log) && this.#admit(ts, bytes));
+  /** Creates the log of a statement run, given that of the previous run. */
+  createLog(previous?: ReadLog): ReadLog {
+    const log = new ReadLog((ts, bytes) => this.#admit(ts, bytes));
     this.#logs.add(log);
+    this.#allowanceBytes = previous?.sizeBytes ?? 0;
     return log;
   }
 
-  /** Forgets the reads of a log, and ignores further ones. */
-  discard(log: ReadLog): void {
-    if (this.#logs.delete(log)) this.#sizeBytes -= log.sizeBytes;
+  /** Removes the reads of earlier runs of a statement that the latest run has repeated. */
+  supersede(earlier: readonly ReadLog[], latest: ReadLog): void {
+    for (const log of earlier) this.#sizeBytes -= log.removeRepeated(latest);
+    this.#allowanceBytes = 0;
+    if (this.#sizeBytes > this.#limitBytes) this.drop();
   }
 
   /** Returns all reads. Throws if they exceeded the limit. */
@@ -121,7 +127,7 @@ export class ReadSet {
     if (ts === 0n || ts !== (this.#ts ??= ts)) this.#isOneSnapshot = false;
     if (this.#isDropped) return false;
     this.#sizeBytes += bytes;
-    if (this.#sizeBytes > this.#limitBytes) this.drop();
+    if (this.#sizeBytes > this.#limitBytes + this.#allowanceBytes) this.drop();
     return !this.#isDropped;
   }
 }
@@ -130,9 +136,9 @@ export class ReadSet {
 export class ReadLog {
   readonly #admit: (ts: bigint, bytes: number) => boolean;
   /** A key has several reads if they differ, as before and after a pessimistic lock. */
-  readonly #keys = new KeyMap<KeyRead[]>();
-  readonly ranges: RangeRead[] = [];
-  readonly counts: CountRead[] = [];
+  readonly #keys = new KeyMap<{ readonly reads: KeyRead[]; calls: number }>();
+  ranges: RangeRead[] = [];
+  counts: CountRead[] = [];
   sizeBytes = 0;
 
   /** @param admit accounts for a read, and returns whether to keep it */
@@ -141,12 +147,14 @@ export class ReadLog {
   }
 
   keys(): KeyRead[] {
-    return [...this.#keys.values()].flat();
+    return [...this.#keys.values()].flatMap(({ reads }) => reads);
   }
 
   addKey(read: KeyRead): void {
     const { exists, ts } = read;
-    const known = this.#keys.get(read.key);
+    const entry = this.#keys.get(read.key);
+    if (entry !== undefined) entry.calls++;
+    const known = entry?.reads;
     const at = known?.findIndex((other) => isSameResult(other, read)) ?? -1;
     const same = known?.[at];
     if (known !== undefined && same !== undefined) {
@@ -154,9 +162,9 @@ export class ReadLog {
       if (this.#reserve(ts, 0) && ts > same.ts) known[at] = { ...same, ts };
       return;
     }
-    if (!this.#reserve(ts, read.key.length + (read.value?.length ?? 0) + OVERHEAD_BYTES)) return;
+    if (!this.#reserve(ts, sizeOfKeyRead(read))) return;
     const copy = { key: copyBytes(read.key), exists, value: read.value && copyBytes(read.value), ts };
-    if (known === undefined) this.#keys.set(copy.key, [copy]);
+    if (known === undefined) this.#keys.set(copy.key, { reads: [copy], calls: 1 });
     else known.push(copy);
   }
 
@@ -167,18 +175,49 @@ export class ReadLog {
     if (entries.length === 0 && except === undefined && last?.scan === scan) {
       const joined = join(last.range, copyRange(range));
       if (joined !== undefined) {
-        if (this.#reserve(ts, 0)) this.ranges[this.ranges.length - 1] = { ...last, range: joined };
+        if (this.#reserve(ts, sizeOfRange(joined) - sizeOfRange(last.range))) {
+          this.ranges[this.ranges.length - 1] = { ...last, range: joined };
+        }
         return;
       }
     }
     const rows = new PackedRows(scan.reverse ? entries.toReversed() : entries);
-    if (!this.#reserve(ts, rows.sizeBytes + range.start.length + range.end.length + OVERHEAD_BYTES)) return;
+    if (!this.#reserve(ts, rows.sizeBytes + sizeOfRange(range))) return;
     this.ranges.push({ scan, range: copyRange(range), rows, except });
   }
 
   addCount({ range, count }: CountRead, ts: bigint): void {
-    if (!this.#reserve(ts, range.start.length + range.end.length + OVERHEAD_BYTES)) return;
+    if (!this.#reserve(ts, sizeOfRange(range))) return;
     this.counts.push({ range: copyRange(range), count });
+  }
+
+  /**
+   * Removes the reads that `later` has made at least as often, and returns their size. A surplus read may be a
+   * concurrent caller's, whose result is still in use.
+   */
+  removeRepeated(later: ReadLog): number {
+    const before = this.sizeBytes;
+    for (const [key, { reads, calls }] of [...this.#keys]) {
+      const again = later.#keys.get(key);
+      if (again === undefined || again.calls < calls) continue;
+      // Whether a key exists does not replace its value.
+      const hasValue = again.reads.some(({ exists, value }) => !exists || value !== undefined);
+      if (!hasValue && reads.some(({ value }) => value !== undefined)) continue;
+      this.#keys.delete(key);
+      for (const read of reads) this.sizeBytes -= sizeOfKeyRead(read);
+    }
+    const scansOf = (
+      { ranges }: ReadLog,
+    ): RangeRead["scan"][] => [...new Set(ranges.map(({ scan }) => scan))];
+    const scans = repeated(scansOf(this), scansOf(later));
+    for (const { scan, range, rows } of this.ranges) {
+      if (scans.has(scan)) this.sizeBytes -= rows.sizeBytes + sizeOfRange(range);
+    }
+    this.ranges = this.ranges.filter(({ scan }) => !scans.has(scan));
+    const counts = repeated(this.counts, later.counts);
+    for (const { range } of counts) this.sizeBytes -= sizeOfRange(range);
+    this.counts = this.counts.filter((read) => !counts.has(read));
+    return before - this.sizeBytes;
   }
 
   clear(): void {
@@ -192,6 +231,27 @@ export class ReadLog {
     this.sizeBytes += bytes;
     return true;
   }
+}
+
+/** Returns the range requests of `earlier` that occur at least as often in `later`. */
+function repeated<T extends Pick<CountRead, "range"> & Partial<RangeRead["scan"]>>(
+  earlier: readonly T[],
+  later: readonly T[],
+): Set<T> {
+  const idOf = ({ range, isKeysOnly, reverse, limit }: T): string =>
+    [range.start, range.end, isKeysOnly, reverse, limit].join("/");
+  const surplus = new Map<string, number>();
+  for (const id of earlier.map(idOf)) surplus.set(id, (surplus.get(id) ?? 0) + 1);
+  for (const id of later.map(idOf)) surplus.set(id, (surplus.get(id) ?? 0) - 1);
+  return new Set(earlier.filter((read) => (surplus.get(idOf(read)) ?? 0) <= 0));
+}
+
+function sizeOfKeyRead({ key, value }: KeyRead): number {
+  return key.length + (value?.length ?? 0) + OVERHEAD_BYTES;
+}
+
+function sizeOfRange({ start, end }: KeyRange): number {
+  return start.length + end.length + OVERHEAD_BYTES;
 }
 
 /** Returns the union of two ranges if one ends where the other starts. */

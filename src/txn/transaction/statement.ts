@@ -5,6 +5,7 @@ import { TikvError } from "../../errors.ts";
 import * as schema from "../../config/schema.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { BufferView } from "../buffer/pending_write.ts";
+import type { ReadLog } from "../serializable/read_set.ts";
 import { StatementRun } from "./statement_run.ts";
 import type { StatementOptions } from "./api.ts";
 import type { TransactionCore } from "./core.ts";
@@ -50,12 +51,14 @@ async function runCurrent<T>(
     throw new TikvError("misuse", "Cannot run a statement on current data: another one is running");
   }
   if (settings.fairLocking) locks.startFair();
+  const { readSet } = core.reads;
+  const earlier: ReadLog[] = [];
   try {
     for (let runs = 1;; runs++) {
       const run = core.reads.statement = new StatementRun({
         txn: core.txn,
         snapshotAt: (ts) => core.reads.at(ts),
-        log: core.reads.readSet?.createLog(),
+        log: readSet?.createLog(earlier.at(-1)),
       });
       const stage = buffer.stage();
       const outcome = await settle(async () => {
@@ -66,6 +69,7 @@ async function runCurrent<T>(
       });
       core.reads.statement = undefined;
       run.end();
+      if (run.log !== undefined) readSet?.supersede(earlier, run.log);
       await locks.settled();
       const { conflict } = run;
       if (conflict === undefined || core.state.name !== "active") {
@@ -80,7 +84,7 @@ async function runCurrent<T>(
       // What the body made of it does not count: it has seen data that is not current.
       undo(core, stage, conflict.error);
       if (runs >= maxRuns) throw conflict.error;
-      if (run.log !== undefined) core.reads.readSet?.discard(run.log);
+      if (run.log !== undefined) earlier.push(run.log);
       locks.retryFair();
       await waitForNextRun(core, { conflict, runs });
     }
