@@ -43,7 +43,14 @@ export type {
 } from "./faults.ts";
 export type { FeedTrouble } from "./feed/trouble.ts";
 export type { ApiVersion } from "./state/api_version.ts";
-export type { CallCounts, ClusterLimits, ClusterMode, MemberState, StoreState } from "./state/cluster.ts";
+export type {
+  CallCounts,
+  ClusterLimits,
+  ClusterMode,
+  MemberState,
+  PlaygroundVersion,
+  StoreState,
+} from "./state/cluster.ts";
 export type { Keyspace } from "./state/keyspaces.ts";
 export type { MaxTsAction } from "./state/max_ts_limit.ts";
 export type { CrashAction, StoreCrash } from "./panic.ts";

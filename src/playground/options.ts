@@ -16,7 +16,7 @@ import type { Transport } from "../rpc/transport.ts";
 import { SeededRandom } from "../testing/seeded_random.ts";
 import type { ApiVersionInput } from "../types.ts";
 import type { ApiVersion } from "./state/api_version.ts";
-import type { ClusterLimits, ClusterMode } from "./state/cluster.ts";
+import type { ClusterLimits, ClusterMode, PlaygroundVersion } from "./state/cluster.ts";
 import type { MaxTsAction } from "./state/max_ts_limit.ts";
 import type { ServiceKind } from "./state/services.ts";
 import type { CrashAction, StoreCrash } from "./panic.ts";
@@ -178,9 +178,16 @@ export interface PlaygroundOptions {
    */
   readonly feedIntervalMs?: number | undefined;
   /**
+   * The release to emulate. With `"8.5"`, PD and the stores report 8.5.7, and PD has service safe points
+   * instead of GC states, no keyspace-level GC, no global barriers and no router service.
+   *
+   * @default {"latest"} the RPCs of PD 9
+   */
+  readonly version?: PlaygroundVersion | undefined;
+  /**
    * The TiKV version that PD reports for the stores. It does not change their behaviour.
    *
-   * @default {"8.5.4"}
+   * @default that of `version`
    */
   readonly storeVersion?: string | undefined;
 }
@@ -213,6 +220,12 @@ const DEFAULT_LIMITS: ClusterLimits = { maxKeyBytes: 8 * 1024, maxEntryBytes: 8 
 /** Real ids are large too, so that nobody takes one for a number of 32 bits. */
 const DEFAULT_CLUSTER_ID = 7_400_000_000_000_000_001n;
 
+/** The versions that the servers report. */
+const REPORTED = {
+  "8.5": { pd: "8.5.7", store: "8.5.7" },
+  "latest": { pd: "8.5.0", store: "8.5.4" },
+} satisfies Record<PlaygroundVersion, object>;
+
 const MAX_SERVERS = 20;
 const MAX_STORES = 1_000;
 
@@ -238,6 +251,8 @@ export interface PlaygroundPlan {
   readonly onCrash: ((crash: StoreCrash) => void) | undefined;
   readonly maxTsAction: MaxTsAction;
   readonly feedIntervalMs: number;
+  readonly version: PlaygroundVersion;
+  readonly pdVersion: string;
   readonly storeVersion: string;
 }
 
@@ -262,6 +277,10 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
   }
   const { services } = options;
   if (services !== undefined) checkNames('"services"', services, SERVICE_NAMES);
+  const version = oneOf("version", options.version ?? "latest", ["8.5", "latest"]);
+  if (version === "8.5" && (services?.routers ?? 0) !== 0) {
+    throw new RangeError(`Cannot start a playground: version "8.5" has no router service`);
+  }
   const servers = (name: keyof PlaygroundServices, usual: number): number =>
     services === undefined
       ? 0
@@ -279,7 +298,7 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
     services: {
       tso: servers("tso", 2),
       resource_manager: servers("resourceManagers", 1),
-      router: servers("routers", 1),
+      router: servers("routers", version === "8.5" ? 0 : 1),
     },
     apiVersion,
     mode,
@@ -297,7 +316,9 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
     crashAction: oneOf("crashAction", options.crashAction ?? "stop", ["stop", "restart", "refuse"]),
     onCrash: options.onCrash,
     maxTsAction: oneOf("maxTsAction", options.maxTsAction ?? "panic", ["panic", "error", "log"]),
-    storeVersion: checkText("storeVersion", options.storeVersion) ?? "8.5.4",
+    version,
+    pdVersion: REPORTED[version].pd,
+    storeVersion: checkText("storeVersion", options.storeVersion) ?? REPORTED[version].store,
     feedIntervalMs: whole("feedIntervalMs", options.feedIntervalMs ?? 1_000, { min: 1, max: 86_400_000 }),
   };
 }
@@ -342,6 +363,7 @@ const OPTION_NAMES = namesOf<PlaygroundOptions>({
   onCrash: true,
   maxTsAction: true,
   feedIntervalMs: true,
+  version: true,
   storeVersion: true,
 });
 const PORT_NAMES = namesOf<PlaygroundPorts>({

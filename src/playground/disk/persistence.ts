@@ -74,6 +74,7 @@ export class Persistence {
     this.#dataPolls = follow(stored.dataTables);
     this.#allPolls = [...this.#dataPolls, ...follow(stored.pdTables)];
     stored.expireLeases();
+    stored.migrateEtcd();
     return isNew ? undefined : stored.stores;
   }
 

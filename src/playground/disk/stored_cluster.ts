@@ -6,7 +6,7 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { prefixEnd } from "../../bytes/key_range.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 import { physicalOf } from "../mvcc/records.ts";
-import type { SortedMap, SortedRange } from "../sorted_map.ts";
+import { SortedMap, type SortedRange } from "../sorted_map.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { GcBarrier } from "../state/gc_states.ts";
 import type { ColumnFamily, StoredRaw } from "../state/raw_engine.ts";
@@ -27,6 +27,8 @@ export class StoredCluster {
   /** The stores that the log lists. The playground starts them. */
   readonly stores: Map<bigint, StoredStore> = new Map();
   readonly #cluster: Cluster;
+  /** Earlier releases kept the keys of the etcd API apart from PD's storage. */
+  readonly #oldEtcd = new SortedMap<Uint8Array>();
   #restored: Counters | undefined;
   #physicalMs = 0n;
 
@@ -60,7 +62,7 @@ export class StoredCluster {
       table(12, [UINT, rows.KEYSPACE], watchedRows(cluster.keyspaces.all)),
       table(13, [BYTES, rows.META_ENTRY], sortedRows(meta.entries)),
       table(14, [UINT, rows.META_EVENT], watchedRows(meta.history)),
-      table(15, [BYTES, BYTES], sortedRows(cluster.etcd)),
+      table(15, [BYTES, BYTES], sortedRows(this.#oldEtcd)),
     ];
     this.pdTables = [
       table(16, [U64, rows.STORE], { entries: () => cluster.stores, restore: restoreInto(this.stores) }),
@@ -95,6 +97,14 @@ export class StoredCluster {
     const { meta, clusterId } = this.#cluster;
     const start = utf8Encode(`/ms/${clusterId}/`);
     meta.write(meta.range({ start, end: prefixEnd(start) }).map(({ key }) => ({ key })));
+  }
+
+  /** Moves the etcd keys of an earlier release into PD's storage, unless that has the key. */
+  migrateEtcd(): void {
+    const { meta } = this.#cluster;
+    const entries = [...this.#oldEtcd.ascending(ALL_KEYS)];
+    meta.write(entries.filter(({ key }) => meta.get(key) === undefined));
+    for (const { key } of entries) this.#oldEtcd.delete(key);
   }
 
   #counters(): Counters {

@@ -47,10 +47,11 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
     role: "any",
     handler: () => {
       const leader = cluster.leader;
+      const message = (member: MemberState) => memberMessage(member, cluster.pdVersion);
       return create(GetMembersResponseSchema, {
         header: okHeader(cluster),
-        members: cluster.members.map(memberMessage),
-        ...(leader === undefined ? {} : { leader: memberMessage(leader), etcdLeader: memberMessage(leader) }),
+        members: cluster.members.map(message),
+        ...(leader === undefined ? {} : { leader: message(leader), etcdLeader: message(leader) }),
       });
     },
   });
@@ -108,7 +109,7 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
   pdUnary(table, scope, method.allocID, {
     role: "leader",
     handler: ({ count }) => {
-      const ids = Math.max(1, count);
+      const ids = cluster.version === "8.5" ? 1 : Math.max(1, count);
       let id = 0n;
       for (let i = 0; i < ids; i++) id = cluster.allocateId();
       // The answer to a request for one id names no count.
@@ -134,9 +135,6 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
 
 /** `max-replicas` of PD. */
 const MAX_PEERS = 3;
-
-/** The version of PD whose behaviour is shown; newer clients turn features on by it. */
-const SHOWN_VERSION = "8.5.0";
 
 function addTimestamps(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
@@ -203,13 +201,13 @@ function addTimestamps(table: ServiceTable, scope: PdScope): void {
 
 const NO_MIN_TS = "[PD:tso:ErrGetMinTS]get min ts failed, can't query all the tso keyspace groups";
 
-function memberMessage(member: MemberState): MessageInitShape<typeof MemberSchema> {
+function memberMessage(member: MemberState, version: string): MessageInitShape<typeof MemberSchema> {
   return {
     name: member.name,
     memberId: member.id,
     peerUrls: [`${member.url}0`],
     clientUrls: [member.url],
-    binaryVersion: `v${SHOWN_VERSION}`,
+    binaryVersion: `v${version}`,
   };
 }
 

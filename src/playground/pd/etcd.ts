@@ -70,7 +70,7 @@ function range(cluster: Cluster, request: Uint8Array): Uint8Array {
   const end = rangeEnd === undefined ? keyAfter(key) : isZero(rangeEnd) ? EMPTY : rangeEnd;
   const reply = header(cluster);
   let count = 0;
-  for (const { key: found, value } of cluster.etcd.ascending({ start: key, end })) {
+  for (const { key: found, value } of cluster.meta.range({ start: key, end })) {
     const pair = new Writer(MESSAGE_BYTES);
     pair.tag(1, LENGTH_DELIMITED).bytes(found);
     pair.tag(5, LENGTH_DELIMITED).bytes(value);
@@ -82,7 +82,7 @@ function range(cluster: Cluster, request: Uint8Array): Uint8Array {
 
 function put(cluster: Cluster, request: Uint8Array): Uint8Array {
   const { 1: key = EMPTY, 2: value = EMPTY } = bytesFields(request);
-  cluster.etcd.set(key.slice(), value.slice());
+  cluster.meta.write([{ key, value }]);
   return header(cluster).finish();
 }
 

@@ -24,6 +24,7 @@ import { GRPC } from "../../rpc/grpc_status.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { GcBarrier } from "../state/gc_states.ts";
 import { FOREVER_SECONDS, GC_WORKER_ID, GcRefusal, NULL_KEYSPACE } from "../state/gc_states.ts";
+import { loadGcSafePoint, updateGcSafePoint, updateServiceSafePoint } from "../state/service_safe_points.ts";
 import type { PdScope } from "./call.ts";
 import { errorHeader, okHeader, pdUnary } from "./call.ts";
 import type { ServiceTable } from "../service/table.ts";
@@ -46,9 +47,10 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
   const header = () => okHeader(cluster);
   // Clients from before the methods of this service read it there.
   gc.onTxnSafePoint = (keyspaceId, safePoint) => {
-    cluster.etcd.set(toBytes(txnSafePointKey(keyspaceId)), toBytes(String(safePoint)));
+    cluster.meta.write([{ key: toBytes(txnSafePointKey(keyspaceId)), value: toBytes(String(safePoint)) }]);
   };
   gc.onGcSafePoint = (keyspaceId, safePoint) => collectKeyspace(cluster, keyspaceId, safePoint);
+  if (cluster.version === "8.5") return addServiceSafePointMethods(table, scope);
 
   pdUnary(table, scope, method.getGCState, {
     role: "leader",
@@ -197,6 +199,42 @@ function addOldMethods(table: ServiceTable, scope: PdScope): void {
           gc.setBarrier(NULL_KEYSPACE, id, request.safePoint, request.TTL);
         }
         return answer(GC_WORKER_ID, gc.of(NULL_KEYSPACE).txnSafePoint);
+      });
+    },
+  });
+}
+
+/** The same methods as PD 8.5 implements them. */
+function addServiceSafePointMethods(table: ServiceTable, scope: PdScope): void {
+  const { cluster } = scope;
+  const { method } = PD;
+
+  pdUnary(table, scope, method.getGCSafePoint, {
+    role: "leader",
+    handler: () =>
+      create(GetGCSafePointResponseSchema, {
+        header: okHeader(cluster),
+        safePoint: failing(() => loadGcSafePoint(cluster)),
+      }),
+  });
+  pdUnary(table, scope, method.updateGCSafePoint, {
+    role: "leader",
+    handler: ({ safePoint }) =>
+      create(UpdateGCSafePointResponseSchema, {
+        header: okHeader(cluster),
+        newSafePoint: failing(() => updateGcSafePoint(cluster, safePoint)),
+      }),
+  });
+  pdUnary(table, scope, method.updateServiceGCSafePoint, {
+    role: "leader",
+    handler: ({ serviceId, safePoint, TTL }) => {
+      const update = { id: new TextDecoder().decode(serviceId), ts: safePoint, ttlSeconds: TTL };
+      const { id, ts, expiresAt = FOREVER_SECONDS } = failing(() => updateServiceSafePoint(cluster, update));
+      return create(UpdateServiceGCSafePointResponseSchema, {
+        header: okHeader(cluster),
+        serviceId: toBytes(id),
+        TTL: expiresAt - BigInt(Math.floor(cluster.environment.clock.wallNow() / 1000)),
+        minSafePoint: ts,
       });
     },
   });

@@ -28,11 +28,16 @@ export function addKeyspaceMethods(table: ServiceTable, scope: PdScope): void {
     role: "leader",
     handler: ({ name }) => create(LoadKeyspaceResponseSchema, found(keyspaces.byName(name))),
   });
-  pdUnary(table, scope, method.loadKeyspaceByID, {
-    role: "leader",
-    handler: ({ keyspace }) =>
-      create(LoadKeyspaceResponseSchema, found(keyspaces.byId(keyspace.case === "id" ? keyspace.value : 0))),
-  });
+  if (cluster.version !== "8.5") {
+    pdUnary(table, scope, method.loadKeyspaceByID, {
+      role: "leader",
+      handler: ({ keyspace }) =>
+        create(
+          LoadKeyspaceResponseSchema,
+          found(keyspaces.byId(keyspace.case === "id" ? keyspace.value : 0)),
+        ),
+    });
+  }
   pdUnary(table, scope, method.getAllKeyspaces, {
     role: "leader",
     handler: ({ startKeyspace, limit }) => {

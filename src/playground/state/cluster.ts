@@ -29,12 +29,15 @@ import type { Region } from "./regions.ts";
 import { ResourceGroups } from "./resource_groups.ts";
 import { Scheduling } from "./scheduling.ts";
 import { Services } from "./services.ts";
-import { SortedMap, type SortedRange } from "../sorted_map.ts";
+import type { SortedRange } from "../sorted_map.ts";
 import { StoreReports } from "./store_reports.ts";
 import { WatchedMap } from "../watched_map.ts";
 
 /** How region bounds are encoded in V1: plain for raw data, memcomparable for transactions. */
 export type ClusterMode = "raw" | "txn";
+
+/** The release of TiKV and PD that a playground emulates. */
+export type PlaygroundVersion = "8.5" | "latest";
 
 /** TiKV's size limits. */
 export interface ClusterLimits {
@@ -116,6 +119,8 @@ export interface ClusterOptions {
   readonly onCrash: ((crash: StoreCrash) => void) | undefined;
   readonly maxTsAction: MaxTsAction;
   readonly feedIntervalMs: number;
+  readonly version: PlaygroundVersion;
+  readonly pdVersion: string;
   readonly storeVersion: string;
 }
 
@@ -169,8 +174,6 @@ export class Cluster {
   /** What PD leaves to processes of their own. */
   readonly services: Services;
   readonly gc: GcStates;
-  /** Keys that clients have put into PD's etcd. */
-  readonly etcd: SortedMap<Uint8Array> = new SortedMap();
   /** Up to which timestamp the leaders of regions have made sure that nothing changes any more. */
   readonly safeTs: Map<bigint, bigint> = new Map();
   /** What PD was told about where data is to be. */
@@ -185,6 +188,8 @@ export class Cluster {
   readonly observers: Set<WriteObserver> = new Set();
   /** How often stores tell change feeds how far they are complete. */
   readonly feedIntervalMs: number;
+  readonly version: PlaygroundVersion;
+  readonly pdVersion: string;
   readonly storeVersion: string;
   /** What goes wrong in change feeds. */
   feedTrouble: FeedTrouble = {};
@@ -208,6 +213,8 @@ export class Cluster {
     this.limits = options.limits;
     this.crashAction = options.crashAction;
     this.onCrash = options.onCrash;
+    this.version = options.version;
+    this.pdVersion = options.pdVersion;
     this.storeVersion = options.storeVersion;
     this.feedIntervalMs = options.feedIntervalMs;
     const storeIds = Array.from({ length: options.stores }, () => this.allocateId());

@@ -3,7 +3,7 @@
 
 import { ALL_KEYS } from "../../../bytes/key_range.ts";
 import { KeyspaceState } from "../../../../gen/keyspacepb_pb.ts";
-import { NULL_KEYSPACE } from "../../state/gc_states.ts";
+import { GC_WORKER_ID, NULL_KEYSPACE } from "../../state/gc_states.ts";
 import type { Cluster, MemberState, StoreState } from "../../state/cluster.ts";
 import type { Keyspace } from "../../state/keyspaces.ts";
 import { DEFAULT_KEYSPACE } from "../../state/keyspaces.ts";
@@ -15,7 +15,7 @@ import { numberOf } from "./region_pages.ts";
 export const CLUSTER_PAGES: Pages = {
   "GET /pd/api/v1/members": (_, cluster) => ({
     header: { cluster_id: cluster.clusterId },
-    members: cluster.members.map(memberJson),
+    members: cluster.members.map((member) => memberJson(cluster, member)),
     leader: leaderJson(cluster),
     etcd_leader: leaderJson(cluster),
   }),
@@ -40,13 +40,13 @@ export const CLUSTER_PAGES: Pages = {
       health: isRunning,
     })),
   "GET /pd/api/v1/ping": () => null,
-  "GET /pd/api/v1/version": () => ({ version: VERSION }),
-  "GET /pd/api/v1/status": () => ({
+  "GET /pd/api/v1/version": (_, { pdVersion }) => ({ version: `v${pdVersion}` }),
+  "GET /pd/api/v1/status": (_, { version, pdVersion }) => ({
     build_ts: "",
-    version: VERSION,
+    version: `v${pdVersion}`,
     git_hash: "",
     start_timestamp: 0,
-    kernel_type: "Classic",
+    kernel_type: version === "8.5" ? undefined : "Classic",
   }),
   "GET /pd/api/v1/cluster": (_, { clusterId }) => ({ id: clusterId, max_peer_count: 3 }),
   "GET /pd/api/v1/cluster/status": () => ({ is_initialized: true, replication_status: "" }),
@@ -112,8 +112,11 @@ export const CLUSTER_PAGES: Pages = {
       gc_safe_point: gcSafePoint,
     };
   },
-  "DELETE /pd/api/v1/gc/safepoint/{service}": ({ vars }, { gc }) => {
-    gc.of(NULL_KEYSPACE).barriers.delete(vars["service"] ?? "");
+  "DELETE /pd/api/v1/gc/safepoint/{service}": ({ vars: { service = "" } }, { gc, version }) => {
+    if (version === "8.5" && service === GC_WORKER_ID) {
+      throw new PageRefusal(500, "cannot remove service safe point of gc_worker");
+    }
+    gc.of(NULL_KEYSPACE).barriers.delete(service);
     return "Delete service GC safepoint successfully.";
   },
 
@@ -128,11 +131,11 @@ export const CLUSTER_PAGES: Pages = {
     return "The config is updated.";
   },
   "GET /pd/api/v1/config/replicate": (_, { scheduling }) => scheduling.settings["replication"],
-  "GET /pd/api/v1/config/cluster-version": () => VERSION.slice(1),
+  "GET /pd/api/v1/config/cluster-version": (_, { storeVersion }) => storeVersion,
 
   "POST /pd/api/v2/keyspaces": ({ json }, cluster) => {
     const { name, config } = keyspaceRequest(json());
-    if (!KEYSPACE_NAME.test(name)) {
+    if (!KEYSPACE_NAME.test(name) || (cluster.version !== "8.5" && name.length > MAX_KEYSPACE_NAME)) {
       const rule = "should contain only alphanumerical and underline";
       throw new PageRefusal(500, `illegal keyspace name ${name}, ${rule}`);
     }
@@ -150,8 +153,6 @@ export const CLUSTER_PAGES: Pages = {
     keyspaceJson(vars["id"], keyspaces.byId(Number(vars["id"]))),
 };
 
-/** As the stores say of themselves. */
-const VERSION = "v8.5.0";
 const MAX_U64 = 0xffff_ffff_ffff_ffffn;
 const MAX_I64 = 0x7fff_ffff_ffff_ffffn;
 
@@ -161,12 +162,12 @@ const STATES = {
   removed: { number: 2, name: "Tombstone", node: 3 },
 } as const satisfies Record<StoreState["nodeState"], object>;
 
-function memberJson({ id, name, url }: MemberState): unknown {
-  return { name, member_id: id, peer_urls: [url], client_urls: [url], binary_version: VERSION };
+function memberJson({ pdVersion }: Cluster, { id, name, url }: MemberState): unknown {
+  return { name, member_id: id, peer_urls: [url], client_urls: [url], binary_version: `v${pdVersion}` };
 }
 
-function leaderJson({ leader }: Cluster): unknown {
-  return leader === undefined ? undefined : memberJson(leader);
+function leaderJson(cluster: Cluster): unknown {
+  return cluster.leader === undefined ? undefined : memberJson(cluster, cluster.leader);
 }
 
 function storeOf(cluster: Cluster, id: unknown): StoreState {
@@ -190,7 +191,7 @@ function storeJson(cluster: Cluster, store: StoreState): unknown {
       address,
       ...(number === 0 ? {} : { state: number }),
       ...(labels.size === 0 ? {} : { labels: Array.from(labels, ([key, value]) => ({ key, value })) }),
-      version: VERSION.slice(1),
+      version: cluster.storeVersion,
       status_address: statusAddress,
       node_state: node,
       state_name: nodeState === "serving" && !isRunning ? "Disconnected" : name,
@@ -231,7 +232,8 @@ function changeSettings(
 }
 
 /** What PD takes as a name (`namePattern` in its `pkg/keyspace/util.go`). */
-const KEYSPACE_NAME = /^[-A-Za-z0-9_]{1,20}$/;
+const KEYSPACE_NAME = /^[-A-Za-z0-9_]+$/;
+const MAX_KEYSPACE_NAME = 20;
 
 /** The body of a request for a new keyspace. What has another type than it should is refused. */
 function keyspaceRequest(

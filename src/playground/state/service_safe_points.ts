@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+// GC state by the rules of PD 8.5 (`pkg/gc/safepoint.go`, `pkg/storage/endpoint/gc_safe_point.go`). It is kept
+// in the shared `GcState`, so a data directory opens under either version: a service safe point is a barrier, and
+// that of `gc_worker` is the transaction safe point.
+
+import { utf8Encode } from "../../bytes/utf8.ts";
+import type { Cluster } from "./cluster.ts";
+import { FOREVER_SECONDS, GC_WORKER_ID, type GcBarrier, GcRefusal, NULL_KEYSPACE } from "./gc_states.ts";
+
+/** An update of a service safe point. A TTL that is not positive removes it. */
+export interface ServiceUpdate {
+  readonly id: string;
+  readonly ts: bigint;
+  readonly ttlSeconds: bigint;
+}
+
+/** Applies an update unless it is below the minimum, and returns the new minimum. */
+export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }: ServiceUpdate): GcBarrier {
+  if (ttlSeconds <= 0n) removeServiceSafePoint(cluster, id);
+  const minimum = loadMinimum(cluster);
+  if (ttlSeconds <= 0n || ts < minimum.ts) return minimum;
+  const now = nowSeconds(cluster);
+  const expiresAt = FOREVER_SECONDS - now <= ttlSeconds ? undefined : now + ttlSeconds;
+  if (id === "") throw new GcRefusal("service id of service safepoint cannot be empty");
+  if (id === GC_WORKER_ID && expiresAt !== undefined) {
+    throw new GcRefusal("TTL of gc_worker's service safe point must be infinity");
+  }
+  const state = cluster.gc.of(NULL_KEYSPACE);
+  const { path, name } = locate(cluster, id);
+  if (name === undefined) {
+    const value = `{"service_id":${JSON.stringify(id)},"expired_at":${
+      expiresAt ?? FOREVER_SECONDS
+    },"safe_point":${ts}}`;
+    cluster.meta.write([{ key: utf8Encode(path), value: utf8Encode(value) }]);
+  } else if (name === GC_WORKER_ID) state.txnSafePoint = ts;
+  else state.barriers.set(name, { id, ts, expiresAt });
+  return id === minimum.id ? loadMinimum(cluster) : minimum;
+}
+
+/** Removes whatever is stored at the path of a service. */
+function removeServiceSafePoint(cluster: Cluster, id: string): void {
+  if (id === GC_WORKER_ID) throw new GcRefusal("cannot remove service safe point of gc_worker");
+  const state = cluster.gc.of(NULL_KEYSPACE);
+  const { path, name } = locate(cluster, id);
+  if (path === gcSafePointPath(cluster)) state.gcSafePoint = 0n;
+  if (name === undefined) cluster.meta.write([{ key: utf8Encode(path) }]);
+  else if (name !== GC_WORKER_ID) state.barriers.delete(name);
+  // PD recreates it at the minimum of the others.
+  else state.txnSafePoint = lowest([...state.barriers.values()])?.ts ?? 0n;
+}
+
+/** Returns the GC safe point. It cannot be parsed after a service has overwritten its key. */
+export function loadGcSafePoint(cluster: Cluster): bigint {
+  if (cluster.meta.get(utf8Encode(gcSafePointPath(cluster))) !== undefined) {
+    throw new GcRefusal("[PD:strconv:ErrStrconvParseUint]strconv.ParseUint: invalid syntax");
+  }
+  return cluster.gc.of(NULL_KEYSPACE).gcSafePoint;
+}
+
+/** Advances the GC safe point without regard to the services, and returns its value. */
+export function updateGcSafePoint(cluster: Cluster, target: bigint): bigint {
+  const old = loadGcSafePoint(cluster);
+  if (target <= old) return old;
+  cluster.gc.of(NULL_KEYSPACE).gcSafePoint = target;
+  cluster.gc.onGcSafePoint(NULL_KEYSPACE, target);
+  return target;
+}
+
+/** Deletes the expired service safe points and returns the lowest one; among equals, the first by key. */
+function loadMinimum(cluster: Cluster): GcBarrier {
+  const { barriers, txnSafePoint } = cluster.gc.of(NULL_KEYSPACE);
+  const now = nowSeconds(cluster);
+  for (const [name, { expiresAt = now }] of barriers) if (expiresAt < now) barriers.delete(name);
+  const worker: GcBarrier = { id: GC_WORKER_ID, ts: txnSafePoint, expiresAt: undefined };
+  const byKey = [...barriers, [GC_WORKER_ID, worker] as const].sort(([a], [b]) => a < b ? -1 : 1);
+  return lowest(byKey.map(([, barrier]) => barrier)) ?? worker;
+}
+
+function lowest(barriers: readonly GcBarrier[]): GcBarrier | undefined {
+  return barriers.reduce<GcBarrier | undefined>((a, b) => a === undefined || b.ts < a.ts ? b : a, undefined);
+}
+
+/** The etcd key of a service, cleaned as by Go's `path.Join`, and its name if it is still in the service folder. */
+function locate(cluster: Cluster, id: string): { readonly path: string; readonly name: string | undefined } {
+  const folder = `${gcSafePointPath(cluster)}/service/`;
+  const segments: string[] = [];
+  for (const segment of (folder + id).split("/")) {
+    if (segment === "..") segments.pop();
+    else if (segment !== "" && segment !== ".") segments.push(segment);
+  }
+  const path = `/${segments.join("/")}`;
+  return { path, name: path.startsWith(folder) ? path.slice(folder.length) : undefined };
+}
+
+function gcSafePointPath({ clusterId }: Cluster): string {
+  return `/pd/${clusterId}/gc/safe_point`;
+}
+
+function nowSeconds({ environment }: Cluster): bigint {
+  return BigInt(Math.floor(environment.clock.wallNow() / 1000));
+}
