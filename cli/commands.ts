@@ -25,7 +25,7 @@ import { serveKvCommand } from "./serve_kv.ts";
 import { scatter, split } from "./split.ts";
 import { top } from "./top.ts";
 import { trace } from "./trace.ts";
-import { connectFor, FAILED, prepared, type Run, withClient, withPd } from "./work.ts";
+import { checked, connectFor, FAILED, prepared, type Run, withClient, withPd } from "./work.ts";
 
 const RANGE = {
   "prefix KEY": "Keys with this prefix",
@@ -41,6 +41,7 @@ const SCAN = {
   "limit N": "Maximum number of entries (default: 100)",
   "reverse": "Descending key order",
 } as const;
+const MIXED = { "allow-mixed": "Skip the check for data of the other mode (API V1)" } as const;
 const KV_PREFIX = { "prefix KEY": "Key prefix of the KV database (default: kv/)" } as const;
 
 const runLoad: Run = (line, print) => load(line, () => connectFor(line), print);
@@ -64,7 +65,7 @@ const DECLARED = {
     summary: "Write a value",
     details: "A VALUE of - is read from standard input. Arguments after -- are never options.",
     operands: "KEY VALUE",
-    options: { ...TTL, ...TXN, ...CF },
+    options: { ...TTL, ...TXN, ...CF, ...MIXED },
     examples: ["put user/1 Ada", "put session/1 ada --ttl 600", "put flags -- --verbose"],
     isWrite: true,
     run: withClient(put),
@@ -73,7 +74,7 @@ const DECLARED = {
     summary: "Delete keys or a range",
     details: "Deleting a range is not atomic.",
     operands: "[KEY…]",
-    options: { ...RANGE, "yes": "Confirm that EVERY key in the range is deleted", ...TXN, ...CF },
+    options: { ...RANGE, "yes": "Confirm that EVERY key in the range is deleted", ...TXN, ...CF, ...MIXED },
     examples: ["delete user/1", "delete --prefix session/ --yes"],
     isWrite: true,
     run: withClient(remove),
@@ -107,6 +108,7 @@ const DECLARED = {
       "absent": "Write only if the key does not exist",
       ...TTL,
       ...CF,
+      ...MIXED,
     },
     examples: ["cas leader node-1 --absent", "cas leader node-2 --expect node-1"],
     isWrite: true,
@@ -145,6 +147,7 @@ const DECLARED = {
       "dry-run": "Validate and preview without connecting",
       ...TXN,
       ...CF,
+      ...MIXED,
     },
     examples: ["load users.jsonl", "load people.csv --key-template 'person/{id}' --dry-run"],
     isWrite: true,
@@ -171,10 +174,11 @@ const DECLARED = {
     options: {
       "replace": "OVERWRITE existing keys that are in the file; other keys are kept",
       "skip-rows N": "Resume after N entries; the remaining ones overwrite existing keys",
+      ...MIXED,
     },
     examples: ["txn import orders.tikv"],
     isWrite: true,
-    run: prepared(importFrom, "txn"),
+    run: checked(importFrom, "txn-write"),
   },
   "backup": {
     summary: "Back up a transactional range continuously to a directory",
@@ -188,10 +192,11 @@ const DECLARED = {
       "snapshot-every DURATION": "Interval between snapshots (default: 1d)",
       "snapshot": "Take a snapshot now, also to continue after a gap or a damaged file",
       "hold-gc DURATION": "Hold back GC this long after exit (default: 1d; 0s releases it)",
+      ...MIXED,
     },
     examples: ["backup orders.backup --prefix order/ --retain 7d", "backup orders.backup --once"],
     isWrite: true,
-    run: prepared(backup, "txn"),
+    run: checked(backup, "subscribe"),
   },
   "backup list": {
     summary: "Show the restorable window of a backup",
@@ -221,13 +226,14 @@ const DECLARED = {
       "resume": "Continue an interrupted restore",
       "skip-damaged": "Start from an older snapshot if the newest is missing or damaged",
       "replace": "OVERWRITE and DELETE keys of the target range until it equals the backup",
+      ...MIXED,
     },
     examples: [
       "restore orders.backup --until 2026-01-31T14:05:00Z",
       "restore orders.backup --until 10m --to-prefix drill/",
     ],
     isWrite: true,
-    run: prepared(restore, "txn"),
+    run: checked(restore, "txn-write"),
   },
   "changes": {
     summary: "Stream committed transactions as JSON Lines",
@@ -235,9 +241,10 @@ const DECLARED = {
       ...RANGE,
       "since POSITION": "A cursor, a timestamp or an age such as 30m (default: now)",
       "limit N": "Exit after N transactions",
+      ...MIXED,
     },
     examples: ["changes --prefix order/ --since 1h"],
-    run: prepared(changes, "txn"),
+    run: checked(changes, "subscribe"),
   },
   "copy": {
     summary: "Replicate a transactional range to another cluster or keyspace",
@@ -250,6 +257,7 @@ const DECLARED = {
       "once": "Exit after the comparison",
       "keep DURATION": "With --state, hold back GC this long after exit (default: 1h; 0s releases it)",
       "replace": "DELETE every key of the range in the target before a new copy",
+      ...MIXED,
     },
     examples: ["copy --prefix order/ --to 127.0.0.1:2380 --state order.copy"],
     isWrite: true,
@@ -318,6 +326,7 @@ const DECLARED = {
       "regions N": "Divide the range into N regions (with --txn)",
       "region-mb N": "Divide the range into regions of about N MB (with --txn)",
       ...TXN,
+      ...MIXED,
     },
     examples: ["split --txn job/3 job/6", "split --txn --prefix job/ --regions 8"],
     isWrite: true,
@@ -341,10 +350,11 @@ const DECLARED = {
       ...KV_PREFIX,
       "gc-keep DURATION": "Run scheduled GC, which DELETES the cluster's MVCC history older than this",
       "gc-every DURATION": "Interval of scheduled GC (default: 10m)",
+      ...MIXED,
     },
     examples: ["serve-kv --port 4512", "serve-kv --gc-keep 1h"],
     isWrite: true,
-    run: prepared(serveKvCommand, "txn"),
+    run: checked(serveKvCommand, "subscribe"),
   },
   "relay": {
     summary: "Relay WebSocket connections from edge runtimes to the cluster",
@@ -367,10 +377,11 @@ const DECLARED = {
     options: {
       ...KV_PREFIX,
       "replace": "OVERWRITE existing keys that are in the source; other keys are kept",
+      ...MIXED,
     },
     examples: ["import-kv kv.sqlite3"],
     isWrite: true,
-    run: prepared(importKv, "txn"),
+    run: checked(importKv, "txn-write"),
   },
   "stores": { summary: "List stores", options: {}, examples: ["stores"], run: withPd(stores) },
   "top": {
@@ -415,6 +426,7 @@ const DECLARED = {
       "host ADDRESS": "Address to bind (default: 127.0.0.1)",
       "advertise-host NAME": "Host advertised to clients (default: the bound address)",
       "api-version v1|v1ttl|v2": "API version (default: v1)",
+      "server-version 8.5|latest": "Release of TiKV and PD to emulate (default: latest)",
       "mode raw|txn": "Encoding of region boundaries on API V1 (default: by first use)",
       "keyspace NAME…": "Create a keyspace besides DEFAULT (API V2)",
       "split KEY…": "Start a region at this key",

@@ -20,13 +20,13 @@ import { UsageError } from "./arguments.ts";
 import { withEntries } from "./checksum.ts";
 import { compareEntries, type Pages, showDifferences } from "./compare.ts";
 import { assertWritable, type CopyState, readCopyState, writeCopyState } from "./copy_state.ts";
+import { assertTransactionalRange, checkDataMode } from "./data_mode.ts";
 import { durationOf, showDuration, showMoment } from "./duration.ts";
 import { showBytes } from "./encoding.ts";
 import { heldScan } from "./held_scan.ts";
 import { InputError } from "./input.ts";
 import { InterruptedError, withShutdown } from "./interrupt.ts";
 import { type CommandLine, connectOptionsOf, textOf } from "./options.ts";
-import { hasRawData } from "./other_kind.ts";
 import { json, type Print } from "./output.ts";
 import { Status } from "./progress.ts";
 import { rangeOf } from "./range.ts";
@@ -72,6 +72,13 @@ function placeOf({ clusterId, pd }: Client): string {
 async function targetOptionsOf(line: CommandLine, to: string): Promise<Parameters<typeof connect>[1]> {
   const { keyspace, ...options } = await connectOptionsOf(line);
   return splitTikvUrl(to).keyspace !== undefined ? options : { ...options, keyspace };
+}
+
+/** The command line as if the target were its cluster. */
+async function targetLineOf(line: CommandLine): Promise<CommandLine> {
+  const pd = textOf(line, "to") ?? "";
+  const { keyspace } = await connectOptionsOf(line);
+  return { ...line, values: { ...line.values, pd, ...keyspace === undefined ? {} : { keyspace } } };
 }
 
 interface CopyOptions {
@@ -149,9 +156,11 @@ class Copy {
   }
 
   async #run(interrupt: AbortSignal): Promise<number> {
-    const { source, what, range, keepMs } = this.#options;
+    const { source, what, range, keepMs, line } = this.#options;
+    if (this.#state === undefined) await assertTransactionalRange(source, line, range);
+    await checkDataMode(line, { action: "subscribe", range });
+    await checkDataMode(await targetLineOf(line), { action: "txn-write", range });
     if (this.#state === undefined) {
-      await this.#assertTransactional();
       await this.#assertFollowable(interrupt);
       await this.#assertFree(interrupt);
     }
@@ -166,16 +175,6 @@ class Copy {
     const signal = AbortSignal.any([interrupt, this.#history.signal]);
     if (this.#state.next !== undefined) await this.#copyMoment(signal);
     return await this.#follow(signal);
-  }
-
-  /** A copy of raw data would be empty and "equal", and in API V1 its subscription could crash the store. */
-  async #assertTransactional(): Promise<void> {
-    const { source, range, line } = this.#options;
-    if ((await (await source.snapshot()).scanKeys(range, { limit: 1 }).toArray()).length > 0) return;
-    if (!await hasRawData(line, range)) return;
-    throw new InputError(
-      "the source range has only raw data, which copy does not support: use dump and load",
-    );
   }
 
   /** Not every range, and no old store, can be followed: that is found out before anything is removed or written. */

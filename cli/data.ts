@@ -6,9 +6,10 @@ import { type Client, type PutOptions, type RangeInput, TikvError } from "../mod
 import { joinBytes } from "../src/bytes/concat.ts";
 import { keyAfter } from "../src/bytes/key_range.ts";
 import { UsageError } from "./arguments.ts";
+import { checkDataMode, writeOf } from "./data_mode.ts";
 import { type Encoding, parseBytes, printable, showBytes, showInLine, textIn } from "./encoding.ts";
 import { limitsOf } from "./load_check.ts";
-import { type CommandLine, connectOptionsOf, numberOf, textOf } from "./options.ts";
+import { type CommandLine, numberOf, textOf } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
 import { otherKindIn } from "./other_kind.ts";
 import { rangeOf } from "./range.ts";
@@ -84,8 +85,7 @@ export async function get(client: Client, line: CommandLine, print: Print): Prom
   }
   const missing = keys.find((key) => found.get(key) === undefined);
   if (missing === undefined) return 0;
-  // Scripts ask whether a key is there by this, and should not wait for an answer that nobody reads.
-  if (process.stderr.isTTY === true) await tellOtherKind(line, { start: missing, end: keyAfter(missing) });
+  await tellOtherKind(line, { start: missing, end: keyAfter(missing) });
   return 1;
 }
 
@@ -93,7 +93,9 @@ export async function get(client: Client, line: CommandLine, print: Print): Prom
 export async function put(client: Client, line: CommandLine): Promise<ExitCode> {
   const [keyText, valueText = ""] = line.operands;
   const value = valueText === "-" ? await stdin(line) : parseBytes(valueText, line.valuesAs);
-  await storeOf(client, line).batchPut([[keyOf(line, keyText), value]], ttlOf(line));
+  const [store, key] = [storeOf(client, line), keyOf(line, keyText)];
+  await checkDataMode(line, writeOf(line, "raw-put", [key]));
+  await store.batchPut([[key, value]], ttlOf(line));
   return 0;
 }
 
@@ -103,25 +105,16 @@ export async function remove(client: Client, line: CommandLine): Promise<ExitCod
   const hasKeys = line.operands.length > 0;
   if (range === undefined) {
     if (!hasKeys) throw new UsageError("delete needs a KEY, --prefix, or --start and --end");
-    await storeOf(client, line).batchDelete(line.operands.map((text) => keyOf(line, text)));
+    const keys = line.operands.map((text) => keyOf(line, text));
+    await checkDataMode(line, writeOf(line, "raw-delete", keys));
+    await storeOf(client, line).batchDelete(keys);
     return 0;
   }
   if (hasKeys) throw new UsageError("delete takes KEYs or a range, not both");
   if (line.values.yes !== true) throw new UsageError("deleting a range cannot be undone: pass --yes");
-  await refuseToBreakTransactions(line, range);
+  await checkDataMode(line, { action: line.values.txn === true ? "txn-write" : "raw-delete-range", range });
   await storeOf(client, line).deleteRange(range);
   return 0;
-}
-
-/**
- * In API version 1 the long values of transactions are among the raw data, and would be deleted without the
- * transactions' knowledge.
- */
-async function refuseToBreakTransactions(line: CommandLine, range: RangeInput): Promise<void> {
-  const { apiVersion = 1, keyspace } = await connectOptionsOf(line);
-  if (line.values.txn === true || apiVersion !== 1 || keyspace !== undefined) return;
-  const advice = await otherKindIn(line, range);
-  if (advice !== undefined) throw new UsageError(`nothing is deleted: ${advice}`);
 }
 
 /** `tikv scan`. */
@@ -200,7 +193,9 @@ export async function cas(client: Client, line: CommandLine, print: Print): Prom
   const expect = expectText === undefined ? null : parseBytes(expectText, line.valuesAs);
   const swap = { expect, value: parseBytes(valueText, line.valuesAs), ...ttlOf(line) };
   refuseTxn(line);
-  const { swapped, previous } = await rawOf(client, line).atomic().compareAndSwap(keyOf(line, keyText), swap);
+  const key = keyOf(line, keyText);
+  await checkDataMode(line, { action: "raw-put", keys: [key] });
+  const { swapped, previous } = await rawOf(client, line).atomic().compareAndSwap(key, swap);
   if (line.isJson) {
     const { text, encoding } = valueInJson(previous, line.valuesAs);
     await print(json({ swapped, previous: text, previousEncoding: encoding }));

@@ -6,10 +6,12 @@ import { Pd, type PdStore } from "../src/pd/mod.ts";
 import { isEncodedBoundary } from "../src/pd/key_mode.ts";
 import { parsePdAddresses } from "../src/pd/pd_address.ts";
 import { adviceOf, type Circumstances } from "./advice.ts";
+import { DataProbe, THOROUGH } from "./data_probe.ts";
 import { gcFindings } from "./doctor_gc.ts";
-import { printable } from "./encoding.ts";
+import { printable, quoted, showBytes } from "./encoding.ts";
 import type { CommandLine, LineConnectOptions } from "./options.ts";
 import { connectOptionsOf, pdAddressesOf } from "./options.ts";
+import { isUnreadable } from "./other_kind.ts";
 import { json, type Print, table } from "./output.ts";
 import { hostPortOf, refusalOf, resolves, speaksTls } from "./probe.ts";
 
@@ -27,6 +29,7 @@ interface Finding {
 }
 
 const BOUNDARIES = "region boundaries";
+const DATA_MODE = "data mode";
 const PROBE_KEY = "tikv-doctor/probe";
 
 /** Looks at everything; returns whether all is well. */
@@ -69,6 +72,7 @@ class Examination {
       if (this.#isServed) await this.#read(seeds);
       if (this.findings.every(({ isGood }) => isGood)) {
         await this.#step(BOUNDARIES, () => this.#checkBoundaries(pd));
+        await this.#step(DATA_MODE, () => this.#checkDataMode(seeds));
         await this.#step("GC safe point", () => this.#checkGc(seeds));
       }
     } finally {
@@ -145,6 +149,32 @@ class Examination {
         });
       }
       return;
+    }
+  }
+
+  async #checkDataMode(seeds: readonly string[]): Promise<void> {
+    if ((this.#options.apiVersion ?? 1) !== 1 || this.#options.keyspace !== undefined) return;
+    const client = await connect([...seeds], { ...this.#options, mode: "raw" });
+    try {
+      const [probe, sample] = [new DataProbe(client), { ...THOROUGH, start: undefined }];
+      const [rawKey, isTxn] = [await probe.rawKey(sample), await probe.hasTransactions(sample)];
+      if (rawKey === undefined || !isTxn) {
+        const says = isTxn ? "transactional" : rawKey === undefined ? "no data found" : "raw";
+        return this.#add({ what: DATA_MODE, says, isGood: true });
+      }
+      this.#add({
+        what: DATA_MODE,
+        says: "mixed",
+        answer: `transactional data, and raw keys such as ${quoted(showBytes(rawKey, "typed"))}`,
+        advice:
+          "on API V1 the modes can corrupt each other, and a raw write can crash a store that serves a " +
+          "change feed: delete the data of one mode, or use API V2",
+      });
+    } catch (error) {
+      // Stores with `storage.enable-ttl` have only raw data, in one column family.
+      if (!isUnreadable(error)) throw error;
+    } finally {
+      await client.close();
     }
   }
 

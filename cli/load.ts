@@ -6,6 +6,7 @@
 import process from "node:process";
 import type { Client } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
+import { checkDataMode, isTooShortForFeeds, writeOf } from "./data_mode.ts";
 import { quoted } from "./encoding.ts";
 import { EntryMaker, type EntryPlan } from "./entries.ts";
 import { EscapeClues } from "./escape_clues.ts";
@@ -134,8 +135,15 @@ class Load {
     const line = this.#line;
     const writer = this.writer = new LoadWriter(storeOf(client, line), numberOf(line, "skip-rows") ?? 0);
     const ttlSeconds = numberOf(line, "ttl");
+    const isRaw = line.values.txn !== true;
     let hasTtl: boolean | undefined;
+    let checkedKey: Uint8Array | undefined;
     await this.#eachEntry({ verb: "loaded", isEnough: () => signal.aborted }, async ([key, value], row) => {
+      // A stream can have its first short key after the part that was validated.
+      if (checkedKey === undefined || (isRaw && isTooShortForFeeds(key) && !isTooShortForFeeds(checkedKey))) {
+        checkedKey = this.#check.shortestKey ?? key;
+        await checkDataMode(line, writeOf(line, "raw-put", [checkedKey]));
+      }
       if (this.#check.firstTtl !== undefined) this.#assertTtl(hasTtl ??= await supportsTtl(client, line));
       const expiresAtMs = this.#restoresTtl ? row.expiresAtMs() : undefined;
       await writer.add({ key, value, ttlSeconds, expiresAtMs }, row.place);

@@ -58,6 +58,8 @@ export class LoadCheck {
   rows = 0;
   /** The first row with a TTL. */
   firstTtl: Place | undefined;
+  /** The shortest key so far. */
+  shortestKey: Uint8Array | undefined;
 
   constructor(maker: EntryMaker, clues: EscapeClues, limits: SizeLimits) {
     this.#maker = maker;
@@ -72,6 +74,7 @@ export class LoadCheck {
     const fault = faultOf(entry, this.#limits);
     if (fault !== undefined) throw new InputError(fault, row.place);
     if (this.#maker.isPlain && row.expiresAtMs() !== undefined) this.firstTtl ??= row.place;
+    if (entry[0].length < (this.shortestKey?.length ?? Infinity)) this.shortestKey = entry[0];
     this.rows++;
     this.#allowsDuplicates = row.isObject && this.#maker.isPlain;
     this.#seen ??= new SeenKeys(this.#allowsDuplicates ? KNOWN_DUMP_KEYS : KNOWN_KEYS);

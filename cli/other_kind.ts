@@ -3,7 +3,7 @@
 // other, and should be told.
 
 import { connect, type Entry, type RangeInput, TikvError } from "../mod.ts";
-import { decodeBytes } from "../src/bytes/memcomparable.ts";
+import { isMvccKey } from "./data_probe.ts";
 import { type CommandLine, connectOptionsOf, pdAddressesOf } from "./options.ts";
 
 /**
@@ -40,7 +40,7 @@ export async function otherKindIn(
   } catch (error) {
     // Stores of API version "v1ttl" have no transactions, and regions that were cut for one kind cannot be
     // read by the other.
-    if (!TikvError.is(error) || !UNREADABLE.has(error.kind)) throw error;
+    if (!isUnreadable(error)) throw error;
   }
   return undefined;
 }
@@ -55,15 +55,13 @@ export async function hasRawData(line: CommandLine, range: RangeInput): Promise<
  * and with a timestamp behind them. A raw scan shows them, and lacks the short ones.
  */
 export function isInsideOfTransactions(entries: readonly Pick<Entry, "key">[]): boolean {
-  return entries.every(({ key }) => {
-    try {
-      return key.length > TIMESTAMP_BYTES && decodeBytes(key.subarray(0, -TIMESTAMP_BYTES)) !== undefined;
-    } catch {
-      return false;
-    }
-  });
+  return entries.every(({ key }) => isMvccKey(key));
+}
+
+/** Whether an error means that the stores do not serve this mode in the range. */
+export function isUnreadable(error: unknown): boolean {
+  return TikvError.is(error) && UNREADABLE.has(error.kind);
 }
 
 const UNREADABLE: ReadonlySet<TikvError["kind"]> = new Set(["unsupported", "mixed-mode", "codec", "server"]);
 const RAW_KEYS = 64;
-const TIMESTAMP_BYTES = 8;

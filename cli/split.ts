@@ -4,10 +4,9 @@
 import type { Client, RangeInput, RegionId } from "../mod.ts";
 import { compareBytes } from "../src/bytes/compare.ts";
 import { UsageError } from "./arguments.ts";
+import { checkDataMode } from "./data_mode.ts";
 import { parseBytes, showBytes } from "./encoding.ts";
-import { InputError } from "./input.ts";
-import { type CommandLine, connectOptionsOf, numberOf } from "./options.ts";
-import { otherKindIn } from "./other_kind.ts";
+import { type CommandLine, numberOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
 import { rangeOf } from "./range.ts";
 import type { ClientWork } from "./work.ts";
@@ -39,6 +38,7 @@ export function split(line: CommandLine): ClientWork {
   }
   const into = regions === undefined ? { regionBytes: (megabytes ?? 0) * 1e6 } : { regions };
   return async (client, print) => {
+    await checkDataMode(line, { action: "txn-write", range });
     const { borders } = await client.ranges.split(range, into, { scatter: false });
     await report(line, borders, print);
     return 0;
@@ -46,7 +46,7 @@ export function split(line: CommandLine): ClientWork {
 }
 
 async function splitAt(client: Client, line: CommandLine, print: Print): Promise<0> {
-  await refuseToBreakRegions(line);
+  await checkDataMode(line, { action: line.values.txn === true ? "txn-write" : "raw-split" });
   const keys = line.operands.map((text) => parseBytes(text, line.keys));
   let missing: readonly Uint8Array[] = keys;
   for (let round = 0; round < ROUNDS && missing.length > 0; round++) {
@@ -62,14 +62,6 @@ async function splitAt(client: Client, line: CommandLine, print: Print): Promise
   }
   await report(line, keys, print);
   return 0;
-}
-
-/** A region that begins at a raw key in the midst of transactions cannot be read by any of them. */
-async function refuseToBreakRegions(line: CommandLine): Promise<void> {
-  const { apiVersion = 1, keyspace } = await connectOptionsOf(line);
-  if (line.values.txn === true || apiVersion !== 1 || keyspace !== undefined) return;
-  const advice = await otherKindIn(line, {});
-  if (advice !== undefined) throw new InputError(`Nothing is split: ${advice}`);
 }
 
 async function report(line: CommandLine, borders: readonly Uint8Array[], print: Print): Promise<void> {

@@ -2,10 +2,12 @@
 // Connects for a command, and closes the connection afterwards.
 
 import { type Client, type ClientEvent, connect, type ConnectOptions } from "../mod.ts";
+import { checkDataMode } from "./data_mode.ts";
 import { printable } from "./encoding.ts";
 import { Pd, v1Codec, v2Codec } from "../src/pd/mod.ts";
 import { type CommandLine, connectOptionsOf, pdAddressesOf } from "./options.ts";
 import type { Print } from "./output.ts";
+import { rangeOf } from "./range.ts";
 
 /** What a command does once there is a client; resolves with the exit code. */
 export type ClientWork = (client: Client, print: Print) => Promise<number>;
@@ -45,6 +47,20 @@ export function prepared(
       await client.close();
     }
   };
+}
+
+/** A transactional command that passes the data mode check first. */
+export function checked(
+  prepare: (line: CommandLine) => ClientWork | Promise<ClientWork>,
+  action: "subscribe" | "txn-write",
+): Run {
+  return prepared(async (line) => {
+    const work = await prepare(line);
+    return async (client, print) => {
+      await checkDataMode(line, { action, range: rangeOf(line) });
+      return await work(client, print);
+    };
+  }, "txn");
 }
 
 /** A command that needs a client. */

@@ -1,0 +1,173 @@
+// SPDX-License-Identifier: Apache-2.0
+// The check that keeps raw and transactional data apart on API V1, for every command that writes or subscribes.
+//
+// A store parses each write to a subscribed region as transactional. It panics on a raw key that is shorter than a
+// timestamp, and on raw data in the lock and write column families (`sink_txn_put` in TiKV's
+// `components/cdc/src/delegate.rs`, v8.5.7).
+
+import { type Client, connect, type RangeInput, TikvError } from "../mod.ts";
+import { toRange } from "../src/bytes/key_range.ts";
+import { UsageError } from "./arguments.ts";
+import { DataProbe, isMvccKey, QUICK, THOROUGH, TIMESTAMP_BYTES } from "./data_probe.ts";
+import { printable, quoted, showBytes } from "./encoding.ts";
+import { InputError } from "./input.ts";
+import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } from "./options.ts";
+import { hasRawData, isUnreadable, otherKindIn } from "./other_kind.ts";
+
+/** What a command is about to do. */
+export type Access =
+  /** Opens a change feed. */
+  | { readonly action: "subscribe"; readonly range?: RangeInput | undefined }
+  /** Writes transactional data or boundaries. */
+  | { readonly action: "txn-write"; readonly range?: RangeInput | undefined }
+  | { readonly action: "raw-put" | "raw-delete"; readonly keys: readonly Uint8Array[] }
+  | { readonly action: "raw-delete-range"; readonly range: RangeInput }
+  | { readonly action: "raw-split" };
+
+/**
+ * Throws if the access can crash a store or damage data of the other mode, and warns if it only mixes the modes.
+ * Call it once the command has connected. It does nothing on API V1TTL and V2.
+ */
+export async function checkDataMode(line: CommandLine, access: Access): Promise<void> {
+  const options = await connectOptionsOf(line);
+  if ((options.apiVersion ?? 1) !== 1 || options.keyspace !== undefined) return;
+  const isDestructive = access.action === "raw-delete-range" || access.action === "raw-split";
+  if (line.values["allow-mixed"] === true && !isDestructive) return;
+  // An unavailable region elsewhere in the cluster must not fail a write.
+  const isRequired = isDestructive || access.action === "subscribe";
+  const timeoutMs = isRequired
+    ? options.timeoutMs
+    : Math.min(numberOf(line, "timeout-ms") ?? Infinity, PROBE_MS);
+  const client = await connect(pdAddressesOf(line), { ...options, mode: "raw", timeoutMs });
+  try {
+    await check(client, line, access);
+  } catch (error) {
+    // The stores have another API version, which the command itself reports.
+    if (isUnreadable(error)) return;
+    if (isRequired || !TikvError.is(error)) throw error;
+    warn(`could not check for data of the other mode: ${error.message}`);
+  } finally {
+    await client.close();
+  }
+}
+
+/** The access of a command that writes these keys, as raw data or, with `--txn`, in transactions. */
+export function writeOf(
+  line: CommandLine,
+  action: "raw-put" | "raw-delete",
+  keys: readonly Uint8Array[],
+): Access {
+  return line.values.txn === true ? { action: "txn-write", range: { start: keys[0] } } : { action, keys };
+}
+
+/** Whether a raw put of this key crashes a store whose region has a change feed. */
+export function isTooShortForFeeds(key: Uint8Array): boolean {
+  return key.length < TIMESTAMP_BYTES;
+}
+
+/** Throws if a range has raw data only: on any API version, a copy or backup of it would be empty. */
+export async function assertTransactionalRange(
+  client: Client,
+  line: CommandLine,
+  range: RangeInput,
+): Promise<void> {
+  if ((await (await client.snapshot()).scanKeys(range, { limit: 1 }).toArray()).length > 0) return;
+  if (!await hasRawData(line, range)) return;
+  throw new InputError(
+    `the source range has only raw data, which ${line.command} does not support: use dump and load`,
+  );
+}
+
+async function check(client: Client, line: CommandLine, access: Access): Promise<void> {
+  const probe = new DataProbe(client);
+  switch (access.action) {
+    case "subscribe":
+    case "txn-write": {
+      const size = access.action === "subscribe" ? THOROUGH : QUICK;
+      const key = await probe.rawKey({ ...size, start: toRange(access.range ?? {}).start });
+      if (key === undefined) return;
+      const found = `this API V1 cluster has raw data, such as the key ${quoted(showBytes(key, "typed"))}`;
+      if (access.action === "txn-write") {
+        return warn(`${found}, and ${line.command} is transactional; ${APART}`);
+      }
+      throw new InputError(
+        `${line.command} is refused: ${found}, and a raw write can crash a store that serves a change feed; ` +
+          "delete the raw data, use API V2, or pass --allow-mixed if nothing writes raw data any more",
+      );
+    }
+    case "raw-put":
+    case "raw-delete":
+      return await checkRawKeys(client, line, access);
+    case "raw-delete-range": {
+      const advice = await otherKindIn(line, access.range) ??
+        await hiddenTransactions(probe, line, access.range);
+      if (advice !== undefined) throw new UsageError(`nothing is deleted: ${advice}`);
+      return;
+    }
+    case "raw-split":
+      // Transactions cannot read a region that begins or ends at a raw key.
+      if (await otherKindIn(line, {}) || await probe.hasTransactions({ ...THOROUGH, start: undefined })) {
+        throw new InputError("Nothing is split: the range has transactional data: pass --txn");
+      }
+  }
+}
+
+/** A snapshot misses old versions, regions with raw boundaries, and keys whose encoded form is in the range. */
+async function hiddenTransactions(
+  probe: DataProbe,
+  line: CommandLine,
+  range: RangeInput,
+): Promise<string | undefined> {
+  if (!await probe.hasMvccKeys(toRange(range), textOf(line, "cf") ?? "default")) return undefined;
+  return "the range has MVCC versions of transactional data: pass --txn, or delete the raw keys by name";
+}
+
+async function checkRawKeys(
+  client: Client,
+  line: CommandLine,
+  { action, keys }: Extract<Access, { readonly keys: unknown }>,
+): Promise<void> {
+  const hazard = hazardOf(keys, { isPut: action === "raw-put", columnFamily: textOf(line, "cf") });
+  let found: string | undefined;
+  if (await new DataProbe(client).hasTransactions({ ...QUICK, start: keys[0] })) {
+    found = "has transactional data";
+  } else if (hazard !== undefined) {
+    // A backup or copy of a range that is still empty is visible only by its GC barrier.
+    const feed = (await client.pd.gc.state()).barriers.find(({ name, ttlMs }) =>
+      ttlMs > 0 && FEED.test(name)
+    );
+    if (feed !== undefined) found = `is followed by a change feed (GC barrier ${quoted(feed.name)})`;
+  }
+  if (found === undefined) return;
+  const advice = line.command === "cas" ? "use a transaction" : "pass --txn";
+  if (hazard === undefined) {
+    return warn(`this API V1 cluster ${found}, and ${line.command} changes raw data: ${advice}; ${APART}`);
+  }
+  throw new InputError(
+    `${line.command} is refused: this API V1 cluster ${found}, and ${hazard}; ` +
+      `${advice}, or pass --allow-mixed to accept the risk`,
+  );
+}
+
+/** Why raw writes to these keys are dangerous next to transactions; undefined if they are not. */
+function hazardOf(
+  keys: readonly Uint8Array[],
+  { isPut, columnFamily }: { readonly isPut: boolean; readonly columnFamily: string | undefined },
+): string | undefined {
+  if (columnFamily === "lock" || columnFamily === "write") {
+    return `a raw write to the ${columnFamily} column family can corrupt transactions or crash a store`;
+  }
+  if (keys.some((key) => isMvccKey(key))) return "the raw key may hold the value of a transaction";
+  const short = isPut ? keys.find(isTooShortForFeeds) : undefined;
+  return short &&
+    `a raw key shorter than ${TIMESTAMP_BYTES} bytes, such as ${quoted(showBytes(short, "typed"))}, ` +
+      "crashes a store that serves a change feed";
+}
+
+function warn(message: string): void {
+  console.error(`tikv: warning: ${printable(message)}`);
+}
+
+const APART = "the modes can corrupt each other (--allow-mixed skips this check)";
+const PROBE_MS = 5_000;
+const FEED = /^(?:tikv-backup-|tikv-copy-|ticdc)/;
