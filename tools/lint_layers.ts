@@ -27,6 +27,8 @@ const LAYER_OF: Readonly<Record<string, number>> = {
   "metrics": 9,
   "collection": 10,
   "expiry": 10,
+  "live": 10,
+  "log": 10,
   "kv": 11,
   "adapters": 11,
   "kv_connect": 12,

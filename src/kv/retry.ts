@@ -1,40 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // How watches and queue listeners outlast failures.
 
-import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
-import { type ErrorKind, kindOf } from "../errors.ts";
-import { Pause } from "../async/pause.ts";
+import { retrying, type Task } from "../client/retrying.ts";
+import { kindOf } from "../errors.ts";
 
-/** A background task. */
-export interface Task {
-  readonly client: Client;
-  /** Names it in the log. */
-  readonly name: string;
-  readonly signal: AbortSignal;
-}
-
-/**
- * Runs a step until it succeeds, with backoff, and logs every failure. Returns undefined if it fails after the signal
- * has aborted. Throws only errors that retrying cannot fix.
- */
-export async function retrying<T>(
-  { client, name, signal }: Task,
-  step: () => Promise<T>,
-): Promise<T | undefined> {
-  const { warn, environment: { clock, random } } = internalsOf(client);
-  for (let waitMs = FIRST_WAIT_MS;; waitMs = Math.min(waitMs * 2, MAX_WAIT_MS)) {
-    try {
-      return await step();
-    } catch (error) {
-      if (signal.aborted) return undefined;
-      if (PERMANENT.has(kindOf(error))) throw error;
-      warn(`${name} failed and will be retried`, error);
-    }
-    await new Pause(clock).wait(waitMs * (0.5 + random.next() / 2), signal);
-    if (signal.aborted) return undefined;
-  }
-}
+export { retrying, type Task };
 
 /** Keeps a change feed open until the signal aborts. Ends early if there is no feed: the caller then polls. */
 export async function following(task: Task, follow: () => Promise<void>): Promise<void> {
@@ -46,19 +17,3 @@ export async function following(task: Task, follow: () => Promise<void>): Promis
     internalsOf(task.client).warn(`${task.name} failed; falling back to polling`, error);
   }
 }
-
-const FIRST_WAIT_MS = 100;
-const MAX_WAIT_MS = 5_000;
-const PERMANENT: ReadonlySet<ErrorKind | "other"> = new Set(
-  [
-    "other",
-    "closed",
-    "misuse",
-    "unsupported",
-    "codec",
-    "too-large",
-    "keyspace-not-found",
-    "cluster-mismatch",
-    "mixed-mode",
-  ] as const,
-);

@@ -180,6 +180,7 @@ export class Transactions {
         const ageMs = begun.ageMs + physicalMsOf(startTs) - physicalMsOf(readTs);
         return safePoint.checkCommit(readTs, ageMs, ofCommit);
       },
+      putIfAbsent: (key, value) => this.#putIfAbsent(key, value),
       askFate: (primary, options) => this.#askFate({ startTs, primary }, options),
       settle: (primary, operation) => this.#settle({ startTs, primary }, operation),
     };
@@ -197,6 +198,16 @@ export class Transactions {
           routes: undefined,
           cacheBytes: 0,
         }),
+    });
+  }
+
+  #putIfAbsent(key: Uint8Array, value: Uint8Array): Promise<Uint8Array> {
+    // Part of an accepted transaction, so it runs during a graceful close. Other transactions may await it too.
+    const { timeoutMs } = this.#defaults;
+    return new Transactions({ ...this.#parts, session: this.#begun }, { timeoutMs }).run(async (txn) => {
+      const stored = await txn.get(key);
+      if (stored === undefined) txn.put(key, value);
+      return stored ?? value;
     });
   }
 

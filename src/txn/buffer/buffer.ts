@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { EMPTY } from "../../bytes/concat.ts";
 import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
 import { assertFits, type BufferLimits, toBufferLimits } from "./buffer_limits.ts";
@@ -22,6 +23,7 @@ import {
   type PendingWrite,
   pendingWriteOf,
 } from "./pending_write.ts";
+import { STAMP_BYTES, type StampedWrite } from "./stamped_write.ts";
 import { type BufferCheckpoint, UndoLog } from "./undo_log.ts";
 
 export type { BufferEntry, BufferView, BufferWalkOptions, PendingWrite } from "./pending_write.ts";
@@ -69,22 +71,27 @@ export class WriteBuffer implements BufferView {
 
   /** How many keys there are, lock-only ones and tombstones included. */
   get keyCount(): number {
-    return this.#keyCount;
+    return this.#keyCount + this.#log.stamped.length;
   }
 
   /** How many keys are written: those that are not lock-only. */
   get writeCount(): number {
-    return this.#keyCount - this.#lockOnlyCount;
+    return this.keyCount - this.#lockOnlyCount;
   }
 
   /** Bytes of all keys with their newest values. */
   get sizeBytes(): number {
-    return this.#sizeBytes;
+    return this.#sizeBytes + this.#stampedBytes;
+  }
+
+  /** The stamped writes, in the order of their calls. They are not among the entries. */
+  get stamped(): readonly StampedWrite[] {
+    return this.#log.stamped;
   }
 
   /** Bytes of memory that all this takes; 0 before the first write. */
   get memoryBytes(): number {
-    return this.#store.capacityBytes + this.#log.capacityBytes;
+    return this.#store.capacityBytes + this.#log.capacityBytes + (this.#hasValues ? this.#stampedBytes : 0);
   }
 
   /** How many stages are open. */
@@ -132,6 +139,16 @@ export class WriteBuffer implements BufferView {
   /** Sets the empty value, which {@linkcode WriteBuffer.put} rejects. */
   putEmpty(key: Uint8Array): void {
     this.#write(key, new Uint8Array(0), NO_CHANGES);
+  }
+
+  /** Adds a stamped write, without copying its bytes. */
+  putStamped(write: StampedWrite): void {
+    this.#assertFree("write");
+    this.#assertValues("write a value");
+    const keyBytes = write.prefix.length + STAMP_BYTES;
+    this.#assertFits({ length: keyBytes }, undefined, write.value.length);
+    this.#log.stamped.push({ ...write, totalBytes: this.#stampedBytes + keyBytes + write.value.length });
+    this.#afterChange(0);
   }
 
   /** Notes that a key is to be deleted, and then changes its flags. */
@@ -303,7 +320,13 @@ export class WriteBuffer implements BufferView {
   discardValues(): void {
     this.#hasValues = false;
     this.#store.discardValues();
+    const { stamped } = this.#log;
+    stamped.forEach((write, index) => stamped[index] = { ...write, value: EMPTY });
     this.#tellMemory();
+  }
+
+  get #stampedBytes(): number {
+    return this.#log.stamped.at(-1)?.totalBytes ?? 0;
   }
 
   #takeBack(taken: WriteBuffer): void {
@@ -392,10 +415,10 @@ export class WriteBuffer implements BufferView {
     this.#onMemoryChange(memoryBytes);
   }
 
-  #assertFits(key: Uint8Array, known: number | undefined, valueBytes: number): void {
+  #assertFits(key: Pick<Uint8Array, "length">, known: number | undefined, valueBytes: number): void {
     assertFits(this.#limits, {
-      keyCount: this.#keyCount,
-      sizeBytes: this.#sizeBytes,
+      keyCount: this.keyCount,
+      sizeBytes: this.sizeBytes,
       keyBytes: key.length,
       valueBytes,
       replacedBytes: known === undefined ? undefined : this.#store.states.valueBytes(known),

@@ -2,6 +2,7 @@
 
 import { TikvError } from "../../errors.ts";
 import { EntryStates } from "./entry_states.ts";
+import type { StampedWrite } from "./stamped_write.ts";
 
 /** A position that a write buffer can roll back to. Valid for that buffer until it rolls back past it. */
 export interface BufferCheckpoint {
@@ -20,6 +21,8 @@ export type UndoOne = (entry: number, states: EntryStates, record: number) => bo
  * safe also where no stage is open.
  */
 export class UndoLog {
+  /** Append-only, so an undo truncates it. `totalBytes` includes the earlier writes. */
+  readonly stamped: (StampedWrite & { readonly totalBytes: number })[] = [];
   readonly #states: EntryStates;
   readonly #undoOne: UndoOne;
   // One record is what an entry was before it was changed, and which record of it is the older one.
@@ -68,7 +71,7 @@ export class UndoLog {
   /** Opens a stage inside the open ones, and gives its handle: how many are open then. */
   stage(): number {
     this.#depth++;
-    this.#marks.push({ position: this.#end(), stage: this.#depth });
+    this.#marks.push({ position: this.#end(), stage: this.#depth, stampedCount: this.stamped.length });
     return this.#depth;
   }
 
@@ -89,6 +92,7 @@ export class UndoLog {
     if (handle !== this.#depth) throw wrongStage("clean up", handle, this.#depth);
     const at = this.#marks.findLastIndex((mark) => mark.stage === handle);
     const position = this.#marks[at]?.position ?? this.#end();
+    this.stamped.length = this.#marks[at]?.stampedCount ?? this.stamped.length;
     this.#marks = this.#marks.slice(0, at);
     this.#depth--;
     this.#undoTo(position);
@@ -99,8 +103,9 @@ export class UndoLog {
   checkpoint(): BufferCheckpoint {
     const top = this.#marks.at(-1);
     // The same place needs no second mark, so that the marks are bounded by the writes.
-    if (top !== undefined && top.stage === undefined && top.position === this.#end()) return top;
-    const mark: Mark = { position: this.#end(), stage: undefined };
+    const mark: Mark = { position: this.#end(), stage: undefined, stampedCount: this.stamped.length };
+    const isSame = top?.position === mark.position && top.stampedCount === mark.stampedCount;
+    if (isSame && top.stage === undefined) return top;
     this.#marks.push(mark);
     return mark;
   }
@@ -122,6 +127,7 @@ export class UndoLog {
       );
     }
     this.#marks = this.#marks.slice(0, at + 1);
+    this.stamped.length = (checkpoint as Mark).stampedCount;
     this.#undoTo(checkpoint.position);
   }
 
@@ -228,6 +234,7 @@ export class UndoLog {
 interface Mark extends BufferCheckpoint {
   /** Handle of the stage that begins here; absent for a checkpoint. */
   readonly stage: number | undefined;
+  readonly stampedCount: number;
 }
 
 function wrongStage(verb: string, handle: number, depth: number): TikvError<"misuse"> {

@@ -29,6 +29,14 @@ export interface CommitLag {
   readonly waitedMs: number;
 }
 
+/** The timestamp that ordered a transaction's stamped writes; see `txn/transaction/stamp.ts`. */
+export interface CommitStamp {
+  /** Allocated after the commit was called. */
+  readonly ts: Timestamp;
+  /** The latest allowed commit timestamp. */
+  readonly deadlineTs: Timestamp;
+}
+
 /** What is committed, and how. */
 export interface CommitterOptions {
   readonly txn: TxnIdentity;
@@ -59,6 +67,7 @@ export interface CommitterOptions {
   readonly yieldsToLocks?: boolean | undefined;
   /** Refuses a commit timestamp; with it neither async commit nor 1PC are used. */
   readonly acceptsCommitTs?: ((commitTs: Timestamp) => boolean) | undefined;
+  readonly stamp?: CommitStamp | undefined;
   /** Throws when what the transaction relies on does not hold at a moment at which it is to be committed. */
   readonly checkSchema?: ((ts: Timestamp) => void | PromiseLike<void>) | undefined;
   /**

@@ -11,8 +11,9 @@ import type { CommitRun } from "./run.ts";
  * the transaction is not too old, and what it may be committed at.
  */
 export async function prepareTimestamps(run: CommitRun, operation: Operation): Promise<void> {
-  const { txn, isCausal, commitWait, checkSchema } = run.options;
-  if (run.isDecidedByPrewrite && (!isCausal || commitWait !== undefined)) {
+  const { txn, isCausal, commitWait, checkSchema, stamp } = run.options;
+  if (stamp !== undefined && commitWait === undefined) run.raiseMinCommitTs(stamp.ts + 1n);
+  else if (run.isDecidedByPrewrite && (!isCausal || commitWait !== undefined)) {
     // Whoever began before this call must not see the transaction as one of their past.
     run.raiseMinCommitTs(await timestampAfterWait(run, operation) + 1n);
   }
@@ -22,6 +23,7 @@ export async function prepareTimestamps(run: CommitRun, operation: Operation): P
   const now = txn.startTs + timestampOf(BigInt(run.elapsedMs), 0n);
   await checkSchema?.(now as Timestamp);
   run.maxCommitTs = now + timestampOf(BigInt(run.limits.safeWindowMs), 0n);
+  if (stamp !== undefined && stamp.deadlineTs < run.maxCommitTs) run.maxCommitTs = stamp.deadlineTs;
 }
 
 /** A timestamp to commit at, after everything is prewritten. Throws if it must not be committed at it. */
@@ -37,6 +39,7 @@ export async function timestampForCommit(run: CommitRun, operation: Operation): 
   }
   await checkSchema?.(commitTs);
   assertAge(run, commitTs);
+  assertInWindow(run, commitTs);
   if (acceptsCommitTs?.(commitTs) === false) {
     throw new TxnAbortedError("Cannot commit: the caller rejected the commit timestamp", {
       startTs: txn.startTs,
@@ -88,6 +91,16 @@ function assertAge({ options, elapsedMs }: CommitRun, now: Timestamp): void {
   throw new TxnAbortedError(
     `Cannot commit: the transaction is ${ageMs} ms old, the limit is ${MAX_AGE_MS} ms`,
     { startTs },
+  );
+}
+
+function assertInWindow({ options: { stamp, txn } }: CommitRun, commitTs: Timestamp): void {
+  if (stamp === undefined || commitTs <= stamp.deadlineTs) return;
+  const msUntil = (ts: Timestamp): number => physicalMsOf(ts) - physicalMsOf(stamp.ts);
+  throw new TxnAbortedError(
+    `Cannot append to the log: the commit took ${msUntil(commitTs)} ms, and the log's "windowMs" is ` +
+      `${msUntil(stamp.deadlineTs)}; if this persists, use smaller transactions or a longer window`,
+    { startTs: txn.startTs },
   );
 }
 

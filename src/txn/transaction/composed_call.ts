@@ -15,6 +15,8 @@ export interface ComposedCall {
 export const COMPOSED: unique symbol = Symbol.for("@tikv/client/composedCall");
 /** How they report the length of the longest key that a view accepts. */
 export const MAX_KEY_BYTES: unique symbol = Symbol.for("@tikv/client/maxKeyBytes");
+/** How they expose their core and the prefix of a view, to the log and to live queries. */
+export const CORE: unique symbol = Symbol.for("@tikv/client/transactionCore");
 
 /** Whatever takes such calls. */
 export interface Composing {

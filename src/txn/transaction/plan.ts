@@ -4,7 +4,7 @@
 import { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
 import { Pace } from "../../async/pace.ts";
-import { equalBytes } from "../../bytes/compare.ts";
+import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { KeySet } from "../../bytes/key_map.ts";
@@ -28,6 +28,7 @@ import type { CommitterOptions } from "../commit/run.ts";
 import type { LockTarget, LockWishes } from "../pessimistic/pessimistic_request.ts";
 import { validatorOf } from "../serializable/validator_of.ts";
 import type { TransactionData } from "./data.ts";
+import { stampWrites } from "./stamp.ts";
 
 /** What is committed. */
 export interface CommitPlan {
@@ -41,6 +42,7 @@ export interface CommitPlan {
   /** Locks keys that the prewrite was to insert and others have locked; see {@linkcode lockUnlocked}. */
   readonly lockInserts: CommitterOptions["lockInserts"];
   readonly validate: CommitterOptions["validate"];
+  readonly stamp?: CommitterOptions["stamp"];
 }
 
 /**
@@ -73,6 +75,11 @@ export async function planOf(data: TransactionData, operation: Operation): Promi
     mutations.push(mutation);
     stashedError ??= contradictionOf(data, mutation);
   }
+  const stamped = data.buffer.stamped.length === 0 ? undefined : await stampWrites(data, operation);
+  if (stamped !== undefined) {
+    for (const mutation of stamped.mutations) mutations.push(mutation);
+    mutations.sort((a, b) => compareBytes(a.key, b.key));
+  }
   if (mutations.length === 0) return undefined;
   const { commit, acceptsCommitTs } = data.settings;
   const isShared = mutations.some(({ op }) => op === "shared-lock");
@@ -93,12 +100,13 @@ export async function planOf(data: TransactionData, operation: Operation): Promi
     canUseOnePc: isDecidable && (commit === "auto" || commit === "1pc"),
     stashedError,
     validate,
+    stamp: stamped?.stamp,
     lockInserts: data.commitsLocked ? (keys, ofPart) => lockUnlocked(data, keys, ofPart) : undefined,
   };
 }
 
 function hasWrites({ buffer }: Pick<TransactionData, "buffer">): boolean {
-  return !buffer.entries().next().done;
+  return buffer.stamped.length > 0 || !buffer.entries().next().done;
 }
 
 /** Keys whose write the caller does not want committed. Each is asked for once. */

@@ -49,7 +49,7 @@ import type { CommitResult } from "./data.ts";
 import { lockKeys, type LockRequest } from "./locks.ts";
 import { assertKey, deleteKey, insertKey, putKey } from "./writes.ts";
 import { StatementReader, TransactionSource } from "./reader.ts";
-import { COMPOSED, type ComposedCall, type Composing, MAX_KEY_BYTES } from "./composed_call.ts";
+import { COMPOSED, type ComposedCall, type Composing, CORE, MAX_KEY_BYTES } from "./composed_call.ts";
 
 /**
  * The transaction as its user sees it: all keys, as bytes.
@@ -70,6 +70,12 @@ export function faceOf(core: TransactionCore, handle: object = {}): Transaction 
  */
 export function putEmpty(txn: Transaction, key: Uint8Array): void {
   TransactionView.putEmpty(txn as TransactionView<ByteKeys, ByteValues>, key);
+}
+
+/** What a view of a transaction returns for `CORE`. */
+export interface ViewInternals {
+  readonly core: TransactionCore;
+  readonly prefix: Uint8Array;
 }
 
 /** A transaction through codecs; see `api.ts` for what each call promises. */
@@ -409,6 +415,10 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   [MAX_KEY_BYTES](): number {
     return mostKeyBytes(this.#core.txn.session.settings, "txn") - this.#coding.prefix.length;
+  }
+
+  [CORE](): ViewInternals {
+    return { core: this.#core, prefix: this.#coding.prefix };
   }
 
   [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T> {

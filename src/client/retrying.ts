@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { Pause } from "../async/pause.ts";
+import { type ErrorKind, kindOf } from "../errors.ts";
+import { internalsOf } from "./internals.ts";
+
+/** A background task. */
+export interface Task {
+  readonly client: object;
+  /** Names it in the log. */
+  readonly name: string;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Runs a step until it succeeds, with backoff, and logs every failure. Returns undefined if it fails after the signal
+ * has aborted. Throws only errors that retrying cannot fix.
+ */
+export async function retrying<T>(
+  { client, name, signal }: Task,
+  step: () => Promise<T>,
+): Promise<T | undefined> {
+  const { warn, environment: { clock, random } } = internalsOf(client);
+  for (let waitMs = FIRST_WAIT_MS;; waitMs = Math.min(waitMs * 2, MAX_WAIT_MS)) {
+    try {
+      return await step();
+    } catch (error) {
+      if (signal.aborted) return undefined;
+      if (PERMANENT.has(kindOf(error))) throw error;
+      warn(`${name} failed and will be retried`, error);
+    }
+    await new Pause(clock).wait(waitMs * (0.5 + random.next() / 2), signal);
+    if (signal.aborted) return undefined;
+  }
+}
+
+const FIRST_WAIT_MS = 100;
+const MAX_WAIT_MS = 5_000;
+const PERMANENT: ReadonlySet<ErrorKind | "other"> = new Set(
+  [
+    "other",
+    "closed",
+    "misuse",
+    "unsupported",
+    "codec",
+    "too-large",
+    "keyspace-not-found",
+    "cluster-mismatch",
+    "mixed-mode",
+  ] as const,
+);

@@ -1,0 +1,110 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { concatBytes, EMPTY } from "../bytes/concat.ts";
+import { type KeyInput, nameOf, toBytes } from "../bytes/utf8.ts";
+import { LazyIterator } from "../changes/lazy_iterator.ts";
+import { internalsOf } from "../client/internals.ts";
+import type { Codec } from "../codec/codec.ts";
+import { type ByteKeys, ROOT_CODING, subCoding } from "../codec/coding.ts";
+import { checkMethods } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
+import { eitherOf } from "../plan/session.ts";
+import { POSITION_OPTION } from "./layout.ts";
+import { followLog, readLog, type StoredLog, trimLog } from "./reader.ts";
+import type {
+  Log,
+  LogClient,
+  LogFollowOptions,
+  LogOptions,
+  LogReadOptions,
+  LogTrimOptions,
+} from "./types.ts";
+import { LogWriters } from "./writer.ts";
+
+/**
+ * Defines an ordered log. The definition holds no connection and should be shared by the whole program.
+ *
+ * @example Append an event together with the write that it describes
+ * ```ts
+ * import assert from "node:assert/strict";
+ * import { codec, connect } from "@tikv/client";
+ * import { defineLog } from "@tikv/client/log";
+ *
+ * const outbox = defineLog({ prefix: "outbox/", value: codec.json<{ order: string }>() });
+ * const client = await connect("http://127.0.0.1:2379");
+ * await client.transaction((txn) => {
+ *   txn.put("order/1", "tea");
+ *   outbox.in(txn).append({ order: "1" });
+ * });
+ * for await (const { value } of outbox.follow(client)) {
+ *   assert.deepEqual(value, { order: "1" });
+ *   break;
+ * }
+ * await client.close();
+ * ```
+ *
+ * @experimental
+ */
+export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log<V> {
+  const { prefix, windowMs } = DEFINITION.read("the options of the log", options);
+  const layout = { coding: subCoding<ByteKeys, V>(ROOT_CODING, prefix, { value: options.value }), windowMs };
+  const writers = new LogWriters(layout);
+  const stored = (client: LogClient, within: Uint8Array): StoredLog<V> => {
+    if (typeof client?.snapshot !== "function") {
+      throw new TypeError(`Cannot use ${nameOf(client)} to read or trim a log: expected a client`);
+    }
+    return { client, layout, prefix: concatBytes(within, layout.coding.prefix) };
+  };
+  return {
+    in: (txn) => writers.bind(txn),
+    async read(client, options = {}): ReturnType<Log<V>["read"]> {
+      const { within, ...request } = READ.ofCall(options);
+      return await readLog(stored(client, within), request);
+    },
+    follow(client, options = {}): ReturnType<Log<V>["follow"]> {
+      const { within, after, pollMs, signal } = FOLLOW.ofCall(options);
+      const log = stored(client, within);
+      const guard = { assertInScope: () => internalsOf(client).assertInScope?.() };
+      return {
+        [Symbol.asyncIterator]: () =>
+          new LazyIterator(
+            guard,
+            (leaving) =>
+              Promise.resolve(
+                followLog(log, { after, pollMs, signal: eitherOf(signal, leaving) ?? leaving }),
+              ),
+            (entry) => entry,
+          ),
+      };
+    },
+    async trim(client, options): Promise<number> {
+      const { within, ...request } = TRIM.ofCall(options);
+      return await trimLog(stored(client, within), request);
+    },
+  };
+}
+
+const KEY = schema.custom((_, key: KeyInput) => toBytes(key));
+const DEFINITION = schema.object<LogOptions<Codec<unknown>>, { prefix: Uint8Array }>({
+  prefix: KEY.required(),
+  value: schema.asGiven<Codec<unknown>>((name, value) =>
+    checkMethods(name, value ?? null, ["encode", "decode"])
+  ).required(),
+  windowMs: schema.integer(1, 3_600_000).default(1_000),
+});
+
+interface Start {
+  readonly within: Uint8Array;
+  readonly after: string | undefined;
+}
+const START = { within: KEY.default(EMPTY), after: POSITION_OPTION };
+const READ = schema.call<LogReadOptions, Start>({ ...START, limit: schema.integer(1).default(1_000) });
+const FOLLOW = schema.object<LogFollowOptions, Start>({
+  ...START,
+  pollMs: schema.duration.default(250),
+  signal: schema.signal,
+});
+const TRIM = schema.call<LogTrimOptions, { within: Uint8Array; through: string }>({
+  within: START.within,
+  through: POSITION_OPTION.required(),
+});

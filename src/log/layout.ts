@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+// The stored format; see `mod.ts`.
+
+import { concatBytes } from "../bytes/concat.ts";
+import { nameOf } from "../bytes/utf8.ts";
+import type { Codec } from "../codec/codec.ts";
+import type { ByteKeys, Coding, ValueIn, ValueOut } from "../codec/coding.ts";
+import * as schema from "../config/schema.ts";
+import { TikvError } from "../errors.ts";
+import type { Timestamp } from "../types.ts";
+
+/** A validated definition. */
+export interface LogLayout<V extends Codec<unknown>> {
+  /** Has the log's prefix and value codec. */
+  readonly coding: Coding<ByteKeys, V>;
+  readonly windowMs: number;
+}
+
+/** The keys of a log, after its prefix. */
+export const HEADER: Uint8Array = Uint8Array.of(0);
+export const TRIMMED: Uint8Array = Uint8Array.of(1);
+export const ENTRIES: Uint8Array = Uint8Array.of(2);
+
+/** Precedes every entry. */
+export const FIRST_POSITION: string = "0".repeat(24);
+
+/** An option that is a position, or a timestamp that stands for its last position. */
+export const POSITION_OPTION: schema.Field<string | Timestamp, string> = schema.custom((name, value) => {
+  if (typeof value === "bigint") return lastPositionAt(schema.timestamp.check(name, value));
+  if (typeof value === "string" && /^[0-9a-f]{24}$/.test(value)) return value;
+  throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a log position or a timestamp`);
+});
+
+/** The last position that a snapshot at `ts` may read. */
+export function lastPositionAt(ts: bigint): string {
+  return `${ts.toString(16).padStart(16, "0")}ffffffff`;
+}
+
+export function timestampAt(position: string): Timestamp {
+  return BigInt(`0x${position.slice(0, 16)}`) as Timestamp;
+}
+
+export function encodeHeader(windowMs: number): Uint8Array {
+  const header = Uint8Array.of(VERSION, 0, 0, 0, 0);
+  new DataView(header.buffer).setUint32(1, windowMs);
+  return header;
+}
+
+/** Returns the window. */
+export function decodeHeader(header: Uint8Array): number {
+  if (header[0] !== VERSION || header.length !== 5) throw formatError("header");
+  return new DataView(header.buffer, header.byteOffset).getUint32(1);
+}
+
+export function encodeEntry<V extends Codec<unknown>>(
+  { coding }: LogLayout<V>,
+  value: ValueIn<V>,
+): Uint8Array {
+  return concatBytes(Uint8Array.of(VERSION), coding.borrowValue(value));
+}
+
+export function decodeEntry<V extends Codec<unknown>>(
+  { coding }: LogLayout<V>,
+  stored: Uint8Array,
+): ValueOut<V> {
+  if (stored[0] !== VERSION) throw formatError("entry");
+  return coding.decodeValue(stored.subarray(1));
+}
+
+function formatError(what: string): TikvError {
+  return new TikvError("codec", `Cannot decode a log ${what}: the prefix has other data, or a newer format`);
+}
+
+const VERSION = 1;

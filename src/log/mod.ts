@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/**
+ * An ordered log without a hot key. Transactions append entries atomically with their other writes, and readers
+ * resume from a position that outlives garbage collection. {@linkcode defineLog} declares one.
+ *
+ * The storage format, with big-endian integers:
+ *
+ * - `prefix` + byte 0 is the header: a byte 1, and `windowMs` in 4 bytes.
+ * - `prefix` + byte 1, if present, holds the position of the last trimmed entry.
+ * - `prefix` + byte 2 + a position is an entry: a byte 1, and the bytes of the value codec.
+ * - A position has 12 bytes: the deadline of the entry's transaction, as a timestamp in 8, and the index of the append
+ *   within that transaction in 4. The API shows it in lowercase hex.
+ *
+ * @experimental
+ * @module
+ */
+
+export { defineLog } from "./definition.ts";
+export type {
+  Log,
+  LogClient,
+  LogEntry,
+  LogFollowOptions,
+  LogOptions,
+  LogReadOptions,
+  LogTrimOptions,
+  LogWriter,
+} from "./types.ts";

@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+// An entry's key starts with the latest timestamp at which it can commit (`txn/transaction/stamp.ts`). Up to a
+// snapshot's own timestamp the log is therefore complete and final.
+
+import { Pause } from "../async/pause.ts";
+import { concatBytes } from "../bytes/concat.ts";
+import { hex, parseHex } from "../bytes/hex.ts";
+import { withJson } from "../bytes/json_form.ts";
+import { keyAfter, type KeyRange } from "../bytes/key_range.ts";
+import type { Source } from "../changes/lazy_iterator.ts";
+import { internalsOf } from "../client/internals.ts";
+import { retrying } from "../client/retrying.ts";
+import type { Codec } from "../codec/codec.ts";
+import type { ValueOut } from "../codec/coding.ts";
+import { SnapshotTooOldError } from "../errors.ts";
+import type { Reader } from "../txn/snapshot/reader.ts";
+import type { CallOptions, Entry } from "../types.ts";
+import {
+  decodeEntry,
+  ENTRIES,
+  FIRST_POSITION,
+  lastPositionAt,
+  type LogLayout,
+  timestampAt,
+  TRIMMED,
+} from "./layout.ts";
+import type { LogClient, LogEntry } from "./types.ts";
+
+/** A log in a cluster. */
+export interface StoredLog<V extends Codec<unknown>> {
+  readonly client: LogClient;
+  readonly layout: LogLayout<V>;
+  /** Includes the prefix of the view. */
+  readonly prefix: Uint8Array;
+}
+
+/** Which entries are read. */
+export interface PageRequest extends CallOptions {
+  readonly after: string | undefined;
+  readonly limit: number;
+}
+
+/** Returns the next entries. */
+export async function readLog<V extends Codec<unknown>>(
+  log: StoredLog<V>,
+  request: PageRequest,
+): Promise<LogEntry<ValueOut<V>>[]> {
+  const { rows, trimmed } = await readPage(log, request);
+  assertKept(request.after, trimmed);
+  return rows.map((row) => entryOf(log.layout, row));
+}
+
+/** Polls for the next entries until the signal aborts. */
+export function followLog<V extends Codec<unknown>>(
+  log: StoredLog<V>,
+  options: { readonly after: string | undefined; readonly pollMs: number; readonly signal: AbortSignal },
+): Source<LogEntry<ValueOut<V>>> {
+  const { client, layout } = log;
+  const { pollMs, signal } = options;
+  const pause = new Pause(internalsOf(client).environment.clock);
+  let { after } = options;
+  let rest: Entry[] = [];
+  let isAtEnd = false;
+  return {
+    async next(): Promise<LogEntry<ValueOut<V>>> {
+      for (;;) {
+        signal.throwIfAborted();
+        const row = rest.pop();
+        if (row !== undefined) return entryOf(layout, row);
+        if (isAtEnd) await pause.wait(pollMs, signal);
+        const page = await retrying(
+          { client, name: "Reading a log", signal },
+          () => readPage(log, { after, limit: PAGE_ENTRIES, signal }),
+        );
+        if (page === undefined) continue;
+        assertKept(after, page.trimmed);
+        isAtEnd = page.rows.length < PAGE_ENTRIES;
+        rest = page.rows.reverse();
+        after = rest[0] === undefined ? after ?? page.trimmed : positionOf(rest[0].key);
+      }
+    },
+    close: () => Promise.resolve(),
+  };
+}
+
+/** Deletes a page per transaction, together with the mark that tells readers what they can no longer read. */
+export async function trimLog<V extends Codec<unknown>>(
+  { client, prefix }: StoredLog<V>,
+  { through, signal, timeoutMs }: CallOptions & { readonly through: string },
+): Promise<number> {
+  for (let total = 0;;) {
+    const count = await client.transaction(async (txn) => {
+      const view = txn.sub(prefix);
+      const readable = lastPositionAt(txn.readTs);
+      const range = rangeOf(await readTrimmed(view), through < readable ? through : readable);
+      const keys = await view.scanKeys(range, { limit: PAGE_ENTRIES }).toArray();
+      for (const key of keys) view.delete(key);
+      const last = keys.at(-1);
+      if (last !== undefined) view.put(TRIMMED, last.subarray(ENTRIES.length));
+      return keys.length;
+    }, { signal, timeoutMs, isolation: "snapshot" });
+    total += count;
+    if (count < PAGE_ENTRIES) return total;
+  }
+}
+
+async function readPage<V extends Codec<unknown>>(
+  { client, prefix }: StoredLog<V>,
+  { after, limit, signal, timeoutMs }: PageRequest,
+): Promise<{ readonly rows: Entry[]; readonly trimmed: string }> {
+  const view = (await client.snapshot({ signal, timeoutMs })).sub(prefix);
+  const trimmed = await readTrimmed(view);
+  // Starting at the mark skips the tombstones of trimmed entries.
+  const range = rangeOf(after !== undefined && after > trimmed ? after : trimmed, lastPositionAt(view.ts));
+  return { rows: await view.scan(range, { limit }).toArray(), trimmed };
+}
+
+async function readTrimmed(view: Reader): Promise<string> {
+  const stored = await view.get(TRIMMED);
+  return stored === undefined ? FIRST_POSITION : hex(stored);
+}
+
+function assertKept(after: string | undefined, trimmed: string): void {
+  if (after === undefined || after >= trimmed) return;
+  throw new SnapshotTooOldError(`Cannot read the log after ${after}: it was trimmed through ${trimmed}`, {
+    ts: timestampAt(after),
+    safePoint: timestampAt(trimmed),
+  });
+}
+
+function rangeOf(after: string, through: string): KeyRange {
+  const bound = (position: string): Uint8Array => keyAfter(concatBytes(ENTRIES, parseHex(position)));
+  return { start: bound(after), end: bound(through > after ? through : after) };
+}
+
+function entryOf<V extends Codec<unknown>>(
+  layout: LogLayout<V>,
+  { key, value }: Entry,
+): LogEntry<ValueOut<V>> {
+  const position = positionOf(key);
+  return withJson({ position, ts: timestampAt(position), value: decodeEntry(layout, value) });
+}
+
+function positionOf(key: Uint8Array): string {
+  return hex(key.subarray(ENTRIES.length));
+}
+
+const PAGE_ENTRIES = 256;

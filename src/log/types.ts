@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { KeyInput } from "../bytes/utf8.ts";
+import type { TxnClient } from "../client/txn_client.ts";
+import type { Codec } from "../codec/codec.ts";
+import type { ValueIn, ValueOut } from "../codec/coding.ts";
+import type { Transaction } from "../txn/transaction/api.ts";
+import type { CallOptions, Timestamp } from "../types.ts";
+
+/** Options of `defineLog()`. */
+export interface LogOptions<V> {
+  /** The prefix of all keys of the log. */
+  readonly prefix: KeyInput;
+  /** Codec of the entries. */
+  readonly value: V;
+  /**
+   * The longest time that an appending transaction may take to commit, not counting its callback, and the delay
+   * before its entries become readable. It is stored with the log, and a writer with another value is rejected.
+   *
+   * @default {1000}
+   */
+  readonly windowMs?: number | undefined;
+}
+
+/** An entry of a log. */
+export interface LogEntry<T> {
+  /** Pass it as `after` to resume after this entry. Positions sort as strings in the order of the log. */
+  readonly position: string;
+  /** When the entry became readable. Its transaction committed within the preceding `windowMs`. */
+  readonly ts: Timestamp;
+  /** The appended value. */
+  readonly value: T;
+}
+
+/** Options of {@linkcode Log.follow}. */
+export interface LogFollowOptions {
+  /** Starts after this position, or after the entries with a `ts` up to this. Defaults to the oldest entry. */
+  readonly after?: string | Timestamp | undefined;
+  /** The prefix of the view, if the log is appended to on one. @default "" */
+  readonly within?: KeyInput | undefined;
+  /** The pause after reading the end of the log. @default {250} */
+  readonly pollMs?: number | undefined;
+  /** Cancels the iteration, which then rejects with the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Options of {@linkcode Log.read}. */
+export interface LogReadOptions extends CallOptions, Pick<LogFollowOptions, "after" | "within"> {
+  /** The maximum number of entries. @default {1000} */
+  readonly limit?: number | undefined;
+}
+
+/** Options of {@linkcode Log.trim}. `timeoutMs` is for each transaction, `signal` for all. */
+export interface LogTrimOptions extends CallOptions, Pick<LogFollowOptions, "within"> {
+  /** The last position to delete, or the latest `ts`. */
+  readonly through: string | Timestamp;
+}
+
+/** What reads and trims a log: a client of `connect()` or `connectTxn()`. */
+export type LogClient = Pick<TxnClient, "snapshot" | "transaction">;
+
+/** A log bound to a transaction. */
+export interface LogWriter<V> {
+  /**
+   * Buffers an entry, like `put()`. Its position is assigned at commit. A commit that takes longer than `windowMs`
+   * fails with `txn-aborted`, which `client.transaction()` retries.
+   */
+  append(value: ValueIn<V>): void;
+}
+
+/**
+ * The definition of an ordered log.
+ *
+ * @experimental
+ */
+export interface Log<V extends Codec<unknown>> {
+  /** Binds the log to a transaction, or a view of one. Pipelined transactions cannot append. */
+  in(txn: Pick<Transaction, "sub" | "commit">): LogWriter<V>;
+
+  /**
+   * Returns the next readable entries, in order. No entry can appear before them later. Fails with
+   * `snapshot-too-old` if entries after `after` were trimmed.
+   */
+  read(client: LogClient, options?: LogReadOptions): Promise<LogEntry<ValueOut<V>>[]>;
+
+  /** As {@linkcode Log.read}, without an end. Retries through outages, and reports them to the client's logger. */
+  follow(client: LogClient, options?: LogFollowOptions): AsyncIterable<LogEntry<ValueOut<V>>>;
+
+  /** Deletes the readable entries up to `through`, oldest first in several transactions. Returns their number. */
+  trim(client: LogClient, options: LogTrimOptions): Promise<number>;
+}

@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { type Client, connect, type ConnectOptions } from "../../mod.ts";
+import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
+import { ManualClock } from "../../src/testing/mod.ts";
+// The client loads these on first use. That takes real time, in which no virtual time may pass.
+import "../../src/changes/feed_streams.ts";
+import "../../src/changes/reader.ts";
+
+export interface VirtualWorld {
+  readonly cluster: Playground;
+  readonly clock: ManualClock;
+  readonly client: Client;
+  /** Of all clients. */
+  readonly warnings: readonly string[];
+  open(options?: ConnectOptions): Promise<Client>;
+  sleep(ms: number): Promise<void>;
+}
+
+/** Runs a test on a transactional playground in virtual time, and closes its clients. */
+export async function inVirtualTime(
+  options: PlaygroundOptions,
+  body: (world: VirtualWorld) => Promise<void>,
+): Promise<void> {
+  const clock = new ManualClock();
+  await using cluster = await Playground.start({ stores: 3, mode: "txn", clock, seed: 1, ...options });
+  const clients: Client[] = [];
+  const warnings: string[] = [];
+  const open = async (own: ConnectOptions = {}): Promise<Client> => {
+    const client = await connect(cluster, {
+      observe: (event) => void (event.type === "warning" && warnings.push(event.message)),
+      ...own,
+    });
+    clients.push(client);
+    return client;
+  };
+  const sleep = (ms: number): Promise<void> => new Promise((resolve) => clock.timer(ms, resolve));
+  const run = async (): Promise<void> => {
+    try {
+      await body({ cluster, clock, client: await open(), warnings, open, sleep });
+    } finally {
+      await Promise.all(clients.map((client) => client.close()));
+    }
+  };
+  await clock.run(run(), 600_000);
+}
