@@ -148,9 +148,16 @@ export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
     return jsonOf(this, MAX_CAUSES);
   }
 
-  /** Returns whether a value is an error from this library, including another installed copy of it. */
+  /**
+   * Returns whether a value is an error from this library, including another installed copy of it. It also accepts
+   * the copy that an RPC call in Cloudflare Workers throws, which has the fields but no methods.
+   */
   static is(value: unknown): value is AnyTikvError {
-    return typeof value === "object" && value !== null && BRAND in value;
+    if (typeof value !== "object" || value === null) return false;
+    if (BRAND in value) return true;
+    const { kind, retry, context } = value as Partial<TikvError>;
+    return value instanceof Error && typeof kind === "string" && typeof retry === "string" &&
+      RETRY_ADVICE[kind] === retry && typeof context === "object";
   }
 }
 

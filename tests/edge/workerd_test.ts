@@ -161,3 +161,37 @@ test("gzip works in a Worker with Node.js compatibility, and is refused without 
     await proxy.close();
   }
 });
+
+for (const compatibilityDate of [BARE, CURRENT]) {
+  test(`a Worker that loads the package during its first request serves later ones (${compatibilityDate})`, async () => {
+    await using cluster = await Playground.start({ mode: "txn", ports: {} });
+    await using worker = await startWorker(await bundle("tests/edge/late_import_worker.js"), {
+      variables: { PD_ADDRESS: cluster.pdAddresses.join() },
+      compatibilityDate,
+    });
+    for (const value of [1, 2, 3]) assert.deepEqual(await call(worker, "/"), { value });
+    assert.doesNotMatch(worker.log(), /uncaught|different request|hung/i);
+  });
+}
+
+async function startKeeper(cluster: Playground): Promise<RunningWorker> {
+  return await startWorker(await bundle("tests/edge/durable_worker.js"), {
+    variables: { PD_ADDRESS: cluster.pdAddresses.join() },
+    compatibilityDate: CURRENT,
+    durableObject: "Keeper",
+  });
+}
+
+test("TikvError.is() recognizes an error thrown by a Durable Object's RPC method", async () => {
+  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using worker = await startKeeper(cluster);
+  const { isTikvError, kind } = await call<Record<string, unknown>>(worker, "/conflict");
+  assert.deepEqual({ isTikvError, kind }, { isTikvError: true, kind: "write-conflict" });
+});
+
+test("a client that connects inside blockConcurrencyWhile() works in the block and after it", async () => {
+  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using worker = await startKeeper(cluster);
+  await call(worker, "/write");
+  assert.deepEqual(await call(worker, "/block"), { isFound: true });
+});
