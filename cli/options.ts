@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // The options of the command line and what they mean for `connect()`.
 
-import { readFile } from "node:fs/promises";
 import process from "node:process";
 import type { ApiVersion, ConnectOptions } from "../mod.ts";
 import { splitTikvUrl, type TikvUrl } from "../src/client/url.ts";
 import { UsageError } from "./arguments.ts";
 import type { OptionName } from "./commands.ts";
+import { createConnectionLog } from "./connection_log.ts";
 import type { Encoding } from "./encoding.ts";
+import { loadTlsFiles } from "./tls_files.ts";
 
 /** A command line that was understood. */
 export interface CommandLine {
@@ -69,11 +70,7 @@ export interface LineConnectOptions extends ConnectOptions {
 
 /** The options for `connect()`. */
 export async function connectOptionsOf(line: CommandLine): Promise<LineConnectOptions> {
-  const [ca, cert, key] = await Promise.all([
-    fileOf(line, "tls-ca"),
-    fileOf(line, "tls-cert"),
-    fileOf(line, "tls-key"),
-  ]);
+  const [ca, cert, key] = [textOf(line, "tls-ca"), textOf(line, "tls-cert"), textOf(line, "tls-key")];
   const serverName = textOf(line, "server-name");
   const hasTls = ca !== undefined || cert !== undefined || key !== undefined || serverName !== undefined;
   const map = (line.values["address-map"] as string[] | undefined)?.map(addressPair);
@@ -83,9 +80,15 @@ export async function connectOptionsOf(line: CommandLine): Promise<LineConnectOp
     timeoutMs: numberOf(line, "timeout-ms"),
     connectTimeoutMs: numberOf(line, "timeout-ms"),
     revealKeys: true,
-    tls: hasTls ? { ca, cert, key, serverName } : undefined,
+    tls: hasTls ? { ...await loadTlsFiles({ ca, cert, key }), serverName } : undefined,
+    observe: runsUntilStopped(line) ? createConnectionLog() : undefined,
     addressMap: map === undefined ? undefined : Object.fromEntries(map),
   };
+}
+
+function runsUntilStopped({ command, values }: CommandLine): boolean {
+  return /\b(changes|copy|backup|relay|serve-kv)$/.test(command) ||
+    (command === "gc" && values.every !== undefined);
 }
 
 function addressPair(text: string): [advertised: string, dialled: string] {
@@ -111,17 +114,5 @@ function apiVersionOf(line: CommandLine): ApiVersion | undefined {
       return 2;
     default:
       throw new UsageError(`--api-version is "${text}", expected v1, v1ttl or v2`);
-  }
-}
-
-async function fileOf(line: CommandLine, name: OptionName): Promise<string | undefined> {
-  const path = textOf(line, name);
-  if (path === undefined) return undefined;
-  try {
-    return await readFile(path, "utf8");
-  } catch (cause) {
-    throw new UsageError(
-      `--${name}: cannot read "${path}": ${cause instanceof Error ? cause.message : cause}`,
-    );
   }
 }

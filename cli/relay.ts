@@ -9,7 +9,7 @@ import { tlsSourceOf } from "../src/rpc/http2/tls.ts";
 import { listenRelay } from "../src/server/relay.ts";
 import { UsageError } from "./arguments.ts";
 import type { OptionName } from "./commands.ts";
-import { printable } from "./encoding.ts";
+import { createWarningLog } from "./connection_log.ts";
 import { stopSignal } from "./interrupt.ts";
 import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } from "./options.ts";
 import type { Print } from "./output.ts";
@@ -33,11 +33,11 @@ export async function relay(line: CommandLine, print: Print): Promise<number> {
     idleMs: integerOf(line, "idle-ms", { min: 1 }),
   };
   const drainMs = integerOf(line, "drain-ms", { min: 0 }) ?? 10_000;
-  const { tls, addressMap, timeoutMs, connectTimeoutMs } = await connectOptionsOf(line);
+  const { tls, addressMap, timeoutMs, connectTimeoutMs, observe } = await connectOptionsOf(line);
   const { addresses: seeds, isTls = tls !== undefined } = parsePdAddresses(pdAddressesOf(line));
-  const pd = await Pd.connect(pdAddressesOf(line), { tls, addressMap, timeoutMs, connectTimeoutMs });
+  const pd = await Pd.connect(pdAddressesOf(line), { tls, addressMap, timeoutMs, connectTimeoutMs, observe });
   try {
-    const warn = (message: string): void => console.error(`tikv: warning: ${printable(message)}`);
+    const warn = createWarningLog();
     const routes = new RelayRoutes(pd, {
       seeds,
       isTls,

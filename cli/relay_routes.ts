@@ -9,7 +9,7 @@ import { parseAddress } from "../src/rpc/http2/address.ts";
 
 /** Options of new {@linkcode RelayRoutes}. */
 export interface RelayRoutesOptions {
-  /** The `--pd` addresses. One that PD does not list, such as a load balancer's, leads to the PD leader. */
+  /** The `--pd` addresses. They are allowed even if PD does not list them, as with a load balancer. */
   readonly seeds: readonly string[];
   readonly isTls: boolean;
   readonly addressMap: ReadonlyMap<string, string>;
@@ -17,13 +17,12 @@ export interface RelayRoutesOptions {
   readonly clock?: Clock | undefined;
 }
 
-/** The relay's allow-list: PD's members and microservices, and the stores that were not removed. */
+/** The relay's allow-list: the seeds, PD's members and microservices, and the stores that were not removed. */
 export class RelayRoutes {
   readonly #pd: Pd;
   readonly #options: RelayRoutesOptions;
   readonly #clock: Clock;
-  /** From a requested address to the listed one. */
-  #routes: ReadonlyMap<string, string> = new Map();
+  #allowed: ReadonlySet<string> = new Set();
   #loadedAt = -Infinity;
   #loading: Promise<void> | undefined;
 
@@ -37,13 +36,12 @@ export class RelayRoutes {
   async route(address: string): Promise<DialTarget | undefined> {
     const { addressMap, warn } = this.#options;
     // A load that is already running may predate a new store.
-    if (!this.#routes.has(address)) await this.#loading;
-    if (!this.#routes.has(address)) await this.refresh();
+    if (!this.#allowed.has(address)) await this.#loading;
+    if (!this.#allowed.has(address)) await this.refresh();
     else if (this.#clock.now() - this.#loadedAt > MAX_AGE_MS && this.#loading === undefined) {
       this.refresh().catch((error) => warn(`cannot refresh the cluster's addresses: ${error.message}`));
     }
-    const listed = this.#routes.get(address);
-    return listed === undefined ? undefined : parseAddress(addressMap.get(listed) ?? listed);
+    return this.#allowed.has(address) ? parseAddress(addressMap.get(address) ?? address) : undefined;
   }
 
   /** Loads the list from PD. Concurrent calls share one load. */
@@ -66,11 +64,7 @@ export class RelayRoutes {
         address
       ),
     ];
-    const [leader] = addressesOf(members.find(({ isLeader }) => isLeader)?.clientUrls ?? []);
-    this.#routes = new Map([
-      ...leader === undefined ? [] : seeds.map((seed) => [seed, leader] as const),
-      ...listed.map((address) => [address, address] as const),
-    ]);
+    this.#allowed = new Set([...seeds, ...listed]);
     this.#loadedAt = this.#clock.now();
   }
 

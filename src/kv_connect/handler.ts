@@ -193,9 +193,9 @@ async function metadata(
   const body = JSON.stringify({
     version,
     databaseId,
-    // With two slashes in front it would name another host, which would get the token.
+    // Relative to the client's URL, because a proxy may have changed the path.
     endpoints: [{
-      url: `${pathname.replace(/^\/+/, "/").replace(/\/+$/, "")}${DATA_PATH}`,
+      url: `.${pathname.slice(pathname.lastIndexOf("/")).replace(/\/$/, "")}${DATA_PATH}`,
       consistency: "strong",
     }],
     token,
@@ -233,7 +233,10 @@ function watch({ store }: Plan, keys: readonly Uint8Array[], signal: AbortSignal
     },
     cancel: () => end.abort(),
   }, { highWaterMark: 0 });
-  return new Response(body, { headers: { "content-type": "application/octet-stream" } });
+  // By default nginx buffers a response until it ends.
+  return new Response(body, {
+    headers: { "content-type": "application/octet-stream", "x-accel-buffering": "no" },
+  });
 }
 
 function frame(message: Uint8Array): Uint8Array {

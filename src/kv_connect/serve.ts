@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { systemClock } from "../async/clock.ts";
+import { oncePer } from "../async/once_per.ts";
 import type { Client } from "../client/client.ts";
+import { internalsOf } from "../client/internals.ts";
 import { DEFAULT_PREFIX } from "../kv/kv.ts";
 import { KvStore } from "../kv/store.ts";
 import * as schema from "../config/schema.ts";
@@ -54,12 +57,20 @@ export interface KvServer extends AsyncDisposable {
  */
 export async function serveKv(client: Client, options: ServeKvOptions): Promise<KvServer> {
   const { host, port, tls, sweepEveryMs, ...handling } = SERVE.read("the options of the server", options);
-  const listener = await listenWeb(createKvHandler(client, handling), {
+  const handler = createKvHandler(client, handling);
+  const guard = createKvGuard(handling.accessToken);
+  // Anybody can cause this warning, so it must not be able to flood the log.
+  const warn = oncePer({ clock: systemClock, intervalMs: 60_000 }, internalsOf(client).warn);
+  const listener = await listenWeb(handler, {
     host,
     port,
     tls,
     maxBodyBytes: MOST_BODY_BYTES,
-    refuse: createKvGuard(handling.accessToken),
+    refuse: (head) => {
+      const refusal = guard(head);
+      if (refusal?.status === 401) warn("Refused a KV Connect request: its access token is missing or wrong");
+      return refusal;
+    },
   });
   const { entries } = new KvStore(client, handling.prefix ?? DEFAULT_PREFIX);
   const sweeper = sweepEveryMs === 0 ? undefined : entries.startSweeper(client, { everyMs: sweepEveryMs });

@@ -75,7 +75,7 @@ export function schemeError(
 ): TikvError {
   const advice = isTls
     ? "it serves without TLS: use http:// addresses and no TLS options"
-    : 'it serves with TLS: use https:// addresses, and "tls" for its certificates';
+    : 'it serves with TLS: use https:// addresses, and "tls" for its certificates unless a relay has them';
   return new TikvError(
     "tls",
     `Cannot use PD member "${member.name}" at ${member.clientUrls.join(", ")}: ${advice}`,

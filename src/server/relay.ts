@@ -4,6 +4,7 @@
 import { createHash, timingSafeEqual } from "node:crypto";
 import net, { type AddressInfo, type Socket } from "node:net";
 import { type Clock, systemClock } from "../async/clock.ts";
+import { oncePer } from "../async/once_per.ts";
 import type { DialTarget } from "../config/client_options.ts";
 import { RELAY_CLOSE, RELAY_PROTOCOL, TOKEN_PREFIX } from "../rpc/edge/relay_protocol.ts";
 import { lossOfError } from "../rpc/http2/connection_lost.ts";
@@ -27,7 +28,7 @@ export interface RelayOptions {
   /** Above the 3 minutes after which a client closes an idle connection itself. @default {300000} */
   readonly idleMs?: number | undefined;
   readonly clock?: Clock | undefined;
-  /** Receives each failure of an authenticated connection. The text includes the client's input. */
+  /** Receives the reason of each failure, which can include an authenticated client's input. */
   readonly warn?: ((message: string) => void) | undefined;
 }
 
@@ -47,13 +48,18 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
   const expected = digestOf(TOKEN_PREFIX + options.token);
   const strangers = new Set<Socket>();
   const tunnels = new Set<Tunnel>();
+  // Anybody can cause these, so they must not be able to flood the log.
+  const warnRarely = oncePer({ clock, intervalMs: 60_000 }, (message) => warn?.(message));
+  const noteRefusal = (socket: Socket, reason: string): void =>
+    warnRarely(`refused a connection from ${socket.remoteAddress}: ${reason}`);
 
   const admit = (socket: Socket, { query, subprotocols }: Upgrade): void => {
     const offered = subprotocols.find((name) => name.startsWith(TOKEN_PREFIX)) ?? "";
     const isAuthentic = timingSafeEqual(digestOf(offered), expected);
     const address = query.get("address") ?? "";
     const protocol = query.get("protocol") === "http/1.1" ? "http/1.1" : "h2";
-    const onFailure = (reason: string): void => void (isAuthentic && warn?.(`${address}: ${reason}`));
+    const onFailure = (reason: string): void =>
+      isAuthentic ? warn?.(`${address}: ${reason}`) : noteRefusal(socket, reason);
     const tunnel = new Tunnel(socket, { clock, idleMs, onFailure });
     if (!isAuthentic) return tunnel.close(RELAY_CLOSE.forbidden, "the token is wrong");
     if (tunnels.size >= maxConnections) {
@@ -80,7 +86,11 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
     }
     strangers.add(socket);
     socket.once("close", () => strangers.delete(socket));
-    readUpgrade(socket, { clock, onUpgrade: (upgrade) => admit(socket, upgrade) });
+    readUpgrade(socket, {
+      clock,
+      onUpgrade: (upgrade) => admit(socket, upgrade),
+      onBroken: () => noteRefusal(socket, BROKEN_HANDSHAKE),
+    });
   });
   await bind(server, options.host ?? "127.0.0.1", options.port ?? 0);
 
@@ -106,7 +116,12 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
 /** Completes the handshake and calls back with the socket paused, or ends the connection. */
 function readUpgrade(
   socket: Socket,
-  { clock, onUpgrade }: { readonly clock: Clock; readonly onUpgrade: (upgrade: Upgrade) => void },
+  { clock, onUpgrade, onBroken }: {
+    readonly clock: Clock;
+    readonly onUpgrade: (upgrade: Upgrade) => void;
+    /** A client of the relay was refused, rather than a health check or a browser. */
+    readonly onBroken: () => void;
+  },
 ): void {
   const timer = clock.timer(HANDSHAKE_MS, () => socket.destroy());
   socket.once("close", () => timer.cancel());
@@ -119,7 +134,10 @@ function readUpgrade(
     socket.off("data", onData);
     // A client must not send frames before it has the response (RFC 6455 4.1).
     const upgrade = end === head.length - 4 && end <= MAX_HEAD_BYTES ? parseUpgrade(head) : undefined;
-    if (upgrade?.subprotocols.includes(RELAY_PROTOCOL) !== true) return void socket.resume().end(REFUSAL);
+    if (upgrade?.subprotocols.includes(RELAY_PROTOCOL) !== true) {
+      if (head.includes(RELAY_PROTOCOL)) onBroken();
+      return void socket.resume().end(REFUSAL);
+    }
     timer.cancel();
     socket.pause().write(upgrade.accept(RELAY_PROTOCOL));
     onUpgrade(upgrade);
@@ -133,5 +151,8 @@ function digestOf(text: string): Uint8Array {
 
 const HANDSHAKE_MS = 10_000;
 const MAX_HEAD_BYTES = 16_384;
-const REFUSAL = "HTTP/1.1 426 Upgrade Required\r\nUpgrade: websocket\r\nConnection: close\r\n\r\n" +
+const BROKEN_HANDSHAKE =
+  'the WebSocket handshake is invalid; a proxy must use HTTP/1.1 and forward "Upgrade" and "Connection"';
+const REFUSAL = "HTTP/1.1 426 Upgrade Required\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n" +
+  "Connection: close\r\n\r\n" +
   'This is a TiKV relay. Connect with webSocketDialer() from "@tikv/client/edge".\n';

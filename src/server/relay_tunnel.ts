@@ -8,6 +8,7 @@ import { RELAY_CLOSE } from "../rpc/edge/relay_protocol.ts";
 import { codeOf, isNetworkCode, lossOfError } from "../rpc/http2/connection_lost.ts";
 import {
   describeTlsFailure,
+  describeValidity,
   isLateRejection,
   type PemMaterial,
   tlsConnectOptions,
@@ -59,6 +60,14 @@ export class Tunnel {
       ? net.connect({ host: target.host, port: target.port })
       : tls.connect({ ...tlsConnectOptions(target, material), ALPNProtocols: [protocol] });
     let isConnected = false;
+    let hasResponded = false;
+    // With TLS 1.3, a server that rejects the client certificate may just close. An HTTP/2 client sends no request
+    // before the server's SETTINGS, so it is certain that none was executed.
+    const closeUnanswered = (seen: string): void => {
+      const validity = material === undefined ? "" : describeValidity(material, clock.wallNow());
+      this.close(validity === "" ? RELAY_CLOSE.failed : RELAY_CLOSE.tls, seen + validity);
+    };
+    const isUnanswered = (): boolean => isConnected && !hasResponded && protocol === "h2";
     server.on("error", (error) => {
       // The client takes this close code to mean that the server has read nothing.
       if (material !== undefined && (isConnected ? isLateRejection(error) : !isNetworkCode(codeOf(error)))) {
@@ -66,11 +75,16 @@ export class Tunnel {
         return this.close(RELAY_CLOSE.tls, message);
       }
       const { isAbsent, message } = lossOfError(error);
+      if (isUnanswered()) return closeUnanswered(message);
       this.close(isAbsent ? RELAY_CLOSE.absent : RELAY_CLOSE.failed, message);
     });
-    server.on("close", () => this.close(RELAY_CLOSE.ended, ""));
+    server.on("close", () => {
+      if (isUnanswered()) closeUnanswered("the server closed the connection before it responded");
+      else this.close(RELAY_CLOSE.ended, "");
+    });
     server.on("data", (chunk: Uint8Array) => {
       if (this.#isClosed) return;
+      hasResponded = true;
       this.#activeAt = clock.now();
       if (!client.write(encodeFrame(OPCODE.BINARY, chunk))) server.pause();
     });

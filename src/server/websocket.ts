@@ -23,10 +23,13 @@ export function parseUpgrade(head: string): Upgrade | undefined {
     lines.filter((line) => line.toLowerCase().startsWith(`${name}:`))
       .flatMap((line) => line.slice(name.length + 1).split(",")).map((value) => value.trim());
   const target = /^GET [^ ?]+(\?[^ ]*)? HTTP\/1\.1$/.exec(requestLine);
-  const [key] = valuesOf("sec-websocket-key");
+  const [key = ""] = valuesOf("sec-websocket-key");
+  // RFC 6455 4.2.1. The key is 16 bytes in base64.
   const isWebSocket = valuesOf("upgrade")[0]?.toLowerCase() === "websocket" &&
-    valuesOf("sec-websocket-version")[0] === "13";
-  if (target === null || key === undefined || !isWebSocket) return undefined;
+    valuesOf("connection").some((value) => value.toLowerCase() === "upgrade") &&
+    valuesOf("host").length > 0 &&
+    valuesOf("sec-websocket-version")[0] === "13" && /^[A-Za-z0-9+/]{22}==$/.test(key);
+  if (target === null || !isWebSocket) return undefined;
   return {
     query: new URLSearchParams(target[1]),
     subprotocols: valuesOf("sec-websocket-protocol"),

@@ -21,6 +21,7 @@ import { startBrokenTlsServer } from "../helpers/broken_tls_server.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { temporaryFiles, tikv } from "../helpers/command_line.ts";
 import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
+import { startTcpProxy } from "../helpers/tcp_proxy.ts";
 import { until } from "../helpers/until.ts";
 import { failureOf, within } from "../helpers/wire.ts";
 
@@ -85,12 +86,25 @@ async function dial(url: string, address: string): Promise<Tunnel> {
   };
 }
 
+/** A valid opening handshake, with some headers replaced or removed. */
+function handshake(address: string, changes: Record<string, string | undefined> = {}): string {
+  const headers = Object.entries({
+    "Host": "relay",
+    "Connection": "keep-alive, Upgrade",
+    "Upgrade": "websocket",
+    "Sec-WebSocket-Version": "13",
+    "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ==",
+    "Sec-WebSocket-Protocol": `tikv-relay.v1, token.${RELAY_TOKEN}`,
+    ...changes,
+  }).flatMap(([name, value]) => value === undefined ? [] : `${name}: ${value}\r\n`);
+  return `GET /?address=${address} HTTP/1.1\r\n${headers.join("")}\r\n`;
+}
+
 /** Opens a WebSocket by hand, so that the test controls when it is read. */
 async function rawDial(relay: Relay, address: string): Promise<Socket> {
   const socket = net.connect(parseAddress(relay.address)).on("error", () => {});
   socket.write(
-    `GET /?address=${address} HTTP/1.1\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n` +
-      `Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: tikv-relay.v1, token.${RELAY_TOKEN}\r\n\r\n`,
+    handshake(address),
   );
   const [response] = await once(socket, "data");
   // The example of RFC 6455 1.3.
@@ -120,6 +134,10 @@ test("a client without certificates reaches a cluster with mTLS and microservice
   await assert.rejects(connect(address, { ...through(relay.url), tls: { ca: authority.cert } }), {
     kind: "unsupported",
     message: /give it the certificates/,
+  });
+  await assert.rejects(connect(address.replace("https://", ""), through(relay.url)), {
+    kind: "tls",
+    message: /use https:\/\/ addresses, and "tls" for its certificates unless a relay has them/,
   });
 });
 
@@ -151,7 +169,7 @@ test("the relay refuses a wrong token and an address that PD does not list, with
   assert.equal(other.sockets.length, 0);
 });
 
-test("the allow-list follows a store to its new address, and leads an unlisted seed to the PD leader", async () => {
+test("the allow-list follows a store to its new address, and includes a seed that PD does not list", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using pd = await Pd.connect(cluster.pdAddresses);
   await using balancer = await startServer();
@@ -163,8 +181,65 @@ test("the allow-list follows a store to its new address, and leads an unlisted s
   const after = await pd.store(before.id) ?? assert.fail();
   assert.deepEqual(await routes.route(after.address), parseAddress(after.address));
   assert.equal(await routes.route(before.address), undefined);
-  const leader = (await pd.members()).find(({ isLeader }) => isLeader)?.clientUrls[0] ?? "";
-  assert.deepEqual(await routes.route(balancer.address), parseAddress(new URL(leader).host));
+  assert.deepEqual(await routes.route(balancer.address), parseAddress(balancer.address));
+});
+
+test("with PD behind a load balancer, a client connects right after the former leader has stopped", async () => {
+  await using cluster = await Playground.start({ pdMembers: 3, ports: {} });
+  await using pd = await Pd.connect(cluster.pdAddresses);
+  const members = await pd.members();
+  const [leader, next] = [true, false].map((is) => members.find(({ isLeader }) => isLeader === is));
+  assert.ok(leader && next);
+  const balancer = await startTcpProxy(new URL(next.clientUrls[0] ?? "").host);
+  try {
+    await using relay = await startRelay("--pd", balancer.address);
+    await cluster.movePdLeader(next.name);
+    await cluster.stopPd(leader.name);
+    await using client = await connect(balancer.address, through(relay.url));
+    await client.raw.put("k", "v");
+  } finally {
+    await balancer.close();
+  }
+});
+
+test("the relay logs a wrong token once per interval, without the token", async () => {
+  const clock = new ManualClock();
+  const warnings: string[] = [];
+  await using server = await startServer();
+  await using relay = await relayTo(server.address, { clock, warn: (text) => void warnings.push(text) });
+  for (const ms of [0, 1_000, 60_000]) {
+    await clock.advance(ms);
+    await assert.rejects(
+      connect(server.address, through(`ws://${relay.address}`, "not-the-token-of-the-relay")),
+    );
+  }
+  assert.deepEqual(warnings, Array(2).fill("refused a connection from 127.0.0.1: the token is wrong"));
+  await until(() => relay.connections === 0, "no tunnel is open");
+});
+
+test("the relay refuses a handshake that violates RFC 6455, and names the version it supports", async () => {
+  await using server = await startServer();
+  await using relay = await relayTo(server.address);
+  for (
+    const changes of [
+      { "Host": undefined },
+      { "Connection": undefined },
+      { "Connection": "close" },
+      { "Sec-WebSocket-Key": "x" },
+      { "Sec-WebSocket-Version": "8" },
+    ]
+  ) {
+    const socket = net.connect(parseAddress(relay.address));
+    socket.write(handshake(server.address, changes));
+    const [response] = await once(socket, "data");
+    socket.destroy();
+    assert.match(
+      String(response),
+      /^HTTP\/1.1 426 .*\r\nSec-WebSocket-Version: 13\r\n/s,
+      JSON.stringify(changes),
+    );
+  }
+  assert.equal(server.sockets.length, 0);
 });
 
 test("on SIGTERM the relay refuses new connections, serves the open ones, and exits after the last", async () => {

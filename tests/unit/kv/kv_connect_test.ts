@@ -52,7 +52,7 @@ test("the metadata is what clients accept, wherever the server is", async () => 
   await using client = await connect(cluster);
   const handler = createKvHandler(client, { accessToken: ["another-secret", TOKEN] });
   const { databaseId = "", expiresAt = "", ...rest } = await metadata(handler, "/shop/");
-  const endpoints = [{ url: "/shop/v2", consistency: "strong" }];
+  const endpoints = [{ url: "./v2", consistency: "strong" }];
   assert.deepEqual(rest, { version: 3, endpoints, token: TOKEN });
   assert.match(databaseId, /^[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-8[0-9a-f]{3}-[0-9a-f]{12}$/);
   assert.ok(Date.parse(expiresAt) > Date.now());
@@ -131,7 +131,7 @@ test("a server keeps no more of a body than the largest message has, and names n
   await using client = await connect(cluster);
   const handler = createKvHandler(client, { accessToken: TOKEN });
   const { databaseId = "", endpoints } = await metadata(handler, "//elsewhere/");
-  assert.deepEqual(endpoints, [{ url: "/elsewhere/v2", consistency: "strong" }]);
+  assert.deepEqual(endpoints, [{ url: "./v2", consistency: "strong" }]);
   let asked = 0;
   const endless = new ReadableStream({
     pull: (controller) => {
@@ -147,4 +147,18 @@ test("a server keeps no more of a body than the largest message has, and names n
   const init = { method: "POST", headers, body: endless, duplex: "half" };
   assert.equal((await handler(new Request("http://kv/v2/atomic_write", init))).status, 413);
   assert.ok(asked < 40, String(asked));
+});
+
+test("the data endpoint resolves below the client's URL, also behind a proxy that changes the path", async () => {
+  await using cluster = await Playground.start();
+  await using client = await connect(cluster);
+  const handler = createKvHandler(client, { accessToken: TOKEN });
+  const paths = [["/", "/"], ["/shop", "/shop"], ["/kv/", "/"], ["/kv/shop", "/shop"], ["/", "/inner/"], [
+    "/a:b",
+    "/a:b",
+  ]];
+  for (const [outer = "", inner] of paths) {
+    const [{ url }] = Object((await metadata(handler, inner)).endpoints);
+    assert.equal(new URL(url, `https://proxy${outer}`).href, `https://proxy${outer.replace(/\/$/, "")}/v2`);
+  }
 });

@@ -1,0 +1,24 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { Clock } from "./clock.ts";
+
+/** Returns a function that passes a message on, unless it has passed the same one on within the interval. */
+export function oncePer(
+  { clock, intervalMs }: { readonly clock: Clock; readonly intervalMs: number },
+  report: (message: string) => void,
+): (message: string) => void {
+  const reportedAt = new Map<string, number>();
+  return (message) => {
+    const now = clock.now();
+    for (const [old, at] of reportedAt) {
+      if (now - at < intervalMs) break;
+      reportedAt.delete(old);
+    }
+    if (reportedAt.has(message) || reportedAt.size >= MAX_MESSAGES) return;
+    reportedAt.set(message, now);
+    report(message);
+  };
+}
+
+/** Per interval. Messages can contain a peer's address, so their number has no natural bound. */
+const MAX_MESSAGES = 100;
