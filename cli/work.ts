@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Connects for a command, and closes the connection afterwards.
 
-import { type Client, type ClientEvent, connect, type ConnectOptions } from "../mod.ts";
+import { type Client, connect, type ConnectOptions } from "../mod.ts";
 import { checkDataMode } from "./data_mode.ts";
-import { printable } from "./encoding.ts";
 import { Pd, v1Codec, v2Codec } from "../src/pd/mod.ts";
 import { type CommandLine, connectOptionsOf, pdAddressesOf } from "./options.ts";
 import type { Print } from "./output.ts";
@@ -24,13 +23,7 @@ export async function connectFor(
   { mode, tracer }: Pick<ConnectOptions, "mode" | "tracer"> = {},
 ): Promise<Client> {
   mode ??= line.values.txn === true ? "txn" : "raw";
-  // These run until they are stopped, so a stall would otherwise go unnoticed.
-  const observe = /\b(changes|copy|backup)$/.test(line.command) ? printWarning : undefined;
-  return await connect(pdAddressesOf(line), { ...await connectOptionsOf(line), mode, tracer, observe });
-}
-
-function printWarning(event: ClientEvent): void {
-  if (event.type === "warning") console.error(`tikv: warning: ${printable(event.message)}`);
+  return await connect(pdAddressesOf(line), { ...await connectOptionsOf(line), mode, tracer });
 }
 
 /** A command that validates its input before it connects. */
