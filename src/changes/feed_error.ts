@@ -4,7 +4,9 @@
 import type { Error as FeedError } from "../../gen/cdcpb_pb.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
+import { CHANGE_FEEDS } from "../rpc/capabilities.ts";
 import { GRPC } from "../rpc/grpc_status.ts";
+import { requirement } from "../rpc/server_version.ts";
 import type { WireStatus } from "../rpc/transport.ts";
 import type { Timestamp } from "../types.ts";
 
@@ -63,7 +65,7 @@ export function failureOfStatus({ code, message }: WireStatus, address: string):
   const seen = `The store at ${address} does not implement EventFeedV2 ("${message}")`;
   return {
     kind: "refused",
-    error: new TikvError("unsupported", `${seen}: change feeds need TiKV 7.5 or later`),
+    error: new TikvError("unsupported", `${seen}: ${requirement(CHANGE_FEEDS)}`),
   };
 }
 

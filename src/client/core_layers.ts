@@ -27,6 +27,8 @@ import { RegionSender } from "../region/send.ts";
 import { StoreCache } from "../region/cache/stores.ts";
 import { type ApiCodec, type ApiOf, createApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import { openTransport } from "../rpc/http2/settings_transport.ts";
+import { HEALTH_FEEDBACK } from "../rpc/capabilities.ts";
+import { supports } from "../rpc/server_version.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { StoreClient } from "../rpc/store/client.ts";
 import type { Liveness } from "../rpc/store/probe.ts";
@@ -177,6 +179,7 @@ function storeLayersOf(
     probe: (address, until) => client.probe(address, until),
     closeAddress: (address) => client.closeAddress(address),
     askSlowness: async (store, deadline) => {
+      if (!supports(store.version, HEALTH_FEEDBACK)) return 1;
       const operation = new Operation("stores.slowness", { deadline, environment, observer: observe });
       const question = { command: COMMANDS.GetHealthFeedback, body: {} };
       return (await targets.send(store, question, operation)).healthFeedback?.slowScore ?? 1;

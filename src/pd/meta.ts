@@ -21,9 +21,9 @@ export interface PdMetaCall extends PdCall {
 
 /** Which calls about regions this PD was found to have, and who else answers them. */
 export interface PdSupport {
-  /** From 8.5 on. */
+  /** See `BATCH_REGION_SCANS`. */
   hasBatchScan: boolean;
-  /** When several keys may be asked for at once, which came after 8.5; `Infinity`: never. */
+  /** When several keys may be asked for at once (`BATCH_REGION_LOOKUPS`); `Infinity`: never. */
   queryRegionAt: number;
   readonly routers: ServiceNodes;
 }
@@ -33,7 +33,7 @@ export interface PdBatchScan {
   /** The most regions to answer with; 0 is all. */
   readonly limit?: number | undefined;
   readonly needBuckets?: boolean | undefined;
-  /** PD waits with its answer until it has regions for every key; ignored by a PD before 8.5. */
+  /** PD waits with its answer until it has regions for every key; ignored by a PD before 8.3. */
   readonly containAllKeyRange?: boolean | undefined;
 }
 
@@ -201,6 +201,18 @@ export class PdMeta {
       }
     }
     return await this.#scanOneByOne(wanted, scan.limit ?? 0, call);
+  }
+
+  /** As {@linkcode PdMeta.batchScanRegions}, but loads the buckets separately from a PD whose scans lack them. */
+  async listRegions(ranges: readonly KeyRange[], scan: PdBatchScan, call: PdMetaCall): Promise<PdRegion[]> {
+    const regions = await this.batchScanRegions(ranges, scan, call);
+    if (scan.needBuckets !== true || this.#support.hasBatchScan) return regions;
+    for (const [index, { id, version }] of regions.entries()) {
+      const loaded = await this.regionById(id, { ...call, needBuckets: true });
+      // After a split or merge its bounds would no longer match those of its neighbors.
+      if (loaded?.version === version) regions[index] = loaded;
+    }
+    return regions;
   }
 
   /** A store; undefined when it was removed or never existed. */

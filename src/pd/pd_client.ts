@@ -71,7 +71,7 @@ export interface PdRegionsOptions extends CallOptions {
    */
   readonly pageSize?: number | undefined;
   /**
-   * Includes `buckets`, if the stores report any. Requires PD 8.5.
+   * Includes `buckets`, if the stores report any. Before PD 8.2, this costs one request per region.
    *
    * @default {false}
    */
@@ -326,7 +326,7 @@ export class Pd {
 
   /**
    * Lists the regions that overlap a range or any of several, in key order. The ranges may be unsorted and
-   * overlap; from PD 8.5 on, one request covers many. During splits and merges there may be gaps or repeats.
+   * overlap; from PD 8.2 on, one request covers many. During splits and merges there may be gaps or repeats.
    * `timeoutMs` applies per page.
    *
    * @example
@@ -558,7 +558,7 @@ export class Pd {
         (call) =>
           some.length === 1 && !scan.needBuckets
             ? this.#meta.scanRegions(only, scan.limit, call)
-            : this.#meta.batchScanRegions(some, scan, call),
+            : this.#meta.listRegions(some, scan, call),
       );
       const last = copyTree(regions.at(-1));
       yield* regions;

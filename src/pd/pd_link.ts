@@ -24,6 +24,7 @@ import type { MemberUrl, PdAddresses } from "./pd_address.ts";
 import { nameOfHttp, PdChannel, type PdChannelOptions } from "./pd_channel.ts";
 import { actionOf, isOverload, isPdText, isUnreachable, mayHaveHappened } from "./pd_error.ts";
 import { waitBeforeRetry } from "./pd_wait.ts";
+import { withRequiredVersion } from "./rpc_versions.ts";
 
 /** Options of a new {@linkcode PdLink}. */
 export interface PdLinkOptions extends PdChannelOptions {
@@ -363,7 +364,7 @@ export class PdLink {
         continue;
       }
       const action = actionOf(error);
-      if (action === "fail") throw error;
+      if (action === "fail") throw withRequiredVersion(error, request.name, this.members.current);
       if (action === "follow" && await this.#hasAnswer(deadline, route.leader)) {
         const isNewLeader = this.members.current.leader.address !== route.leader;
         // A first failure says little; a leader that only just took over may not serve at once.

@@ -14,23 +14,25 @@ import {
 import { EMPTY } from "../bytes/concat.ts";
 import { utf8Encode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
+import { GROUP_CONSUMPTION, MODERATED_BURST } from "../rpc/capabilities.ts";
 import { isPdText } from "./pd_error.ts";
 import type { PdCall, PdLink, PdOperationCall } from "./pd_link.ts";
 import { acquireTokens } from "./resource_control/acquire_tokens.ts";
 import { CONTROLLER_KEY, unitVersionOf } from "./resource_control/request_units.ts";
+import { assertPdSupports } from "./rpc_versions.ts";
 import type { ServiceNodes } from "./services/service_nodes.ts";
 import type { StorageCalls } from "./storage_calls.ts";
 import type { PdCore } from "./pd_core.ts";
 
 /**
- * Burst capacity in request units. `"moderated"` allows an extra 10,000 per second; `"unlimited"` has no
- * limit.
+ * Burst capacity in request units. `"moderated"` allows an extra 10,000 per second, and requires PD 9;
+ * `"unlimited"` has no limit.
  */
 export type PdBurst = number | "moderated" | "unlimited";
 
 /** A resource group: a quota shared by all requests that name it. */
 export interface PdResourceGroup {
-  /** Unique in the keyspace. */
+  /** Unique in the keyspace; before PD 9, in the cluster. */
   readonly name: string;
   /** Fill rate in request units per second. */
   readonly unitsPerSecond: number;
@@ -113,6 +115,7 @@ export class ResourceGroupCalls {
   /** All groups, by name. */
   async list(scope: GroupScope, call: PdOperationCall): Promise<PdResourceGroup[]> {
     const { withRuStats = false } = scope;
+    if (withRuStats) assertPdSupports(this.#link.members.current, GROUP_CONSUMPTION);
     const request = { keyspaceId: keyspaceOf(scope), withRuStats };
     const { groups } = await this.#link.call(compact.ResourceManager_ListResourceGroups, request, call);
     return groups.map((group) => readGroup(group, withRuStats));
@@ -130,6 +133,7 @@ export class ResourceGroupCalls {
     { settings, scope }: { readonly settings: PdResourceGroupSettings; readonly scope: GroupScope },
     call: PdOperationCall,
   ): Promise<void> {
+    if (settings.burst === "moderated") assertPdSupports(this.#link.members.current, MODERATED_BURST);
     // PD would put it in the place of the one that is there, with all that this one has used.
     if (await this.#load(name, scope, call) !== undefined) {
       throw new TikvError("misuse", `Cannot add resource group "${name}": it exists`);
@@ -150,6 +154,7 @@ export class ResourceGroupCalls {
     { settings, scope }: { readonly settings: Partial<PdResourceGroupSettings>; readonly scope: GroupScope },
     call: PdOperationCall,
   ): Promise<void> {
+    if (settings.burst === "moderated") assertPdSupports(this.#link.members.current, MODERATED_BURST);
     const group = await this.#load(name, scope, call);
     if (group === undefined) {
       throw new TikvError("misuse", `Resource group "${name}" does not exist`);
@@ -219,6 +224,7 @@ export class ResourceGroupCalls {
     call: PdOperationCall,
   ): Promise<ResourceGroup | undefined> {
     const { withRuStats = false } = scope;
+    if (withRuStats) assertPdSupports(this.#link.members.current, GROUP_CONSUMPTION);
     const request = { resourceGroupName: name, keyspaceId: keyspaceOf(scope), withRuStats };
     try {
       const { group } = await this.#link.call(compact.ResourceManager_GetResourceGroup, request, call);

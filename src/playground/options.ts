@@ -185,7 +185,7 @@ export interface PlaygroundOptions {
    */
   readonly version?: PlaygroundVersion | undefined;
   /**
-   * The TiKV version that PD reports for the stores. It does not change their behaviour.
+   * The stores' TiKV version. Like that release, they reject or crash on newer requests.
    *
    * @default that of `version`
    */
@@ -223,7 +223,7 @@ const DEFAULT_CLUSTER_ID = 7_400_000_000_000_000_001n;
 /** The versions that the servers report. */
 const REPORTED = {
   "8.5": { pd: "8.5.7", store: "8.5.7" },
-  "latest": { pd: "8.5.0", store: "8.5.4" },
+  "latest": { pd: "9.0.0-beta.2", store: "9.0.0-beta.2" },
 } satisfies Record<PlaygroundVersion, object>;
 
 const MAX_SERVERS = 20;

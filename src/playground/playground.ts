@@ -318,6 +318,14 @@ export class Playground implements AsyncDisposable {
     setLag(this.#cluster, id, ms);
   }
 
+  /**
+   * Sets a store's TiKV version, as a rolling upgrade does. Like that release, the store rejects or crashes on
+   * newer requests. The version is not persisted.
+   */
+  setStoreVersion(id: bigint, version: string): void {
+    this.#cluster.storeOf(id).version = version;
+  }
+
   /** Sets a store's labels, such as `{ zone: "a" }`. The `engine` label determines the store type. */
   labelStore(id: bigint, labels: Readonly<Record<string, string>>): void {
     this.#cluster.storeOf(id).labels = new Map(Object.entries(labels));

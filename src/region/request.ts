@@ -185,6 +185,7 @@ export function attempt<I, O>(
     attempt: operation.attempts,
     priority: request.options.context?.priority === HIGH_PRIORITY ? URGENT : 0,
     forwardedHost: proxy === undefined ? undefined : address,
+    region,
     regionId: region.id,
     storeId: peer.storeId,
     storeLabels: peer.store.labels,

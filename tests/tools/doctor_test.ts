@@ -145,7 +145,7 @@ test("doctor tells a region without a leader from a store that is down", async (
   await other.stopStore(store?.id ?? 0n);
   assertAdvice(
     await diagnose(other.pdAddresses[0] ?? ""),
-    ["store 1 (up, 8.5.4)"],
+    ["store 1 (up, 9.0.0-beta.2)"],
     /^is the process running/,
   );
 });

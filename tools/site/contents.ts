@@ -81,6 +81,7 @@ export const CONTENTS: readonly Chapter[] = [
       "command-reference",
       "transactions-reference",
       "compatibility",
+      "server-requirements",
       "runtimes",
       "stability",
       "structured-values",

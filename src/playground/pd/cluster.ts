@@ -223,7 +223,7 @@ function storeMessage(store: StoreState, version: string): MessageInitShape<type
     peerAddress: store.address,
     statusAddress: store.statusAddress,
     ...states[store.nodeState],
-    version,
+    version: store.version ?? version,
     labels: [...store.labels].map(([key, value]) => ({ key, value })),
   };
 }

@@ -88,6 +88,8 @@ export interface StoreState {
   lag: Lag | undefined;
   /** Labels as PD shows them. */
   labels: ReadonlyMap<string, string>;
+  /** Its TiKV version, if that differs from the cluster's. */
+  version?: string | undefined;
 }
 
 /** A member of PD. */

@@ -16,6 +16,7 @@ import type { ReplyStream, RequestSink } from "../service/table.ts";
 import { healthFeedback } from "./admin.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
 import { isForOther } from "./command.ts";
+import { isUndecodable, lacksCommand } from "./release.ts";
 
 /** What the stream needs from the service of its store. */
 export interface BatchHost {
@@ -104,7 +105,8 @@ export function serveBatch(
 
   const accept = (id: bigint, cmd: BatchCommandsRequest["requests"][number]["cmd"]): void => {
     pending++;
-    if (cmd.case === undefined) {
+    const command = host.commands.get(cmd.case ?? "");
+    if (cmd.case === undefined || (command !== undefined && lacksCommand(host.scope, command))) {
       // A command of a later version is answered with nothing in it.
       push({ id, response: {} });
       return settle();
@@ -120,7 +122,6 @@ export function serveBatch(
       };
       return delayTime >= MIN_EMPTY_DELAY_MS ? cluster.after(Number(delayTime), reply) : reply();
     }
-    const command = host.commands.get(cmd.case);
     if (command === undefined) {
       cluster.counts.add(cmd.case, `store-${host.scope.storeId}`);
       return stream.end({ code: GRPC.UNIMPLEMENTED, message: `command ${cmd.case} is not implemented` });
@@ -142,6 +143,9 @@ export function serveBatch(
   return {
     onRequest: (batch) => {
       cluster.counts.add("BatchCommands", `store-${host.scope.storeId}`);
+      if (batch.requests.some(({ cmd }) => cmd.value !== undefined && isUndecodable(host.scope, cmd.value))) {
+        return stream.end(NOBODY_ANSWERED);
+      }
       isHandling = true;
       try {
         batch.requests.forEach(({ cmd }, index) => accept(batch.requestIds[index] ?? 0n, cmd));

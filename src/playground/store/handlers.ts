@@ -23,6 +23,7 @@ import { contextOf, isForOther, keysOf } from "./command.ts";
 import { COPROCESSOR } from "./coprocessor.ts";
 import { RAW_READS } from "./raw_read.ts";
 import { RAW_WRITES } from "./raw_write.ts";
+import { asReadByRelease, isUndecodable, lacksCommand } from "./release.ts";
 import { refusalOf, textRefusal } from "../service/refusal.ts";
 import { TXN_LOCKS } from "./txn_lock.ts";
 import { TXN_RANGES } from "./txn_range.ts";
@@ -116,7 +117,7 @@ function hostOf(scope: StoreScope, processes: StoreProcesses): BatchHost {
       if (cluster.stores.get(storeId)?.isRunning === false) throw new CallStatus(LOST.code, LOST.message);
       try {
         checkBusy(scope, command, request);
-        const reply = command.run(scope, request);
+        const reply = command.run(scope, asReadByRelease(scope, request));
         const noted = (reply: Message): Message => {
           const regionId = contextOf(request)?.regionId ?? 0n;
           cluster.reports.note(
@@ -164,6 +165,10 @@ function tableOf(host: BatchHost): Service {
   const table = new ServiceTable();
   for (const command of COMMANDS) {
     table.call(command.method, ({ call, request }) => {
+      if (lacksCommand(host.scope, command)) return call.end({ code: GRPC.UNIMPLEMENTED, message: "" });
+      if (isUndecodable(host.scope, request)) {
+        return call.end({ code: GRPC.INTERNAL, message: "Failed to deserialize response message" });
+      }
       if (!OF_ANY_CLUSTER.has(command.method.name) && isForOther(cluster, request)) {
         const message = "the cluster id of the request does not match the TiKV cluster";
         return call.end({ code: GRPC.INVALID_ARGUMENT, message });

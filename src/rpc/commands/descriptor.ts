@@ -8,6 +8,8 @@ import type { Chunks } from "../../bytes/chunks.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import type { Reader } from "../../bytes/reader.ts";
 import type { ApiKeyCodec, ApiVersion } from "../../codec/keyspace.ts";
+import { TIKV_BASELINE } from "../capabilities.ts";
+import type { Capability } from "../server_version.ts";
 
 /** Encodes the request of an RPC and decodes its response. */
 export interface MessageCodec<I, O> {
@@ -54,6 +56,8 @@ export interface Descriptor<I, O> extends CommandFacts<I, O>, Policies<I> {
   /** Removes it from the keys of a response, except from those of a region error. */
   decodeKeys(reply: O, keys: ApiKeyCodec): O;
   readonly quirks: Quirks<I, O>;
+  /** Returns what the RPC or a field of this request needs beyond `TIKV_BASELINE`. Absent if nothing can. */
+  readonly needs: Callback<[body: I], Capability | undefined> | undefined;
 }
 
 /** The declaration of a store RPC. A property that does not apply is an explicit `undefined`. */
@@ -64,6 +68,8 @@ export interface Definition<I, O> extends Policies<I> {
     /** Any replica may serve a `replica-read`. A `write-once` is not idempotent. */
     readonly effect: "read" | "replica-read" | "write" | "write-once";
     readonly isLong: boolean;
+    /** The RPC's minimum version. For that of a field, see {@linkcode Quirks.fieldNeeds}. */
+    readonly needs: Capability;
   };
   readonly keys: {
     readonly mode: "raw" | "txn" | "any";
@@ -72,7 +78,7 @@ export interface Definition<I, O> extends Policies<I> {
   };
   readonly quirks?:
     & Quirks<I, O>
-    & Partial<Pick<CommandFacts<I, O>, "path" | "hasContext" | "gone" | "since" | "meetsItself">>;
+    & Partial<Pick<CommandFacts<I, O>, "path" | "hasContext" | "gone" | "meetsItself">>;
 }
 
 /** What the client checks before it sends a request, and how it accounts for it. */
@@ -110,6 +116,8 @@ export interface Quirks<I, O> {
   readonly returnsBucketsVersion?: boolean;
   /** Its error strings come from a plugin, and must not be interpreted. */
   readonly hasOpaqueErrors?: boolean;
+  /** Returns what a field, lock type or form of this request needs, if it is newer than the RPC. */
+  fieldNeeds?(body: I): Capability | undefined;
   /** Encodes a request with a large value without copying the value. Returns undefined for other requests. */
   encodeInChunks?(body: I): Chunks | undefined;
   /** Concurrent requests to a region that have the same key share one RPC. */
@@ -131,9 +139,11 @@ type Callback<A extends unknown[], R> = { call(...parameters: A): R }["call"];
 
 /** Creates a descriptor. All have the same shape, which keeps the request path monomorphic. */
 export function define<I, O>(name: string, definition: NoInfer<Definition<I, O>>): Descriptor<I, O> {
-  const { codec, call: { batchTag, effect, isLong }, keys, timestamp, guard, cost, origin } = definition;
-  const { path = `/tikvpb.Tikv/${name}`, hasContext = true, gone, since, meetsItself, ...quirks } =
+  const { codec, call: { batchTag, effect, isLong, needs }, keys, timestamp, guard, cost, origin } =
+    definition;
+  const { path = `/tikvpb.Tikv/${name}`, hasContext = true, gone, meetsItself, ...quirks } =
     definition.quirks ?? {};
+  const isBaseline = needs === TIKV_BASELINE;
   return {
     name,
     path,
@@ -145,7 +155,8 @@ export function define<I, O>(name: string, definition: NoInfer<Definition<I, O>>
     isLong,
     mayReadReplica: effect === "replica-read",
     gone,
-    since,
+    since: isBaseline ? undefined : needs.since[0],
+    needs: isBaseline ? quirks.fieldNeeds : (body) => quirks.fieldNeeds?.(body) ?? needs,
     encode: codec.encode,
     decode: codec.decode,
     decodeFrom: codec.decodeFrom,

@@ -7,6 +7,7 @@ import type * as coprocessor from "../../../gen/coprocessor_pb.ts";
 import type * as pb from "../../../gen/kvrpcpb_pb.ts";
 import type * as tikv from "../../../gen/tikvpb_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
+import * as capability from "../capabilities.ts";
 import type * as hot from "./bodies.ts";
 import * as descriptor from "./descriptor.ts";
 import type { Descriptor, Generated } from "./descriptor.ts";
@@ -25,29 +26,32 @@ const OLD = "only old TiKV versions support this request; GC no longer uses it";
 
 export const KvGet: Descriptor<hot.GetBody, hot.GetReply> = define("KvGet", {
   codec: txn.get,
-  call: { batchTag: 1, effect: "replica-read", isLong: false },
+  call: { batchTag: 1, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.oneKey, decode: field.oneError },
   timestamp: check.readTs,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
-  quirks: { keysRead: ({ notFound, error }) => notFound || error !== undefined ? 0 : 1 },
+  quirks: {
+    fieldNeeds: check.commitTs,
+    keysRead: ({ notFound, error }) => notFound || error !== undefined ? 0 : 1,
+  },
 });
 
 export const KvBatchGet: Descriptor<hot.BatchGetBody, hot.BatchGetReply> = define("KvBatchGet", {
   codec: txn.batchGet,
-  call: { batchTag: 7, effect: "replica-read", isLong: false },
+  call: { batchTag: 7, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.manyKeys, decode: field.pairsAndError },
   timestamp: check.readTs,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
-  quirks: { keysRead: ({ pairs }) => pairs.length },
+  quirks: { fieldNeeds: check.commitTs, keysRead: ({ pairs }) => pairs.length },
 });
 
 export const KvScan: Descriptor<hot.ScanBody, hot.ScanReply> = define("KvScan", {
   codec: txn.scan,
-  call: { batchTag: 2, effect: "replica-read", isLong: false },
+  call: { batchTag: 2, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.scanBounds, decode: field.pairsAndError },
   timestamp: check.readTs,
   guard: ({ limit }) => check.boundedLimit(limit),
@@ -59,29 +63,29 @@ export const KvBufferBatchGet: Generated<pb.BufferBatchGetRequest, pb.BufferBatc
   "KvBufferBatchGet",
   {
     codec: schemas(compact.kvrpcpb_BufferBatchGetRequest, compact.kvrpcpb_BufferBatchGetResponse),
-    call: { batchTag: 38, effect: "read", isLong: false },
+    call: { batchTag: 38, effect: "read", isLong: false, needs: capability.PIPELINED_TRANSACTIONS },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.pairsAndError },
     timestamp: check.readTs,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
-    quirks: { since: "8.0" },
   },
 );
 
 export const KvPrewrite: Descriptor<hot.PrewriteBody, hot.PrewriteReply> = define("KvPrewrite", {
   codec: txn.prewrite,
-  call: { batchTag: 3, effect: "write", isLong: false },
+  call: { batchTag: 3, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.lockKeys, decode: field.manyErrors },
   timestamp: (body) => check.largest([body.startVersion], [body.forUpdateTs, body.minCommitTs]),
   guard: check.prewrite,
   cost: { writesData: true, endsLocks: false },
   origin: undefined,
+  quirks: { fieldNeeds: check.sharedLocks },
 });
 
 export const KvCommit: Descriptor<hot.CommitBody, hot.CommitReply> = define("KvCommit", {
   codec: txn.commit,
-  call: { batchTag: 4, effect: "write", isLong: false },
+  call: { batchTag: 4, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: {
     mode: "txn",
     encode: (body, keys) => field.primary(field.manyKeys(body, keys), keys),
@@ -95,7 +99,7 @@ export const KvCommit: Descriptor<hot.CommitBody, hot.CommitReply> = define("KvC
 
 export const KvFlush: Generated<pb.FlushRequest, pb.FlushResponse> = define("KvFlush", {
   codec: schemas(compact.kvrpcpb_FlushRequest, compact.kvrpcpb_FlushResponse),
-  call: { batchTag: 37, effect: "write", isLong: false },
+  call: { batchTag: 37, effect: "write", isLong: false, needs: capability.PIPELINED_TRANSACTIONS },
   keys: {
     mode: "txn",
     encode: (body, keys) =>
@@ -106,12 +110,12 @@ export const KvFlush: Generated<pb.FlushRequest, pb.FlushResponse> = define("KvF
   guard: ({ mutations, startTs }) => check.startTs(startTs) ?? check.writes(mutations),
   cost: { writesData: true, endsLocks: false },
   origin: undefined,
-  quirks: { since: "8.0" },
+  quirks: { fieldNeeds: check.sharedLocks },
 });
 
 export const KvCleanup: Generated<pb.CleanupRequest, pb.CleanupResponse> = define("KvCleanup", {
   codec: schemas(compact.kvrpcpb_CleanupRequest, compact.kvrpcpb_CleanupResponse),
-  call: { batchTag: 6, effect: "write", isLong: false },
+  call: { batchTag: 6, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.oneKey, decode: field.oneError },
   timestamp: ({ startVersion, currentTs }) => check.largest([startVersion, currentTs]),
   guard: ({ startVersion }) => check.startTs(startVersion),
@@ -123,7 +127,7 @@ export const KvBatchRollback: Generated<pb.BatchRollbackRequest, pb.BatchRollbac
   "KvBatchRollback",
   {
     codec: schemas(compact.kvrpcpb_BatchRollbackRequest, compact.kvrpcpb_BatchRollbackResponse),
-    call: { batchTag: 8, effect: "write", isLong: false },
+    call: { batchTag: 8, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.oneError },
     timestamp: ({ startVersion }) => check.largest([startVersion]),
     guard: ({ keys, startVersion }) => check.startTs(startVersion) ?? check.notEmpty(keys),
@@ -136,31 +140,33 @@ export const KvPessimisticLock: Descriptor<hot.PessimisticLockBody, hot.Pessimis
   "KvPessimisticLock",
   {
     codec: txn.pessimisticLock,
-    call: { batchTag: 23, effect: "write", isLong: false },
+    call: { batchTag: 23, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.lockKeys, decode: field.manyErrors },
     timestamp: ({ startVersion, forUpdateTs }) => check.largest([startVersion, forUpdateTs]),
     guard: check.pessimisticLock,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
+    quirks: { fieldNeeds: check.sharedLocks },
   },
 );
 
 export const KVPessimisticRollback: Generated<pb.PessimisticRollbackRequest, pb.PessimisticRollbackResponse> =
   define("KVPessimisticRollback", {
     codec: schemas(compact.kvrpcpb_PessimisticRollbackRequest, compact.kvrpcpb_PessimisticRollbackResponse),
-    call: { batchTag: 24, effect: "write", isLong: false },
+    call: { batchTag: 24, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.manyErrors },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: true },
     origin: undefined,
+    quirks: { fieldNeeds: ({ keys = [] }) => keys.length === 0 ? capability.REGION_ROLLBACK : undefined },
   });
 
 export const KvTxnHeartBeat: Generated<pb.TxnHeartBeatRequest, pb.TxnHeartBeatResponse> = define(
   "KvTxnHeartBeat",
   {
     codec: schemas(compact.kvrpcpb_TxnHeartBeatRequest, compact.kvrpcpb_TxnHeartBeatResponse),
-    call: { batchTag: 26, effect: "write", isLong: false },
+    call: { batchTag: 26, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: {
       mode: "txn",
       encode: (body, keys) => ({ ...body, primaryLock: keys.encodeKey(body.primaryLock ?? EMPTY) }),
@@ -178,7 +184,7 @@ export const KvCheckTxnStatus: Generated<pb.CheckTxnStatusRequest, pb.CheckTxnSt
   {
     codec: schemas(compact.kvrpcpb_CheckTxnStatusRequest, compact.kvrpcpb_CheckTxnStatusResponse),
     // It can roll back the transaction that it checks.
-    call: { batchTag: 25, effect: "write", isLong: false },
+    call: { batchTag: 25, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: {
       mode: "txn",
       encode: (body, keys) => ({ ...body, primaryKey: keys.encodeKey(body.primaryKey ?? EMPTY) }),
@@ -196,7 +202,7 @@ export const KvCheckSecondaryLocks: Generated<pb.CheckSecondaryLocksRequest, pb.
   define("KvCheckSecondaryLocks", {
     codec: schemas(compact.kvrpcpb_CheckSecondaryLocksRequest, compact.kvrpcpb_CheckSecondaryLocksResponse),
     // It can roll back the transaction that it checks.
-    call: { batchTag: 33, effect: "write", isLong: false },
+    call: { batchTag: 33, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.locksAndError },
     timestamp: ({ startVersion }) => check.largest([startVersion]),
     guard: ({ keys, startVersion }) => check.startTs(startVersion) ?? check.notEmpty(keys),
@@ -206,7 +212,7 @@ export const KvCheckSecondaryLocks: Generated<pb.CheckSecondaryLocksRequest, pb.
 
 export const KvScanLock: Generated<pb.ScanLockRequest, pb.ScanLockResponse> = define("KvScanLock", {
   codec: schemas(compact.kvrpcpb_ScanLockRequest, compact.kvrpcpb_ScanLockResponse),
-  call: { batchTag: 9, effect: "read", isLong: true },
+  call: { batchTag: 9, effect: "read", isLong: true, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.bounds, decode: field.locksAndError },
   timestamp: ({ maxVersion }) => check.largest([maxVersion]),
   guard: ({ limit }) => check.boundedLimit(limit),
@@ -218,7 +224,7 @@ export const KvResolveLock: Generated<pb.ResolveLockRequest, pb.ResolveLockRespo
   "KvResolveLock",
   {
     codec: schemas(compact.kvrpcpb_ResolveLockRequest, compact.kvrpcpb_ResolveLockResponse),
-    call: { batchTag: 10, effect: "write", isLong: false },
+    call: { batchTag: 10, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.oneError },
     timestamp: ({ commitVersion, txnInfos = [] }) =>
       check.largest([], [commitVersion, ...txnInfos.map(({ status }) => status)]),
@@ -241,7 +247,7 @@ export const KvResolveLock: Generated<pb.ResolveLockRequest, pb.ResolveLockRespo
 
 export const KvGC: Generated<pb.GCRequest, pb.GCResponse> = define("KvGC", {
   codec: schemas(compact.kvrpcpb_GCRequest, compact.kvrpcpb_GCResponse),
-  call: { batchTag: 11, effect: "write", isLong: true },
+  call: { batchTag: 11, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.same, decode: field.oneError },
   timestamp: undefined,
   guard: undefined,
@@ -255,7 +261,7 @@ export const KvDeleteRange: Generated<pb.DeleteRangeRequest, pb.DeleteRangeRespo
   "KvDeleteRange",
   {
     codec: schemas(compact.kvrpcpb_DeleteRangeRequest, compact.kvrpcpb_DeleteRangeResponse),
-    call: { batchTag: 12, effect: "write", isLong: true },
+    call: { batchTag: 12, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.bounds, decode: field.same },
     timestamp: undefined,
     guard: undefined,
@@ -272,7 +278,7 @@ export const KvPrepareFlashbackToVersion: Generated<
     compact.kvrpcpb_PrepareFlashbackToVersionRequest,
     compact.kvrpcpb_PrepareFlashbackToVersionResponse,
   ),
-  call: { batchTag: 36, effect: "write", isLong: true },
+  call: { batchTag: 36, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.bounds, decode: field.same },
   timestamp: ({ startTs, version }) => check.largest([startTs, version]),
   guard: undefined,
@@ -283,7 +289,7 @@ export const KvPrepareFlashbackToVersion: Generated<
 export const KvFlashbackToVersion: Generated<pb.FlashbackToVersionRequest, pb.FlashbackToVersionResponse> =
   define("KvFlashbackToVersion", {
     codec: schemas(compact.kvrpcpb_FlashbackToVersionRequest, compact.kvrpcpb_FlashbackToVersionResponse),
-    call: { batchTag: 35, effect: "write", isLong: true },
+    call: { batchTag: 35, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.bounds, decode: field.same },
     timestamp: ({ startTs, commitTs, version }) => check.largest([startTs, commitTs, version]),
     guard: undefined,
@@ -293,7 +299,7 @@ export const KvFlashbackToVersion: Generated<pb.FlashbackToVersionRequest, pb.Fl
 
 export const RawGet: Descriptor<hot.RawGetBody, hot.RawGetReply> = define("RawGet", {
   codec: raw.rawGet,
-  call: { batchTag: 13, effect: "read", isLong: false },
+  call: { batchTag: 13, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.oneKey, decode: field.same },
   timestamp: undefined,
   guard: undefined,
@@ -303,7 +309,7 @@ export const RawGet: Descriptor<hot.RawGetBody, hot.RawGetReply> = define("RawGe
 
 export const RawBatchGet: Descriptor<hot.RawBatchGetBody, hot.RawBatchGetReply> = define("RawBatchGet", {
   codec: raw.rawBatchGet,
-  call: { batchTag: 14, effect: "read", isLong: false },
+  call: { batchTag: 14, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.manyKeys, decode: field.pairs },
   timestamp: undefined,
   guard: undefined,
@@ -313,7 +319,7 @@ export const RawBatchGet: Descriptor<hot.RawBatchGetBody, hot.RawBatchGetReply> 
 
 export const RawPut: Descriptor<hot.RawPutBody, hot.RawReply> = define("RawPut", {
   codec: raw.rawPut,
-  call: { batchTag: 15, effect: "write", isLong: false },
+  call: { batchTag: 15, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.oneKey, decode: field.same },
   timestamp: undefined,
   guard: undefined,
@@ -327,7 +333,7 @@ export const RawPut: Descriptor<hot.RawPutBody, hot.RawReply> = define("RawPut",
 
 export const RawBatchPut: Descriptor<hot.RawBatchPutBody, hot.RawReply> = define("RawBatchPut", {
   codec: raw.rawBatchPut,
-  call: { batchTag: 16, effect: "write", isLong: false },
+  call: { batchTag: 16, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: {
     mode: "raw",
     encode: (body, keys) => ({ ...body, pairs: field.encodeEach(body.pairs, keys) }),
@@ -341,7 +347,7 @@ export const RawBatchPut: Descriptor<hot.RawBatchPutBody, hot.RawReply> = define
 
 export const RawDelete: Descriptor<hot.RawDeleteBody, hot.RawReply> = define("RawDelete", {
   codec: raw.rawDelete,
-  call: { batchTag: 17, effect: "write", isLong: false },
+  call: { batchTag: 17, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.oneKey, decode: field.same },
   timestamp: undefined,
   guard: undefined,
@@ -351,7 +357,7 @@ export const RawDelete: Descriptor<hot.RawDeleteBody, hot.RawReply> = define("Ra
 
 export const RawBatchDelete: Descriptor<hot.RawBatchDeleteBody, hot.RawReply> = define("RawBatchDelete", {
   codec: raw.rawBatchDelete,
-  call: { batchTag: 18, effect: "write", isLong: false },
+  call: { batchTag: 18, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.manyKeys, decode: field.same },
   timestamp: undefined,
   guard: ({ keys, forCas }) => forCas === true ? check.notEmpty(keys) : undefined,
@@ -361,7 +367,7 @@ export const RawBatchDelete: Descriptor<hot.RawBatchDeleteBody, hot.RawReply> = 
 
 export const RawScan: Descriptor<hot.RawScanBody, hot.RawScanReply> = define("RawScan", {
   codec: raw.rawScan,
-  call: { batchTag: 19, effect: "read", isLong: false },
+  call: { batchTag: 19, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.scanBounds, decode: field.kvs },
   timestamp: undefined,
   guard: undefined,
@@ -373,7 +379,7 @@ export const RawBatchScan: Generated<pb.RawBatchScanRequest, pb.RawBatchScanResp
   "RawBatchScan",
   {
     codec: schemas(compact.kvrpcpb_RawBatchScanRequest, compact.kvrpcpb_RawBatchScanResponse),
-    call: { batchTag: 21, effect: "read", isLong: false },
+    call: { batchTag: 21, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "raw", encode: field.manyRanges, decode: field.kvs },
     timestamp: undefined,
     guard: undefined,
@@ -386,7 +392,7 @@ export const RawDeleteRange: Generated<pb.RawDeleteRangeRequest, pb.RawDeleteRan
   "RawDeleteRange",
   {
     codec: schemas(compact.kvrpcpb_RawDeleteRangeRequest, compact.kvrpcpb_RawDeleteRangeResponse),
-    call: { batchTag: 20, effect: "write", isLong: true },
+    call: { batchTag: 20, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
     keys: { mode: "raw", encode: field.bounds, decode: field.same },
     timestamp: undefined,
     guard: undefined,
@@ -399,7 +405,7 @@ export const RawGetKeyTTL: Generated<pb.RawGetKeyTTLRequest, pb.RawGetKeyTTLResp
   "RawGetKeyTTL",
   {
     codec: schemas(compact.kvrpcpb_RawGetKeyTTLRequest, compact.kvrpcpb_RawGetKeyTTLResponse),
-    call: { batchTag: undefined, effect: "read", isLong: false },
+    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "raw", encode: field.oneKey, decode: field.same },
     timestamp: undefined,
     guard: (_, apiVersion) => check.hasTtl(apiVersion),
@@ -412,18 +418,21 @@ export const RawGetKeyTTL: Generated<pb.RawGetKeyTTLRequest, pb.RawGetKeyTTLResp
 export const RawCompareAndSwap: Generated<pb.RawCASRequest, pb.RawCASResponse> = define("RawCompareAndSwap", {
   codec: schemas(compact.kvrpcpb_RawCASRequest, compact.kvrpcpb_RawCASResponse),
   // A retry finds the value of the first attempt, and reports a mismatch.
-  call: { batchTag: undefined, effect: "write-once", isLong: false },
+  call: { batchTag: undefined, effect: "write-once", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.oneKey, decode: field.same },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: true, endsLocks: false },
   origin: undefined,
-  quirks: { meetsItself: ({ succeed }) => !succeed },
+  quirks: {
+    fieldNeeds: (body) => body.delete === true ? capability.COMPARE_AND_DELETE : undefined,
+    meetsItself: ({ succeed }) => !succeed,
+  },
 });
 
 export const RawChecksum: Generated<pb.RawChecksumRequest, pb.RawChecksumResponse> = define("RawChecksum", {
   codec: schemas(compact.kvrpcpb_RawChecksumRequest, compact.kvrpcpb_RawChecksumResponse),
-  call: { batchTag: undefined, effect: "read", isLong: true },
+  call: { batchTag: undefined, effect: "read", isLong: true, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.manyRanges, decode: field.same },
   timestamp: undefined,
   guard: undefined,
@@ -436,7 +445,7 @@ export const RawCoprocessor: Generated<pb.RawCoprocessorRequest, pb.RawCoprocess
   {
     codec: schemas(compact.kvrpcpb_RawCoprocessorRequest, compact.kvrpcpb_RawCoprocessorResponse),
     // A plugin can do anything, and take any time.
-    call: { batchTag: 34, effect: "write-once", isLong: true },
+    call: { batchTag: 34, effect: "write-once", isLong: true, needs: capability.TIKV_BASELINE },
     keys: { mode: "raw", encode: field.manyRanges, decode: field.same },
     timestamp: undefined,
     guard: undefined,
@@ -448,7 +457,7 @@ export const RawCoprocessor: Generated<pb.RawCoprocessorRequest, pb.RawCoprocess
 
 export const Coprocessor: Generated<coprocessor.Request, coprocessor.Response> = define("Coprocessor", {
   codec: schemas(compact.coprocessor_Request, compact.coprocessor_Response),
-  call: { batchTag: 22, effect: "replica-read", isLong: true },
+  call: { batchTag: 22, effect: "replica-read", isLong: true, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.coprocessorRequest, decode: field.coprocessorReply },
   // Without it, the store takes the one in `data`, which only the coprocessor can read.
   timestamp: ({ startTs }) => check.largest([startTs]),
@@ -460,7 +469,7 @@ export const Coprocessor: Generated<coprocessor.Request, coprocessor.Response> =
 
 export const SplitRegion: Generated<pb.SplitRegionRequest, pb.SplitRegionResponse> = define("SplitRegion", {
   codec: schemas(compact.kvrpcpb_SplitRegionRequest, compact.kvrpcpb_SplitRegionResponse),
-  call: { batchTag: undefined, effect: "write", isLong: true },
+  call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
   keys: { mode: "any", encode: field.splitRequest, decode: field.splitReply },
   timestamp: undefined,
   guard: undefined,
@@ -473,7 +482,7 @@ export const MvccGetByKey: Generated<pb.MvccGetByKeyRequest, pb.MvccGetByKeyResp
   "MvccGetByKey",
   {
     codec: schemas(compact.kvrpcpb_MvccGetByKeyRequest, compact.kvrpcpb_MvccGetByKeyResponse),
-    call: { batchTag: undefined, effect: "read", isLong: false },
+    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.oneKey, decode: field.mvcc },
     timestamp: undefined,
     guard: undefined,
@@ -486,7 +495,7 @@ export const MvccGetByStartTs: Generated<pb.MvccGetByStartTsRequest, pb.MvccGetB
   "MvccGetByStartTs",
   {
     codec: schemas(compact.kvrpcpb_MvccGetByStartTsRequest, compact.kvrpcpb_MvccGetByStartTsResponse),
-    call: { batchTag: undefined, effect: "read", isLong: false },
+    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: {
       mode: "txn",
       encode: field.same,
@@ -502,7 +511,7 @@ export const MvccGetByStartTs: Generated<pb.MvccGetByStartTsRequest, pb.MvccGetB
 export const UnsafeDestroyRange: Generated<pb.UnsafeDestroyRangeRequest, pb.UnsafeDestroyRangeResponse> =
   define("UnsafeDestroyRange", {
     codec: schemas(compact.kvrpcpb_UnsafeDestroyRangeRequest, compact.kvrpcpb_UnsafeDestroyRangeResponse),
-    call: { batchTag: undefined, effect: "write", isLong: true },
+    call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
     keys: { mode: "any", encode: field.bounds, decode: field.same },
     timestamp: undefined,
     // `unsafe_destroy_range` in `src/server/service/kv.rs` asserts it.
@@ -517,7 +526,7 @@ export const GetStoreSafeTS: Generated<pb.StoreSafeTSRequest, pb.StoreSafeTSResp
   "GetStoreSafeTS",
   {
     codec: schemas(compact.kvrpcpb_StoreSafeTSRequest, compact.kvrpcpb_StoreSafeTSResponse),
-    call: { batchTag: undefined, effect: "read", isLong: false },
+    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: {
       mode: "any",
       encode: (body, keys) => field.optional(body, "keyRange", (range) => field.bounds(range, keys)),
@@ -535,7 +544,7 @@ export const GetLockWaitInfo: Generated<pb.GetLockWaitInfoRequest, pb.GetLockWai
   "GetLockWaitInfo",
   {
     codec: schemas(compact.kvrpcpb_GetLockWaitInfoRequest, compact.kvrpcpb_GetLockWaitInfoResponse),
-    call: { batchTag: undefined, effect: "read", isLong: false },
+    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "any", encode: field.same, decode: field.ownWaits },
     timestamp: undefined,
     guard: undefined,
@@ -548,7 +557,7 @@ export const GetHealthFeedback: Generated<pb.GetHealthFeedbackRequest, pb.GetHea
   "GetHealthFeedback",
   {
     codec: schemas(compact.kvrpcpb_GetHealthFeedbackRequest, compact.kvrpcpb_GetHealthFeedbackResponse),
-    call: { batchTag: 39, effect: "read", isLong: false },
+    call: { batchTag: 39, effect: "read", isLong: false, needs: capability.HEALTH_FEEDBACK },
     keys: { mode: "any", encode: field.same, decode: field.same },
     timestamp: undefined,
     guard: undefined,
@@ -560,7 +569,7 @@ export const GetHealthFeedback: Generated<pb.GetHealthFeedbackRequest, pb.GetHea
 export const BroadcastTxnStatus: Generated<pb.BroadcastTxnStatusRequest, pb.BroadcastTxnStatusResponse> =
   define("BroadcastTxnStatus", {
     codec: schemas(compact.kvrpcpb_BroadcastTxnStatusRequest, compact.kvrpcpb_BroadcastTxnStatusResponse),
-    call: { batchTag: 40, effect: "write", isLong: false },
+    call: { batchTag: 40, effect: "write", isLong: false, needs: capability.STATUS_BROADCAST },
     keys: { mode: "any", encode: field.same, decode: field.same },
     timestamp: undefined,
     // `update_txn_status_cache` in `src/storage/mod.rs`.
@@ -572,7 +581,6 @@ export const BroadcastTxnStatus: Generated<pb.BroadcastTxnStatusRequest, pb.Broa
         : undefined,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
-    quirks: { since: "8.4" },
   });
 
 export const RegisterLockObserver: Generated<
@@ -580,7 +588,7 @@ export const RegisterLockObserver: Generated<
   pb.RegisterLockObserverResponse
 > = define("RegisterLockObserver", {
   codec: schemas(compact.kvrpcpb_RegisterLockObserverRequest, compact.kvrpcpb_RegisterLockObserverResponse),
-  call: { batchTag: undefined, effect: "write", isLong: false },
+  call: { batchTag: undefined, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "any", encode: field.same, decode: field.same },
   timestamp: undefined,
   guard: undefined,
@@ -593,7 +601,7 @@ export const CheckLockObserver: Generated<pb.CheckLockObserverRequest, pb.CheckL
   "CheckLockObserver",
   {
     codec: schemas(compact.kvrpcpb_CheckLockObserverRequest, compact.kvrpcpb_CheckLockObserverResponse),
-    call: { batchTag: undefined, effect: "read", isLong: false },
+    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "any", encode: field.same, decode: field.ownLocks },
     timestamp: undefined,
     guard: undefined,
@@ -606,7 +614,7 @@ export const CheckLockObserver: Generated<pb.CheckLockObserverRequest, pb.CheckL
 export const RemoveLockObserver: Generated<pb.RemoveLockObserverRequest, pb.RemoveLockObserverResponse> =
   define("RemoveLockObserver", {
     codec: schemas(compact.kvrpcpb_RemoveLockObserverRequest, compact.kvrpcpb_RemoveLockObserverResponse),
-    call: { batchTag: undefined, effect: "write", isLong: false },
+    call: { batchTag: undefined, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "any", encode: field.same, decode: field.same },
     timestamp: undefined,
     guard: undefined,
@@ -619,7 +627,7 @@ export const PhysicalScanLock: Generated<pb.PhysicalScanLockRequest, pb.Physical
   "PhysicalScanLock",
   {
     codec: schemas(compact.kvrpcpb_PhysicalScanLockRequest, compact.kvrpcpb_PhysicalScanLockResponse),
-    call: { batchTag: undefined, effect: "read", isLong: false },
+    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: {
       mode: "any",
       encode: (body, keys) => ({ ...body, startKey: keys.encodeKey(body.startKey ?? EMPTY) }),
@@ -635,7 +643,7 @@ export const PhysicalScanLock: Generated<pb.PhysicalScanLockRequest, pb.Physical
 
 export const Compact: Generated<pb.CompactRequest, pb.CompactResponse> = define("Compact", {
   codec: schemas(compact.kvrpcpb_CompactRequest, compact.kvrpcpb_CompactResponse),
-  call: { batchTag: undefined, effect: "write", isLong: true },
+  call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
   // Its start key comes from an earlier response, and is passed through.
   keys: { mode: "any", encode: field.same, decode: field.same },
   timestamp: undefined,
@@ -649,7 +657,7 @@ export const Empty: Generated<tikv.BatchCommandsEmptyRequest, tikv.BatchCommands
   "Empty",
   {
     codec: schemas(compact.tikvpb_BatchCommandsEmptyRequest, compact.tikvpb_BatchCommandsEmptyResponse),
-    call: { batchTag: 255, effect: "read", isLong: false },
+    call: { batchTag: 255, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "any", encode: field.same, decode: field.same },
     timestamp: undefined,
     guard: undefined,

@@ -8,6 +8,8 @@ import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import type { ApiVersion } from "../../codec/keyspace.ts";
+import { COMMIT_TIMESTAMPS, SHARED_LOCKS } from "../capabilities.ts";
+import type { Capability } from "../server_version.ts";
 import type { MutationBody, PessimisticLockBody, PrewriteBody } from "./bodies.ts";
 
 type Mutations = readonly { readonly op?: Op | undefined }[];
@@ -73,6 +75,19 @@ export function hasTtl(apiVersion: ApiVersion | undefined): string | undefined {
   if (apiVersion !== "v1") return undefined;
   return "plain API version 1 does not support TTL; " +
     'set "apiVersion" to "v1ttl" if the stores have "storage.enable-ttl", or use API version 2';
+}
+
+export function sharedLocks(
+  { mutations = [] }: { readonly mutations?: Mutations | undefined },
+): Capability | undefined {
+  const isShared = mutations.some(({ op }) => op === Op.SharedLock || op === Op.SharedPessimisticLock);
+  return isShared ? SHARED_LOCKS : undefined;
+}
+
+export function commitTs(
+  { needCommitTs }: { readonly needCommitTs?: boolean | undefined },
+): Capability | undefined {
+  return needCommitTs === true ? COMMIT_TIMESTAMPS : undefined;
 }
 
 /** Of the largest number there is no next one (`TimeStamp::next`). */

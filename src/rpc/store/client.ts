@@ -18,6 +18,7 @@ import { isRecorded } from "./ended_request.ts";
 import { type Liveness, probeStore } from "./probe.ts";
 import { assertReached, type ClusterTime } from "./timestamps.ts";
 import { TtlChecks } from "./ttl_checks.ts";
+import { type Replicas, versionError } from "./version_check.ts";
 import type { Transport } from "../transport.ts";
 
 /** What a client of stores may use; see the options of the client for the reasons. */
@@ -57,6 +58,8 @@ export interface StoreClientOptions {
 export interface StoreRef {
   readonly address: string;
   readonly id?: bigint | undefined;
+  /** The TiKV version that PD reports. */
+  readonly version?: string | undefined;
 }
 
 /** A request in the form in which it is sent. */
@@ -78,6 +81,8 @@ export interface StoreCallOptions extends RequestPurpose {
   readonly attempt?: number | undefined;
   /** In the queue to the store; from 10 on it passes by the limit of requests in flight. */
   readonly priority?: number | undefined;
+  /** The target region, for capabilities that all of its replicas need. */
+  readonly region?: Replicas | undefined;
 }
 
 /** Sends commands to stores. It knows addresses only; regions and retries are above it. */
@@ -197,6 +202,12 @@ export class StoreClient {
     // Here, where all requests come by, with what interceptors made of them.
     const harm = command.guard?.(request.plain, this.#settings.apiVersion);
     if (harm !== undefined) return Promise.reject(harmError(command, harm, store.address));
+    const needed = command.needs?.(request.plain);
+    if (needed !== undefined) {
+      const route = { store, region: options.region, isForwarded: options.forwardedHost !== undefined };
+      const error = versionError(command.name, needed, route);
+      if (error !== undefined) return Promise.reject(error);
+    }
     const time = this.#time;
     if (time !== undefined) {
       const ts = command.timestamp?.(request.plain) ?? 0n;

@@ -12,9 +12,11 @@ import { type RequestSender, type Routing, sendItems, sendToKey } from "../../pl
 import type { Region } from "../../region/cache/region.ts";
 import type { RegionRequest } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
+import { REGION_ROLLBACK } from "../../rpc/capabilities.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf, ReplyOf } from "../../rpc/commands/table.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
+import { allSupport } from "../../rpc/store/version_check.ts";
 import { MAX_TS } from "../timestamps.ts";
 import { keyErrorOf } from "./key_error.ts";
 import { isPessimisticLock } from "./lock.ts";
@@ -190,21 +192,22 @@ export class LockCalls {
     },
   ): Promise<void> {
     const { regions, sender } = this.routing;
-    const request = sender.request(COMMANDS.KVPessimisticRollback, {
-      startVersion: lock.lockVersion,
-      forUpdateTs: lock.lockForUpdateTs === 0n ? MAX_TS : lock.lockForUpdateTs,
-      keys: clean === undefined ? [lock.key] : [],
-    }, { context });
     for (;;) {
       operation.deadline.throwIfOver("release a lock");
       const region = regions.peek(lock.key) ?? await regions.locate(lock.key, operation);
       const id = `${versionOf(region)}/${lock.lockVersion}/pessimistic`;
       if (clean?.has(id) === true) return;
+      const isWholeRegion = clean !== undefined && allSupport(region, REGION_ROLLBACK);
+      const request = sender.request(COMMANDS.KVPessimisticRollback, {
+        startVersion: lock.lockVersion,
+        forUpdateTs: lock.lockForUpdateTs === 0n ? MAX_TS : lock.lockForUpdateTs,
+        keys: isWholeRegion ? [] : [lock.key],
+      }, { context });
       const reply = await sender.send(region, request, operation);
       if (reply === STALE) continue;
       const [error] = reply.errors;
       if (error !== undefined) throw this.#errorOf("KVPessimisticRollback", error);
-      clean?.add(id);
+      if (isWholeRegion) clean.add(id);
       return;
     }
   }

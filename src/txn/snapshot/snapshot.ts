@@ -58,7 +58,7 @@ export interface Snapshot<K extends KeyCodec<unknown> = ByteKeys, V extends Code
    * Reads a value with its commit timestamp; `undefined` if the key is missing. Waits for the lock of a
    * committed transaction to be resolved, because locks do not carry the commit timestamp.
    *
-   * Fails with `unsupported` if the store does not return commit timestamps.
+   * Requires TiKV 8.5.6, and fails with `unsupported` on an older store.
    *
    * @example Compare commit timestamps
    * ```ts

@@ -33,7 +33,7 @@ export interface LockOptions extends CallOptions {
   /**
    * Takes a shared lock: others may also share-lock the key, but not write it. The transaction must already
    * hold an exclusive lock, and can no longer write this key. An optimistic transaction takes an ordinary
-   * lock.
+   * lock. Requires TiKV 8.5.6.
    *
    * @default {false}
    */

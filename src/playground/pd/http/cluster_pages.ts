@@ -191,7 +191,7 @@ function storeJson(cluster: Cluster, store: StoreState): unknown {
       address,
       ...(number === 0 ? {} : { state: number }),
       ...(labels.size === 0 ? {} : { labels: Array.from(labels, ([key, value]) => ({ key, value })) }),
-      version: cluster.storeVersion,
+      version: store.version ?? cluster.storeVersion,
       status_address: statusAddress,
       node_state: node,
       state_name: nodeState === "serving" && !isRunning ? "Disconnected" : name,

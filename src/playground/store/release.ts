@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+// How a store of an older TiKV release treats requests that are newer than it. Written from the sources of the
+// releases, independently of the client's capability table.
+
+import type { Message } from "@bufbuild/protobuf";
+import { Op } from "../../../gen/kvrpcpb_pb.ts";
+import { Panic } from "../panic.ts";
+import type { StoreCommand, StoreScope } from "./command.ts";
+
+/** Whether the store's release lacks the RPC. */
+export function lacksCommand(scope: StoreScope, { method }: StoreCommand): boolean {
+  return releaseOf(scope) < (FIRST_RELEASE[method.name] ?? 0);
+}
+
+/** Whether the request has an enum value that the release does not know, which fails the whole message. */
+export function isUndecodable(scope: StoreScope, request: Message): boolean {
+  const { mutations } = request as { readonly mutations?: readonly { readonly op: Op }[] };
+  return mutations !== undefined && lacksFeaturesOf856(scope) &&
+    mutations.some(({ op }) => op === Op.SharedLock || op === Op.SharedPessimisticLock);
+}
+
+/** Returns the request without the fields that the release ignores. Throws if it crashes the release. */
+export function asReadByRelease(scope: StoreScope, request: Message): Message {
+  if (request.$typeName === "kvrpcpb.PessimisticRollbackRequest" && releaseOf(scope) < 7_06_00) {
+    const { keys } = request as Message & { readonly keys: readonly Uint8Array[] };
+    if (keys.length === 0) {
+      throw new Panic("write lock is expected for command kv::command::pessimistic_rollback");
+    }
+  }
+  const fields: Message & { readonly needCommitTs?: boolean; readonly delete?: boolean } = request;
+  const ignored = fields.needCommitTs === true && lacksFeaturesOf856(scope)
+    ? { needCommitTs: false }
+    : fields.delete === true && releaseOf(scope) < 9_00_00
+    ? { delete: false }
+    : undefined;
+  return ignored === undefined ? request : { ...request, ...ignored };
+}
+
+/** 9.0.0-beta.1 was released before 8.5.6. */
+function lacksFeaturesOf856(scope: StoreScope): boolean {
+  return releaseOf(scope) < 8_05_06 || versionOf(scope).includes("9.0.0-beta.1");
+}
+
+/** 8.5.6 is `8_05_06`. A version that does not parse counts as the latest. */
+function releaseOf(scope: StoreScope): number {
+  const match = /^v?(\d+)\.(\d+)\.(\d+)/.exec(versionOf(scope));
+  return match === null ? Infinity : Number(match[1]) * 10_000 + Number(match[2]) * 100 + Number(match[3]);
+}
+
+function versionOf({ cluster, storeId }: StoreScope): string {
+  return cluster.stores.get(storeId)?.version ?? cluster.storeVersion;
+}
+
+const FIRST_RELEASE: Readonly<Record<string, number>> = {
+  KvFlush: 8_00_00,
+  KvBufferBatchGet: 8_00_00,
+  GetHealthFeedback: 8_02_00,
+  BroadcastTxnStatus: 8_04_00,
+};

@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+// Compares the versions that servers report with the rows of `capabilities.ts`.
+
+/** Something that only some releases of TiKV or PD can do. */
+export interface Capability {
+  readonly server: "TiKV" | "PD";
+  /** What errors and the manual call it. */
+  readonly name: string;
+  /**
+   * The first release that has it. A backported feature lists one release per major version, in ascending
+   * order.
+   */
+  readonly since: readonly [string, ...string[]];
+  /**
+   * Which stores must have it. By default, those that receive the request, unless their version is unknown.
+   *
+   * - `replicas`: every replica of the region, because each must be able to read what the request writes.
+   * - `verified`: a store of unknown version counts as lacking it, because the request crashes older ones.
+   */
+  readonly scope?: "replicas" | "verified" | undefined;
+}
+
+/** Whether a server of this version has the capability. */
+export function supports(version: string | undefined, { since, scope }: Capability): boolean {
+  const own = parse(version ?? "");
+  if (own === undefined) return scope !== "verified";
+  const first = since.map(parse).findLast((release) => release !== undefined && release[0] <= own[0]);
+  if (first === undefined) return false;
+  const at = own.findIndex((part, index) => part !== first[index]);
+  return at === -1 || (own[at] ?? 0) > (first[at] ?? 0);
+}
+
+/** For messages: `TiKV 8.5.6 or later is required for shared locks, but store 4 runs 8.5.5`. */
+export function requirement(
+  { server, name, since }: Capability,
+  actual?: { readonly node: string; readonly version: string | undefined },
+): string {
+  const major = parse(actual?.version ?? "")?.[0] ?? 0;
+  const first = since.findLast((release) => parseInt(release) <= major) ?? since[0];
+  const needed = `${server} ${first} or later is required for ${name}`;
+  return actual === undefined
+    ? needed
+    : `${needed}, but ${actual.node} runs ${actual.version || "an unknown version"}`;
+}
+
+/** Major, minor, patch, stage and its number. Other suffixes, such as those of hotfix builds, are ignored. */
+function parse(version: string): readonly [number, ...number[]] | undefined {
+  const match = /^v?(\d+)\.(\d+)(?:\.(\d+))?(?:-(alpha|beta|rc)(?:\.(\d+))?)?/.exec(version);
+  if (match === null) return undefined;
+  const [, major, minor, patch = "0", stage = "final", number = "0"] = match;
+  return [Number(major), Number(minor), Number(patch), STAGES.indexOf(stage), Number(number)];
+}
+
+const STAGES = ["alpha", "beta", "rc", "final"];
