@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Data and cursors that 954aacd stored; see README.md.
+// Data and cursors that released commits stored; see README.md.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,7 +8,7 @@ import { createNextCacheHandler } from "../../src/adapters/next_cache.ts";
 import { UniqueIndexError } from "../../src/collection/mod.ts";
 import { openKv } from "../../src/kv/mod.ts";
 import { until } from "../helpers/until.ts";
-import { replay, token } from "./954aacd/replay.ts";
+import { RELEASES, replay, token } from "./954aacd/replay.ts";
 import {
   codes,
   FILE_ENTRIES,
@@ -32,155 +32,178 @@ function assertValues(values: Record<string, unknown>): void {
   assert.deepEqual([error.stack, error.cause], ["TypeError: No address\n at f", "empty"]);
 }
 
-test("954aacd: structured values decode", SLOW, async () => {
-  await using world = await replay();
-  const view = (await world.client.snapshot()).sub("value/", { key: codec.utf8, value: codec.structured() });
-  assertValues(Object.fromEntries((await view.scan({}).toArray()).map(({ key, value }) => [key, value])));
-});
-
-test("954aacd: a collection keeps its entries, indexes, unique constraints and cursors", SLOW, async () => {
-  await using world = await replay();
-  const { client } = world;
-  const all = users.in(await client.snapshot());
-  const [ada, bob, zoe] = USERS;
-  assert.deepEqual(await all.scan({}).toArray(), USERS);
-  assert.deepEqual(await all.byCity.scan({}).toArray(), [zoe, bob, ada]);
-  assert.deepEqual(await all.byEmail.scan({}).toArray(), [ada, zoe]);
-  assert.deepEqual(await all.byCity.scan({}, { cursor: token("index forward") }).toArray(), [ada]);
-  assert.deepEqual(await all.byCity.scan({}, { cursor: token("index reverse"), reverse: true }).toArray(), [
-    zoe,
-  ]);
-  const duplicate = { city: "", age: 0, email: "ada@example.org" };
-  await assert.rejects(client.transaction((txn) => users.in(txn).insert("eve", duplicate)), UniqueIndexError);
-  await client.transaction((txn) => users.in(txn).delete("ada"));
-  const { entries, added, removed } = await users.reindex(client);
-  assert.deepEqual([entries, added, removed], [2, 0, 0]);
-});
-
-test("954aacd: expiring entries keep their TTL and are swept", SLOW, async () => {
-  await using world = await replay();
-  const { client, cluster } = world;
-  const all = codes.in(await client.snapshot());
-  assert.deepEqual(await all.scan({}).toArray(), [{ key: "forever", value: "" }, {
-    key: "hour",
-    value: "4711",
-  }]);
-  assert.deepEqual([await all.expiresAtMs("forever"), await all.expiresAtMs("hour")], [
-    Infinity,
-    START_MS + HOUR_MS,
-  ]);
-  cluster.jumpTso(2 * HOUR_MS);
-  assert.equal((await codes.sweep(client)).removed, 1);
-  const stored = (await client.snapshot()).sub("code/", { key: codec.utf8 });
-  assert.deepEqual(await stored.scanKeys({}).toArray(), ["forever"]);
-});
-
-test(
-  "954aacd: a KV database keeps its keys, values, versionstamps, TTLs and list cursors",
-  SLOW,
-  async () => {
-    await using world = await replay();
-    await using kv = await openKv(world.client);
-    const values = await Array.fromAsync(kv.list({ prefix: ["value"] }));
-    assertValues(Object.fromEntries(values.map(({ key, value }) => [key[1], value])));
-    const list = (options: { cursor?: string; reverse?: boolean }): Promise<unknown[]> =>
-      Array.fromAsync(kv.list({ prefix: ["part"] }, options), ({ key, value }) => [key, value]);
-    assert.deepEqual(await list({}), KV_ENTRIES);
-    assert.deepEqual(await list({ cursor: token("list forward") }), KV_ENTRIES.slice(2));
-    assert.deepEqual(
-      await list({ cursor: token("list reverse"), reverse: true }),
-      KV_ENTRIES.toReversed().slice(2),
-    );
-    const check = { key: ["expiring"], versionstamp: token("versionstamp") };
-    assert.deepEqual(await kv.get(check.key), { ...check, value: 1 });
-    const result = await kv.atomic().check(check).set(["new"], 1).commit();
-    assert.ok(result.ok && result.versionstamp > check.versionstamp);
-    world.cluster.jumpTso(2 * HOUR_MS);
-    // get() sends no request to PD, so the client has to see the jump first.
-    await world.client.snapshot();
-    assert.equal((await kv.get(check.key)).value, null);
-  },
-);
-
-test("954aacd: queued messages keep their delay, backoff schedule and undelivered keys", SLOW, async () => {
-  await using world = await replay();
-  await using kv = await openKv(world.client);
-  const seen: unknown[] = [];
-  const listening = kv.listenQueue((message) => {
-    seen.push(message);
-    if (message === "failing") throw new Error("Expected failure");
-  });
-  await until(async () => (await kv.get(["undelivered"])).value === "failing", "undelivered key", 60_000);
-  assert.deepEqual(seen.filter((message) => message !== "failing"), [{ job: 1n }]);
-  assert.equal(seen.length, 3);
-  world.cluster.jumpTso(2 * HOUR_MS);
-  await until(() => seen.includes("delayed"), "delayed message", 60_000);
-  await kv.close();
-  await listening;
-});
-
-test("954aacd: the Next.js cache keeps its entries and revalidated tags", SLOW, async () => {
-  await using world = await replay();
-  const cache = createNextCacheHandler(world.client, { sweepEveryMs: 0 });
-  for (const key of ["fresh", LONG_KEY, "stale"]) {
-    const entry = await cache.get(key, []);
-    assert.deepEqual({ ...entry, value: await new Response(entry?.value).text() }, {
-      ...PAGE,
-      revalidate: key === "stale" ? -1 : PAGE.revalidate,
-      tags: [key.slice(0, 7)],
-      value: "<html>",
+for (const release of RELEASES) {
+  test(`${release}: structured values decode`, SLOW, async () => {
+    await using world = await replay({}, release);
+    const view = (await world.client.snapshot()).sub("value/", {
+      key: codec.utf8,
+      value: codec.structured(),
     });
-  }
-  assert.equal(await cache.get("expired", []), undefined);
-});
-
-test("954aacd: scan and job cursors resume", SLOW, async () => {
-  await using world = await replay();
-  const range = { prefix: "file/" };
-  const snapshot = await world.client.snapshot();
-  assert.deepEqual(
-    await snapshot.scan(range, { cursor: token("scan forward") }).toArray(),
-    FILE_ENTRIES.slice(2),
-  );
-  assert.deepEqual(
-    await snapshot.scan(range, { cursor: token("scan reverse"), reverse: true }).toArray(),
-    FILE_ENTRIES.toReversed().slice(2),
-  );
-  const bounds: Uint8Array[] = [];
-  await world.client.ranges.run(range, ({ range }) => bounds.push(range.start, range.end), {
-    cursor: token("job"),
+    assertValues(Object.fromEntries((await view.scan({}).toArray()).map(({ key, value }) => [key, value])));
   });
-  assert.deepEqual(bounds.map(codec.utf8.decode), ["file/g", "file0"]);
-});
 
-test("954aacd: change feed cursors resume without a gap or a duplicate", SLOW, async () => {
-  await using world = await replay();
-  await world.client.transaction((txn) => txn.put("feed/a", "4"));
-  const valuesSince = async (name: string): Promise<unknown[]> => {
-    const values: unknown[] = [];
-    for await (const { changes } of world.client.changes({ prefix: "feed/" }, { since: token(name) })) {
-      values.push(...changes.map(({ value }) => value && codec.utf8.decode(value)));
-      if (values.includes("4")) break;
+  test(
+    `${release}: a collection keeps its entries, indexes, unique constraints and cursors`,
+    SLOW,
+    async () => {
+      await using world = await replay({}, release);
+      const { client } = world;
+      const all = users.in(await client.snapshot());
+      const [ada, bob, zoe] = USERS;
+      assert.deepEqual(await all.scan({}).toArray(), USERS);
+      assert.deepEqual(await all.byCity.scan({}).toArray(), [zoe, bob, ada]);
+      assert.deepEqual(await all.byEmail.scan({}).toArray(), [ada, zoe]);
+      assert.deepEqual(await all.byCity.scan({}, { cursor: token("index forward", release) }).toArray(), [
+        ada,
+      ]);
+      assert.deepEqual(
+        await all.byCity.scan({}, { cursor: token("index reverse", release), reverse: true }).toArray(),
+        [
+          zoe,
+        ],
+      );
+      const duplicate = { city: "", age: 0, email: "ada@example.org" };
+      await assert.rejects(
+        client.transaction((txn) => users.in(txn).insert("eve", duplicate)),
+        UniqueIndexError,
+      );
+      await client.transaction((txn) => users.in(txn).delete("ada"));
+      const { entries, added, removed } = await users.reindex(client);
+      assert.deepEqual([entries, added, removed], [2, 0, 0]);
+    },
+  );
+
+  test(`${release}: expiring entries keep their TTL and are swept`, SLOW, async () => {
+    await using world = await replay({}, release);
+    const { client, cluster } = world;
+    const all = codes.in(await client.snapshot());
+    assert.deepEqual(await all.scan({}).toArray(), [{ key: "forever", value: "" }, {
+      key: "hour",
+      value: "4711",
+    }]);
+    assert.deepEqual([await all.expiresAtMs("forever"), await all.expiresAtMs("hour")], [
+      Infinity,
+      START_MS + HOUR_MS,
+    ]);
+    cluster.jumpTso(2 * HOUR_MS);
+    assert.equal((await codes.sweep(client)).removed, 1);
+    const stored = (await client.snapshot()).sub("code/", { key: codec.utf8 });
+    assert.deepEqual(await stored.scanKeys({}).toArray(), ["forever"]);
+  });
+
+  test(
+    `${release}: a KV database keeps its keys, values, versionstamps, TTLs and list cursors`,
+    SLOW,
+    async () => {
+      await using world = await replay({}, release);
+      await using kv = await openKv(world.client);
+      const values = await Array.fromAsync(kv.list({ prefix: ["value"] }));
+      assertValues(Object.fromEntries(values.map(({ key, value }) => [key[1], value])));
+      const list = (options: { cursor?: string; reverse?: boolean }): Promise<unknown[]> =>
+        Array.fromAsync(kv.list({ prefix: ["part"] }, options), ({ key, value }) => [key, value]);
+      assert.deepEqual(await list({}), KV_ENTRIES);
+      assert.deepEqual(await list({ cursor: token("list forward", release) }), KV_ENTRIES.slice(2));
+      assert.deepEqual(
+        await list({ cursor: token("list reverse", release), reverse: true }),
+        KV_ENTRIES.toReversed().slice(2),
+      );
+      const check = { key: ["expiring"], versionstamp: token("versionstamp", release) };
+      assert.deepEqual(await kv.get(check.key), { ...check, value: 1 });
+      const result = await kv.atomic().check(check).set(["new"], 1).commit();
+      assert.ok(result.ok && result.versionstamp > check.versionstamp);
+      world.cluster.jumpTso(2 * HOUR_MS);
+      // get() sends no request to PD, so the client has to see the jump first.
+      await world.client.snapshot();
+      assert.equal((await kv.get(check.key)).value, null);
+    },
+  );
+
+  test(
+    `${release}: queued messages keep their delay, backoff schedule and undelivered keys`,
+    SLOW,
+    async () => {
+      await using world = await replay({}, release);
+      await using kv = await openKv(world.client);
+      const seen: unknown[] = [];
+      const listening = kv.listenQueue((message) => {
+        seen.push(message);
+        if (message === "failing") throw new Error("Expected failure");
+      });
+      await until(async () => (await kv.get(["undelivered"])).value === "failing", "undelivered key", 60_000);
+      assert.deepEqual(seen.filter((message) => message !== "failing"), [{ job: 1n }]);
+      assert.equal(seen.length, 3);
+      world.cluster.jumpTso(2 * HOUR_MS);
+      await until(() => seen.includes("delayed"), "delayed message", 60_000);
+      await kv.close();
+      await listening;
+    },
+  );
+
+  test(`${release}: the Next.js cache keeps its entries and revalidated tags`, SLOW, async () => {
+    await using world = await replay({}, release);
+    const cache = createNextCacheHandler(world.client, { sweepEveryMs: 0 });
+    for (const key of ["fresh", LONG_KEY, "stale"]) {
+      const entry = await cache.get(key, []);
+      assert.deepEqual({ ...entry, value: await new Response(entry?.value).text() }, {
+        ...PAGE,
+        revalidate: key === "stale" ? -1 : PAGE.revalidate,
+        tags: [key.slice(0, 7)],
+        value: "<html>",
+      });
     }
-    return values;
-  };
-  assert.deepEqual(await Promise.all(["feed transaction", "feed resolved"].map(valuesSince)), [[
-    "2",
-    "3",
-    "4",
-  ], ["4"]]);
-});
+    assert.equal(await cache.get("expired", []), undefined);
+  });
 
-test("954aacd: the cursor of an unfinished flashback completes it", SLOW, async () => {
-  await using world = await replay();
-  const { client } = world;
-  const range = { prefix: "flash/" };
-  const to = BigInt(token("flashback to")) as Timestamp;
-  await client.plan(Kv.kvPrepareFlashbackToVersion, {
-    version: to,
-    startTs: BigInt(token("flashback startTs")),
-  })
-    .toRegionsOf(range, ({ start, end }) => ({ startKey: start, endKey: end })).run();
-  await client.ranges.flashback(range, { to, cursor: token("flashback") });
-  assert.deepEqual(await (await client.snapshot()).get("flash/a"), codec.utf8.encode("old"));
-});
+  test(`${release}: scan and job cursors resume`, SLOW, async () => {
+    await using world = await replay({}, release);
+    const range = { prefix: "file/" };
+    const snapshot = await world.client.snapshot();
+    assert.deepEqual(
+      await snapshot.scan(range, { cursor: token("scan forward", release) }).toArray(),
+      FILE_ENTRIES.slice(2),
+    );
+    assert.deepEqual(
+      await snapshot.scan(range, { cursor: token("scan reverse", release), reverse: true }).toArray(),
+      FILE_ENTRIES.toReversed().slice(2),
+    );
+    const bounds: Uint8Array[] = [];
+    await world.client.ranges.run(range, ({ range }) => bounds.push(range.start, range.end), {
+      cursor: token("job", release),
+    });
+    assert.deepEqual(bounds.map(codec.utf8.decode), ["file/g", "file0"]);
+  });
+
+  test(`${release}: change feed cursors resume without a gap or a duplicate`, SLOW, async () => {
+    await using world = await replay({}, release);
+    await world.client.transaction((txn) => txn.put("feed/a", "4"));
+    const valuesSince = async (name: string): Promise<unknown[]> => {
+      const values: unknown[] = [];
+      for await (
+        const { changes } of world.client.changes({ prefix: "feed/" }, { since: token(name, release) })
+      ) {
+        values.push(...changes.map(({ value }) => value && codec.utf8.decode(value)));
+        if (values.includes("4")) break;
+      }
+      return values;
+    };
+    assert.deepEqual(await Promise.all(["feed transaction", "feed resolved"].map(valuesSince)), [[
+      "2",
+      "3",
+      "4",
+    ], ["4"]]);
+  });
+
+  test(`${release}: the cursor of an unfinished flashback completes it`, SLOW, async () => {
+    await using world = await replay({}, release);
+    const { client } = world;
+    const range = { prefix: "flash/" };
+    const to = BigInt(token("flashback to", release)) as Timestamp;
+    await client.plan(Kv.kvPrepareFlashbackToVersion, {
+      version: to,
+      startTs: BigInt(token("flashback startTs", release)),
+    })
+      .toRegionsOf(range, ({ start, end }) => ({ startKey: start, endKey: end })).run();
+    await client.ranges.flashback(range, { to, cursor: token("flashback", release) });
+    assert.deepEqual(await (await client.snapshot()).get("flash/a"), codec.utf8.encode("old"));
+  });
+}

@@ -2,35 +2,39 @@
 // Written by `deno task api`. Do not edit.
 
 import type {
-  BufferCheckpoint,
-  ClusterTime,
-  CommandTypes,
-  DataErrors,
   Deadline,
-  DetailedReply,
   Endpoint,
-  GcSteps,
   HttpReply,
   HttpRequest,
+  StreamHandlers,
+  UnaryReply,
+  WireOptions,
+  WireStream,
+} from "./edge.d.ts";
+import type {
+  BufferCheckpoint,
+  ClusterTime,
+  CommandFacts,
+  DataErrors,
+  Descriptors,
+  DetailedReply,
+  GcSteps,
+  MeasuredReply,
   Operation,
   PdMeta,
   Ranges,
   ReadAnswer,
-  Reader as Reader2,
   ResourceBudgets,
   SnapshotBound,
-  StreamHandlers,
   TransactionState,
   TransportMaker,
-  UnaryReply,
   Version2Weights,
-  WireOptions,
-  WireStream,
 } from "./internal.d.ts";
 import type {
   ApiKeyCodec,
   PdClusterInfo,
   PdConfig,
+  PdDynamicOptions,
   PdGc,
   PdHotRegion,
   PdHttpOptions,
@@ -50,6 +54,7 @@ import type {
   PdSplitOptions,
   PdStorage,
   PdStore,
+  PdStoresOptions,
 } from "./pd.d.ts";
 import type { KvCommands } from "./plan.d.ts";
 import type { Locks, PipelinedOptions } from "./txn.d.ts";
@@ -104,6 +109,8 @@ export interface BatchScanOptions extends CallOptions {
 }
 export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOptions {
   readonly mode?: "optimistic" | "pessimistic" | undefined;
+  readonly isolation?: TransactionIsolation | undefined;
+  readonly maxReadSetBytes?: number | undefined;
   readonly pipelined?: boolean | PipelinedOptions | undefined;
   readonly fairLocking?: boolean | undefined;
   readonly startTs?: Timestamp | undefined;
@@ -169,6 +176,7 @@ export interface ChangesOptions {
   readonly exceptSource?: bigint | undefined;
   readonly historyTtlMs?: number | undefined;
   readonly maxBufferedBytes?: number | undefined;
+  readonly spillDirectory?: string | undefined;
 }
 export interface Client extends AsyncDisposable {
   readonly raw: Raw;
@@ -231,6 +239,12 @@ export type ClientEvent = {
   readonly isSameZone?: boolean | undefined;
   readonly keyBytes?: number | undefined;
   readonly valueBytes?: number | undefined;
+  readonly readKeys?: number | undefined;
+  readonly readBytes?: number | undefined;
+  readonly readMs?: number | undefined;
+} | {
+  readonly type: "destroy-failure";
+  readonly storeId?: bigint | undefined;
 } | {
   readonly type: "batch";
   readonly address: string;
@@ -277,6 +291,14 @@ export type ClientEvent = {
   readonly waits: readonly RetryCause[];
   readonly lagMs?: number | undefined;
   readonly lagRetries?: number | undefined;
+} | {
+  readonly type: "validation";
+  readonly startTs: bigint;
+  readonly keys: number;
+  readonly ranges: number;
+  readonly sizeBytes: number;
+  readonly durationMs: number;
+  readonly error?: ErrorKind | "other" | undefined;
 } | {
   readonly type: "fair-lock";
   readonly keys: number;
@@ -418,6 +440,7 @@ export interface ClientOptions {
   readonly waitForPd?: boolean | undefined;
   readonly allowForwarding?: boolean | undefined;
   readonly parallelTimestampRequests?: number | undefined;
+  readonly tsoBatchWaitMs?: number | undefined;
   readonly timestampsThroughFollowers?: boolean | undefined;
   readonly pdTimeoutMs?: number | undefined;
   readonly pdCircuitBreaker?: PdCircuitBreakerOptions | undefined;
@@ -426,6 +449,11 @@ export interface ClientOptions {
   readonly resolveAddress?: ResolveAddress | undefined;
   readonly connectionsPerStore?: number | undefined;
   readonly maxBatchSize?: number | undefined;
+  readonly batchPolicy?: "none" | "overload" | "adaptive" | "always" | undefined;
+  readonly maxBatchWaitMs?: number | undefined;
+  readonly batchWaitSize?: number | undefined;
+  readonly overloadThreshold?: number | undefined;
+  readonly compression?: "none" | "gzip" | undefined;
   readonly maxInFlightRequests?: number | undefined;
   readonly maxConcurrentParts?: number | undefined;
   readonly regionCacheBytes?: number | undefined;
@@ -436,15 +464,25 @@ export interface ClientOptions {
   readonly keepAliveMs?: number | undefined;
   readonly keepAliveTimeoutMs?: number | undefined;
   readonly idleCloseMs?: number | undefined;
+  readonly windowBytes?: number | undefined;
   readonly maxResponseBytes?: number | undefined;
   readonly maxKeyBytes?: number | undefined;
   readonly maxEntryBytes?: number | undefined;
+  readonly commitBatchBytes?: number | undefined;
+  readonly asyncCommitMaxKeys?: number | undefined;
+  readonly asyncCommitMaxKeyBytes?: number | undefined;
+  readonly asyncCommitWindowMs?: number | undefined;
+  readonly maxTransactionTtlMs?: number | undefined;
+  readonly lockBackoffMs?: number | undefined;
+  readonly resolveLockLiteThreshold?: number | undefined;
   readonly scanPageBytes?: number | undefined;
   readonly zone?: string | undefined;
   readonly labels?: Readonly<Record<string, string>> | undefined;
+  readonly isolation?: TransactionIsolation | undefined;
   readonly localLatches?: number | undefined;
   readonly resourceGroup?: string | undefined;
   readonly resourceControl?: boolean | ResourceControlOptions | undefined;
+  readonly gc?: GcScheduleOptions | undefined;
   readonly interceptors?: readonly Interceptor[] | undefined;
   readonly tracer?: TracerLike | undefined;
   readonly requestTrace?: RequestTrace | (() => RequestTrace | undefined) | undefined;
@@ -466,6 +504,7 @@ export interface Clock {
   }): Timer;
   turn?(callback: () => void): void;
   afterLife?(object: object, callback: () => void): Timer;
+  pauseFor?<T>(work: Promise<T>): Promise<T>;
 }
 export interface CloseOptions {
   readonly timeoutMs?: number | undefined;
@@ -474,24 +513,10 @@ export interface Codec<T> {
   encode(value: T): Uint8Array;
   decode(bytes: Uint8Array): T;
 }
-export interface Command<I, O> {
+export interface Command<I, O> extends CommandFacts<I, O> {
   readonly name: CommandName;
-  readonly path: string;
-  readonly batchTag: number | undefined;
-  readonly hasContext: boolean;
-  readonly keys?: "raw" | "txn" | "any" | undefined;
-  readonly isWrite: boolean;
-  readonly isIdempotent: boolean;
-  readonly isLong?: boolean | undefined;
-  readonly mayReadReplica?: boolean | undefined;
-  readonly gone?: string | undefined;
-  readonly since?: string | undefined;
-  encode(body: I): Uint8Array;
-  decode(bytes: Uint8Array): O;
-  meetsItself?(reply: O): boolean;
-  readonly decodeFrom?: ((reader: Reader2) => O) | undefined;
 }
-export type CommandName = keyof CommandTypes;
+export type CommandName = keyof Descriptors;
 export interface CommitInfo {
   readonly startTs: Timestamp;
   readonly commitTs: Timestamp | undefined;
@@ -668,6 +693,11 @@ export interface GcResult {
   readonly locks: number;
   readonly regions: number;
 }
+export interface GcScheduleOptions {
+  readonly keepMs: number;
+  readonly everyMs?: number | undefined;
+  readonly waitMs?: number | undefined;
+}
 export interface Health {
   readonly pd: {
     readonly isReachable: boolean;
@@ -683,6 +713,8 @@ export interface HeldHistory extends AsyncDisposable {
   readonly ts: Timestamp;
   readonly name: string;
   readonly signal: AbortSignal;
+  advance(ts: Timestamp): void;
+  detach(options?: CallOptions): Promise<void>;
   release(options?: CallOptions): Promise<void>;
 }
 export interface HoldHistoryOptions extends CallOptions {
@@ -850,13 +882,9 @@ export declare class Pd {
   with(view: {
     readonly keys: ApiKeyCodec;
   }): Pd;
-  meta(keys?: ApiKeyCodec): PdMeta;
+  updateOptions(options: PdDynamicOptions): void;
+  hasTransactionalKeys(region: PdRegion): Promise<boolean | undefined>;
   timestamp(options?: CallOptions): Promise<Timestamp>;
-  timestampWithin(operation: Operation): Promise<Timestamp>;
-  get time(): ClusterTime;
-  txnSafePointWithin(operation: Operation): Promise<SnapshotBound>;
-  createBudgets(): ResourceBudgets;
-  get gcSteps(): GcSteps;
   minTimestamp(options?: CallOptions): Promise<Timestamp>;
   externalTimestamp(options?: CallOptions): Promise<Timestamp>;
   setExternalTimestamp(timestamp: Timestamp, options?: CallOptions): Promise<void>;
@@ -865,9 +893,9 @@ export declare class Pd {
   region(key: KeyInput, options?: PdRegionOptions): Promise<PdRegion | undefined>;
   previousRegion(key: KeyInput, options?: CallOptions): Promise<PdRegion | undefined>;
   regionById(id: RegionId, options?: CallOptions): Promise<PdRegion | undefined>;
-  regions(range: RangeInput, options?: PdRegionsOptions): AsyncIterable<PdRegion>;
+  regions(range: RangeInput | readonly RangeInput[], options?: PdRegionsOptions): AsyncIterable<PdRegion>;
   store(id: StoreId, options?: CallOptions): Promise<PdStore | undefined>;
-  stores(options?: CallOptions): Promise<PdStore[]>;
+  stores(options?: PdStoresOptions): Promise<PdStore[]>;
   split(keys: readonly KeyInput[], options?: PdSplitOptions): Promise<PdSplit>;
   scatter(ids: readonly RegionId[], options?: PdScatterOptions): Promise<PdScatter>;
   operator(regionId: RegionId, options?: CallOptions): Promise<PdOperator | undefined>;
@@ -877,6 +905,12 @@ export declare class Pd {
   http(method: string, path: string, options?: PdHttpOptions): Promise<unknown>;
   close(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
+  meta(keys?: ApiKeyCodec): PdMeta;
+  timestampWithin(operation: Operation): Promise<Timestamp>;
+  get time(): ClusterTime;
+  txnSafePointWithin(operation: Operation): Promise<SnapshotBound>;
+  createBudgets(): ResourceBudgets;
+  get gcSteps(): GcSteps;
 }
 export interface PdCircuitBreakerOptions {
   readonly errorPercent: number;
@@ -1012,6 +1046,7 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
   deletePrefix(prefix: PrefixIn<K>, options?: CallOptions): Promise<void>;
   scan(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   scanKeys(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
   batchScan(
     ranges: Iterable<RawRange<K>>,
     options: BatchScanOptions,
@@ -1038,7 +1073,7 @@ export declare class ReadDetails {
   addReply(name: string, { attempts, durationMs, reply }: {
     readonly attempts: number;
     readonly durationMs: number;
-    readonly reply: Partial<DetailedReply> | undefined;
+    readonly reply: (Partial<DetailedReply> & MeasuredReply) | undefined;
   }): void;
   addWaits(operation: Operation): void;
   readonly addAnswer: (answer: ReadAnswer) => void;
@@ -1059,6 +1094,7 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
   scan(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   scanKeys(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
@@ -1153,6 +1189,7 @@ export declare class ScanResult<T> implements AsyncIterable<T> {
     start: (timing: "ahead" | "on-demand") => AsyncGenerator<readonly T[], void, undefined>,
     parts?: {
       readonly readPage?: (() => Promise<ScanPage<T>>) | undefined;
+      readonly readAll?: (() => Promise<T[]>) | undefined;
       readonly run?: (<R>(work: () => Promise<R>) => Promise<R>) | undefined;
     },
   );
@@ -1331,6 +1368,7 @@ export declare class TimeoutError extends TikvError<"timeout"> {
 }
 export interface Timer {
   cancel(): void;
+  readonly keepAlive?: ((isKept: boolean) => void) | undefined;
 }
 export type Timestamp = bigint & {
   readonly __brand: "Timestamp";
@@ -1360,6 +1398,7 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   readonly readTs: Timestamp;
   readonly commitTs: Timestamp | undefined;
   readonly mode: "optimistic" | "pessimistic";
+  readonly isolation: TransactionIsolation;
   readonly state: TransactionStateName;
   readonly isReadOnly: boolean;
   readonly memoryBytes: number;
@@ -1394,6 +1433,7 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
   ): Transaction<K2, V2>;
+  unvalidated(): Transaction<K, V>;
   ready(options?: CallOptions): Promise<void>;
   commitAfter(ts: Timestamp, options?: {
     readonly timeoutMs?: number | undefined;
@@ -1429,20 +1469,22 @@ export declare class TransactionDetails {
     readonly regionId: bigint;
     readonly storeId: bigint;
     readonly now: () => number;
-  }): (reply: Partial<DetailedReply> | undefined) => void;
+  }): (reply: (Partial<DetailedReply> & MeasuredReply) | undefined) => void;
 }
+export type TransactionIsolation = "snapshot" | "serializable";
 export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
   readonly maxAttempts?: number | undefined;
   readonly pessimisticAfter?: number | undefined;
 }
 export type TransactionStateName = TransactionState["name"];
-export type TransactionStep = "begin" | "lock" | "latch" | "commit" | "timestamp";
+export type TransactionStep = "begin" | "lock" | "latch" | "commit" | "validate" | "timestamp";
 export interface Transport {
   unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryReply>;
   stream(endpoint: Endpoint, path: string, handlers: StreamHandlers, options: WireOptions): WireStream;
   http?(endpoint: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpReply>;
   connect(endpoint: Endpoint, deadline: Deadline): Promise<void>;
   closeAddress(address: string, version?: number): void;
+  mayStall?(address: string): boolean;
   close(): Promise<void>;
   readonly waitsForEnds?: boolean | undefined;
 }
@@ -1516,6 +1558,10 @@ export interface WatchedState<V = Uint8Array> {
 }
 export declare class WriteConflictError extends TikvError<"write-conflict"> {
   readonly key: Uint8Array;
+  readonly range: {
+    readonly start: Uint8Array;
+    readonly end: Uint8Array;
+  } | undefined;
   readonly startTs: Timestamp;
   readonly conflictTs: Timestamp;
   readonly conflictCommitTs: Timestamp;
@@ -1524,6 +1570,10 @@ export declare class WriteConflictError extends TikvError<"write-conflict"> {
 }
 export interface WriteConflictErrorOptions extends TikvErrorOptions {
   readonly key: Uint8Array;
+  readonly range?: {
+    readonly start: Uint8Array;
+    readonly end: Uint8Array;
+  } | undefined;
   readonly startTs: Timestamp;
   readonly conflictTs: Timestamp;
   readonly conflictCommitTs: Timestamp;
@@ -1537,7 +1587,8 @@ export type WriteConflictReason =
   | "read-committed-check-ts"
   | "lazy-uniqueness-check"
   | "not-locked-key-conflict"
-  | "local-latch";
+  | "local-latch"
+  | "read-validation";
 export type WriteFate = {
   readonly state: "committed";
   readonly commitTs: Timestamp;

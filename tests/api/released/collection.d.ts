@@ -33,7 +33,7 @@ export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown
   in(raw: WithoutIndexes<I, U, ViewsOf<AtomicRaw>>): AtomicRaw<K, V>;
   in(raw: WithoutIndexes<I, U, ViewsOf<Raw>>): Raw<K, V>;
   in(reader: ReaderViews): CollectionReader<K, V, I, U>;
-  reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexProgress>;
+  reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexResult<KeyOut<K>>>;
 }
 export interface CollectionOptions<K, V, I, U> {
   readonly prefix: KeyInput;
@@ -52,7 +52,7 @@ export type CollectionWriter<K extends KeyCodec<unknown>, V extends Codec<unknow
 export type EntryOf<C> = C extends Collection<infer _K, infer V, infer _I, infer _U> ? ValueOf<V> : never;
 export type EntryReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> = Pick<
   Reader<K, V>,
-  "get" | "has" | "batchGet" | "scan" | "scanKeys"
+  "get" | "has" | "batchGet" | "scan" | "scanKeys" | "count"
 >;
 export interface EntryWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   extends EntryReader<K, V> {
@@ -73,6 +73,7 @@ export interface IndexReader<K extends KeyCodec<unknown>, V extends Codec<unknow
   find(value: IndexedBy<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   scan(range: IndexRange<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   scanKeys(range: IndexRange<F>, options?: ScanOptions): ScanResult<KeyOut<K>>;
+  count(range: IndexRange<F>, options?: CallOptions): Promise<number>;
 }
 export type IndexReaders<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> =
   & {
@@ -98,16 +99,32 @@ export interface ReindexProgress {
   readonly added: number;
   readonly removed: number;
 }
+export interface ReindexResult<K = unknown> extends ReindexProgress {
+  readonly skipped?: readonly SkippedRecord<K>[];
+}
+export interface SkippedRecord<K = unknown> {
+  readonly key: K;
+  readonly index: string | undefined;
+  readonly reason: string;
+}
 export interface TransactionRunner {
-  transaction<T>(body: (txn: Transaction) => Promise<T> | T, options?: CallOptions): Promise<T>;
+  transaction<T>(
+    body: (txn: Transaction) => Promise<T> | T,
+    options?: CallOptions & {
+      readonly maxAttempts?: number;
+      readonly isolation?: "snapshot";
+    },
+  ): Promise<T>;
   snapshot(options?: CallOptions): Promise<Reader>;
 }
 export declare class UniqueIndexError extends KeyExistsError {
   readonly index: string;
+  readonly skipped?: readonly SkippedRecord[] | undefined;
   constructor(message: string, options: UniqueIndexErrorOptions);
 }
 export interface UniqueIndexErrorOptions extends KeyExistsErrorOptions {
   readonly index: string;
+  readonly skipped?: readonly SkippedRecord[] | undefined;
 }
 export interface UniqueIndexReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, F>
   extends IndexReader<K, V, F> {

@@ -14,9 +14,11 @@ export interface Http2TransportOptions {
   readonly pingIntervalMs?: number | undefined;
   readonly pingTimeoutMs?: number | undefined;
   readonly idleCloseMs?: number | undefined;
+  readonly windowBytes?: number | undefined;
   readonly maxWaitingCalls?: number | undefined;
   readonly maxMessageBytes?: number | undefined;
   readonly sendBufferBytes?: number | undefined;
+  readonly compression?: "none" | "gzip" | undefined;
   readonly userAgent?: string | undefined;
   readonly watchDial?: DialWatcher | undefined;
 }

@@ -13,6 +13,7 @@ import type {
   RawRange,
   Reader,
   ReadonlyKeyMap,
+  ScanOptions,
   ScanResult,
   Timestamp,
   Transaction,
@@ -37,14 +38,15 @@ export interface ExpiringReader<K extends KeyCodec<unknown>, V extends Codec<unk
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
-  scan(range: RawRange<K>, options?: ExpiringScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scan(
+    range: RawRange<K>,
+    options?: ExpiringScanOptions<KeyIn<K>>,
+  ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scanKeys(range: RawRange<K>, options?: ExpiringScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
   expiresAtMs(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined>;
 }
-export interface ExpiringScanOptions extends CallOptions {
-  readonly limit?: number | undefined;
-  readonly reverse?: boolean | undefined;
-  readonly batchSize?: number | undefined;
-}
+export type ExpiringScanOptions<K = never> = ScanOptions<K>;
 export type ExpiringViews = Reader & {
   readonly ts: Timestamp;
 };
@@ -59,15 +61,19 @@ export interface ExpiryOptions {
   readonly expiresAtMs?: number | undefined;
 }
 export interface NewestClient {
-  snapshot(options?: {
-    readonly ts?: "latest" | undefined;
-  }): Promise<ExpiringViews>;
+  snapshot(
+    options?: CallOptions & {
+      readonly ts?: "latest" | undefined;
+    },
+  ): Promise<ExpiringViews>;
 }
 export interface SweepClient {
   transaction<T>(
     body: (txn: Transaction) => Promise<T> | T,
     options?: CallOptions & {
       readonly maxAttempts?: number;
+      readonly onLock?: "conflict";
+      readonly isolation?: "snapshot";
     },
   ): Promise<T>;
 }

@@ -25,6 +25,7 @@ export type SessionStoreClass<P extends SessionPackage> = new (
 ) => InstanceType<P["Store"]> & SessionStore;
 export interface SessionStoreOptions extends StoreOptions {
   readonly ttlMs?: number | undefined;
+  readonly touchAfterMs?: number | undefined;
 }
 export interface StoredSession {
   readonly cookie?: {

@@ -1,88 +1,86 @@
 // SPDX-License-Identifier: Apache-2.0
 // Written by `deno task api`. Do not edit.
 
-import type { RequestSchema, ResponseSchema } from "../../../gen/coprocessor_pb.ts";
+import type { Request, Response } from "../../../gen/coprocessor_pb.ts";
 import type { Error } from "../../../gen/errorpb_pb.ts";
 import type {
   Assertion,
   AssertionLevel,
-  BatchRollbackRequestSchema,
-  BatchRollbackResponseSchema,
-  BroadcastTxnStatusRequestSchema,
-  BroadcastTxnStatusResponseSchema,
-  BufferBatchGetRequestSchema,
-  BufferBatchGetResponseSchema,
-  CheckLockObserverRequestSchema,
-  CheckLockObserverResponseSchema,
-  CheckSecondaryLocksRequestSchema,
-  CheckSecondaryLocksResponseSchema,
-  CheckTxnStatusRequestSchema,
-  CheckTxnStatusResponseSchema,
-  CleanupRequestSchema,
-  CleanupResponseSchema,
+  BatchRollbackRequest,
+  BatchRollbackResponse,
+  BroadcastTxnStatusRequest,
+  BroadcastTxnStatusResponse,
+  BufferBatchGetRequest,
+  BufferBatchGetResponse,
+  CheckLockObserverRequest,
+  CheckLockObserverResponse,
+  CheckSecondaryLocksRequest,
+  CheckSecondaryLocksResponse,
+  CheckTxnStatusRequest,
+  CheckTxnStatusResponse,
+  CleanupRequest,
+  CleanupResponse,
   CommitRole,
-  CompactRequestSchema,
-  CompactResponseSchema,
-  DeleteRangeRequestSchema,
-  DeleteRangeResponseSchema,
-  FlashbackToVersionRequestSchema,
-  FlashbackToVersionResponseSchema,
-  FlushRequestSchema,
-  FlushResponseSchema,
-  GCRequestSchema,
-  GCResponseSchema,
-  GetHealthFeedbackRequestSchema,
-  GetHealthFeedbackResponseSchema,
-  GetLockWaitInfoRequestSchema,
-  GetLockWaitInfoResponseSchema,
+  CompactRequest,
+  CompactResponse,
+  DeleteRangeRequest,
+  DeleteRangeResponse,
+  ExecDetailsV2,
+  FlashbackToVersionRequest,
+  FlashbackToVersionResponse,
+  FlushRequest,
+  FlushResponse,
+  GCRequest,
+  GCResponse,
+  GetHealthFeedbackRequest,
+  GetHealthFeedbackResponse,
+  GetLockWaitInfoRequest,
+  GetLockWaitInfoResponse,
   KeyError,
-  MvccGetByKeyRequestSchema,
-  MvccGetByKeyResponseSchema,
-  MvccGetByStartTsRequestSchema,
-  MvccGetByStartTsResponseSchema,
+  MvccGetByKeyRequest,
+  MvccGetByKeyResponse,
+  MvccGetByStartTsRequest,
+  MvccGetByStartTsResponse,
   Op,
   PessimisticLockKeyResultType,
   PessimisticLockWakeUpMode,
-  PessimisticRollbackRequestSchema,
-  PessimisticRollbackResponseSchema,
-  PhysicalScanLockRequestSchema,
-  PhysicalScanLockResponseSchema,
-  PrepareFlashbackToVersionRequestSchema,
-  PrepareFlashbackToVersionResponseSchema,
+  PessimisticRollbackRequest,
+  PessimisticRollbackResponse,
+  PhysicalScanLockRequest,
+  PhysicalScanLockResponse,
+  PrepareFlashbackToVersionRequest,
+  PrepareFlashbackToVersionResponse,
   PrewriteRequest_PessimisticAction,
-  RawBatchScanRequestSchema,
-  RawBatchScanResponseSchema,
-  RawCASRequestSchema,
-  RawCASResponseSchema,
-  RawChecksumRequestSchema,
-  RawChecksumResponseSchema,
-  RawCoprocessorRequestSchema,
-  RawCoprocessorResponseSchema,
-  RawDeleteRangeRequestSchema,
-  RawDeleteRangeResponseSchema,
-  RawGetKeyTTLRequestSchema,
-  RawGetKeyTTLResponseSchema,
-  RegisterLockObserverRequestSchema,
-  RegisterLockObserverResponseSchema,
-  RemoveLockObserverRequestSchema,
-  RemoveLockObserverResponseSchema,
-  ResolveLockRequestSchema,
-  ResolveLockResponseSchema,
-  ScanLockRequestSchema,
-  ScanLockResponseSchema,
-  SplitRegionRequestSchema,
-  SplitRegionResponseSchema,
-  StoreSafeTSRequestSchema,
-  StoreSafeTSResponseSchema,
-  TxnHeartBeatRequestSchema,
-  TxnHeartBeatResponseSchema,
-  UnsafeDestroyRangeRequestSchema,
-  UnsafeDestroyRangeResponseSchema,
+  RawBatchScanRequest,
+  RawBatchScanResponse,
+  RawCASRequest,
+  RawCASResponse,
+  RawChecksumRequest,
+  RawChecksumResponse,
+  RawCoprocessorRequest,
+  RawCoprocessorResponse,
+  RawDeleteRangeRequest,
+  RawDeleteRangeResponse,
+  RawGetKeyTTLRequest,
+  RawGetKeyTTLResponse,
+  RegisterLockObserverRequest,
+  RegisterLockObserverResponse,
+  RemoveLockObserverRequest,
+  RemoveLockObserverResponse,
+  ResolveLockRequest,
+  ResolveLockResponse,
+  ScanLockRequest,
+  ScanLockResponse,
+  SplitRegionRequest,
+  SplitRegionResponse,
+  StoreSafeTSRequest,
+  StoreSafeTSResponse,
+  TxnHeartBeatRequest,
+  TxnHeartBeatResponse,
+  UnsafeDestroyRangeRequest,
+  UnsafeDestroyRangeResponse,
 } from "../../../gen/kvrpcpb_pb.ts";
-import type {
-  BatchCommandsEmptyRequestSchema,
-  BatchCommandsEmptyResponseSchema,
-} from "../../../gen/tikvpb_pb.ts";
+import type { BatchCommandsEmptyRequest, BatchCommandsEmptyResponse } from "../../../gen/tikvpb_pb.ts";
 import type {
   AssertionFailedError,
   CommandName,
@@ -118,7 +116,10 @@ import type {
   WriteConflictError,
 } from "./client.d.ts";
 import type { Http2TransportOptions } from "./connect-node.d.ts";
-import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import type { Deadline, Endpoint, Metadata } from "./edge.d.ts";
+import type { ApiKeyCodec, ApiVersion } from "./pd.d.ts";
+import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
+import type { GenMessage } from "@bufbuild/protobuf/codegenv2";
 
 export interface DataErrors {
   "timeout": TimeoutError;
@@ -145,81 +146,69 @@ export interface Ranges {
   flashback(range: RangeInput, options: FlashbackOptions): Promise<FlashbackResult>;
   reopen(range: RangeInput, options?: ReopenRangeOptions): Promise<ReopenedRange>;
 }
-export declare class Reader {}
-export interface CommandTypes {
-  KvGet: Pair<GetBody, GetReply>;
-  KvScan: Pair<ScanBody, ScanReply>;
-  KvPrewrite: Pair<PrewriteBody, PrewriteReply>;
-  KvCommit: Pair<CommitBody, CommitReply>;
-  KvCleanup: Generated<typeof CleanupRequestSchema, typeof CleanupResponseSchema>;
-  KvBatchGet: Pair<BatchGetBody, BatchGetReply>;
-  KvBatchRollback: Generated<typeof BatchRollbackRequestSchema, typeof BatchRollbackResponseSchema>;
-  KvScanLock: Generated<typeof ScanLockRequestSchema, typeof ScanLockResponseSchema>;
-  KvResolveLock: Generated<typeof ResolveLockRequestSchema, typeof ResolveLockResponseSchema>;
-  KvGC: Generated<typeof GCRequestSchema, typeof GCResponseSchema>;
-  KvDeleteRange: Generated<typeof DeleteRangeRequestSchema, typeof DeleteRangeResponseSchema>;
-  KvPessimisticLock: Pair<PessimisticLockBody, PessimisticLockReply>;
-  KVPessimisticRollback: Generated<
-    typeof PessimisticRollbackRequestSchema,
-    typeof PessimisticRollbackResponseSchema
-  >;
-  KvCheckTxnStatus: Generated<typeof CheckTxnStatusRequestSchema, typeof CheckTxnStatusResponseSchema>;
-  KvCheckSecondaryLocks: Generated<
-    typeof CheckSecondaryLocksRequestSchema,
-    typeof CheckSecondaryLocksResponseSchema
-  >;
-  KvTxnHeartBeat: Generated<typeof TxnHeartBeatRequestSchema, typeof TxnHeartBeatResponseSchema>;
-  KvFlashbackToVersion: Generated<
-    typeof FlashbackToVersionRequestSchema,
-    typeof FlashbackToVersionResponseSchema
-  >;
-  KvPrepareFlashbackToVersion: Generated<
-    typeof PrepareFlashbackToVersionRequestSchema,
-    typeof PrepareFlashbackToVersionResponseSchema
-  >;
-  KvFlush: Generated<typeof FlushRequestSchema, typeof FlushResponseSchema>;
-  KvBufferBatchGet: Generated<typeof BufferBatchGetRequestSchema, typeof BufferBatchGetResponseSchema>;
-  RawGet: Pair<RawGetBody, RawGetReply>;
-  RawBatchGet: Pair<RawBatchGetBody, RawBatchGetReply>;
-  RawPut: Pair<RawPutBody, RawReply>;
-  RawBatchPut: Pair<RawBatchPutBody, RawReply>;
-  RawDelete: Pair<RawDeleteBody, RawReply>;
-  RawBatchDelete: Pair<RawBatchDeleteBody, RawReply>;
-  RawScan: Pair<RawScanBody, RawScanReply>;
-  RawBatchScan: Generated<typeof RawBatchScanRequestSchema, typeof RawBatchScanResponseSchema>;
-  RawCoprocessor: Generated<typeof RawCoprocessorRequestSchema, typeof RawCoprocessorResponseSchema>;
-  RawDeleteRange: Generated<typeof RawDeleteRangeRequestSchema, typeof RawDeleteRangeResponseSchema>;
-  RawGetKeyTTL: Generated<typeof RawGetKeyTTLRequestSchema, typeof RawGetKeyTTLResponseSchema>;
-  RawCompareAndSwap: Generated<typeof RawCASRequestSchema, typeof RawCASResponseSchema>;
-  RawChecksum: Generated<typeof RawChecksumRequestSchema, typeof RawChecksumResponseSchema>;
-  Coprocessor: Generated<typeof RequestSchema, typeof ResponseSchema>;
-  UnsafeDestroyRange: Generated<
-    typeof UnsafeDestroyRangeRequestSchema,
-    typeof UnsafeDestroyRangeResponseSchema
-  >;
-  RegisterLockObserver: Generated<
-    typeof RegisterLockObserverRequestSchema,
-    typeof RegisterLockObserverResponseSchema
-  >;
-  CheckLockObserver: Generated<typeof CheckLockObserverRequestSchema, typeof CheckLockObserverResponseSchema>;
-  RemoveLockObserver: Generated<
-    typeof RemoveLockObserverRequestSchema,
-    typeof RemoveLockObserverResponseSchema
-  >;
-  PhysicalScanLock: Generated<typeof PhysicalScanLockRequestSchema, typeof PhysicalScanLockResponseSchema>;
-  GetStoreSafeTS: Generated<typeof StoreSafeTSRequestSchema, typeof StoreSafeTSResponseSchema>;
-  GetLockWaitInfo: Generated<typeof GetLockWaitInfoRequestSchema, typeof GetLockWaitInfoResponseSchema>;
-  MvccGetByKey: Generated<typeof MvccGetByKeyRequestSchema, typeof MvccGetByKeyResponseSchema>;
-  MvccGetByStartTs: Generated<typeof MvccGetByStartTsRequestSchema, typeof MvccGetByStartTsResponseSchema>;
-  SplitRegion: Generated<typeof SplitRegionRequestSchema, typeof SplitRegionResponseSchema>;
-  Compact: Generated<typeof CompactRequestSchema, typeof CompactResponseSchema>;
-  GetHealthFeedback: Generated<typeof GetHealthFeedbackRequestSchema, typeof GetHealthFeedbackResponseSchema>;
-  BroadcastTxnStatus: Generated<
-    typeof BroadcastTxnStatusRequestSchema,
-    typeof BroadcastTxnStatusResponseSchema
-  >;
-  Empty: Generated<typeof BatchCommandsEmptyRequestSchema, typeof BatchCommandsEmptyResponseSchema>;
+export interface CommandFacts<I, O> extends MessageCodec<I, O> {
+  readonly path: string;
+  readonly batchTag: number | undefined;
+  readonly hasContext: boolean;
+  readonly keys?: "raw" | "txn" | "any" | undefined;
+  readonly isWrite: boolean;
+  readonly isIdempotent: boolean;
+  readonly isLong?: boolean | undefined;
+  readonly mayReadReplica?: boolean | undefined;
+  readonly gone?: string | undefined;
+  readonly since?: string | undefined;
+  meetsItself?(reply: O): boolean;
 }
+export type Descriptors = {
+  readonly KvGet: typeof KvGet;
+  readonly KvBatchGet: typeof KvBatchGet;
+  readonly KvScan: typeof KvScan;
+  readonly KvBufferBatchGet: typeof KvBufferBatchGet;
+  readonly KvPrewrite: typeof KvPrewrite;
+  readonly KvCommit: typeof KvCommit;
+  readonly KvFlush: typeof KvFlush;
+  readonly KvCleanup: typeof KvCleanup;
+  readonly KvBatchRollback: typeof KvBatchRollback;
+  readonly KvPessimisticLock: typeof KvPessimisticLock;
+  readonly KVPessimisticRollback: typeof KVPessimisticRollback;
+  readonly KvTxnHeartBeat: typeof KvTxnHeartBeat;
+  readonly KvCheckTxnStatus: typeof KvCheckTxnStatus;
+  readonly KvCheckSecondaryLocks: typeof KvCheckSecondaryLocks;
+  readonly KvScanLock: typeof KvScanLock;
+  readonly KvResolveLock: typeof KvResolveLock;
+  readonly KvGC: typeof KvGC;
+  readonly KvDeleteRange: typeof KvDeleteRange;
+  readonly KvPrepareFlashbackToVersion: typeof KvPrepareFlashbackToVersion;
+  readonly KvFlashbackToVersion: typeof KvFlashbackToVersion;
+  readonly RawGet: typeof RawGet;
+  readonly RawBatchGet: typeof RawBatchGet;
+  readonly RawPut: typeof RawPut;
+  readonly RawBatchPut: typeof RawBatchPut;
+  readonly RawDelete: typeof RawDelete;
+  readonly RawBatchDelete: typeof RawBatchDelete;
+  readonly RawScan: typeof RawScan;
+  readonly RawBatchScan: typeof RawBatchScan;
+  readonly RawDeleteRange: typeof RawDeleteRange;
+  readonly RawGetKeyTTL: typeof RawGetKeyTTL;
+  readonly RawCompareAndSwap: typeof RawCompareAndSwap;
+  readonly RawChecksum: typeof RawChecksum;
+  readonly RawCoprocessor: typeof RawCoprocessor;
+  readonly Coprocessor: typeof Coprocessor;
+  readonly SplitRegion: typeof SplitRegion;
+  readonly MvccGetByKey: typeof MvccGetByKey;
+  readonly MvccGetByStartTs: typeof MvccGetByStartTs;
+  readonly UnsafeDestroyRange: typeof UnsafeDestroyRange;
+  readonly GetStoreSafeTS: typeof GetStoreSafeTS;
+  readonly GetLockWaitInfo: typeof GetLockWaitInfo;
+  readonly GetHealthFeedback: typeof GetHealthFeedback;
+  readonly BroadcastTxnStatus: typeof BroadcastTxnStatus;
+  readonly RegisterLockObserver: typeof RegisterLockObserver;
+  readonly CheckLockObserver: typeof CheckLockObserver;
+  readonly RemoveLockObserver: typeof RemoveLockObserver;
+  readonly PhysicalScanLock: typeof PhysicalScanLock;
+  readonly Compact: typeof Compact;
+  readonly Empty: typeof Empty;
+};
 export type TransportMaker = (options: Http2TransportOptions) => Transport | Promise<Transport>;
 export declare class PdMeta {}
 export declare class Operation {}
@@ -238,6 +227,10 @@ export interface GcSteps {
 }
 export interface DetailedReply extends RegionReply {
   execDetailsV2Bytes: Uint8Array | undefined;
+}
+export interface MeasuredReply {
+  readonly execDetailsV2Bytes?: Uint8Array | undefined;
+  readonly execDetailsV2?: ExecDetailsV2 | undefined;
 }
 export interface ReadAnswer {
   readonly isLeader: boolean;
@@ -265,46 +258,8 @@ export type TransactionState =
   | UndeterminedState
   | RollingBackState
   | RolledBackState;
-export interface Endpoint {
-  readonly address: string;
-  readonly kind: "pd" | "store";
-  readonly lane?: number | undefined;
-}
-export interface WireOptions {
-  readonly deadline: Deadline;
-  readonly metadata?: Metadata | undefined;
-  readonly maxMessageBytes?: number | undefined;
-}
-export interface UnaryReply {
-  readonly headers: Metadata;
-  readonly trailers: Metadata;
-  readonly message: Uint8Array;
-}
-export interface StreamHandlers {
-  onHeaders?(headers: Metadata): void;
-  onMessage(message: Uint8Array): void;
-  onLargeMessage?(size: number): (chunk: Uint8Array) => void;
-  onDrain?(): void;
-  onOutdated?(): void;
-  onClose(status: WireStatus): void;
-}
-export interface WireStream {
-  send(message: Uint8Array): boolean;
-  end(): void;
-  cancel(cause: unknown): void;
-}
-export interface HttpRequest {
-  readonly method: string;
-  readonly target: string;
-  readonly body?: Uint8Array | undefined;
-}
-export interface HttpReply {
-  readonly status: number;
-  readonly body: Uint8Array;
-}
-export declare class Deadline {}
-export type BodyOf<C extends CommandName> = CommandTypes[C]["body"];
-export type ReplyOf<C extends CommandName> = CommandTypes[C]["reply"];
+export type BodyOf<C extends CommandName> = Parameters<Descriptors[C]["encode"]>[0];
+export type ReplyOf<C extends CommandName> = ReturnType<Descriptors[C]["decode"]>;
 export interface ListenTlsOptions extends Pick<TlsMaterial, "ca" | "cert" | "key"> {
   readonly requireClientCertificate?: boolean | undefined;
 }
@@ -327,9 +282,128 @@ export type ResolveEndpoint = (address: string, about: {
   readonly kind: Endpoint["kind"];
 }) => DialTarget | Promise<DialTarget>;
 export type DialWatcher = (address: string) => (failure: Error | undefined) => void;
-export interface Pair<I, O> {
-  readonly body: I;
-  readonly reply: O;
+export interface MessageCodec<I, O> {
+  encode(body: I): Uint8Array;
+  decode(bytes: Uint8Array): O;
+  readonly decodeFrom?: ((reader: Reader) => O) | undefined;
+}
+export declare const KvGet: Descriptor<GetBody, GetReply>;
+export declare const KvBatchGet: Descriptor<BatchGetBody, BatchGetReply>;
+export declare const KvScan: Descriptor<ScanBody, ScanReply>;
+export declare const KvBufferBatchGet: Generated<BufferBatchGetRequest, BufferBatchGetResponse>;
+export declare const KvPrewrite: Descriptor<PrewriteBody, PrewriteReply>;
+export declare const KvCommit: Descriptor<CommitBody, CommitReply>;
+export declare const KvFlush: Generated<FlushRequest, FlushResponse>;
+export declare const KvCleanup: Generated<CleanupRequest, CleanupResponse>;
+export declare const KvBatchRollback: Generated<BatchRollbackRequest, BatchRollbackResponse>;
+export declare const KvPessimisticLock: Descriptor<PessimisticLockBody, PessimisticLockReply>;
+export declare const KVPessimisticRollback: Generated<
+  PessimisticRollbackRequest,
+  PessimisticRollbackResponse
+>;
+export declare const KvTxnHeartBeat: Generated<TxnHeartBeatRequest, TxnHeartBeatResponse>;
+export declare const KvCheckTxnStatus: Generated<CheckTxnStatusRequest, CheckTxnStatusResponse>;
+export declare const KvCheckSecondaryLocks: Generated<
+  CheckSecondaryLocksRequest,
+  CheckSecondaryLocksResponse
+>;
+export declare const KvScanLock: Generated<ScanLockRequest, ScanLockResponse>;
+export declare const KvResolveLock: Generated<ResolveLockRequest, ResolveLockResponse>;
+export declare const KvGC: Generated<GCRequest, GCResponse>;
+export declare const KvDeleteRange: Generated<DeleteRangeRequest, DeleteRangeResponse>;
+export declare const KvPrepareFlashbackToVersion: Generated<
+  PrepareFlashbackToVersionRequest,
+  PrepareFlashbackToVersionResponse
+>;
+export declare const KvFlashbackToVersion: Generated<FlashbackToVersionRequest, FlashbackToVersionResponse>;
+export declare const RawGet: Descriptor<RawGetBody, RawGetReply>;
+export declare const RawBatchGet: Descriptor<RawBatchGetBody, RawBatchGetReply>;
+export declare const RawPut: Descriptor<RawPutBody, RawReply>;
+export declare const RawBatchPut: Descriptor<RawBatchPutBody, RawReply>;
+export declare const RawDelete: Descriptor<RawDeleteBody, RawReply>;
+export declare const RawBatchDelete: Descriptor<RawBatchDeleteBody, RawReply>;
+export declare const RawScan: Descriptor<RawScanBody, RawScanReply>;
+export declare const RawBatchScan: Generated<RawBatchScanRequest, RawBatchScanResponse>;
+export declare const RawDeleteRange: Generated<RawDeleteRangeRequest, RawDeleteRangeResponse>;
+export declare const RawGetKeyTTL: Generated<RawGetKeyTTLRequest, RawGetKeyTTLResponse>;
+export declare const RawCompareAndSwap: Generated<RawCASRequest, RawCASResponse>;
+export declare const RawChecksum: Generated<RawChecksumRequest, RawChecksumResponse>;
+export declare const RawCoprocessor: Generated<RawCoprocessorRequest, RawCoprocessorResponse>;
+export declare const Coprocessor: Generated<Request, Response>;
+export declare const SplitRegion: Generated<SplitRegionRequest, SplitRegionResponse>;
+export declare const MvccGetByKey: Generated<MvccGetByKeyRequest, MvccGetByKeyResponse>;
+export declare const MvccGetByStartTs: Generated<MvccGetByStartTsRequest, MvccGetByStartTsResponse>;
+export declare const UnsafeDestroyRange: Generated<UnsafeDestroyRangeRequest, UnsafeDestroyRangeResponse>;
+export declare const GetStoreSafeTS: Generated<StoreSafeTSRequest, StoreSafeTSResponse>;
+export declare const GetLockWaitInfo: Generated<GetLockWaitInfoRequest, GetLockWaitInfoResponse>;
+export declare const GetHealthFeedback: Generated<GetHealthFeedbackRequest, GetHealthFeedbackResponse>;
+export declare const BroadcastTxnStatus: Generated<BroadcastTxnStatusRequest, BroadcastTxnStatusResponse>;
+export declare const RegisterLockObserver: Generated<
+  RegisterLockObserverRequest,
+  RegisterLockObserverResponse
+>;
+export declare const CheckLockObserver: Generated<CheckLockObserverRequest, CheckLockObserverResponse>;
+export declare const RemoveLockObserver: Generated<RemoveLockObserverRequest, RemoveLockObserverResponse>;
+export declare const PhysicalScanLock: Generated<PhysicalScanLockRequest, PhysicalScanLockResponse>;
+export declare const Compact: Generated<CompactRequest, CompactResponse>;
+export declare const Empty: Generated<BatchCommandsEmptyRequest, BatchCommandsEmptyResponse>;
+export declare class GcCalls {}
+export interface GcScope {
+  readonly keyspaceId: number;
+  readonly isGlobal?: boolean | undefined;
+}
+export interface RegionReply {
+  regionError: Error | undefined;
+}
+export interface ActiveState {
+  readonly name: "active";
+}
+export interface CommittingState {
+  readonly name: "committing";
+}
+export interface CommittedState {
+  readonly name: "committed";
+  readonly commitTs: Timestamp | undefined;
+}
+export interface UndeterminedState {
+  readonly name: "undetermined";
+  readonly cause: unknown;
+}
+export interface RollingBackState {
+  readonly name: "rolling-back";
+  readonly cause: unknown;
+}
+export interface RolledBackState {
+  readonly name: "rolled-back";
+  readonly cause: unknown;
+}
+export interface TlsMaterial {
+  readonly ca?: string | Uint8Array | undefined;
+  readonly cert?: string | Uint8Array | undefined;
+  readonly key?: string | Uint8Array | undefined;
+  readonly serverName?: string | undefined;
+  readonly dangerouslyDisableVerification?: boolean | undefined;
+}
+export interface ServerCall {
+  readonly path: string;
+  readonly metadata: Metadata;
+  readonly localAddress: string;
+  readonly signal: AbortSignal;
+  readonly timeoutMs?: number | undefined;
+  send(message: Uint8Array): boolean;
+  end(status?: ServerStatus): void;
+}
+export interface ServerHandlers {
+  onMessage(message: Uint8Array): void;
+  onEnd?(): void;
+  onDrain?(): void;
+}
+export declare class Reader {}
+export interface Descriptor<I, O> extends CommandFacts<I, O>, Policies<I> {
+  readonly name: string;
+  encodeKeys(body: I, keys: ApiKeyCodec): I;
+  decodeKeys(reply: O, keys: ApiKeyCodec): O;
+  readonly quirks: Quirks<I, O>;
 }
 export interface GetBody {
   readonly key: Uint8Array;
@@ -342,6 +416,15 @@ export interface GetReply extends DetailedReply {
   notFound: boolean;
   commitTs: bigint;
 }
+export interface BatchGetBody {
+  readonly keys: readonly Uint8Array[];
+  readonly version: bigint;
+  readonly needCommitTs?: boolean | undefined;
+}
+export interface BatchGetReply extends DetailedReply {
+  pairs: KvPairReply[];
+  error: KeyError | undefined;
+}
 export interface ScanBody {
   readonly startKey: Uint8Array;
   readonly limit: number;
@@ -351,10 +434,11 @@ export interface ScanBody {
   readonly endKey?: Uint8Array | undefined;
   readonly sampleStep?: number | undefined;
 }
-export interface ScanReply extends RegionReply {
-  pairs: KvPairReply[];
+export interface ScanReply<P = KvPairReply> extends RegionReply {
+  pairs: P[];
   error: KeyError | undefined;
 }
+export type Generated<I extends Message, O extends Message> = Descriptor<Init<GenMessage<I>>, O>;
 export interface PrewriteBody {
   readonly mutations: readonly MutationBody[];
   readonly primaryLock: Uint8Array;
@@ -390,16 +474,6 @@ export interface CommitBody {
 export interface CommitReply extends DetailedReply {
   error: KeyError | undefined;
   commitVersion: bigint;
-}
-export type Generated<I extends DescMessage, O extends DescMessage> = Pair<Init<I>, MessageShape<O>>;
-export interface BatchGetBody {
-  readonly keys: readonly Uint8Array[];
-  readonly version: bigint;
-  readonly needCommitTs?: boolean | undefined;
-}
-export interface BatchGetReply extends DetailedReply {
-  pairs: KvPairReply[];
-  error: KeyError | undefined;
 }
 export interface PessimisticLockBody {
   readonly mutations: readonly MutationBody[];
@@ -474,71 +548,37 @@ export interface RawScanBody {
   readonly reverse?: boolean | undefined;
   readonly endKey?: Uint8Array | undefined;
 }
-export interface RawScanReply extends RegionReply {
-  kvs: KvPairReply[];
+export interface RawScanReply<P = KvPairReply> extends RegionReply {
+  kvs: P[];
 }
-export declare class GcCalls {}
-export interface GcScope {
-  readonly keyspaceId: number;
-  readonly isGlobal?: boolean | undefined;
-}
-export interface RegionReply {
-  regionError: Error | undefined;
-}
-export interface ActiveState {
-  readonly name: "active";
-}
-export interface CommittingState {
-  readonly name: "committing";
-}
-export interface CommittedState {
-  readonly name: "committed";
-  readonly commitTs: Timestamp | undefined;
-}
-export interface UndeterminedState {
-  readonly name: "undetermined";
-  readonly cause: unknown;
-}
-export interface RollingBackState {
-  readonly name: "rolling-back";
-  readonly cause: unknown;
-}
-export interface RolledBackState {
-  readonly name: "rolled-back";
-  readonly cause: unknown;
-}
-export type Metadata = Readonly<Record<string, string>>;
-export interface WireStatus {
+export interface ServerStatus {
   readonly code: number;
   readonly message: string;
-  readonly trailers: Metadata;
-  readonly origin: "peer" | "transport" | "caller";
-  readonly isMaybeExecuted: boolean;
-  readonly isTlsFailure?: boolean | undefined;
-  readonly isAbsent?: boolean | undefined;
-  readonly cause?: unknown;
-  readonly connection?: ConnectionId | undefined;
+  readonly trailers?: Metadata | undefined;
 }
-export interface TlsMaterial {
-  readonly ca?: string | Uint8Array | undefined;
-  readonly cert?: string | Uint8Array | undefined;
-  readonly key?: string | Uint8Array | undefined;
-  readonly serverName?: string | undefined;
-  readonly dangerouslyDisableVerification?: boolean | undefined;
+export interface Policies<I> {
+  readonly timestamp: Callback2<[body: I], bigint | undefined> | undefined;
+  readonly guard: Callback2<[body: I, apiVersion: ApiVersion | undefined], string | undefined> | undefined;
+  readonly cost: {
+    readonly writesData: boolean;
+    readonly endsLocks: boolean;
+  };
+  readonly origin: "tidb" | undefined;
 }
-export interface ServerCall {
-  readonly path: string;
-  readonly metadata: Metadata;
-  readonly localAddress: string;
-  readonly signal: AbortSignal;
-  readonly timeoutMs?: number | undefined;
-  send(message: Uint8Array): boolean;
-  end(status?: ServerStatus): void;
-}
-export interface ServerHandlers {
-  onMessage(message: Uint8Array): void;
-  onEnd?(): void;
-  onDrain?(): void;
+export interface Quirks<I, O> {
+  readonly isUnary?: boolean;
+  readonly needsTtl?: boolean;
+  readonly destroysRange?: boolean;
+  readonly returnsRegions?: boolean;
+  readonly returnsBucketsVersion?: boolean;
+  readonly hasOpaqueErrors?: boolean;
+  encodeInChunks?(body: I): Chunks | undefined;
+  collapseKey?(body: I): string | undefined;
+  entrySizes?(body: I): {
+    readonly keyBytes: number;
+    readonly valueBytes: number;
+  };
+  keysRead?(reply: O): number;
 }
 export interface KvPairReply {
   error: KeyError | undefined;
@@ -546,6 +586,7 @@ export interface KvPairReply {
   value: Uint8Array;
   commitTs: bigint;
 }
+export type Init<D extends DescMessage> = Omit<MessageInitShape<D>, "$typeName" | "$unknown" | "context">;
 export interface MutationBody {
   readonly op: Op;
   readonly key: Uint8Array;
@@ -556,7 +597,6 @@ export interface ForUpdateTsConstraintBody {
   readonly index: number;
   readonly expectedForUpdateTs: bigint;
 }
-export type Init<D extends DescMessage> = Omit<MessageInitShape<D>, "$typeName" | "$unknown" | "context">;
 export interface PessimisticLockKeyResultReply {
   type: PessimisticLockKeyResultType;
   value: Uint8Array;
@@ -568,12 +608,7 @@ export interface KvPairBody {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
-export interface ConnectionId {
-  readonly address: string;
-  readonly version: number;
-}
-export interface ServerStatus {
-  readonly code: number;
-  readonly message: string;
-  readonly trailers?: Metadata | undefined;
-}
+export type Callback2<A extends unknown[], R> = {
+  call(...parameters: A): R;
+}["call"];
+export declare class Chunks {}

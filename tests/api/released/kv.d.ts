@@ -141,6 +141,7 @@ export type KvMutation =
 export declare class KvU64 {
   readonly value: bigint;
   constructor(value: bigint);
+  static [Symbol.hasInstance](value: unknown): boolean;
   valueOf(): bigint;
   toString(): string;
   static valueOf(value: unknown): bigint | undefined;

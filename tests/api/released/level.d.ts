@@ -15,6 +15,7 @@ export type LevelClass<P extends AbstractLevelPackage> = new (
   options?: LevelOptions,
 ) => InstanceType<P["AbstractLevel"]>;
 export interface LevelOptions {
+  readonly prefix?: string | undefined;
   readonly keysBeginWith?: string | undefined;
   readonly keyEncoding?: unknown;
   readonly valueEncoding?: unknown;

@@ -22,4 +22,7 @@ export interface NextCacheHandler {
     expire?: number;
   }): Promise<void>;
 }
-export declare function createNextCacheHandler(client: Client, options?: StoreOptions): NextCacheHandler;
+export interface NextCacheOptions extends StoreOptions {
+  readonly maxTtlMs?: number | undefined;
+}
+export declare function createNextCacheHandler(client: Client, options?: NextCacheOptions): NextCacheHandler;

@@ -91,6 +91,7 @@ export type PdConnectionOptions = Pick<
   | "pdTimeoutMs"
   | "pdCircuitBreaker"
   | "parallelTimestampRequests"
+  | "tsoBatchWaitMs"
   | "timestampsThroughFollowers"
   | "tls"
   | "addressMap"
@@ -116,6 +117,10 @@ export interface PdConsumption {
   readonly otherZoneBytes: number;
   readonly version2Units: number;
 }
+export type PdDynamicOptions = Pick<
+  PdOptions,
+  "tsoBatchWaitMs" | "parallelTimestampRequests" | "timestampsThroughFollowers" | "allowFollowers"
+>;
 export declare class PdGc {
   private constructor();
   state(options?: CallOptions): Promise<PdGcState>;
@@ -138,10 +143,12 @@ export interface PdGcState {
   readonly txnSafePoint: Timestamp;
   readonly gcSafePoint: Timestamp;
   readonly barriers: readonly PdGcBarrier[];
+  readonly expiredBarriers?: readonly PdGcBarrier[];
 }
 export interface PdGcStates {
   readonly states: readonly PdGcState[];
   readonly barriers: readonly PdGcBarrier[];
+  readonly expiredBarriers?: readonly PdGcBarrier[];
 }
 export interface PdHotRegion {
   readonly regionId: bigint;
@@ -215,7 +222,6 @@ export interface PdOptions extends PdConnectionOptions {
   readonly keys?: ApiKeyCodec | undefined;
   readonly allowFollowers?: boolean | undefined;
   readonly allowForwarding?: boolean | undefined;
-  readonly tsoBatchWaitMs?: number | undefined;
   readonly controlTransport?: ControlTransport | undefined;
   readonly transport?: Transport2 | TransportMaker | undefined;
 }
@@ -262,9 +268,11 @@ export interface PdRegion {
 }
 export interface PdRegionOptions extends CallOptions {
   readonly members?: string | readonly string[] | undefined;
+  readonly withBuckets?: boolean | undefined;
 }
 export interface PdRegionsOptions extends CallOptions {
   readonly pageSize?: number | undefined;
+  readonly withBuckets?: boolean | undefined;
 }
 export interface PdResourceGroup {
   readonly name: string;
@@ -379,6 +387,9 @@ export interface PdStoreReport {
   readonly queries: number;
   readonly isBusy: boolean;
   readonly slowScore: number;
+}
+export interface PdStoresOptions extends CallOptions {
+  readonly includeRemoved?: boolean | undefined;
 }
 export declare function v1Codec(mode: KeyMode): ApiKeyCodec;
 export declare function v1TtlCodec(): ApiKeyCodec;

@@ -22,6 +22,5 @@ export type Commands = {
 export type KvCommands = {
   readonly [C in CommandName as KvName<C>]: Commands[C];
 };
-export type KvName<C extends CommandName = CommandName> = C extends "KVPessimisticRollback"
-  ? "kvPessimisticRollback"
+export type KvName<C extends CommandName = CommandName> = C extends `KV${infer Rest}` ? `kv${Rest}`
   : Uncapitalize<C>;

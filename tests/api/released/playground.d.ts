@@ -229,6 +229,8 @@ export interface PlaygroundConnectOptions {
   readonly mode: ClusterMode | undefined;
 }
 export interface PlaygroundOptions {
+  readonly dataDir?: string | undefined;
+  readonly onStorageError?: ((error: Error) => void) | undefined;
   readonly stores?: number | undefined;
   readonly replicas?: number | undefined;
   readonly pdMembers?: 1 | 3 | undefined;
@@ -249,6 +251,7 @@ export interface PlaygroundOptions {
   readonly onCrash?: ((crash: StoreCrash) => void) | undefined;
   readonly maxTsAction?: MaxTsAction | undefined;
   readonly feedIntervalMs?: number | undefined;
+  readonly storeVersion?: string | undefined;
 }
 export interface PlaygroundPorts {
   readonly pdPort?: number | undefined;
@@ -309,7 +312,7 @@ export interface StoreCrash {
 export interface StoreState {
   readonly id: bigint;
   address: string;
-  readonly statusAddress: string;
+  statusAddress: string;
   isRunning: boolean;
   nodeState: "serving" | "removing" | "removed";
   isFull: boolean;

@@ -18,6 +18,7 @@ export interface RateLimiterPackage {
 export interface RateLimiterTikvOptions {
   readonly storeClient: Client;
   readonly storePrefix?: string | undefined;
+  readonly prefix?: string | undefined;
   readonly sweepEveryMs?: number | undefined;
   readonly [option: string]: unknown;
 }

@@ -10,6 +10,7 @@ export declare class ManualClock implements Clock {
   wallNow(): number;
   jumpWall(ms: number): void;
   timer(ms: number, callback: () => void): Timer;
+  pauseFor<T>(work: Promise<T>): Promise<T>;
   get pendingTimers(): number;
   get nextTimerAt(): number | undefined;
   advance(ms: number): Promise<void>;

@@ -80,6 +80,7 @@ export {
   TrafficTally,
   Transaction,
   TransactionDetails,
+  TransactionIsolation,
   TransactionOptions,
   TransactionStateName,
   TransactionStep,

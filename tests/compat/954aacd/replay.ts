@@ -15,14 +15,19 @@ export interface World extends AsyncDisposable {
   readonly client: Client;
 }
 
+/** The releases in which record.ts was run. */
+export const RELEASES = ["954aacd", "f15b5da"] as const;
+type Release = (typeof RELEASES)[number];
+
 /** The path of a recorded file. */
-export function fixture(name: string): string {
-  return fileURLToPath(new URL(`data/${name}`, import.meta.url));
+export function fixture(name: string, release: Release = "954aacd"): string {
+  return fileURLToPath(new URL(`../${release}/data/${name}`, import.meta.url));
 }
 
 /** A recorded cursor, versionstamp or timestamp. */
-export function token(name: string): string {
-  return JSON.parse(readFileSync(fixture("tokens.json"), "utf8"))[name] ?? assert.fail(`No token "${name}"`);
+export function token(name: string, release?: Release): string {
+  return JSON.parse(readFileSync(fixture("tokens.json", release), "utf8"))[name] ??
+    assert.fail(`No token "${name}"`);
 }
 
 /** Starts an empty cluster whose time is five minutes after the start of the recording. */
@@ -42,9 +47,9 @@ export async function emptyWorld(options: PlaygroundOptions = {}): Promise<World
 }
 
 /** Rebuilds the recorded cluster: the same ID, and every version with its original timestamps. */
-export async function replay(options: PlaygroundOptions = {}): Promise<World> {
+export async function replay(options: PlaygroundOptions = {}, release?: Release): Promise<World> {
   const world = await emptyWorld({ clusterId: 1n, splitKeys: SPLIT_KEYS, ...options });
-  for (const line of readFileSync(fixture("history.txt"), "utf8").trimEnd().split("\n")) {
+  for (const line of readFileSync(fixture("history.txt", release), "utf8").trimEnd().split("\n")) {
     const [startTs = "", commitTs = "", keyHex = "", value = ""] = line.split(" ");
     const [key, startVersion] = [parseHex(keyHex), BigInt(startTs)];
     const mutation = value === "-"
