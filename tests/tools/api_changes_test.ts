@@ -142,3 +142,41 @@ test("overloads on two generic types that return themselves are compared to an e
     "Reader.count is new, and required",
   ]);
 });
+
+test("an implementable interface that gains a required member is listed, even if no function takes it", async () => {
+  const report = (added: string): string => `
+    export interface Reader { get(key: string): void; ${added} }
+    export declare function open(): Reader;
+  `;
+  assert.deepEqual(await changes(report(""), report("count(): number")), [
+    "Reader.count is new, and required",
+  ]);
+  assert.deepEqual(await changes(report("count?(): number"), report("count(): number")), [
+    "Reader.count is required",
+  ]);
+  assert.deepEqual(await changes(report(""), report("count?(): number")), []);
+});
+
+test("a new required member of a base interface is listed for the base too", async () => {
+  const report = (added: string): string => `
+    export interface Source { get(key: string): void; ${added} }
+    export interface Sink extends Source { put(key: string): void }
+    export declare function a(sink: Sink): void;
+    export declare function b(source: Source): void;
+  `;
+  assert.deepEqual(await changes(report(""), report("count(): number")), [
+    "Sink.count is new, and required",
+    "Source.count is new, and required",
+  ]);
+});
+
+test("a new required member is listed if two overloads take its interface", async () => {
+  const report = (added: string): string => `
+    export interface Source { get(key: string): void; ${added} }
+    export declare function bind(source: Source): void;
+    export declare function bind(source: Source, name?: string): void;
+  `;
+  assert.deepEqual(await changes(report(""), report("count(): number")), [
+    "Source.count is new, and required",
+  ]);
+});

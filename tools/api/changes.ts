@@ -17,6 +17,16 @@ const OTHER = { gets: "gives", gives: "gets" } as const satisfies Record<Way, Wa
 /** The file of types without a name in any entry; its classes are for the package itself. */
 const INTERNAL = "/internal.d.ts";
 
+/** Interfaces that the manual tells programs to implement or wrap, whether or not a function takes them. */
+const IMPLEMENTABLE: ReadonlySet<string> = new Set([
+  "Reader",
+  "ReaderLike",
+  "Codec",
+  "KeyCodec",
+  "PrefixKeyCodec",
+  "Clock",
+]);
+
 /** Lists what is gone or changed for the worse between two folders of reports, one line each. */
 export function changesBetween(released: string, current: string, files: readonly string[]): string[] {
   const declared = files.filter((file) => file.endsWith(".d.ts"));
@@ -68,7 +78,9 @@ class Comparison {
   readonly #program: ts.Program;
   readonly #checker: ts.TypeChecker;
   /** Named types that were looked at, or are being looked at, from one side. */
-  readonly #seen = new Set<string>();
+  #seen = new Set<string>();
+  /** Named types whose members were compared, also as the base of another type. */
+  readonly #covered = new Set<string>();
   /** Pairs of differently named types that are being compared. */
   readonly #openPairs = new Set<string>();
   #problems = new Set<string>();
@@ -112,9 +124,10 @@ class Comparison {
     for (const [name, old] of before) {
       const found = now.get(name);
       if (found === undefined || !(old.flags & found.flags & ts.SymbolFlags.Type)) continue;
-      if (this.#seen.has(`${old.name} gets`) || this.#seen.has(`${old.name} gives`)) continue;
       const [type, other] = [old, found].map((symbol) => this.#checker.getDeclaredTypeOfSymbol(symbol));
-      if (type !== undefined && other !== undefined) this.#compare(type, other, "gets", name);
+      if (type === undefined || other === undefined) continue;
+      if (IMPLEMENTABLE.has(name)) this.#reportNewRequired(type, other, name);
+      if (!this.#covered.has(old.name)) this.#compare(type, other, "gets", name);
     }
   }
 
@@ -142,14 +155,30 @@ class Comparison {
     }
   }
 
-  /** Notes that a named type is looked at from a side, and with it what it extends; false if it was before. */
+  /** Notes that a named type is looked at from a side; false if it was before. */
   #isFirst(type: ts.Type, name: string, way: Way): boolean {
     const key = `${name} ${way}`;
     if (this.#seen.has(key)) return false;
     this.#seen.add(key);
-    const declared = (type as Partial<ts.TypeReference>).target ?? type;
-    for (const base of declared.getBaseTypes() ?? []) this.#isFirst(base, base.getSymbol()?.name ?? "", way);
+    this.#cover(type, name);
     return true;
+  }
+
+  /** A base type is not marked as seen: an accepted change of a derived type must not hide its own. */
+  #cover(type: ts.Type, name: string): void {
+    this.#covered.add(name);
+    const declared = (type as Partial<ts.TypeReference>).target ?? type;
+    for (const base of declared.getBaseTypes() ?? []) this.#cover(base, base.getSymbol()?.name ?? "");
+  }
+
+  #reportNewRequired(old: ts.Type, now: ts.Type, path: string): void {
+    const before = this.#propertiesOf(old);
+    for (const [name, property] of this.#propertiesOf(now)) {
+      const known = before.get(name);
+      if (hasQuestion(property)) continue;
+      if (known === undefined) this.#report(`${path}.${name} is new, and required`);
+      else if (hasQuestion(known)) this.#report(`${path}.${name} is required`);
+    }
   }
 
   #compare(old: ts.Type, now: ts.Type, way: Way, path: string): void {
@@ -274,11 +303,7 @@ class Comparison {
       const [type, other] = this.#typesOf(property, found, wasOptional !== isOptional);
       this.#compare(type, other, isOfClass ? "gets" : way, name);
     }
-    if (way === "gives" && !isOfClass) {
-      for (const [own, property] of after) {
-        if (!before.has(own) && !hasQuestion(property)) this.#report(`${path}.${own} is new, and required`);
-      }
-    }
+    if (way === "gives" && !isOfClass) this.#reportNewRequired(old, now, path);
     for (const kind of [ts.SignatureKind.Call, ts.SignatureKind.Construct]) {
       const calls = this.#checker.getSignaturesOfType(now, kind);
       for (const [i, signature] of this.#checker.getSignaturesOfType(old, kind).entries()) {
@@ -306,14 +331,18 @@ class Comparison {
   ): void {
     const own = this.#problems;
     let found: Set<string> | undefined;
+    const seenBefore = now.length > 1 ? this.#seen : undefined;
+    let seen = this.#seen;
     for (const candidate of new Set([now[i] ?? now[0], ...now])) {
       if (candidate === undefined) continue;
       this.#problems = new Set();
+      // The problems of a rejected overload are discarded, so the types that it met do not count as seen.
+      if (seenBefore !== undefined) this.#seen = new Set(seenBefore);
       this.#compareCalls(old, candidate, way, path);
-      found ??= this.#problems;
-      if (this.#problems.size === 0) found = this.#problems;
+      if (found === undefined || this.#problems.size === 0) [found, seen] = [this.#problems, this.#seen];
       if (found.size === 0) break;
     }
+    this.#seen = seen;
     this.#problems = own;
     if (found === undefined) this.#report(`${path} can no longer be called`);
     for (const problem of found ?? []) this.#report(problem);
