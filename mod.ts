@@ -162,6 +162,7 @@ export type {
   PlannedWrite,
   PoolTally,
   Reader,
+  ReaderLike,
   ReadLockOptions,
   ReadScanOptions,
   ReplicaRead,

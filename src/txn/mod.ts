@@ -59,7 +59,7 @@ export type {
 } from "./snapshot/read_details.ts";
 export type { TrafficTally } from "../region/traffic.ts";
 export type { ReplicaRead, ReplicaReadOptions } from "./snapshot/read_route.ts";
-export type { Reader, ReadScanOptions } from "./snapshot/reader.ts";
+export type { Reader, ReaderLike, ReadScanOptions } from "./snapshot/reader.ts";
 export type { Snapshot, VersionedValue } from "./snapshot/snapshot.ts";
 export type { IsolationLevel, SnapshotOptions, SnapshotScanOptions } from "./snapshot/snapshot_options.ts";
 export { TransactionDetails } from "./transaction/details.ts";

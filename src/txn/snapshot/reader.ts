@@ -64,3 +64,31 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
     codecs?: ViewCodecs<K2, V2>,
   ): Reader<K2, V2>;
 }
+
+/**
+ * A {@linkcode Reader} whose `count` is optional: the type for wrappers and test doubles. Every function that
+ * takes a reader accepts it, and counts by scanning if `count` is missing.
+ */
+export interface ReaderLike<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
+  extends Pick<Reader<K, V>, "get" | "has" | "batchGet" | "scan" | "scanKeys"> {
+  /** As {@linkcode Reader.count}. */
+  count?(range: RawRange<K>, options?: CallOptions): Promise<number>;
+
+  /** As {@linkcode Reader.sub}. */
+  sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
+    prefix: KeyInput,
+    codecs?: ViewCodecs<K2, V2>,
+  ): ReaderLike<K2, V2>;
+}
+
+/** Counts the keys of a range, by scanning if the reader has no `count`. */
+export async function countKeys<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
+  reader: ReaderLike<K, V>,
+  range: RawRange<K>,
+  options?: CallOptions,
+): Promise<number> {
+  if (reader.count !== undefined) return await reader.count(range, options);
+  let count = 0;
+  for await (const keys of reader.scanKeys(range, options).pages()) count += keys.length;
+  return count;
+}
