@@ -71,7 +71,9 @@ export async function collectOnSchedule(
       onCollected: (done) => print(line.isJson ? json(done) : resultLines(done).join("; ")),
       warn: (message, cause) =>
         console.error(
-          `tikv: warning: ${message}${cause instanceof Error ? `: ${printable(cause.message)}` : ""}`,
+          `tikv: warning: ${printable(message)}${
+            cause instanceof Error ? `: ${printable(cause.message)}` : ""
+          }`,
         ),
     });
   } finally {

@@ -80,6 +80,7 @@ async function optionsOf(values: Values): Promise<PlaygroundOptions> {
   }
   return {
     dataDir: values["data-dir"],
+    version: oneOf("server-version", values["server-version"], ["8.5", "latest"] as const),
     stores: whole(values, "stores"),
     pdMembers: members,
     services: values.services === true ? {} : undefined,

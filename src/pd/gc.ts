@@ -17,7 +17,7 @@ import type { PdRun } from "./pd_link.ts";
 /** Options of barriers. */
 export interface PdGcBarrierOptions extends CallOptions {
   /**
-   * Applies the barrier to all keyspaces, including those with keyspace-level GC.
+   * Applies the barrier to all keyspaces, including those with keyspace-level GC. `unsupported` before PD 9.
    *
    * @default {false}
    */
@@ -63,7 +63,7 @@ export class PdGc {
     );
   }
 
-  /** Deletes a barrier and returns it, if it existed. */
+  /** Deletes a barrier and returns it, if it existed. Before PD 9 the result is always `undefined`. */
   deleteBarrier(name: string, options: PdGcBarrierOptions = {}): Promise<PdGcBarrier | undefined> {
     return this.#run(
       "pd.gc.deleteBarrier",

@@ -2,13 +2,27 @@
 // PD's state of garbage collection, one call each; a PD without the calls has older ones for the same.
 
 import * as compact from "../../gen/compact.ts";
-import type { GCBarrierInfo, GCState, GlobalGCBarrierInfo } from "../../gen/pdpb_pb.ts";
-import { nameOf, utf8Encode } from "../bytes/utf8.ts";
+import type { GCState } from "../../gen/pdpb_pb.ts";
+import { nameOf } from "../bytes/utf8.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
 import { assertOfCluster } from "../config/checks.ts";
+import { GC_STATES } from "../rpc/capabilities.ts";
+import { GRPC, RpcError } from "../rpc/grpc_status.ts";
 import type { Timestamp } from "../types.ts";
+import { announceSafePoint, loadSafePoints } from "./announced_safe_point.ts";
+import { KeyspaceCalls } from "./keyspace_calls.ts";
 import { isUnimplemented, PdError } from "./pd_error.ts";
 import type { PdCall, PdLink } from "./pd_link.ts";
+import { assertPdSupports } from "./rpc_versions.ts";
+import {
+  deleteServiceSafePoint,
+  FOREVER_SECONDS,
+  GC_WORKER,
+  grantSafePoint,
+  listServiceSafePoints,
+  type ServiceSafePoint,
+  setServiceSafePoint,
+} from "./service_safe_points.ts";
 
 /** A GC barrier, which keeps the safe point from passing a timestamp. */
 export interface PdGcBarrier {
@@ -28,7 +42,7 @@ export interface PdGcState {
   readonly txnSafePoint: Timestamp;
   /** Versions visible only before this timestamp may have been removed. */
   readonly gcSafePoint: Timestamp;
-  /** Active barriers; empty before PD 9. Global ones are in {@linkcode PdGcStates.barriers}. */
+  /** Active barriers. Global ones are in {@linkcode PdGcStates.barriers}. */
   readonly barriers: readonly PdGcBarrier[];
   /** Barriers whose TTL has expired but which PD still stores; absent if there are none. `gc()` deletes them. */
   readonly expiredBarriers?: readonly PdGcBarrier[];
@@ -68,6 +82,10 @@ export interface AdvanceScope extends GcScope {
   readonly staysIfLater?: boolean | undefined;
 }
 
+interface StateScope extends GcScope {
+  readonly excludeGcBarriers?: boolean;
+}
+
 /** The calls about garbage collection, and whose they are about. */
 export interface GcSteps {
   readonly calls: GcCalls;
@@ -89,6 +107,14 @@ export class GcCalls {
 
   /** The state that holds for a keyspace: its own, or the one that it shares. */
   state({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
+    return newOrOld(() => this.#loadState({ keyspaceId, excludeGcBarriers: false }, call), async () => ({
+      ...await this.#oldState(call),
+      ...readBarriers(await listServiceSafePoints(this.#link, call)),
+    }));
+  }
+
+  /** As {@linkcode GcCalls.state}, but without barriers before PD 9, which deletes expired ones reliably. */
+  stateToCollect({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
     return this.#state({ keyspaceId, excludeGcBarriers: false }, call);
   }
 
@@ -101,21 +127,20 @@ export class GcCalls {
   }
 
   /** Without barriers PD responds from its cache, and does not take the lock that barrier writes need. */
-  async #state(
-    { keyspaceId, excludeGcBarriers = true }: GcScope & { readonly excludeGcBarriers?: boolean },
-    call: PdCall,
-  ): Promise<PdGcState> {
+  #state(scope: StateScope, call: PdCall): Promise<PdGcState> {
+    return newOrOld(() => this.#loadState(scope, call), () => this.#oldState(call));
+  }
+
+  async #loadState({ keyspaceId, excludeGcBarriers = true }: StateScope, call: PdCall): Promise<PdGcState> {
     const { header } = this.#link;
-    return await newOrOld(async () => {
-      const request = { header, keyspaceScope: scopeOf(keyspaceId), excludeGcBarriers };
-      const { gcState } = await this.#link.call(compact.PD_GetGCState, request, call);
-      if (gcState === undefined) throw new TikvError("protocol", "Cannot read the GC state: PD sent none");
-      return readState(gcState);
-    }, async () => {
-      const { safePoint } = await this.#link.call(compact.PD_GetGCSafePoint, { header }, call);
-      const ts = safePoint as Timestamp;
-      return { keyspaceId: undefined, txnSafePoint: ts, gcSafePoint: ts, barriers: [] };
-    });
+    const request = { header, keyspaceScope: scopeOf(keyspaceId), excludeGcBarriers };
+    const { gcState } = await this.#link.call(compact.PD_GetGCState, request, call);
+    if (gcState === undefined) throw new TikvError("protocol", "Cannot read the GC state: PD sent none");
+    return readState(gcState);
+  }
+
+  async #oldState(call: PdCall): Promise<PdGcState> {
+    return { keyspaceId: undefined, ...await loadSafePoints(this.#link, call), barriers: [] };
   }
 
   /** The states of all keyspaces that have one. */
@@ -173,16 +198,11 @@ export class GcCalls {
         throw ts < txnSafePoint ? tooOld(name, { ts, safePoint: txnSafePoint, cause: error }) : error;
       }
     }, async () => {
-      const old = { header, serviceId: utf8Encode(name), TTL: ttlSeconds, safePoint: ts };
-      const { minSafePoint } = await this.#link.call(compact.PD_UpdateServiceGCSafePoint, old, write);
-      // It was not set then, and PD says no word of it.
-      if (minSafePoint > ts) throw tooOld(name, { ts, safePoint: minSafePoint as Timestamp });
-      const { gcSafePoint } = await this.#state({ keyspaceId }, call);
-      if (gcSafePoint > ts) {
-        // Whoever collects does not ask services, so that PD took it all the same.
-        await this.#link.call(compact.PD_UpdateServiceGCSafePoint, { ...old, TTL: 0n }, write);
-        throw tooOld(name, { ts, safePoint: gcSafePoint });
-      }
+      // PD checks only against the other services, and not every collector registers as one.
+      const { txnSafePoint } = await this.#oldState(call);
+      if (txnSafePoint > ts) throw tooOld(name, { ts, safePoint: txnSafePoint });
+      const minimum = await setServiceSafePoint(this.#link, request, call);
+      if (minimum > ts) throw tooOld(name, { ts, safePoint: minimum });
       return { name, ts, ttlMs };
     });
   }
@@ -205,8 +225,7 @@ export class GcCalls {
       const { deletedBarrierInfo } = await this.#link.call(compact.PD_DeleteGCBarrier, scoped, write);
       return deletedBarrierInfo === undefined ? undefined : readBarrier(deletedBarrierInfo);
     }, async () => {
-      const old = { header, serviceId: utf8Encode(name), TTL: 0n, safePoint: 0n };
-      await this.#link.call(compact.PD_UpdateServiceGCSafePoint, old, write);
+      await deleteServiceSafePoint(this.#link, name, call);
       return undefined;
     });
   }
@@ -240,23 +259,34 @@ export class GcCalls {
         throw error;
       }
     }, async () => {
-      const before = await this.#grantedTs(call);
-      if (stays(before)) return { before, now: before, blocker: undefined };
-      const request = { header, serviceId: GC_WORKER, TTL: FOREVER_SECONDS, safePoint: target };
-      const { minSafePoint, serviceId } = await this.#link.call(
-        compact.PD_UpdateServiceGCSafePoint,
-        request,
-        write,
-      );
-      // It answers with where it is, also when that is further.
-      stays(minSafePoint as Timestamp);
-      const isBlocked = minSafePoint < target;
-      return {
-        before,
-        now: minSafePoint as Timestamp,
-        blocker: isBlocked ? new TextDecoder().decode(serviceId) : undefined,
-      };
+      await this.#assertShared(keyspaceId, call);
+      for (let before = (await this.#oldState(call)).txnSafePoint;;) {
+        // PD does not check announcements, so an existing one needs a grant too.
+        const wanted = stays(before) ? before : target;
+        const [grant] = await Promise.allSettled([grantSafePoint(this.#link, wanted, call)]);
+        if (grant.status === "rejected" && !isOldRefusal(grant.reason)) throw grant.reason;
+        const { txnSafePoint, gcSafePoint } = await this.#oldState(call);
+        if (txnSafePoint > wanted) {
+          // Another collector was faster.
+          before = txnSafePoint;
+          continue;
+        }
+        if (grant.status === "rejected") throw grant.reason;
+        const { ts, blocker } = grant.value;
+        if (ts > txnSafePoint) await announceSafePoint(this.#link, ts, call);
+        return { before, now: ts > gcSafePoint ? ts : gcSafePoint, blocker };
+      }
     });
+  }
+
+  /**
+   * Announces a granted safe point again if another collector has overwritten it with an earlier one, which only
+   * a PD before 9 allows. Returns whether it did.
+   */
+  async restoreTxnSafePoint(granted: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<boolean> {
+    if ((await this.#state({ keyspaceId }, call)).txnSafePoint >= granted) return false;
+    await announceSafePoint(this.#link, granted, call);
+    return true;
   }
 
   /**
@@ -275,32 +305,37 @@ export class GcCalls {
         if (!isRefusal(error)) throw error;
         const { txnSafePoint, gcSafePoint } = await this.#state({ keyspaceId }, call);
         if (target <= gcSafePoint) return gcSafePoint;
-        if (target <= txnSafePoint) throw error;
-        const seen = `the transaction safe point is ${txnSafePoint}`;
-        throw new RangeError(
-          `Cannot advance the GC safe point to ${target}: ${seen}, which must not be exceeded`,
-        );
+        assertGranted(target, txnSafePoint);
+        throw error;
       }
     }, async () => {
+      await this.#assertShared(keyspaceId, call);
+      // This PD accepts any value, even one beyond a barrier.
+      assertGranted(target, (await this.#oldState(call)).txnSafePoint);
       const request = { header, safePoint: target };
       const { newSafePoint } = await this.#link.call(compact.PD_UpdateGCSafePoint, request, write);
       return newSafePoint as Timestamp;
     });
   }
 
-  /**
-   * Up to where an older PD lets garbage be collected, which may be further than it was collected. It says so to
-   * whoever takes a safe point away, be there one or not.
-   */
-  async #grantedTs(call: PdCall): Promise<Timestamp> {
-    const request = { header: this.#link.header, serviceId: NOBODY, TTL: 0n, safePoint: 0n };
-    const { minSafePoint } = await this.#link.call(compact.PD_UpdateServiceGCSafePoint, request, call);
-    return minSafePoint as Timestamp;
-  }
-
   /** PD refuses to move safe points by the name of a keyspace that shares them (`redirectKeyspace`). */
   async #ownerOf(keyspaceId: number, call: PdCall): Promise<ReturnType<typeof scopeOf>> {
-    return scopeOf((await this.#state({ keyspaceId }, call)).keyspaceId ?? NULL_KEYSPACE_ID);
+    const { keyspaceId: owner } = await this.#loadState({ keyspaceId }, call);
+    if (owner === undefined) await this.#assertShared(keyspaceId, call);
+    return scopeOf(owner ?? NULL_KEYSPACE_ID);
+  }
+
+  /** A keyspace that is configured for its own GC must not advance the safe point of all others. */
+  async #assertShared(keyspaceId: number, call: PdCall): Promise<void> {
+    if (keyspaceId === NULL_KEYSPACE_ID) return;
+    const keyspace = await new KeyspaceCalls(this.#link).byId(keyspaceId, call);
+    if (keyspace?.hasOwnGc !== true) return;
+    const name = `GC of keyspace "${keyspace.name}" alone (keyspace-level GC)`;
+    assertPdSupports(this.#link.members.current, { ...GC_STATES, name });
+    throw new TikvError(
+      "unsupported",
+      `Cannot run ${name}: PD keeps no GC state for it, which needs "gc_management_type": "keyspace_level"`,
+    );
   }
 }
 
@@ -309,6 +344,12 @@ export function assertNotBehind(target: Timestamp, present: Timestamp): void {
   if (target >= present) return;
   const seen = `the safe point is ${present} already`;
   throw new RangeError(`Cannot collect garbage up to ${target}: ${seen}, expected a later one`);
+}
+
+function assertGranted(target: Timestamp, txnSafePoint: Timestamp): void {
+  if (target <= txnSafePoint) return;
+  const seen = `the transaction safe point is ${txnSafePoint}`;
+  throw new RangeError(`Cannot advance the GC safe point to ${target}: ${seen}, which must not be exceeded`);
 }
 
 /** Validates a timestamp for a barrier or a safe point. */
@@ -326,7 +367,7 @@ export function checkBarrierName(name: string): string {
   if (typeof name !== "string") {
     throw new TypeError(`Cannot use ${nameOf(name)} as "name": expected a string`);
   }
-  if (name !== "" && name !== GC_WORKER_NAME) return name;
+  if (name !== "" && name !== GC_WORKER) return name;
   throw new RangeError(`Cannot use "${name}" as "name": expected a non-empty name that PD does not reserve`);
 }
 
@@ -342,6 +383,11 @@ async function newOrOld<T>(call: () => Promise<T>, old: () => Promise<T>): Promi
 
 function isRefusal(error: unknown): boolean {
   return error instanceof PdError && error.code === "UNKNOWN";
+}
+
+/** A PD that was upgraded during the call rejects an overtaken `gc_worker`, which an older one ignores. */
+function isOldRefusal(error: unknown): boolean {
+  return error instanceof RpcError && error.code === GRPC.UNKNOWN;
 }
 
 function tooOld(
@@ -377,7 +423,7 @@ function readState(state: GCState): PdGcState {
 
 /** PD lists expired barriers until somebody advances; they hold nothing (`gc_state_manager.go`). */
 function readBarriers(
-  listed: readonly (GCBarrierInfo | GlobalGCBarrierInfo)[],
+  listed: readonly ServiceSafePoint[],
 ): Pick<PdGcState, "barriers" | "expiredBarriers"> {
   const all = listed.map(readBarrier);
   const barriers = all.filter(({ ttlMs }) => ttlMs > 0);
@@ -385,7 +431,7 @@ function readBarriers(
   return expiredBarriers.length === 0 ? { barriers } : { barriers, expiredBarriers };
 }
 
-function readBarrier({ barrierId, barrierTs, ttlSeconds }: GCBarrierInfo | GlobalGCBarrierInfo): PdGcBarrier {
+function readBarrier({ barrierId, barrierTs, ttlSeconds }: ServiceSafePoint): PdGcBarrier {
   return {
     name: barrierId,
     ts: barrierTs as Timestamp,
@@ -393,12 +439,6 @@ function readBarrier({ barrierId, barrierTs, ttlSeconds }: GCBarrierInfo | Globa
   };
 }
 
-/** The name under which PD keeps the safe point of transactions for older programs; no barrier may have it. */
-const GC_WORKER_NAME = "gc_worker";
-const GC_WORKER: Uint8Array = utf8Encode(GC_WORKER_NAME);
-/** No barrier has this name. */
-const NOBODY: Uint8Array = utf8Encode("tikv-client-nobody");
-const FOREVER_SECONDS = 0x7fff_ffff_ffff_ffffn;
 /** Stands for everything that has no state of its own. */
 const NULL_KEYSPACE_ID = 0xffff_ffff;
 /** The GC state shared by all keyspaces without keyspace-level GC. */

@@ -2,6 +2,7 @@
 
 import * as compact from "../../gen/compact.ts";
 import type { Timestamp } from "../types.ts";
+import { loadSafePoints } from "./announced_safe_point.ts";
 import { SHARED_SCOPE } from "./gc_calls.ts";
 import { isUnimplemented } from "./pd_error.ts";
 import type { PdCall, PdLink } from "./pd_link.ts";
@@ -10,30 +11,24 @@ import type { PdCall, PdLink } from "./pd_link.ts";
 export interface SnapshotBound {
   /** Snapshots before it must not be read. */
   readonly ts: Timestamp;
-  /**
-   * It is the one of garbage collection itself, which removes what is before it from this moment on;
-   * else it is the one that stands a while before that.
-   */
+  /** PD does not enforce an announcement, so the stores may start to collect without one. */
   readonly isCollecting: boolean;
 }
 
 /** Reads the safe point that limits snapshots. */
 export class SnapshotBounds {
   readonly #link: PdLink;
-  #hasGcStates = true;
+  /** PD is not asked for GC states before this time. It may be upgraded while the client runs. */
+  #probeAt = -Infinity;
 
   constructor(link: PdLink) {
     this.#link = link;
   }
 
-  /**
-   * The timestamp before which snapshots of a keyspace must not be read any more. A PD that does not
-   * know it knows the one that garbage is collected up to: what is before that may be gone already,
-   * and what is between the two need not be all there for long.
-   */
+  /** The timestamp before which snapshots of a keyspace must not be read. */
   async txnSafePoint(keyspaceId: number, call: PdCall): Promise<SnapshotBound> {
-    const { header } = this.#link;
-    if (this.#hasGcStates) {
+    const { header, environment: { clock } } = this.#link;
+    if (clock.now() >= this.#probeAt) {
       try {
         const keyspaceScope = { keyspace: { case: "keyspaceId", value: keyspaceId } } as const;
         const request = { header, keyspaceScope, excludeGcBarriers: true };
@@ -45,10 +40,11 @@ export class SnapshotBounds {
         return shared.ts > own.ts ? shared : own;
       } catch (error) {
         if (!isUnimplemented(error)) throw error;
-        this.#hasGcStates = false;
+        this.#probeAt = clock.now() + PROBE_MS;
       }
     }
-    const { safePoint } = await this.#link.call(compact.PD_GetGCSafePoint, { header }, call);
-    return { ts: safePoint as Timestamp, isCollecting: true };
+    return { ts: (await loadSafePoints(this.#link, call)).txnSafePoint, isCollecting: true };
   }
 }
+
+const PROBE_MS = 60_000;

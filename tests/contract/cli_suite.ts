@@ -173,7 +173,20 @@ export function txnCliSuite(backend: Backend): void {
   copyTests(backend);
   backupTests(backend);
 
-  cliContract(backend, "dump holds back GC while its consumer is slow", ["gc", "new-pd"], async (scene) => {
+  cliContract(backend, "gc and doctor show a barrier that blocks GC", ["gc"], async ({ at, client }) => {
+    const ts = await client.pd.timestamp();
+    const cluster = at.filter((word) => word !== "--txn");
+    await client.pd.gc.setBarrier({ name: "forgotten", ts, ttlMs: Infinity });
+    try {
+      assert.match(await tikvOk(...cluster, "gc", "--keep", "0s", "--wait-ms", "0"), /further: .*forgotten/);
+      assert.match(await tikvOk(...cluster, "gc"), new RegExp(`forgotten +${ts} .*until it is deleted`));
+      assert.match((await tikv(...at, "doctor")).out, /GC barrier forgotten.*blocks GC/);
+    } finally {
+      await client.pd.gc.deleteBarrier("forgotten");
+    }
+  });
+
+  cliContract(backend, "dump holds back GC while its consumer is slow", ["gc"], async (scene) => {
     const { at, client, prefix } = scene;
     await write(scene, { a: "1" });
     const [ts, before] = [await client.pd.timestamp(), await barriersOf(scene)];
@@ -187,7 +200,7 @@ export function txnCliSuite(backend: Backend): void {
 }
 
 function exportTests(backend: Backend): void {
-  cliContract(backend, "export and import preserve every entry", ["new-pd"], async (scene) => {
+  cliContract(backend, "export and import preserve every entry", [], async (scene) => {
     const { at, prefix, file } = scene;
     await write(scene, DATA);
     await writeEmpty(scene, ["empty"]);
@@ -202,7 +215,7 @@ function exportTests(backend: Backend): void {
   cliContract(
     backend,
     "import detects changes that cancel out in the checksum",
-    ["new-pd"],
+    [],
     async (scene) => {
       const { at, prefix } = scene;
       const path = scene.file("a.jsonl");
@@ -224,7 +237,7 @@ function exportTests(backend: Backend): void {
   cliContract(
     backend,
     "export and import survive a killed store",
-    ["new-pd", "stores", "split"],
+    ["stores", "split"],
     async (scene) => {
       const { at, prefix } = scene;
       const path = scene.file("a.tikv");
@@ -258,7 +271,7 @@ function exportTests(backend: Backend): void {
 }
 
 function copyTests(backend: Backend): void {
-  const needs = ["change-feed", "new-pd"] as const;
+  const needs = ["change-feed"] as const;
 
   cliContract(backend, "copy stays in its range, copies empty values and survives GC between runs", [
     ...needs,
@@ -327,7 +340,6 @@ function copyTests(backend: Backend): void {
 function backupTests(backend: Backend): void {
   cliContract(backend, "a backup restores each commit, also to another keyspace or cluster", [
     "change-feed",
-    "new-pd",
   ], async (scene) => {
     await using target = await targetOf(backend, scene);
     const { at, prefix } = scene;

@@ -99,6 +99,7 @@ function clusterBackend(target: string): Backend {
     reasons["prefixes"] = "keys have prefixes in API version 2 only";
   }
   if (reasons["commit-ts"] === undefined) reasons["no-commit-ts"] = "reads tell when a value was committed";
+  if (reasons["new-pd"] === undefined) reasons["old-pd"] = "its PD has GC states";
   if (apiVersion === "v1ttl") reasons["transactions"] = "there are none beside a TTL in API version 1";
   for (const name of capabilitiesOf("TIKV_HAS", grants)) {
     if (name !== "keyspaces" && name !== "leaders" && name !== "gc") {

@@ -1,13 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ApiVersion, ConnectOptions } from "../../mod.ts";
-import { fault, Playground, type PlaygroundTls } from "../../src/playground/mod.ts";
+import { fault, Playground, type PlaygroundTls, type PlaygroundVersion } from "../../src/playground/mod.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import type { Backend, Capability, ClusterControl, FaultName, OpenCluster } from "./backend.ts";
+import { SERVER_PROFILES } from "./server_profiles.ts";
 
 /** Options of {@linkcode playgroundBackend}. */
 export interface PlaygroundBackendOptions {
   readonly apiVersion: ApiVersion;
+  /** The release to emulate. @default {"latest"} */
+  readonly version?: PlaygroundVersion;
   /** Whose keys are in it. @default {"raw"} */
   readonly mode?: "raw" | "txn";
   /** Over sockets instead of in memory. */
@@ -22,22 +25,26 @@ export interface PlaygroundBackendOptions {
 
 /** The embedded cluster, one for each test. */
 export function playgroundBackend(
-  { apiVersion, mode = "raw", hasPorts = false, hasTls = false, hasServices = false, over }:
+  { apiVersion, mode = "raw", hasPorts = false, hasTls = false, hasServices = false, over, version: release }:
     PlaygroundBackendOptions,
 ): Backend {
   const version = apiVersion === 1 ? "v1" : apiVersion === 2 ? "v2" : apiVersion;
   const tls = hasTls ? mutualTls() : undefined;
   return {
-    name: `playground ${version}${mode === "txn" ? " txn" : ""}${hasPorts ? " on ports" : ""}${
-      hasTls ? " over TLS" : ""
-    }${hasServices ? " with services" : ""}${over === undefined ? "" : ` with ${over.name}`}`,
+    name: `playground ${release === "8.5" ? "8.5 " : ""}${version}${mode === "txn" ? " txn" : ""}${
+      hasPorts ? " on ports" : ""
+    }${hasTls ? " over TLS" : ""}${hasServices ? " with services" : ""}${
+      over === undefined ? "" : ` with ${over.name}`
+    }`,
     mode,
     lacks: {
       ...LACKS[version],
+      ...release === "8.5" ? SERVER_PROFILES["v8.5"] : { "old-pd": "its PD has GC states" },
       ...hasPorts && over === undefined ? {} : { "command-line": "the CLI has its own transport" },
     },
     async open(): Promise<OpenCluster> {
       const cluster = await Playground.start({
+        version: release,
         stores: 3,
         apiVersion: version,
         mode,

@@ -5,7 +5,7 @@ import type { Capability } from "./backend.ts";
 
 /** What each kind of server lacks, with the reason. */
 export const SERVER_PROFILES: Readonly<Record<string, Readonly<Partial<Record<Capability, string>>>>> = {
-  "v8.5": { "new-pd": "PD 8.5 has no GC states" },
+  "v8.5": { "new-pd": "PD 8.5 has no GC states", "api-v3": "TiKV 8.5 rejects it as an invalid enum value" },
   // A real placement driver, and a store for tests over an engine without Raft.
   unistore: {
     "no-ttl": "its raw engine keeps a TTL in every API version",
@@ -18,6 +18,7 @@ export const SERVER_PROFILES: Readonly<Record<string, Readonly<Partial<Record<Ca
     "range-checks": "it does not ask whether a range that is deleted is in the region",
     "pair-errors": "it refuses a whole batch for one key that is not in the region",
     "new-pd": "its PD is of version 8.1",
+    "batch-scan": "its PD is of version 8.1",
     "reverse-snapshots": "its scans from the end show what is newest, whatever timestamp is asked for",
     "memory-locks":
       "while it commits in one phase, or prewrites an async commit, readers and conflicts pass unseen",

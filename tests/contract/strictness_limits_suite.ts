@@ -63,7 +63,7 @@ const ROWS: readonly TextRefusal[] = [
   },
   {
     what: "of an API version that is not there yet",
-    needs: ["strict-api"],
+    needs: ["strict-api", "api-v3"],
     holdsFor: ({ isOfVersion }) => isOfVersion === true,
     context: () => ({ apiVersion: V3 }),
     key: ({ key }) => key(LEFT_KEY),

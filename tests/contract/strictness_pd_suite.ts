@@ -239,12 +239,12 @@ const OF_A_CLUSTER: readonly {
       Keyspace.method.updateKeyspaceState,
     ],
   },
+  { needs: ["batch-scan"], methods: [pd.batchScanRegions] },
   {
     needs: NEW,
     methods: [
       pd.advanceGCSafePoint,
       pd.advanceTxnSafePoint,
-      pd.batchScanRegions,
       pd.deleteGCBarrier,
       pd.deleteGlobalGCBarrier,
       pd.getAllKeyspacesGCStates,

@@ -7,6 +7,7 @@ import { collectionSuite, rawCollectionSuite } from "./collection_suite.ts";
 import { rawCountSuite, txnCountSuite } from "./count_suite.ts";
 import { expirySuite } from "./expiry_suite.ts";
 import { feedSafetySuite, rawFeedSuite } from "./feed_safety_suite.ts";
+import { gcVersionsSuite } from "./gc_versions_suite.ts";
 import { kvSuite } from "./kv_suite.ts";
 import { movementSuite } from "./movement_suite.ts";
 import { pagingSuite } from "./paging_suite.ts";
@@ -87,6 +88,7 @@ const TXN_SUITES: readonly ((backend: Backend) => void)[] = [
   feedSafetySuite,
   txnGarbageSuite,
   txnGcSuite,
+  gcVersionsSuite,
   txnRangesSuite,
   pdSuite,
 ];

@@ -27,7 +27,7 @@ async function connectWithOwnGc({ control, connect }: Scene): Promise<Client> {
 
 /** Registers the GC tests. */
 export function txnGcSuite(backend: Backend): void {
-  const needs = ["gc", "new-pd"] as const;
+  const needs = ["gc"] as const;
 
   contract(backend, "gc: a transaction that starts at the safe point commits", { needs }, async (scene) => {
     const { client } = scene;
@@ -91,22 +91,27 @@ export function txnGcSuite(backend: Backend): void {
     assert.deepEqual((await client.pd.gc.state()).barriers, []);
   });
 
-  contract(backend, "gc: clears more expired barriers than PD can", { needs }, async ({ client }) => {
-    const { gc } = client.pd;
-    const ts = await client.pd.timestamp();
-    for (let i = 0; i < 130; i++) {
-      await gc.setBarrier({ name: `tikv-client-${i}`, ts, ttlMs: 1_000 }, { isGlobal: i < 10 });
-    }
-    // PD reports a TTL of 0 during a barrier's last second, so wait for one that lasts a second longer.
-    await gc.setBarrier({ name: "last", ts, ttlMs: 2_000 });
-    await until(async () => (await gc.state()).barriers.length === 0, "the barriers have expired", 30_000);
-    await gc.deleteBarrier("last");
-    const { expiredBarriers } = await gc.state();
-    const wanted = await client.pd.timestamp();
-    assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
-    assert.equal(expiredBarriers?.length, 120);
-    assert.equal((await gc.state()).expiredBarriers, undefined);
-  });
+  contract(
+    backend,
+    "gc: clears more expired barriers than PD can",
+    { needs: ["gc", "new-pd"] },
+    async ({ client }) => {
+      const { gc } = client.pd;
+      const ts = await client.pd.timestamp();
+      for (let i = 0; i < 130; i++) {
+        await gc.setBarrier({ name: `tikv-client-${i}`, ts, ttlMs: 1_000 }, { isGlobal: i < 10 });
+      }
+      // PD reports a TTL of 0 during a barrier's last second, so wait for one that lasts a second longer.
+      await gc.setBarrier({ name: "last", ts, ttlMs: 2_000 });
+      await until(async () => (await gc.state()).barriers.length === 0, "the barriers have expired", 30_000);
+      await gc.deleteBarrier("last");
+      const { expiredBarriers } = await gc.state();
+      const wanted = await client.pd.timestamp();
+      assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
+      assert.equal(expiredBarriers?.length, 120);
+      assert.equal((await gc.state()).expiredBarriers, undefined);
+    },
+  );
 
   const ofKeyspaces = { needs: [...needs, "keyspaces"] } as const;
 

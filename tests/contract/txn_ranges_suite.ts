@@ -73,7 +73,7 @@ export function txnRangesSuite(backend: Backend): void {
   failoverTests(backend);
 }
 
-const needs = ["split", "new-pd", "change-feed"] as const;
+const needs = ["split", "change-feed"] as const;
 
 function flashbackTests(backend: Backend): void {
   contract(backend, "ranges: reopen() removes the locks and the GC barrier", { needs }, async (whole) => {

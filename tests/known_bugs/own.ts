@@ -457,4 +457,34 @@ export const OWN: readonly KnownBug[] = [
       failure: "write skew",
     },
   },
+  {
+    name: "gc-follows-blocked-target",
+    effect: "On PD 8.5, gc() collects up to the target of an earlier blocked run, whatever keepMs is",
+    from: "f15b5da",
+    changes: [{
+      file: "src/pd/service_safe_points.ts",
+      text: "return { ts: target, blocker: undefined };",
+      by: "return { ts: minimum.ts, blocker: undefined };",
+    }],
+    caughtBy: {
+      file: "tests/protocol/gc_old_pd_test.ts",
+      filter: "does not follow a gc_worker safe point",
+      failure: "collected recent history",
+    },
+  },
+  {
+    name: "barrier-name-as-path",
+    effect: "On PD 8.5, a barrier with a path-like name holds nothing, or overwrites the GC safe point",
+    from: "f15b5da",
+    changes: [{
+      file: "src/pd/service_safe_points.ts",
+      text: "if (isClean && !name.startsWith(ESCAPED)) return name;",
+      by: "return name;",
+    }],
+    caughtBy: {
+      file: "tests/protocol/gc_old_pd_test.ts",
+      filter: "a hold whose name leaves",
+      failure: "GC passed the hold",
+    },
+  },
 ];

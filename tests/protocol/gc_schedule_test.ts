@@ -79,18 +79,29 @@ test("short jobs that start runs and exit do not keep a service from collecting"
     assert.ok(await ageInMinutes(reader) < 75);
   }));
 
-test("a barrier stops scheduled GC, and a failed run is reported and repeated", () =>
-  withScene({}, async ({ cluster, warnings, open, pass }) => {
-    cluster.faults.add({ method: "AdvanceGCSafePoint", times: 1 }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
-    const client = await open({ gc: { keepMs: MINUTE, everyMs: 3 * MINUTE } });
-    const history = await client.holdHistory();
-    await pass(12);
-    assert.equal((await client.pd.gc.state()).gcSafePoint, history.ts);
-    assert.deepEqual(warnings, ["Scheduled GC failed; it is retried at the next interval"]);
-    await history.release();
-    await pass(6);
-    assert.ok(await ageInMinutes(client) < 7);
-  }));
+for (const version of ["8.5", "latest"] as const) {
+  test(`blocked and failed scheduled runs are reported and repeated (${version})`, () =>
+    withScene({ version }, async ({ cluster, warnings, open, pass }) => {
+      cluster.faults.add(
+        { method: version === "8.5" ? "UpdateGCSafePoint" : "AdvanceGCSafePoint", times: 1 },
+        fault.grpcStatus(GRPC.PERMISSION_DENIED),
+      );
+      const client = await open({ gc: { keepMs: MINUTE, everyMs: 3 * MINUTE } });
+      const history = await client.holdHistory({ name: "export" });
+      await pass(12);
+      assert.equal((await client.pd.gc.state()).gcSafePoint, history.ts);
+      const [failure, ...blocked] = warnings;
+      assert.equal(failure, "Scheduled GC failed; it is retried at the next interval");
+      assert.ok(blocked.length > 0);
+      for (const warning of blocked) {
+        assert.match(warning, /^Scheduled GC is blocked at 2026-01-01T00:00.*export/);
+      }
+      await history.release();
+      await pass(6);
+      assert.equal(warnings.length, 1 + blocked.length);
+      assert.ok(await ageInMinutes(client) < 7);
+    }));
+}
 
 test("scheduled GC leaves a safe point alone if a TiDB depends on it", async () => {
   const version = "/tidb/ddl/global_schema_version";

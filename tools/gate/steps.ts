@@ -218,6 +218,7 @@ export const ALL_STEPS: readonly Step[] = [
   ...goServerSteps(),
   suite("chaos", "deno", { files: testFiles("chaos"), ...WITH_GO, load: MIXED }),
   ...sharded("contract on ports", { files: testFiles("contract/ports_test.ts"), load: WAITING }),
+  suite("contract on 8.5", "deno", { files: testFiles("contract/playground_lts_test.ts"), load: WAITING }),
   suite("connect-node", "node", {
     files: testFiles(...HTTP2, "contract/connect_node_test.ts"),
     env: { TIKV_TRANSPORT: "connect-node" },

@@ -108,7 +108,7 @@ export async function collectGarbage(
       pdStep(operation, session.settings.timeoutMs, work);
     // PD takes what it is told: one of the future would end all transactions to come.
     if (typeof upTo === "bigint") await clock.assertPast(upTo, operation, WHAT);
-    const state = await ask((call) => calls.state(scope, call));
+    const state = await ask((call) => calls.stateToCollect(scope, call));
     const target = typeof upTo === "bigint"
       ? upTo
       : laterOf(before(await session.oracle.timestamp(operation), upTo.keepMs), state.txnSafePoint);
@@ -131,7 +131,9 @@ export async function collectGarbage(
       onProgress?.(withJsonWithin({ step, safePoint, locks, regions }));
     if (safePoint > state.gcSafePoint) {
       tell("wait");
-      await deadline.sleep(waitMs, WHAT);
+      do await deadline.sleep(waitMs, WHAT); while (
+        await ask((call) => calls.restoreTxnSafePoint(safePoint, scope, call))
+      );
       tell("locks");
       // A transaction that started exactly at the safe point is valid, and is often the one that holds it.
       const maxTs = safePoint - 1n;

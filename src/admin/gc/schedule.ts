@@ -63,6 +63,10 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
       const startedAt = clock.now();
       const result = await client.gc({ keepMs }, { waitMs, signal });
       delayMs = Math.max(0, everyMs - (clock.now() - startedAt)) + jitterMs;
+      if (result.blocker !== undefined) {
+        const time = new Date(physicalMsOf(result.safePoint)).toISOString();
+        schedule.warn(`Scheduled GC is blocked at ${time} by a GC barrier: ${result.blocker}`);
+      }
       await schedule.onCollected?.(result);
     } catch (cause) {
       if (!signal.aborted) schedule.warn("Scheduled GC failed; it is retried at the next interval", cause);

@@ -27,9 +27,9 @@ export interface SafePointOptions {
  * transaction goes as well, and with it what stores find conflicts by.
  *
  * Nobody collects before a safe point has been known for a while, so one that was read a moment
- * ago is good enough. An old PD knows only the one that is collected up to at this moment: that one is
- * read again far more often, and a snapshot from before it is noticed a few seconds late at most. It
- * is read when it is needed: a client that does not read asks nothing.
+ * ago is good enough. Before PD 9, a collector can skip the announcement, so the safe point is read far
+ * more often, and such a collector is noticed a few seconds late at most. It is read when it is needed: a
+ * client that does not read asks nothing.
  */
 export class SafePoint {
   readonly #options: SafePointOptions;
@@ -82,19 +82,27 @@ export class SafePoint {
   ): Promise<boolean> {
     const isNew = ageMs < NEW_MS;
     // What is under way may have been answered before the store was.
-    if (this.#loading !== undefined) await this.#wait(this.#loading, operation, isNew);
-    this.#restUntil = -Infinity;
-    await this.#wait(this.#refresh(), operation, isNew);
+    if (this.#loading !== undefined) await this.#reload(operation, isNew);
+    await this.#reload(operation, isNew);
     return this.#known !== undefined && startTs < this.#known.ts;
   }
 
-  /** Waits no longer than a moment for what could be done without. */
-  async #wait(loading: Promise<void>, { deadline }: Operation, isSpare = false): Promise<void> {
-    try {
-      await (isSpare || this.#isValid ? deadline.within(PATIENCE_MS) : deadline).race(loading, WHAT);
-    } catch (error) {
-      deadline.throwIfOver(WHAT);
-      if (!isSpare && !this.#isValid) throw error;
+  /**
+   * Waits for a load, but only briefly if it is optional or the cached value is valid. A load is shared and has
+   * its own timeout, so it is repeated until the caller's deadline.
+   */
+  async #reload({ deadline, backoffs }: Operation, isSpare = false): Promise<void> {
+    for (;;) {
+      this.#restUntil = -Infinity;
+      try {
+        const until = isSpare || this.#isValid ? deadline.within(PATIENCE_MS) : deadline;
+        return await until.race(this.#refresh(), WHAT);
+      } catch (error) {
+        deadline.throwIfOver(WHAT);
+        if (isSpare || this.#isValid) return;
+        if (!TikvError.is(error) || !TRANSIENT.includes(error.kind)) throw error;
+        await backoffs.wait("pdRPC", error, { maxMs: RETRY_MS });
+      }
     }
   }
 
@@ -109,8 +117,10 @@ export class SafePoint {
   }
 
   async #checkLater(use: Use, operation: Operation): Promise<void> {
-    this.#restUntil = -Infinity;
-    await this.#wait(this.#refresh(), operation);
+    const isJoined = this.#loading !== undefined;
+    await this.#reload(operation);
+    // A load that was already in flight can return a value that has expired by now.
+    if (isJoined && !this.#isValid) await this.#reload(operation);
     if (this.#known !== undefined) assertUncollected(use, this.#known.ts);
   }
 
@@ -201,6 +211,9 @@ const COLLECTING = { refreshMs: 2_000, validMs: 5_000 };
 /** As client-go (`pollTxnSafePointQuickRepeatInterval`). */
 const REST_MS = 1_000;
 const LOAD_MS = 10_000;
+const RETRY_MS = 100;
+/** The kinds with which a load fails when PD is unavailable for all of its time. */
+const TRANSIENT: readonly string[] = ["timeout", "connection"];
 /** Time for PD to answer as long as there is an older reading. */
 const PATIENCE_MS = 1_000;
 /** The age of a transaction from which on the safe point may be read for it alone. */

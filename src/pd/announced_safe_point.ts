@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+// The safe points of a PD without GC states. Collectors announce the transaction safe point in an etcd key that
+// readers poll (`tikv/compatible_txn_safe_point_loader.go` of client-go). PD 9 stores it under the same key.
+
+import * as compact from "../../gen/compact.ts";
+import { utf8Encode } from "../bytes/utf8.ts";
+import type { Timestamp } from "../types.ts";
+import { isUnimplemented } from "./pd_error.ts";
+import type { PdCall, PdLink } from "./pd_link.ts";
+
+/** The safe points that all keyspaces share. */
+export interface SafePoints {
+  readonly txnSafePoint: Timestamp;
+  readonly gcSafePoint: Timestamp;
+}
+
+/** Loads both safe points. Some collectors announce nothing, so the GC safe point is a lower bound of the other. */
+export async function loadSafePoints(link: PdLink, call: PdCall): Promise<SafePoints> {
+  const { safePoint } = await link.call(compact.PD_GetGCSafePoint, { header: link.header }, call);
+  const announced = await loadAnnounced(link, call);
+  return {
+    txnSafePoint: (announced > safePoint ? announced : safePoint) as Timestamp,
+    gcSafePoint: safePoint as Timestamp,
+  };
+}
+
+/** Announces a safe point. PD has no conditional put, so a later one that this overwrites is restored. */
+export async function announceSafePoint(link: PdLink, ts: bigint, call: PdCall): Promise<void> {
+  const request = { ...keyRequest(link), value: utf8Encode(String(ts)), prevKv: true };
+  const { prevKv } = await link.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
+  const previous = parse(prevKv?.value);
+  if (previous > ts) await announceSafePoint(link, previous, call);
+}
+
+async function loadAnnounced(link: PdLink, call: PdCall): Promise<bigint> {
+  try {
+    const { kvs } = await link.call(compact.MetaStorage_Get, keyRequest(link), call);
+    return parse(kvs[0]?.value);
+  } catch (error) {
+    // Without the storage service, readers still have the GC safe point.
+    if (isUnimplemented(error)) return 0n;
+    throw error;
+  }
+}
+
+function keyRequest(
+  { header: { clusterId, callerId } }: PdLink,
+): { readonly header: { readonly clusterId: bigint; readonly source: string }; readonly key: Uint8Array } {
+  return { header: { clusterId, source: callerId }, key: utf8Encode(KEY) };
+}
+
+/** The value is a decimal timestamp; anything else announces nothing. */
+function parse(value: Uint8Array | undefined): bigint {
+  const text = new TextDecoder().decode(value);
+  return /^\d{1,19}$/.test(text) ? BigInt(text) : 0n;
+}
+
+const KEY = "/tidb/store/gcworker/saved_safe_point";

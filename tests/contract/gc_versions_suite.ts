@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+// GC guarantees that PD 9 provides itself, and that the client has to build on an older PD.
+
+import assert from "node:assert/strict";
+import type { Timestamp } from "../../mod.ts";
+import { rejectsKind } from "../helpers/error_kind.ts";
+import { type Backend, contract } from "./backend.ts";
+import { text, write } from "./txn_scene.ts";
+
+const NOW = { waitMs: 0 };
+const HOUR_MS = 3_600_000;
+
+/** Registers the tests. */
+export function gcVersionsSuite(backend: Backend): void {
+  const needs = ["gc"] as const;
+
+  contract(
+    backend,
+    "[KV-006] [TXN-018] gc: the safe point is announced before the wait, also in etcd",
+    { needs },
+    async (scene) => {
+      const { client, prefix } = scene;
+      await write(scene, { k: "1" });
+      const ts = await client.pd.timestamp();
+      await write(scene, { k: "2" });
+      const { gcSafePoint } = await client.pd.gc.state();
+      const wanted = await client.pd.timestamp();
+      const stop = new AbortController();
+      await assert.rejects(client.gc(wanted, { signal: stop.signal, onProgress: () => stop.abort() }));
+
+      assert.equal(text(await client.pd.storage.get("/tidb/store/gcworker/saved_safe_point")), `${wanted}`);
+      const state = await client.pd.gc.state();
+      assert.deepEqual([state.txnSafePoint, state.gcSafePoint], [wanted, gcSafePoint]);
+      const reader = await scene.connect();
+      await rejectsKind((await reader.snapshot({ ts })).get(`${prefix}k`), "snapshot-too-old");
+      await rejectsKind(reader.holdHistory({ ts }), "snapshot-too-old");
+    },
+  );
+
+  contract(
+    backend,
+    "gc: the target of a blocked run does not affect later calls",
+    { needs },
+    async (scene) => {
+      const { client, prefix } = scene;
+      const history = await client.holdHistory();
+      await write(scene, { k: "1" });
+      const ts = await client.pd.timestamp();
+      await write(scene, { k: "2" });
+      assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, history.ts);
+      await history.release();
+
+      assert.equal((await client.gc({ keepMs: 24 * HOUR_MS }, NOW)).safePoint, history.ts);
+      const reader = await scene.connect();
+      assert.equal(text(await (await reader.snapshot({ ts })).get(`${prefix}k`)), "1");
+      await (await client.holdHistory({ ts })).release();
+      assert.equal((await client.gc(ts, NOW)).safePoint, ts);
+    },
+  );
+
+  contract(backend, "gc: the GC safe point cannot pass the granted one", { needs }, async ({ client }) => {
+    const { gcSafePoint } = await client.pd.gc.state();
+    await assert.rejects(client.pd.gc.advanceGcSafePoint(await client.pd.timestamp()), RangeError);
+    assert.equal((await client.pd.gc.state()).gcSafePoint, gcSafePoint);
+  });
+
+  contract(backend, "gc: barrier names that resemble paths are distinct", { needs }, async ({ client }) => {
+    const { pd } = client;
+    const names = [
+      "../exports/today",
+      "..",
+      ".",
+      "a",
+      "a/",
+      "./a",
+      "/a",
+      "a//b",
+      "a/b",
+      "gc_worker/",
+      "%2F/",
+    ];
+    names.push("tikv-client-escaped:a%2F", "é \n/../x");
+    const stamps: Timestamp[] = [];
+    try {
+      for (const name of names) {
+        const ts = await pd.timestamp();
+        stamps.push(ts);
+        await pd.gc.setBarrier({ name, ts, ttlMs: HOUR_MS });
+      }
+      const listed = (await pd.gc.state()).barriers.map(({ name }) => name);
+      assert.deepEqual(listed.sort(), [...names].sort());
+      for (const [index, name] of names.entries()) {
+        const { now, blocker } = await pd.gc.advanceTxnSafePoint(await pd.timestamp());
+        assert.equal(now, stamps[index], name);
+        assert.ok(blocker?.includes(name.slice(0, 2)), blocker);
+        await pd.gc.deleteBarrier(name);
+      }
+      assert.deepEqual((await pd.gc.state()).barriers, []);
+    } finally {
+      for (const name of names) await pd.gc.deleteBarrier(name);
+    }
+  });
+
+  contract(backend, "gc: state() lists barriers with their remaining TTL", { needs }, async ({ client }) => {
+    const { gc } = client.pd;
+    const ts = await client.pd.timestamp();
+    try {
+      await gc.setBarrier({ name: "backup", ts, ttlMs: Infinity });
+      await gc.setBarrier({ name: "export", ts, ttlMs: HOUR_MS });
+      const [backup, other, ...rest] = (await gc.state()).barriers;
+      assert.deepEqual([backup, other?.name, other?.ts, rest], [
+        { name: "backup", ts, ttlMs: Infinity },
+        "export",
+        ts,
+        [],
+      ]);
+      assert.ok(other && other.ttlMs > HOUR_MS / 2 && other.ttlMs <= HOUR_MS + 1_000, `${other?.ttlMs}`);
+    } finally {
+      for (const name of ["backup", "export"]) await gc.deleteBarrier(name);
+    }
+  });
+
+  const NEEDS_PD_9 = /PD 9\.0.*v?8\.\d/;
+
+  contract(
+    backend,
+    "gc: global barriers are unsupported before PD 9",
+    { needs: ["old-pd"] },
+    async (scene) => {
+      const { pd } = scene.client;
+      const barrier = { name: "backup", ts: await pd.timestamp(), ttlMs: 1_000 };
+      for (
+        const call of [
+          () => pd.gc.setBarrier(barrier, { isGlobal: true }),
+          () => pd.gc.deleteBarrier("backup", { isGlobal: true }),
+          () => pd.gc.states(),
+        ]
+      ) assert.match((await rejectsKind(call(), "unsupported")).message, NEEDS_PD_9);
+    },
+  );
+
+  contract(
+    backend,
+    "gc: keyspace-level GC is unsupported before PD 9, and holds still protect the keyspace",
+    { needs: ["gc", "old-pd", "keyspaces"] },
+    async ({ client, control, connect }) => {
+      await control.createKeyspace("own_gc", { gc_management_type: "keyspace_level" });
+      const own = await connect({ keyspace: "own_gc" });
+      const before = await client.pd.gc.state();
+      const ts = await client.pd.timestamp();
+      for (
+        const call of [
+          () => own.gc({ keepMs: 0 }, NOW),
+          () => own.pd.gc.advanceTxnSafePoint(ts),
+          () => own.pd.gc.advanceGcSafePoint(ts),
+        ]
+      ) assert.match((await rejectsKind(call(), "unsupported")).message, NEEDS_PD_9);
+      assert.deepEqual(await client.pd.gc.state(), before);
+      await using _history = await own.holdHistory({ ts });
+      assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, ts);
+    },
+  );
+}
