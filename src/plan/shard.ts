@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../async/operation.ts";
-import { compareEnds, intersect, isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
+import { compareEnds, isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import type { Region } from "../region/cache/region.ts";
 
@@ -13,7 +13,10 @@ export interface RegionSource {
   locate(key: Uint8Array, operation: Operation): Promise<Region>;
   /** The region in which a range with this exclusive end (empty: unbounded) ends. */
   locateByEnd(key: Uint8Array, operation: Operation): Promise<Region>;
-  /** The regions of a range, in order: all of them, or the first `limit`. */
+  /**
+   * The regions of a range, in order: all of them, or the first `limit`. Each contains the end key of the one
+   * before it. They overlap if some are stale.
+   */
   locateRange(
     range: KeyRange,
     operation: Operation,
@@ -61,8 +64,8 @@ export async function shardItems<T>(
 }
 
 /**
- * Cuts a range at the borders of regions. Of a range with very many regions the first ones, and
- * the rest in one part without a region, so that not all of them are in memory at a time.
+ * Cuts a range at region boundaries, into parts that contain each key exactly once. To bound memory, only the first
+ * regions are looked up; the remainder is one part without a region.
  */
 export async function shardRange(
   range: KeyRange,
@@ -72,15 +75,15 @@ export async function shardRange(
   if (isEmptyRange(range)) return [];
   const found = await regions.locateRange(range, operation, { limit: WINDOW });
   const parts: RangePart[] = [];
+  let { start } = range;
   for (const region of found) {
-    const part = intersect(region, range);
-    if (part !== undefined) parts.push({ region, range: part });
+    const { end } = region;
+    if (compareEnds(end, range.end) >= 0) return [...parts, { region, range: { start, end: range.end } }];
+    // Not from the region's own start: after a merge, it overlaps a stale region before it.
+    parts.push({ region, range: { start, end } });
+    start = end;
   }
-  const last = found.at(-1);
-  if (last !== undefined && last.end.length > 0 && compareEnds(last.end, range.end) < 0) {
-    parts.push({ region: undefined, range: { start: last.end, end: range.end } });
-  }
-  return parts;
+  return [...parts, { region: undefined, range: { start, end: range.end } }];
 }
 
 /**

@@ -317,7 +317,10 @@ export class RegionCall<I, O> {
     }
     if (!hasWaited) this.#tell(name, target);
     const next = isMoved ? "next-replica" : row.next;
-    return { reason: name, next, cause, hasWaited, isSettled: row.isSettled === true };
+    // The lookup is immediate only if it can return another region.
+    const isSettled = row.isSettled === true && !region.isValid &&
+      !this.#options.regions.noteStaleEpoch(region);
+    return { reason: name, next, cause, hasWaited, isSettled };
   }
 
   #factsOf(target: Target, error: RegionError): RegionErrorFacts {

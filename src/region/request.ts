@@ -101,7 +101,7 @@ export interface SenderOptions {
   readonly client: Pick<StoreClient, "call" | "closeAddress">;
   readonly regions: Pick<
     RegionCache,
-    "insert" | "invalidate" | "updateLeader" | "updateBuckets" | "keepContext"
+    "insert" | "invalidate" | "noteStaleEpoch" | "updateLeader" | "updateBuckets" | "keepContext"
   >;
   readonly stores: Pick<
     StoreCache,

@@ -2,7 +2,14 @@
 // count() agrees with a scan of the keys, and the stores do the counting.
 
 import assert from "node:assert/strict";
-import { codec, type RangeInput, type Reader, type Transaction } from "../../mod.ts";
+import {
+  type Client,
+  codec,
+  type RangeInput,
+  type Reader,
+  type Transaction,
+  UnfinishedFlashbackError,
+} from "../../mod.ts";
 import { defineCollection } from "../../src/collection/mod.ts";
 import { defineExpiring } from "../../src/expiry/mod.ts";
 import { physicalMsOf } from "../../src/types.ts";
@@ -43,6 +50,18 @@ async function watched({ connect }: Scene): Promise<{ client: Scene["client"]; m
   return { client, methods };
 }
 
+/** Returns two clients that have cached only the left one of two regions that are merged by now. */
+async function clientsBeforeMerge(
+  { connect, control, prefix }: Scene,
+  read: (client: Client, key: string) => Promise<unknown>,
+): Promise<[Client, Client]> {
+  const clients = await Promise.all([connect(), connect()]);
+  for (const key of ["", "e", "z"]) await control.split(`${prefix}${key}`);
+  for (const client of clients) await read(client, `${prefix}a`);
+  await control.merge(`${prefix}e`);
+  return clients;
+}
+
 /** Registers the tests on raw data. */
 export function rawCountSuite(backend: Backend): void {
   contract(
@@ -66,6 +85,20 @@ export function rawCountSuite(backend: Backend): void {
       const numbers = raw.sub("n/", { key: codec.uint64 }).atomic();
       await numbers.batchPut([[1n, "x"], [255n, "x"], [256n, "x"]]);
       assert.equal(await numbers.count({ start: 2n }), 2);
+    },
+  );
+
+  contract(
+    backend,
+    "count() and checksum() take each raw key once after a merge",
+    { needs: ["checksum", "split", "merge"] },
+    async (scene) => {
+      const { prefix } = scene;
+      await scene.client.raw.sub(prefix).batchPut(LETTERS.map((key) => [key, "1"]));
+      const expected = await scene.client.raw.checksum({ prefix });
+      const [counter, summer] = await clientsBeforeMerge(scene, (client, key) => client.raw.get(key));
+      assert.equal(await counter.raw.count({ prefix }), 8);
+      assert.deepEqual({ ...await summer.raw.checksum({ prefix }) }, { ...expected });
     },
   );
 
@@ -134,6 +167,49 @@ export function txnCountSuite(backend: Backend): void {
     assert.equal(await checking.sub(scene.prefix).count({ start: "f", end: "z" }), 3);
     await assert.rejects(checking.sub(scene.prefix).count({}), { kind: "write-conflict" });
     await assert.rejects((await client.snapshot({ ts: "latest" })).count({}), { kind: "misuse" });
+  });
+
+  contract(backend, "count() and ranges.checksum() take each key once after a merge", {
+    needs: [...needs, "split", "merge"],
+  }, async (scene) => {
+    const { prefix } = scene;
+    await fill(scene);
+    const read = async (client: Client, key: string) => (await client.snapshot()).get(key);
+    const [counter, summer] = await clientsBeforeMerge(scene, read);
+    assert.equal(await (await counter.snapshot()).count({ prefix }), 8);
+    assert.equal((await summer.ranges.checksum({ prefix })).keys, 8);
+  });
+
+  contract(backend, "count() and ranges.checksum() fail during a flashback, as a scan does", {
+    needs: [...needs, "split", "change-feed"],
+  }, async (scene) => {
+    const { client, prefix } = scene;
+    await scene.control.split(`${prefix}e`);
+    await fill(scene);
+    const { ts: to } = await client.snapshot();
+    await write(scene, (txn) => LETTERS.forEach((key) => txn.put(`${key}2`, "1")));
+    const { ts: before } = await client.snapshot();
+    const stopped = await client.ranges.flashback({ prefix }, {
+      to,
+      concurrency: 1,
+      onProgress: ({ step, regions }) => assert.ok(step === "close" || regions === 0),
+    }).catch((error) => error);
+    assert.ok(stopped instanceof UnfinishedFlashbackError, String(stopped));
+    const during = await client.snapshot();
+    try {
+      const closed = { kind: "region-unavailable", message: /flashbackInProgress/ };
+      await assert.rejects(during.scanKeys({ prefix }).toArray(), closed);
+      await assert.rejects(during.count({ prefix }), closed);
+      // This part of the closed region does not contain the flashback's lock.
+      await assert.rejects(during.sub(prefix).count({ start: "g" }), closed);
+      await assert.rejects(client.transaction((txn) => txn.count({ prefix })), closed);
+      await assert.rejects(client.ranges.checksum({ prefix }), closed);
+      assert.equal(await during.sub(prefix).count({ end: "e" }), 4);
+      assert.equal(await (await client.snapshot({ ts: before })).count({ prefix }), 16);
+    } finally {
+      await client.ranges.flashback({ prefix }, { to, cursor: stopped.cursor });
+    }
+    assert.equal(await during.count({ prefix }), 8);
   });
 
   contract(backend, "count() of a transaction includes its writes", { needs }, async (scene) => {

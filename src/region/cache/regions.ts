@@ -37,6 +37,8 @@ export class RegionCache {
   readonly #loads = new SingleFlight<string, Region>();
   readonly #scans = new SingleFlight<string, boolean>();
   readonly #batch = new KeyBatch((keys) => this.#loadKeys(keys));
+  /** The latest regions that stores have rejected for their epoch, by ID. */
+  readonly #rejected = new Map<bigint, Region>();
   #prefetching: Promise<void> | undefined;
 
   constructor(options: RegionCacheOptions) {
@@ -90,7 +92,7 @@ export class RegionCache {
     }, operation);
   }
 
-  /** The regions of a range in order, without gaps: all of them, or the first `limit`. */
+  /** The regions of a range in order, without gaps: all of them, or the first `limit`. Stale ones may overlap. */
   async locateRange(
     range: KeyRange,
     operation: Operation,
@@ -176,6 +178,18 @@ export class RegionCache {
   /** Gives a region up. Its requests under way go on; the next one looks it up again. */
   invalidate(region: Region, reason: InvalidReason): void {
     this.#cached.invalidate(region, reason);
+  }
+
+  /**
+   * Records that a store has rejected the region's epoch. Returns true if that epoch was rejected before and has
+   * been loaded again since: PD is then behind the stores, and an immediate lookup would repeat it.
+   */
+  noteStaleEpoch(region: Region): boolean {
+    const first = this.#rejected.get(region.id);
+    if (first?.isSameVersion(region) === true) return first !== region;
+    if (this.#rejected.size >= MAX_REJECTED) this.#rejected.clear();
+    this.#rejected.set(region.id, region);
+    return false;
   }
 
   /** Sends a region's requests to another of its peers from now on. */
@@ -371,3 +385,4 @@ const SCAN_LIMIT = 128;
 const MOST_KEYS = 10_000;
 // Some 200 kB of an answer. client-go asks for 10,000 of them.
 const REFRESH_LIMIT = 1_024;
+const MAX_REJECTED = 1_024;

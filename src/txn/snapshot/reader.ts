@@ -49,7 +49,7 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
   scanKeys(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
 
   /**
-   * Counts the keys that {@linkcode Reader.scanKeys} would return. The stores count, with one request per region
+   * Counts the keys that {@linkcode Reader.scanKeys} would return. The stores count, with two requests per region
    * and without transferring entries. They read the whole range, so raise `timeoutMs` for a large one.
    *
    * A transaction also reads the keys that it has written or locked in the range, to correct the total. The

@@ -43,6 +43,7 @@ export async function sumUp(
   const preparing = moment.prepare(operation);
   if (preparing !== undefined) await preparing;
   const work = async (region: Region, part: KeyRange, ofPart: Operation): Promise<Stale | undefined> => {
+    if (await checkFlashback(moment, region, ofPart) === STALE) return STALE;
     const data = await askRegion(moment, { region, range: part, rule }, ofPart);
     if (data === STALE) return STALE;
     const found = readTotals(data);
@@ -80,6 +81,25 @@ export async function hasLock(
   if (reply === STALE) return STALE;
   if (reply.otherError !== "") throw refusal(reply.otherError);
   return reply.locked !== undefined;
+}
+
+/**
+ * Throws if a flashback blocks reads of the region at this timestamp. TiKV exempts checksum requests from that check
+ * (`allowed_in_flashback` in `src/coprocessor/endpoint.rs`), so a read of no keys goes first. If it passes, the region
+ * is already restored, or any flashback of it commits after this timestamp.
+ */
+async function checkFlashback(
+  moment: Moment,
+  region: Region,
+  operation: Operation,
+): Promise<Stale | undefined> {
+  const { sender } = moment.parts.session.routing;
+  const options = moment.requestOptions({ isFirst: true, keys: 1, hasMetLock: false });
+  const request = sender.request(COMMANDS.KvBatchGet, { keys: [], version: moment.ts }, options);
+  const reply = await moment.counted(request, operation, () => sender.send(region, request, operation));
+  if (reply === STALE) return STALE;
+  if (reply.error !== undefined) throw moment.errorOf("KvBatchGet", reply.error);
+  return undefined;
 }
 
 /** Asks for the digest of a part within a region, until no lock is in the way. */

@@ -1,0 +1,251 @@
+// SPDX-License-Identifier: Apache-2.0
+// Every call that spans regions covers each key exactly once, whatever the region cache holds. Regions split and
+// merge between calls and between their requests, PD lags, and point reads fill parts of the cache.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect, type InterceptedCall, type Interceptor, Kv } from "../../mod.ts";
+import type { KeyRange } from "../../src/bytes/key_range.ts";
+import { utf8Decode } from "../../src/bytes/utf8.ts";
+import { Playground } from "../../src/playground/mod.ts";
+import { ManualClock, SeededRandom } from "../../src/testing/mod.ts";
+import { forEachSeed } from "./seeds.ts";
+
+const KEYS = [..."abcdefghijklmnopqrstuvwxyz"];
+const STEPS = 20;
+
+interface Step {
+  readonly client: Client;
+  /** Its regions are cached independently of those of `client`. */
+  readonly other: Client;
+  readonly range: { readonly start: string; readonly end: string };
+  /** The stored keys of the range. */
+  readonly keys: readonly string[];
+  /** The requests of a method that a store has executed in this step. */
+  executed<T>(method: string): T[];
+  int(below: number): number;
+  sleep(ms: number): Promise<void>;
+  /** Keeps the regions as they are for the rest of the step. */
+  holdRegions(): void;
+}
+
+type Checks = Readonly<Record<string, (step: Step) => Promise<void>>>;
+
+function assertTiles(parts: readonly KeyRange[], { start, end }: Step["range"]): void {
+  const texts = parts.map((part) => [utf8Decode(part.start), utf8Decode(part.end)] as const).sort();
+  assert.deepEqual([...texts.map(([from]) => from), end], [start, ...texts.map(([, to]) => to)]);
+}
+
+function assertKeys(found: Iterable<Uint8Array>, keys: readonly string[]): void {
+  assert.deepEqual(Array.from(found, (key) => utf8Decode(key)).sort(), keys);
+}
+
+function boundsOf({ executed }: Step, method: string): KeyRange[] {
+  return executed<{ startKey: Uint8Array; endKey: Uint8Array }>(method)
+    .map(({ startKey, endKey }) => ({ start: startKey, end: endKey }));
+}
+
+function mutatedKeys({ executed }: Step, method: string): Uint8Array[] {
+  return executed<{ mutations: { key: Uint8Array }[] }>(method).flatMap(({ mutations }) =>
+    mutations.map(({ key }) => key)
+  );
+}
+
+const RAW: Checks = {
+  "count()": async ({ client, range, keys }) => assert.equal(await client.raw.count(range), keys.length),
+  "checksum()": async ({ client, range, keys }) =>
+    assert.equal((await client.raw.checksum(range)).totalKeys, BigInt(keys.length)),
+  "scanKeys()": async ({ client, range, keys, int }) =>
+    assertKeys(await client.raw.scanKeys(range, { reverse: int(2) === 0, batchSize: 3 }).toArray(), keys),
+  "deleteRange() and batchPut()": async (step) => {
+    const { client, range, keys, executed } = step;
+    await client.raw.deleteRange(range);
+    assertTiles(boundsOf(step, "RawDeleteRange"), range);
+    await client.raw.batchPut(keys.map((key) => [key, "1"]));
+    const puts = executed<{ pairs: { key: Uint8Array }[] }>("RawBatchPut");
+    assertKeys(puts.flatMap(({ pairs }) => pairs.map(({ key }) => key)), keys);
+  },
+  "coprocessor()": async ({ client, range }) => {
+    const replies = await client.raw.coprocessor("plugin", {
+      version: "*",
+      ranges: [range],
+      data: new Uint8Array(),
+    });
+    assertTiles(replies.flatMap(({ ranges }) => ranges), range);
+  },
+  "plan().toRegionsOf()": async ({ client, range, keys }) => {
+    const replies = await client.plan(Kv.rawScan, { limit: 100 })
+      .toRegionsOf(range, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors().run();
+    assertKeys(replies.flatMap(({ kvs }) => kvs.map(({ key }) => key)), keys);
+  },
+  "plan().toKeys()": async ({ client, keys }) => {
+    const replies = await client.plan(Kv.rawBatchGet, {}).toKeys(keys, (some) => ({ keys: some }))
+      .retryRegionErrors().run();
+    assertKeys(replies.flatMap(({ pairs }) => pairs.map(({ key }) => key)), keys);
+  },
+};
+
+const TXN: Checks = {
+  "count()": async ({ client, range, keys }) =>
+    assert.equal(await client.transaction((txn) => txn.count(range)), keys.length),
+  "scanKeys()": async ({ client, range, keys, int }) => {
+    const options = { reverse: int(2) === 0, batchSize: 3 };
+    assertKeys(await (await client.snapshot()).scanKeys(range, options).toArray(), keys);
+  },
+  "ranges.checksum()": async ({ client, range, keys }) =>
+    assert.equal((await client.ranges.checksum(range)).keys, keys.length),
+  "ranges.delete()": async (step) => {
+    await step.client.ranges.delete(step.range, { notifyOnly: true });
+    assertTiles(boundsOf(step, "KvDeleteRange"), step.range);
+  },
+  "ranges.run()": async ({ client, range, int }) => {
+    const parts: KeyRange[] = [];
+    const options = int(2) === 0 ? { byBuckets: true } : { regionsPerTask: 1 + int(3) };
+    await client.ranges.run(range, async (task) => {
+      parts.push(task.range);
+      await (await client.snapshot()).get(task.range.start);
+    }, { ...options, concurrency: 1 + int(2) });
+    assertTiles(parts, range);
+  },
+  "ranges.flashback()": async ({ client, other, range, keys, holdRegions }) => {
+    const { ts: to } = await other.snapshot();
+    await other.transaction((txn) => keys.forEach((key) => txn.delete(key)), { commit: "2pc" });
+    // TiKV neither splits nor merges a region during a flashback.
+    holdRegions();
+    await client.ranges.flashback(range, { to });
+    assertKeys(await (await other.snapshot()).scanKeys(range).toArray(), keys);
+  },
+  "locks and locks.scan()": async (step) => {
+    const { client, range, keys } = step;
+    await using txn = await client.begin({ mode: "pessimistic" });
+    await txn.lock(keys);
+    assertKeys(mutatedKeys(step, "KvPessimisticLock"), keys);
+    const locks = await Array.fromAsync(client.locks.scan(range));
+    assertKeys(locks.filter(({ lockVersion }) => lockVersion === txn.startTs).map(({ key }) => key), keys);
+  },
+  "prewrite": async (step) => {
+    await step.client.transaction((txn) => step.keys.forEach((key) => txn.put(key, "1")), { commit: "2pc" });
+    assertKeys(mutatedKeys(step, "KvPrewrite"), step.keys);
+  },
+  "pipelined commit": async (step) => {
+    const { client, other, range, keys } = step;
+    await using txn = await client.begin({ pipelined: { flushBytes: 1 } });
+    for (const key of keys) txn.put(key, "1");
+    await txn.ready();
+    await txn.commit();
+    assertKeys(mutatedKeys(step, "KvFlush"), keys);
+    // A lock scan resolves nothing, so this ends only if the commit reaches every region.
+    const isLocked = async () =>
+      (await Array.fromAsync(other.locks.scan(range))).some(({ lockVersion }) => lockVersion === txn.startTs);
+    for (let scans = 0; await isLocked(); scans++) {
+      assert.ok(scans < 20, "a lock is never resolved");
+      await step.sleep(100);
+    }
+  },
+  "read validation": async ({ client, other, range, keys, int }) => {
+    await using txn = await client.begin({ isolation: "serializable" });
+    await txn.scan(range).toArray();
+    await txn.count(range);
+    txn.put("~", "1");
+    if (int(2) === 0) return void await txn.commit();
+    await other.transaction((rival) => rival.put(keys[int(keys.length)] as string, String(rival.startTs)));
+    await assert.rejects(txn.commit(), { kind: "write-conflict" });
+  },
+};
+
+/** Returns how many requests were rejected for a stale region. */
+async function play(
+  mode: "raw" | "txn",
+  { check, seed }: { readonly check: Checks[string]; readonly seed: number },
+): Promise<number> {
+  const clock = new ManualClock();
+  const random = new SeededRandom(seed);
+  const int = (below: number): number => Math.floor(random.next() * below);
+  const anyKey = (): string => KEYS[int(KEYS.length)] as string;
+  await using cluster = await Playground.start({
+    clock,
+    seed,
+    mode,
+    stores: 1,
+    apiVersion: seed % 2 ? 1 : 2,
+  });
+  const boundaries = new Set<string>();
+  let thaw: { cancel(): void } | undefined;
+  const reshape = async (): Promise<void> => {
+    if (int(8) === 0) {
+      thaw?.cancel();
+      cluster.freezePdRegions(true);
+      thaw = clock.timer(int(50), () => cluster.freezePdRegions(false));
+    }
+    const key = int(6) < boundaries.size ? [...boundaries][int(boundaries.size)] as string : anyKey();
+    if (boundaries.delete(key)) return await cluster.merge(key);
+    if (int(4) === 0) return await cluster.cutBuckets(key, [key]);
+    boundaries.add(key);
+    await cluster.split(key);
+  };
+
+  let calls: InterceptedCall[] = [];
+  let isMoving = false;
+  let [requests, stale] = [0, 0];
+  const observe: Interceptor = async (call, next) => {
+    assert.ok(++requests < 20_000, "a busy loop");
+    if (isMoving && int(6) === 0) await reshape();
+    const reply = await next(call) as { regionError?: unknown; errors?: unknown[] };
+    if (reply.regionError !== undefined) stale++;
+    else if ((reply.errors ?? []).length === 0) calls.push(call);
+    // The playground has no plugins.
+    return call.method === "RawCoprocessor" ? { ...reply, error: "" } : reply;
+  };
+  // Requests carry the keyspace prefix.
+  const withoutPrefix = (value: unknown): unknown =>
+    value instanceof Uint8Array
+      ? value.subarray(seed % 2 ? 0 : 4)
+      : Array.isArray(value)
+      ? value.map(withoutPrefix)
+      : typeof value === "object" && value !== null
+      ? Object.fromEntries(Object.entries(value).map(([name, field]) => [name, withoutPrefix(field)]))
+      : value;
+
+  await clock.run((async () => {
+    await using other = await connect(cluster, { mode });
+    if (mode === "raw") await other.raw.batchPut(KEYS.map((key) => [key, "1"]));
+    else await other.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
+    // Some caches hold only a few regions.
+    const regionCacheBytes = seed % 3 === 0 ? 1_000 : undefined;
+    await using client = await connect(cluster, { mode, interceptors: [observe], regionCacheBytes });
+    for (let step = 0; step < STEPS; step++) {
+      for (let moves = int(6); moves > 0; moves--) {
+        await reshape();
+        if (int(2) === 0) await (mode === "raw" ? client.raw : await client.snapshot()).get(anyKey());
+      }
+      const from = int(KEYS.length / 2);
+      const to = from + 1 + int(KEYS.length - from);
+      calls = [];
+      isMoving = true;
+      await check({
+        client,
+        other,
+        range: { start: KEYS[from] as string, end: KEYS[to] ?? "{" },
+        keys: KEYS.slice(from, to),
+        executed: <T>(method: string) =>
+          calls.filter((call) => call.method === method).map(({ request }) => withoutPrefix(request) as T),
+        int,
+        sleep: (ms) => new Promise((resolve) => clock.timer(ms, resolve)),
+        holdRegions: () => isMoving = false,
+      });
+      isMoving = false;
+    }
+  })());
+  thaw?.cancel();
+  return stale;
+}
+
+for (const [mode, checks] of [["raw", RAW], ["txn", TXN]] as const) {
+  for (const [name, check] of Object.entries(checks)) {
+    test(`${mode} ${name} covers each key once with stale caches, splits and merges`, async () => {
+      let stale = 0;
+      await forEachSeed(3, async (seed) => void (stale += await play(mode, { check, seed })));
+      assert.ok(stale > 0, "no request had a stale region");
+    });
+  }
+}
