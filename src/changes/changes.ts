@@ -113,8 +113,8 @@ class ChangesView<K extends KeyCodec<unknown>, V extends Codec<unknown>> impleme
         changes: rows.map(({ key, value, oldValue }) =>
           withJson({
             key: coding.decodeKey(key),
-            value: value && coding.decodeValue(value),
-            oldValue: oldValue && coding.decodeValue(oldValue),
+            value: value && coding.decodeValue(value, key),
+            oldValue: oldValue && coding.decodeValue(oldValue, key),
           })
         ),
         cursor,

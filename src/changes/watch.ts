@@ -5,10 +5,10 @@ import { compareBytes, equalBytes } from "../bytes/compare.ts";
 import { withJson } from "../bytes/json_form.ts";
 import { KeyMap, type ReadonlyKeyMap } from "../bytes/key_map.ts";
 import { isPrefixInput, keyAfter, type KeyRange, type PrefixInput, toRange } from "../bytes/key_range.ts";
-import { toOwnBytes, unshareEmpty } from "../bytes/ownership.ts";
+import { toOwnBytes } from "../bytes/ownership.ts";
 import { type KeyInput, nameOf } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
-import type { ByteValues, ValueOut } from "../codec/coding.ts";
+import { type ByteKeys, type ByteValues, ROOT_CODING, subCoding, type ValueOut } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
 import { checkMethods, checkNames, checkSignal, namesOf } from "../config/checks.ts";
 import { eitherOf } from "../plan/session.ts";
@@ -55,8 +55,8 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
   checkMethods("value", options.value, ["encode", "decode"]);
   const watched = watchedOf(target);
   const { value, signal } = options;
-  const decode = (bytes: Uint8Array): ValueOut<V> =>
-    (value === undefined ? unshareEmpty(bytes) : value.decode(bytes)) as ValueOut<V>;
+  const coding = subCoding<ByteKeys, V>(ROOT_CODING, "", { value });
+  const decode = (bytes: Uint8Array, key: Uint8Array): ValueOut<V> => coding.decodeValue(bytes, key);
   return {
     [Symbol.asyncIterator]: () =>
       new LazyIterator<WatchedState<ValueOut<V>>, WatchedState<ValueOut<V>>>(
@@ -99,7 +99,7 @@ function watchedOf(target: Iterable<KeyInput> | PrefixInput): Watched {
 interface WatchParts<V> {
   readonly reader: ChangeReader;
   readonly watched: Watched;
-  readonly decode: (bytes: Uint8Array) => V;
+  readonly decode: (bytes: Uint8Array, key: Uint8Array) => V;
   readonly context: WatchContext;
   readonly signal: AbortSignal | undefined;
 }
@@ -182,7 +182,7 @@ class Watch<V> implements Source<WatchedState<V>> {
       this.#stored.delete(key);
     } else {
       this.#stored.set(key.slice(), value.slice());
-      this.#entries.set(key, this.#options.decode(value));
+      this.#entries.set(key, this.#options.decode(value, key));
     }
   }
 

@@ -34,7 +34,10 @@ import {
   toKeyRange,
   type ValueOf,
 } from "./codec.ts";
+import { DecodeError } from "./decode_error.ts";
 import { bytes } from "./scalars.ts";
+import type { StandardSchema } from "./standard_schema.ts";
+import { TikvError } from "../errors.ts";
 import type { Entry } from "../types.ts";
 
 /** The output type of a view's keys. */
@@ -43,8 +46,10 @@ export type KeyOut<K> = ValueOf<K>;
 export type KeyIn<K> = KeyArgument<ValueOf<K>>;
 /** The output type of a view's values. */
 export type ValueOut<V> = ValueOf<V>;
-/** The input type of a view's values. Byte values also accept strings, encoded as UTF-8. */
-export type ValueIn<V> = KeyArgument<ValueOf<V>>;
+/** The input type of a view's values. Byte values also accept strings, and schema codecs the schema's input. */
+export type ValueIn<V> =
+  | KeyArgument<ValueOf<V>>
+  | (V extends { readonly schema: StandardSchema<infer I, unknown> } ? I : never);
 /**
  * A range of a view: `{ prefix }`, or `{ start, end }` with `start` inclusive and `end` exclusive. Both
  * bounds are optional; `{}` is the whole view.
@@ -75,6 +80,8 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   // Bytes need no codec, and may be given as strings, which the codec of bytes refuses.
   readonly #hasByteKeys: boolean;
   readonly #hasByteValues: boolean;
+  /** Precedes the keys in errors. */
+  #outerPrefix: Uint8Array = EMPTY;
   readonly #mapKeys: KeyCoding<KeyOut<K>, KeyIn<K>> = {
     encode: (key) => this.prefix.length === 0 ? this.#encodeOwn(key) : this.encodeKeyBriefly(key),
     // The map still needs the original for lookups.
@@ -87,6 +94,13 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     this.values = values;
     this.#hasByteKeys = (keys as KeyCodec<unknown>) === bytes;
     this.#hasByteValues = (values as Codec<unknown>) === bytes;
+  }
+
+  /** Returns a copy for data that is read through a view with this prefix, so that errors have whole keys. */
+  under(outerPrefix: Uint8Array): Coding<K, V> {
+    const coding = new Coding(this.prefix, this.keys, this.values);
+    coding.#outerPrefix = outerPrefix;
+    return coding;
   }
 
   /** The bytes of a key among all data. */
@@ -139,9 +153,32 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return value;
   }
 
-  decodeValue(encoded: Uint8Array): ValueOut<V> {
-    const own = unshareEmpty(encoded);
-    return (this.#hasByteValues ? own : this.values.decode(own)) as ValueOut<V>;
+  /** Decodes the value stored under the encoded `key`. */
+  decodeValue(encoded: Uint8Array, key: Uint8Array): ValueOut<V> {
+    try {
+      return this.#decodeValue(encoded);
+    } catch (error) {
+      throw this.decodeError(error, { key, value: encoded });
+    }
+  }
+
+  /** The same for a caller's key, which is encoded only for an error. */
+  decodeValueOf(encoded: Uint8Array, key: KeyIn<K>): ValueOut<V> {
+    try {
+      return this.#decodeValue(encoded);
+    } catch (error) {
+      throw this.decodeError(error, { key: this.encodeKey(key), value: encoded });
+    }
+  }
+
+  /** Adds the entry to a codec's error. The message of a foreign error may quote data, so it is not repeated. */
+  decodeError(error: unknown, { key, value }: Entry): DecodeError {
+    const isOwn = TikvError.is(error) && error.kind === "codec";
+    return new DecodeError(isOwn ? error.message : `Cannot decode ${value.length} bytes: the codec threw`, {
+      key: concatBytes(this.#outerPrefix, key),
+      value,
+      cause: isOwn ? error.cause ?? error : error,
+    });
   }
 
   /** The entries of a caller, of those among all data. Where both are bytes they are handed on. */
@@ -149,7 +186,10 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     if (this.#hasByteKeys && this.#hasByteValues && this.prefix.length === 0 && !entries.some(hasEmptyPart)) {
       return entries as readonly Entry<KeyOut<K>, ValueOut<V>>[];
     }
-    return entries.map(({ key, value }) => ({ key: this.decodeKey(key), value: this.decodeValue(value) }));
+    return entries.map(({ key, value }) => ({
+      key: this.decodeKey(key),
+      value: this.decodeValue(value, key),
+    }));
   }
 
   /** The range among all data. */
@@ -166,7 +206,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
    */
   async decodeMap<T, U>(
     found: KeyMap<T | undefined>,
-    decode: (value: T) => U,
+    decode: (value: T, key: Uint8Array) => U,
     clock: Clock,
   ): Promise<ReadonlyKeyMap<U, KeyOut<K>>> {
     const pace = new Pace(clock);
@@ -174,10 +214,15 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     for (let index = 0; index < values.length; index++) {
       const value = values[index];
       if (value === undefined) table.remove(index);
-      else values[index] = decode(value as T);
+      else values[index] = decode(value as T, table.keys[index] ?? EMPTY);
       if (pace.isOver()) await pace.next();
     }
     return new TypedKeyMap(this.#mapKeys, found as KeyMap<unknown> as KeyMap<U>);
+  }
+
+  #decodeValue(encoded: Uint8Array): ValueOut<V> {
+    const own = unshareEmpty(encoded);
+    return (this.#hasByteValues ? own : this.values.decode(own)) as ValueOut<V>;
   }
 
   #valueBytes(value: ValueIn<V>): Uint8Array {

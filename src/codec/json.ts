@@ -3,7 +3,16 @@
 import { nameOf, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import type { Codec } from "./codec.ts";
+import { type SchemaCodec, schemaCodec, type SchemaOptions } from "./schema_codec.ts";
+import type { StandardSchema } from "./standard_schema.ts";
 
+/**
+ * Encodes values as UTF-8 JSON, validated by a Standard Schema (Zod, Valibot, ArkType) on every write and read.
+ *
+ * A write stores the schema's output, or throws a `ValidationError` with its issues. The schema must be
+ * synchronous and accept its own output unchanged. Existing JSON is version 1; `upgrades` adds versions.
+ */
+export function json<I, O>(schema: StandardSchema<I, O>, options?: SchemaOptions<O>): SchemaCodec<I, O>;
 /**
  * Encodes values as UTF-8 JSON.
  *
@@ -13,27 +22,32 @@ import type { Codec } from "./codec.ts";
  * become `null` in arrays. A `bigint`, a circular reference or a value with no JSON representation is a
  * `TypeError`. Use {@linkcode structured} for richer data.
  *
- * `T` is not validated at runtime. Invalid JSON is a `codec` error whose `cause` is the parser's error; only
+ * `T` is not validated without a schema. Invalid JSON is a `codec` error whose `cause` is the parser's error; only
  * the cause may quote stored data.
  */
-export function json<T>(): Codec<T> {
-  return {
-    encode(value: T): Uint8Array {
-      const text: string | undefined = JSON.stringify(value);
-      if (text === undefined) {
-        throw new TypeError(`Cannot encode ${nameOf(value)} as JSON: it has no JSON representation`);
-      }
-      return utf8Encode(text);
-    },
-    decode(encoded: Uint8Array): T {
-      const text = utf8Decode(encoded);
-      try {
-        return JSON.parse(text);
-      } catch (cause) {
-        throw new TikvError("codec", `Cannot decode ${encoded.length} bytes as JSON: they are malformed`, {
-          cause,
-        });
-      }
-    },
-  };
+export function json<T>(): Codec<T>;
+export function json(schema?: StandardSchema, options?: SchemaOptions<unknown>): Codec<unknown> {
+  return schema === undefined && options === undefined
+    ? { ...JSON_FORMAT }
+    : schemaCodec(JSON_FORMAT, schema as StandardSchema, options);
 }
+
+const JSON_FORMAT: Codec<unknown> = {
+  encode(value: unknown): Uint8Array {
+    const text: string | undefined = JSON.stringify(value);
+    if (text === undefined) {
+      throw new TypeError(`Cannot encode ${nameOf(value)} as JSON: it has no JSON representation`);
+    }
+    return utf8Encode(text);
+  },
+  decode(encoded: Uint8Array): unknown {
+    const text = utf8Decode(encoded);
+    try {
+      return JSON.parse(text);
+    } catch (cause) {
+      throw new TikvError("codec", `Cannot decode ${encoded.length} bytes as JSON: they are malformed`, {
+        cause,
+      });
+    }
+  },
+};

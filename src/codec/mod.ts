@@ -26,7 +26,12 @@
 
 export type { BoundOf, Codec, KeyCodec, PrefixKeyCodec, PrefixOf, RangeInputOf, ValueOf } from "./codec.ts";
 export { toKeyRange } from "./codec.ts";
+export { DecodeError } from "./decode_error.ts";
+export type { DecodeErrorOptions } from "./decode_error.ts";
 export { json } from "./json.ts";
+export type { SchemaCodec, SchemaOptions } from "./schema_codec.ts";
+export type { SchemaIssue, SchemaResult, StandardSchema } from "./standard_schema.ts";
+export { ValidationError } from "./standard_schema.ts";
 export { boolean, bytes, float64, int64, uint64, utf8 } from "./scalars.ts";
 export { structured } from "./structured.ts";
 export type { TupleItem, TuplePrefix } from "./tuple.ts";

@@ -3,7 +3,11 @@
 import { readCbor } from "./cbor_read.ts";
 import { writeCbor } from "./cbor_write.ts";
 import type { Codec } from "./codec.ts";
+import { type SchemaCodec, schemaCodec, type SchemaOptions } from "./schema_codec.ts";
+import type { StandardSchema } from "./standard_schema.ts";
 
+/** Like `json(schema)`, in the structured format, which preserves types such as `Date` and `bigint`. */
+export function structured<I, O>(schema: StandardSchema<I, O>, options?: SchemaOptions<O>): SchemaCodec<I, O>;
 /**
  * Encodes JSON types plus `undefined`, `bigint`, `NaN`, infinities, -0, `Date`, `Map`, `Set`, `RegExp`,
  * errors, `ArrayBuffer`, typed arrays, sparse arrays, and shared or circular references.
@@ -27,9 +31,14 @@ import type { Codec } from "./codec.ts";
  * assert.deepEqual(order.decode(stored), { at: new Date(0), tags: new Set(["new"]), cents: 1999n });
  * ```
  */
-export function structured<T>(): Codec<T> {
-  return {
-    encode: (value: T): Uint8Array => writeCbor(value),
-    decode: (encoded: Uint8Array): T => readCbor(encoded) as T,
-  };
+export function structured<T>(): Codec<T>;
+export function structured(schema?: StandardSchema, options?: SchemaOptions<unknown>): Codec<unknown> {
+  return schema === undefined && options === undefined
+    ? { ...CBOR_FORMAT }
+    : schemaCodec(CBOR_FORMAT, schema as StandardSchema, options);
 }
+
+const CBOR_FORMAT: Codec<unknown> = {
+  encode: (value) => writeCbor(value),
+  decode: (encoded) => readCbor(encoded),
+};

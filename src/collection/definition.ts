@@ -5,7 +5,7 @@ import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import { hex } from "../bytes/hex.ts";
 import { nameOf, toBytes } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec, ValueOf } from "../codec/codec.ts";
-import { ROOT_CODING, subCoding } from "../codec/coding.ts";
+import { type KeyOut, ROOT_CODING, subCoding } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
 import type { Raw } from "../raw/api.ts";
@@ -13,8 +13,19 @@ import type { Reader } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { type IndexRule, Layout } from "./layout.ts";
 import { BoundReader } from "./reader.ts";
-import { reindex } from "./reindex.ts";
-import type { Collection, CollectionOptions, Given, Indexes, ViewsOf } from "./types.ts";
+import { migrate, reindex } from "./reindex.ts";
+import type {
+  Collection,
+  CollectionOptions,
+  Given,
+  Indexes,
+  MigrateOptions,
+  MigrateResult,
+  ReindexOptions,
+  ReindexResult,
+  TransactionRunner,
+  ViewsOf,
+} from "./types.ts";
 import { BoundWriter } from "./writer.ts";
 
 /**
@@ -82,12 +93,12 @@ export function defineCollection<
     );
   }
   const coding = subCoding<K, V>(ROOT_CODING, "", { key, value });
-  return new DefinedCollection<K, V, Given<I>, Given<U>>(
+  return new DefinedCollection<K, V>(
     new Layout({ name, prefix, indexPrefix, coding, rules }),
   );
 }
 
-class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> {
+class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly #layout: Layout<K, V>;
 
   constructor(layout: Layout<K, V>) {
@@ -105,10 +116,20 @@ class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I
     return this.#bind(root) as never;
   }
 
-  reindex(
-    ...[client, options]: Parameters<Collection<K, V, I, U>["reindex"]>
-  ): ReturnType<typeof reindex<K, V>> {
+  get prefix(): Uint8Array {
+    return copyBytes(this.#layout.prefix);
+  }
+
+  get codecs(): { readonly key: K; readonly value: V } {
+    return { key: this.#layout.coding.keys, value: this.#layout.coding.values };
+  }
+
+  reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexResult<KeyOut<K>>> {
     return reindex(this.#layout, client, options);
+  }
+
+  migrate(client: TransactionRunner, options?: MigrateOptions<KeyOut<K>>): Promise<MigrateResult<KeyOut<K>>> {
+    return migrate(this.#layout, client, options);
   }
 
   #bind(root: Transaction | Raw | Reader): unknown {

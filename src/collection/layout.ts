@@ -5,6 +5,10 @@ import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import type { Codec, KeyCodec, PrefixKeyCodec } from "../codec/codec.ts";
 import type { Coding } from "../codec/coding.ts";
+import { json } from "../codec/json.ts";
+import * as scalars from "../codec/scalars.ts";
+import { type Versioning, versioningOf } from "../codec/schema_codec.ts";
+import { structured } from "../codec/structured.ts";
 import { tuple, type TupleItem, type TuplePrefix } from "../codec/tuple.ts";
 import { TikvError } from "../errors.ts";
 import { UniqueIndexError } from "./unique_index_error.ts";
@@ -42,6 +46,10 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly indexPrefix: Uint8Array;
   readonly coding: Coding<K, V>;
   readonly rules: readonly IndexRule[];
+  /** Whether the value codec is a built-in one without a schema, which returns exactly what is stored. */
+  readonly isPlain: boolean;
+  /** Undefined unless the value codec has a schema. */
+  readonly versioning: Versioning | undefined;
 
   constructor(
     { name, prefix, indexPrefix, coding, rules }: Pick<
@@ -54,6 +62,11 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     this.indexPrefix = indexPrefix;
     this.coding = coding;
     this.rules = rules;
+    const plain = [json(), structured(), scalars.bytes, scalars.utf8, scalars.uint64, scalars.int64];
+    this.isPlain = [...plain, scalars.float64, scalars.boolean].some((one) =>
+      one.decode === coding.values.decode
+    );
+    this.versioning = versioningOf(coding.values);
   }
 
   /** The key of an entry of which the own key is given. */
@@ -84,10 +97,15 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     if (this.rules.length === 0 || encoded === undefined) return { entries: [], failures: [] };
     let value: unknown;
     try {
-      value = this.coding.decodeValue(encoded);
+      value = this.coding.values.decode(encoded);
     } catch (error) {
       return { entries: [], failures: [{ error }] };
     }
+    return this.indexValue(own, value, maxKeyBytes);
+  }
+
+  /** The same for a decoded value. */
+  indexValue(own: Uint8Array, value: unknown, maxKeyBytes: number): Indexing {
     const entries: IndexEntry[] = [];
     const failures: Indexing["failures"][number][] = [];
     for (const rule of this.rules) {

@@ -13,6 +13,7 @@
  * - In an index of `indexes` the last item of the tuple is the entry's encoded key, without `prefix`. The
  *   value is one byte, 1.
  * - In an index of `unique` the value is a byte 1, and then the bytes of the entry's own key.
+ * - A schema codec starts a value of version 2 or later with `v`, the version in decimal and `:`.
  *
  * @example Query a composite and a unique index
  * ```ts
@@ -63,6 +64,9 @@ export type {
   IndexReader,
   IndexReaders,
   IndexValue,
+  MigrateOptions,
+  MigrateProgress,
+  MigrateResult,
   NoIndexes,
   PartsOf,
   ReaderViews,

@@ -10,6 +10,7 @@ import { bytes } from "../codec/scalars.ts";
 import type { TupleItem } from "../codec/tuple.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
 import type { ScanResult } from "../plan/scan_result.ts";
+import { prefixOfView } from "../plan/typed_reader.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
 import { runComposed } from "../txn/transaction/composed_call.ts";
 import type { CallOptions, Entry } from "../types.ts";
@@ -152,13 +153,13 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
     leads: readonly Lead[],
     options: CallOptions | undefined,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]> {
-    const { coding } = this.#layout;
+    const coding = this.#layout.coding.under(concatBytes(prefixOfView(this.#root), this.#layout.prefix));
     const found = await this.#root.batchGet(leads.map(({ own }) => this.#layout.keyOf(own)), options);
     const entries: Entry<KeyOut<K>, ValueOut<V>>[] = [];
     for (const { own, indexKey } of leads) {
       const encoded = found.get(this.#layout.keyOf(own));
       if (encoded === undefined) continue;
-      const value = coding.decodeValue(encoded);
+      const value = coding.decodeValue(encoded, own);
       if (this.#isCurrent({ own, indexKey }, value)) entries.push({ key: coding.decodeKey(own), value });
     }
     return entries;

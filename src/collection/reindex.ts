@@ -1,36 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
-// Indexes of entries that were written before the definition.
-//
-// Nothing has to be locked for it: whoever changes an entry meanwhile writes the same keys of the index, so that
-// one of both has a conflict, and is run again on what is there then.
+// reindex() and migrate(): one pass over the records, then one over the index entries. In this order a live
+// record never lacks a unique entry that it had, even if the job is interrupted.
 
-import { equalBytes } from "../bytes/compare.ts";
+import { concatBytes } from "../bytes/concat.ts";
 import { KeySet } from "../bytes/key_map.ts";
+import { toRange } from "../bytes/key_range.ts";
+import { toBytes } from "../bytes/utf8.ts";
 import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
-import { TikvError } from "../errors.ts";
+import { kindOf, TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
-import type { Transaction } from "../txn/transaction/api.ts";
-import { maxKeyBytesOf } from "../txn/transaction/composed_call.ts";
-import type { CallOptions } from "../types.ts";
+import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
 import type { IndexEntry, Layout } from "./layout.ts";
+import { PageRepair, removeStale, repairRecords } from "./repair.ts";
+import type { AnyLayout } from "./stored_record.ts";
 import type {
+  MigrateOptions,
+  MigrateResult,
   ReindexOptions,
-  ReindexProgress,
   ReindexResult,
   SkippedRecord,
   TransactionRunner,
 } from "./types.ts";
 import { UniqueIndexError } from "./unique_index_error.ts";
-
-interface PageResult<K> extends ReindexResult<K> {
-  /** The first entry of a unique index that two records claim. */
-  readonly duplicate?: IndexEntry | undefined;
-}
-
-type Step<K> = (txn: Transaction, keys: readonly Uint8Array[]) => Promise<PageResult<K>>;
 
 /** Makes the indexes of a collection what its definition says. */
 export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
@@ -38,42 +32,15 @@ export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unkno
   client: TransactionRunner,
   options: ReindexOptions = {},
 ): Promise<ReindexResult<KeyOut<K>>> {
-  const { within = "", signal, timeoutMs, onProgress } = REINDEX.ofCall(options);
-  const call = { signal, timeoutMs };
-  let progress: ReindexProgress = { entries: 0, added: 0, removed: 0 };
+  const { onProgress, ...job } = REINDEX.ofCall(options);
+  let progress = { entries: 0, added: 0, removed: 0 };
   const skipped: SkippedRecord<KeyOut<K>>[] = [];
   let duplicate: IndexEntry | undefined;
-  const run = async (step: Step<KeyOut<K>>, keys: readonly Uint8Array[]): Promise<void> => {
-    let done: PageResult<KeyOut<K>>;
-    try {
-      const maxAttempts = keys.length === 1 ? Infinity : 1;
-      done = await client.transaction((txn) => step(txn.sub(within, BYTES), keys), {
-        ...call,
-        maxAttempts,
-        isolation: "snapshot",
-      });
-    } catch (error) {
-      if (keys.length === 1 || !TikvError.is(error) || error.retry !== "transaction") throw error;
-      // Under steady writes a retry of the whole page would conflict on another record each time.
-      await run(step, keys.slice(0, keys.length >> 1));
-      return await run(step, keys.slice(keys.length >> 1));
-    }
-    skipped.push(...done.skipped ?? []);
-    duplicate ??= done.duplicate;
-    progress = {
-      entries: progress.entries + done.entries,
-      added: progress.added + done.added,
-      removed: progress.removed + done.removed,
-    };
+  for await (const { page, totals: { entries, added, removed } } of repair(layout, client, job)) {
+    skipped.push(...skippedOf(layout, page));
+    duplicate ??= page.problems.find((problem) => problem.duplicate !== undefined)?.duplicate;
+    progress = { entries, added, removed };
     onProgress?.(progress);
-  };
-  const steps: [Uint8Array, Step<KeyOut<K>>][] = [
-    // First what is in the way: a value that nobody has any more can be unique again.
-    [layout.indexPrefix, (txn, keys) => removeStale(layout, txn, keys)],
-    [layout.prefix, (txn, keys) => addMissing(layout, txn, keys)],
-  ];
-  for (const [prefix, step] of steps) {
-    for await (const keys of pagesOf(client, { prefix, within, call })) await run(step, keys);
   }
   if (duplicate !== undefined) {
     const { key, rule: { name: index } } = duplicate;
@@ -88,80 +55,123 @@ export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unkno
   return { ...progress, skipped };
 }
 
-/** The keys with a prefix. Each page is of its own moment: all of them may take longer than a moment is kept. */
-async function* pagesOf(
+/** Like {@linkcode reindex}, and stores each record in the current version. */
+export async function migrate<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
+  layout: Layout<K, V>,
   client: TransactionRunner,
-  { prefix, within, call }: {
-    readonly prefix: Uint8Array;
-    readonly within: string | Uint8Array;
-    readonly call: CallOptions;
-  },
-): AsyncGenerator<readonly Uint8Array[], void, undefined> {
-  let after: Uint8Array | undefined;
-  do {
-    const view = (await client.snapshot(call)).sub(within, BYTES);
-    const keys = await view.scanKeys({ prefix }, { ...call, limit: PAGE_KEYS, after }).toArray();
-    if (keys.length > 0) yield keys;
-    after = keys.length < PAGE_KEYS ? undefined : keys.at(-1);
-  } while (after !== undefined);
-}
-
-async function removeStale<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
-  layout: Layout<K, V>,
-  txn: Transaction,
-  keys: readonly Uint8Array[],
-): Promise<ReindexProgress> {
-  const found = [...await txn.batchGet(keys)].map(([key, value]) => ({
-    key,
-    value,
-    lead: layout.leadOf(key, value),
-  }));
-  const owners = found.flatMap(({ lead }) => lead === undefined ? [] : [layout.keyOf(lead.own)]);
-  const entries = await txn.batchGet(owners);
-  let removed = 0;
-  for (const { key, value, lead } of found) {
-    const encoded = lead === undefined ? undefined : entries.get(layout.keyOf(lead.own));
-    const wanted = lead === undefined || encoded === undefined
-      ? undefined
-      : layout.index(lead.own, encoded, Infinity).entries.find(({ rule }) => rule === lead.rule);
-    if (wanted !== undefined && equalBytes(wanted.key, key) && equalBytes(wanted.value, value)) continue;
-    txn.delete(key);
-    removed++;
+  options: MigrateOptions<KeyOut<K>> = {},
+): Promise<MigrateResult<KeyOut<K>>> {
+  const { onProgress, ...job } = MIGRATE.ofCall(options as MigrateOptions);
+  let result = NOTHING;
+  const first: SkippedRecord<KeyOut<K>>[] = [];
+  for await (const { page, totals, cursor } of repair(layout, client, { ...job, rewrites: true })) {
+    const skipped = skippedOf(layout, page);
+    first.push(...skipped.slice(0, MOST_SKIPPED - first.length));
+    result = totals;
+    await onProgress?.({ ...totals, skipped, cursor });
   }
-  return { entries: 0, added: 0, removed };
+  if (result.failed > 0 && job.dryRun !== true) {
+    internalsOf(client).warn(
+      `Some records of "${layout.name}" cannot be migrated; migrate() returns them in "skipped"`,
+    );
+  }
+  return { ...result, skipped: first };
 }
 
-async function addMissing<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
-  layout: Layout<K, V>,
-  txn: Transaction,
-  keys: readonly Uint8Array[],
-): Promise<PageResult<KeyOut<K>>> {
-  const records = [...await txn.batchGet(keys)].map(([key, value]) => {
-    const own = key.subarray(layout.prefix.length);
-    return { own, ...layout.index(own, value, maxKeyBytesOf(txn)) };
-  });
-  const there = await txn.batchGet(records.flatMap(({ entries }) => entries.map(({ key }) => key)));
-  const written = new KeySet();
-  const skipped: SkippedRecord<KeyOut<K>>[] = [];
-  let duplicate: IndexEntry | undefined;
-  for (const { own, entries, failures } of records) {
-    const skip = (index: string | undefined, reason: string): void =>
-      void skipped.push({ key: layout.coding.decodeKey(own), index, reason });
-    for (const { rule, error } of failures) skip(rule?.name, String(error));
-    for (const entry of entries) {
-      const known = there.get(entry.key);
-      if (known !== undefined && equalBytes(known, entry.value)) continue;
-      if (known === undefined && written.tryAdd(entry.key)) {
-        txn.put(entry.key, entry.value);
-        continue;
+type Totals = Omit<MigrateResult, "skipped">;
+
+/** Yields after each transaction. */
+async function* repair(
+  layout: AnyLayout,
+  client: TransactionRunner,
+  job: Omit<MigrateOptions, "onProgress"> & { readonly rewrites?: boolean },
+): AsyncGenerator<{ readonly page: PageRepair; readonly totals: Totals; readonly cursor: string }> {
+  const { within = "", signal, timeoutMs, dryRun = false, rewrites = false } = job;
+  const call = { signal, timeoutMs };
+  const claimed = dryRun ? new KeySet() : undefined;
+  // The cursor of a dry run must not make a real run skip records.
+  const scope = {
+    range: toRange({ prefix: concatBytes(toBytes(within), layout.prefix) }),
+    isReverse: dryRun,
+  };
+  const start = job.cursor === undefined ? undefined : decodeCursor(scope, job.cursor);
+  const passes = [[layout.prefix, repairRecords], [layout.indexPrefix, removeStale]] as const;
+  let totals = NOTHING;
+
+  const run = (step: typeof repairRecords, keys: readonly Uint8Array[]): Promise<PageRepair> =>
+    client.transaction(async (root) => {
+      const txn = root.sub(within, BYTES);
+      const before = dryRun ? txn.savepoint() : undefined;
+      const page = await step({ layout, txn, rewrites, claimed }, keys);
+      if (before !== undefined) txn.rollbackTo(before);
+      else if (page.changed.length > 0) await txn.lock(page.changed);
+      return page;
+    }, {
+      ...call,
+      isolation: "snapshot",
+      maxAttempts: keys.length === 1 ? Infinity : 1,
+      // A record that is written all the time would win every optimistic race.
+      mode: keys.length === 1 && !dryRun ? "pessimistic" : "optimistic",
+    });
+
+  for (const [pass, [prefix, step]] of passes.entries()) {
+    if (pass < (start?.[0] ?? 0)) continue;
+    let after = pass === start?.[0] ? start.subarray(1) : undefined;
+    do {
+      // Each page has its own snapshot, because the job may outlast the GC life time.
+      const view = (await client.snapshot(call)).sub(within, BYTES);
+      const all = await view.scanKeys({ prefix }, { ...call, limit: PAGE_KEYS, after }).toArray();
+      after = all.length < PAGE_KEYS ? undefined : all.at(-1);
+      const parts = [all];
+      for (let keys = parts.pop(); keys?.[0] !== undefined; keys = parts.pop()) {
+        let page = new PageRepair();
+        try {
+          page = await run(step, keys);
+        } catch (error) {
+          const isTooLarge = kindOf(error) === "too-large";
+          if (keys.length > 1 && (isTooLarge || (TikvError.is(error) && error.retry === "transaction"))) {
+            // Under steady writes a retry of the whole page would conflict on another record each time.
+            parts.push(keys.slice(keys.length >> 1), keys.slice(0, keys.length >> 1));
+            continue;
+          }
+          if (!isTooLarge || step !== repairRecords) throw error;
+          page.entries++;
+          page.problems.push({
+            own: keys[0].subarray(prefix.length),
+            index: undefined,
+            reason: String(error),
+          });
+        }
+        for (const { rule, key } of page.added) if (rule.isUnique) claimed?.add(key);
+        totals = {
+          entries: totals.entries + page.entries,
+          rewritten: totals.rewritten + page.rewritten,
+          added: totals.added + page.added.length,
+          removed: totals.removed + page.removed,
+          failed: totals.failed + page.problems.length,
+        };
+        const cursor = encodeCursor(scope, concatBytes(Uint8Array.of(pass), keys.at(-1) ?? keys[0]));
+        yield { page, totals, cursor };
       }
-      duplicate ??= entry;
-      skip(entry.rule.name, "Another record has the same value");
-    }
+    } while (after !== undefined);
   }
-  return { entries: records.length, added: written.size, removed: 0, skipped, duplicate };
+}
+
+function skippedOf<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
+  { coding }: Layout<K, V>,
+  { problems }: PageRepair,
+): SkippedRecord<KeyOut<K>>[] {
+  return problems.map(({ own, index, reason }) => ({ key: coding.decodeKey(own), index, reason }));
 }
 
 const BYTES = { key: bytes, value: bytes };
+const NOTHING: Totals = { entries: 0, rewritten: 0, added: 0, removed: 0, failed: 0 };
 const REINDEX = schema.call<ReindexOptions>({ within: schema.any(), onProgress: schema.callback() });
+const MIGRATE = schema.call<MigrateOptions>({
+  within: schema.any(),
+  dryRun: schema.boolean.default(false),
+  cursor: schema.text,
+  onProgress: schema.callback(),
+});
 const PAGE_KEYS = 256;
+const MOST_SKIPPED = 1_000;

@@ -142,7 +142,11 @@ export interface TransactionRunner {
   /** As in `Client`. */
   transaction<T>(
     body: (txn: Transaction) => Promise<T> | T,
-    options?: CallOptions & { readonly maxAttempts?: number; readonly isolation?: "snapshot" },
+    options?: CallOptions & {
+      readonly maxAttempts?: number;
+      readonly isolation?: "snapshot";
+      readonly mode?: "optimistic" | "pessimistic";
+    },
   ): Promise<T>;
   /** As in `Client`. */
   snapshot(options?: CallOptions): Promise<Reader>;
@@ -182,8 +186,43 @@ export interface ReindexOptions extends CallOptions {
   readonly onProgress?: ((progress: ReindexProgress) => void) | undefined;
 }
 
+/** The result of {@linkcode Collection.migrate}. The counters cover this call; in a dry run they are predictions. */
+export interface MigrateResult<K = unknown> extends ReindexProgress {
+  /** Records stored in a new form. */
+  readonly rewritten: number;
+  /** Failures: one per record that cannot be decoded or rewritten, and one per index that rejects a record. */
+  readonly failed: number;
+  /** The first 1,000 failures. `onProgress` receives all of them. */
+  readonly skipped: readonly SkippedRecord<K>[];
+}
+
+/** The state of {@linkcode Collection.migrate} after a transaction. */
+export interface MigrateProgress<K = unknown> extends MigrateResult<K> {
+  /** The failures of this transaction. */
+  readonly skipped: readonly SkippedRecord<K>[];
+  /** Pass it as `cursor` to resume after this transaction. */
+  readonly cursor: string;
+}
+
+/** Options of {@linkcode Collection.migrate}. `timeoutMs` is for each transaction, `signal` for all. */
+export interface MigrateOptions<K = unknown> extends CallOptions {
+  /** The prefix of the view, if the collection is used on one. @default "" */
+  readonly within?: KeyInput | undefined;
+  /** Reports what would change and fail, and writes nothing. @default false */
+  readonly dryRun?: boolean | undefined;
+  /** Resumes from the progress of an earlier call with the same `within` and `dryRun`. */
+  readonly cursor?: string | undefined;
+  /** Called after each transaction. The next one waits for a returned promise. */
+  readonly onProgress?: ((progress: MigrateProgress<K>) => unknown) | undefined;
+}
+
 /** Typed records with secondary indexes; see {@linkcode defineCollection}. */
 export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> {
+  /** The key prefix of the records. */
+  readonly prefix: Uint8Array;
+  /** The codecs, for a view or a change feed of the records: `sub(users.prefix, users.codecs)`. */
+  readonly codecs: { readonly key: K; readonly value: V };
+
   /** The collection in a transaction, or a view of one. */
   in(txn: ViewsOf<Transaction>): CollectionWriter<K, V, I, U>;
   /** A view of raw data with compare-and-swap; see there. */
@@ -198,10 +237,19 @@ export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown
    * other writers, can be restarted, and never modifies records. Deploy the new definition to all writers
    * first, and query the index only afterwards.
    *
-   * Records that cannot be indexed are returned in `skipped`. If a unique index has duplicates, it finishes
+   * Records that cannot be indexed are returned in `skipped`, and keep their unique values. If a unique index has duplicates, it finishes
    * the pass and throws a {@linkcode UniqueIndexError} with that list.
    */
   reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexResult<KeyOut<K>>>;
+
+  /**
+   * Like `reindex()`, and also stores each record as the codec encodes it now: upgraded, with its defaults and
+   * normalized. A record and its index entries change in one transaction. Deploy the new definition to all
+   * writers first.
+   *
+   * A record that is invalid, or that duplicates a unique value, is not rewritten and is reported in `skipped`.
+   */
+  migrate(client: TransactionRunner, options?: MigrateOptions<KeyOut<K>>): Promise<MigrateResult<KeyOut<K>>>;
 }
 
 /** The type of the values of a collection. */

@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { equalBytes } from "../bytes/compare.ts";
-import { copyBytes } from "../bytes/concat.ts";
-import { KeyMap, KeySet } from "../bytes/key_map.ts";
+import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import type { Changed } from "../codec/counter.ts";
-import { KeyExistsError, kindOf, TikvError } from "../errors.ts";
+import { versionOf } from "../codec/schema_codec.ts";
+import { KeyExistsError, TikvError } from "../errors.ts";
+import { prefixOfView } from "../plan/typed_reader.ts";
 import { checkCallOptions, namesOf } from "../config/checks.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
-import { maxKeyBytesOf, runComposed } from "../txn/transaction/composed_call.ts";
-import { hasEntry, type IndexEntry, type Layout } from "./layout.ts";
+import { runComposed } from "../txn/transaction/composed_call.ts";
+import { IndexUpdate } from "./index_update.ts";
+import type { Layout } from "./layout.ts";
 import { BoundReader } from "./reader.ts";
 import type { EntryWriter } from "./types.ts";
 
@@ -88,8 +90,8 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       // The lock, or the conflict at the commit, keeps others away from here on.
       const current = await this.#txn.update(this.#layout.keyOf(own), () => undefined, options);
       // A copy: the function may change the bytes in place, and these are compared with.
-      const value = await change(current === undefined ? undefined : coding.decodeValue(copyBytes(current)));
-      if (value === undefined) return current === undefined ? undefined : coding.decodeValue(current);
+      const value = await change(current === undefined ? undefined : this.#decode(own, copyBytes(current)));
+      if (value === undefined) return current === undefined ? undefined : this.#decode(own, current);
       const next = coding.encodeValue(value);
       let isLate = false;
       const accepts = (now: Uint8Array | undefined): boolean => {
@@ -97,7 +99,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
         return !isLate;
       };
       await this.#write({ own, next, accepts, isRead: true, options });
-      if (!isLate) return coding.decodeValue(next);
+      if (!isLate) return this.#decode(own, next);
     }
     throw new TikvError(
       "misuse",
@@ -108,46 +110,25 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   async #write({ own, next, accepts, isRead = false, options }: EntryWrite): Promise<void> {
     const txn = this.#txn;
     const key = this.#layout.keyOf(own);
-    if (this.#layout.rules.length === 0 && accepts === undefined) {
+    const { rules, versioning } = this.#layout;
+    if (rules.length === 0 && accepts === undefined && versioning === undefined) {
       checkCallOptions(options, UPDATE_NAMES);
       return next === undefined ? txn.delete(key) : txn.put(key, next);
     }
-    const maxKeyBytes = maxKeyBytesOf(txn);
-    const wanted = this.#layout.index(own, next, maxKeyBytes);
-    const unique = isRead ? [] : wanted.entries.filter(({ rule }) => rule.isUnique);
-    // With the entry itself: what is read here is not asked for again.
-    const owners = unique.length === 0
-      ? new KeyMap<Uint8Array>()
-      : await this.#ownersOf([key], unique, options);
-    const known = new KeySet(unique.map((entry) => entry.key));
+    const indexes = new IndexUpdate(txn, this.#layout, { own, next, options });
+    if (!isRead) await indexes.prefetch();
     for (;;) {
-      let unknown: readonly IndexEntry[] = [];
+      let isDone = true;
       // All of it in one go: nobody else of this transaction comes in between.
       await txn.update(key, (current) => {
         if (accepts?.(current) === false) return undefined;
-        const old = this.#layout.index(own, current, maxKeyBytes);
-        // A record that an index could not hold before may stay out of it; any other must fit.
-        for (const { rule, error } of wanted.failures) {
-          if (rule === undefined || !old.failures.some((failure) => failure.rule === rule)) throw error;
-        }
-        const left = old.entries.filter((entry) => !hasEntry(wanted.entries, entry));
-        const added = wanted.entries.filter((entry) => !hasEntry(old.entries, entry));
-        unknown = [...left, ...added].filter((entry) => entry.rule.isUnique && !known.has(entry.key));
-        if (unknown.length > 0) return undefined;
+        if (current !== undefined) this.#assertNotNewer(own, current);
+        const changes = indexes.plan(current);
+        isDone = changes !== undefined;
+        if (changes === undefined) return undefined;
         const before = txn.savepoint();
         try {
-          for (const entry of left) {
-            // What was written without the collection may have left its value to somebody else.
-            const owner = owners.get(entry.key);
-            if (owner === undefined || equalBytes(owner, own)) txn.delete(entry.key);
-          }
-          for (const entry of added) {
-            const owner = owners.get(entry.key);
-            if (owner !== undefined && !equalBytes(owner, own)) {
-              throw this.#layout.taken(entry.rule, entry.key);
-            }
-            this.#add(entry, owners);
-          }
+          indexes.apply(changes);
           if (next === undefined) txn.delete(key);
           else txn.put(key, next);
         } catch (error) {
@@ -156,43 +137,19 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
         }
         return undefined;
       }, options);
-      if (unknown.length === 0) return;
-      for (const [index, owner] of await this.#ownersOf([], unknown, options)) owners.set(index, owner);
-      for (const entry of unknown) known.add(entry.key);
+      if (isDone) return;
+      await indexes.load();
     }
   }
 
-  /**
-   * Who has what must be unique, by the keys of the index. Nobody else gets it before this transaction is
-   * committed.
-   */
-  async #ownersOf(
-    others: readonly Uint8Array[],
-    entries: readonly IndexEntry[],
-    options: UpdateOptions | undefined,
-  ): Promise<KeyMap<Uint8Array>> {
-    const keys = [...others, ...entries.map((entry) => entry.key)];
-    const { waitMs: _, ...call } = options ?? {};
-    const found = this.#txn.mode === "pessimistic"
-      ? await this.#txn.batchGetForUpdate(keys, options)
-      : await this.#txn.batchGet(keys, call);
-    const owners = new KeyMap<Uint8Array>();
-    for (const { rule, key } of entries) {
-      const value = found.get(key);
-      if (value !== undefined) owners.set(key, this.#layout.ownerOf(rule, [], value));
-    }
-    return owners;
+  /** Throws the decoding error of a record that a later release wrote, whose fields and entries are unknown. */
+  #assertNotNewer(own: Uint8Array, current: Uint8Array): void {
+    if (versionOf(current) > (this.#layout.versioning?.version ?? 1)) this.#decode(own, copyBytes(current));
   }
 
-  #add({ rule, key, value }: IndexEntry, owners: KeyMap<Uint8Array>): void {
-    // One that is there although the value before has not had it was left by who wrote without the collection.
-    if (!rule.isUnique || owners.has(key)) return this.#txn.put(key, value);
-    try {
-      this.#txn.insert(key, value);
-    } catch (error) {
-      // Another call of this transaction was faster.
-      throw kindOf(error) === "key-exists" ? this.#layout.taken(rule, key) : error;
-    }
+  #decode(own: Uint8Array, encoded: Uint8Array): ValueOut<V> {
+    const { coding, prefix } = this.#layout;
+    return coding.under(concatBytes(prefixOfView(this.#txn), prefix)).decodeValue(encoded, own);
   }
 }
 

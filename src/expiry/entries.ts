@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { systemClock } from "../async/clock.ts";
+import { concatBytes } from "../bytes/concat.ts";
 import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import type { KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
+import type { Coding, KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { CALL_NAMES, checkNames, checkNumber, namesOf } from "../config/checks.ts";
-import { TypedReader } from "../plan/typed_reader.ts";
+import { prefixOfView, TypedReader } from "../plan/typed_reader.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
@@ -28,20 +29,23 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
   implements ExpiringReader<K, V> {
   protected readonly layout: ExpiringLayout<K, V>;
   readonly #source: ExpiringSource;
+  readonly #coding: Coding<K, V>;
 
   /** `root` has the keys of the layout, at the moment `ts`. */
   constructor(root: Reader, ts: Timestamp, layout: ExpiringLayout<K, V>) {
     const source = new ExpiringSource(root, ts, layout);
-    super(source, layout.coding);
+    const coding = layout.coding.under(concatBytes(prefixOfView(root), layout.prefix));
+    super(source, coding);
+    this.#coding = coding;
     this.layout = layout;
     this.#source = source;
   }
 
   /** Reads a value together with its expiry time. */
   async getEntry(key: KeyIn<K>, options?: CallOptions): Promise<LastingValue<ValueOut<V>> | undefined> {
-    const { coding } = this.layout;
-    const found = await this.read(coding.encodeKey(key), options);
-    return found && { value: coding.decodeValue(found.value), expiresAtMs: found.expiresAtMs };
+    const own = this.#coding.encodeKey(key);
+    const found = await this.read(own, options);
+    return found && { value: this.#coding.decodeValue(found.value, own), expiresAtMs: found.expiresAtMs };
   }
 
   async expiresAtMs(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined> {
@@ -65,7 +69,8 @@ export async function readNewest<K extends KeyCodec<unknown>, V extends Codec<un
   client: NewestClient,
   { key, ...options }: CallOptions & { readonly key: KeyIn<K> },
 ): Promise<LastingValue<ValueOut<V>> | undefined> {
-  const { coding, prefix } = layout;
+  const { prefix } = layout;
+  const coding = layout.coding.under(prefix);
   const own = coding.encodeKey(key);
   const newest = (await client.snapshot({ ts: "latest" })).sub(prefix, { key: bytes, value: bytes });
   const stored = await newest.get(own, options);
@@ -78,10 +83,10 @@ export async function readNewest<K extends KeyCodec<unknown>, V extends Codec<un
     // It may have been replaced between the read and its expiry.
     if (expiresAtMs <= physicalMsOf(now.ts)) {
       const found = await new ExpiringEntries(now, now.ts, layout).read(own, options);
-      return found && { ...found, value: coding.decodeValue(found.value) };
+      return found && { ...found, value: coding.decodeValue(found.value, own) };
     }
   }
-  return { value: coding.decodeValue(value), expiresAtMs };
+  return { value: coding.decodeValue(value, own), expiresAtMs };
 }
 
 /** Entries that expire, in a transaction. */

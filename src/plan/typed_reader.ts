@@ -2,6 +2,7 @@
 // The read methods of every view: raw, snapshot, transaction and expiry. Each supplies a source of bytes.
 
 import type { Clock } from "../async/clock.ts";
+import { EMPTY } from "../bytes/concat.ts";
 import type { KeyMap, ReadonlyKeyMap } from "../bytes/key_map.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
@@ -73,6 +74,9 @@ export function readNamesOf(kind: string): ReadNames {
   };
 }
 
+// Registered globally, because after a hot reload the view belongs to another copy of this module.
+const PREFIX: unique symbol = Symbol.for("@tikv/client/prefix");
+
 /** Applies a view's prefix and codecs to a source. The public interfaces document the methods. */
 export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly #source: ByteSource;
@@ -87,7 +91,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const name = this.#source.names.get;
     return this.#call(name, async () => {
       const found = await this.#source.get(this.#coding.encodeKeyBriefly(key), name, options);
-      return found === undefined ? undefined : this.#decode(found);
+      return found === undefined ? undefined : this.#coding.decodeValueOf(bytesOf(found), key);
     });
   }
 
@@ -108,7 +112,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
         (key) => coding.encodeKeyBriefly(key),
         options,
       );
-      return await coding.decodeMap(found, (one) => this.#decode(one), source.clock);
+      return await coding.decodeMap(found, (one, key) => coding.decodeValue(bytesOf(one), key), source.clock);
     });
   }
 
@@ -174,7 +178,16 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return this.#source.track === undefined ? work() : this.#source.track(name, work);
   }
 
-  #decode(found: Found): ValueOut<V> {
-    return this.#coding.decodeValue(ArrayBuffer.isView(found) ? found : found.value);
+  get [PREFIX](): Uint8Array {
+    return this.#coding.prefix;
   }
+}
+
+/** Returns the whole key prefix of a view. */
+export function prefixOfView(view: object): Uint8Array {
+  return (view as { readonly [PREFIX]?: Uint8Array })[PREFIX] ?? EMPTY;
+}
+
+function bytesOf(found: Found): Uint8Array {
+  return ArrayBuffer.isView(found) ? found : found.value;
 }

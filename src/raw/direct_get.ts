@@ -65,5 +65,5 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
   } finally {
     session.running?.leave();
   }
-  return value === undefined ? undefined : coding.decodeValue(value);
+  return value === undefined ? undefined : coding.decodeValueOf(value, given);
 }

@@ -180,7 +180,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     const coding = this.#coding;
     const encoded = new ViewEncoder(this.#scope, coding).key(key);
     const changeBytes = async (current: Uint8Array | undefined): Promise<Uint8Array | undefined> => {
-      const changed = change(current === undefined ? undefined : coding.decodeValue(current));
+      const changed = change(current === undefined ? undefined : coding.decodeValue(current, encoded));
       // No await before bytes are copied: a concurrent callback may fill the same buffer.
       const value = ArrayBuffer.isView(changed) ? changed as Changed<V> : await changed;
       return value === undefined ? undefined : coding.encodeValue(value);
@@ -189,7 +189,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
       options,
       work: (operation) => changeValue(this.#scope, { key: encoded, ttl, change: changeBytes }, operation),
     });
-    return value === undefined ? undefined : coding.decodeValue(value);
+    return value === undefined ? undefined : coding.decodeValue(value, encoded);
   }
 
   async #swap(
@@ -205,7 +205,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     });
     return {
       swapped: isSwapped,
-      previous: previous === undefined ? undefined : this.#coding.decodeValue(previous),
+      previous: previous === undefined ? undefined : this.#coding.decodeValueOf(previous, key),
     };
   }
 }

@@ -165,7 +165,7 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
   ): Promise<VersionedValue<ValueOut<V>> | undefined> {
     const encoded = this.#coding.encodeKeyBriefly(key);
     const found = await this.#source.get(encoded, "snapshot.getVersioned", options, WITH_COMMIT_TS);
-    return found === undefined ? undefined : this.#decodeVersioned(found);
+    return found === undefined ? undefined : versioned(this.#coding.decodeValueOf(found.value, key), found);
   }
 
   async batchGetVersioned(
@@ -174,7 +174,11 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
   ): Promise<ReadonlyKeyMap<VersionedValue<ValueOut<V>>, KeyOut<K>>> {
     const encode = (key: KeyIn<K>): Uint8Array => this.#coding.encodeKeyBriefly(key);
     const found = await this.#source.batchGet(iterable(keys, "keys"), encode, options, WITH_COMMIT_TS);
-    return await this.#coding.decodeMap(found, (one) => this.#decodeVersioned(one), this.#source.clock);
+    return await this.#coding.decodeMap(
+      found,
+      (one, key) => versioned(this.#coding.decodeValue(one.value, key), one),
+      this.#source.clock,
+    );
   }
 
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
@@ -199,10 +203,10 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
     const reads = new SnapshotReads(parts, checked, settings);
     return new SnapshotView(new SnapshotViewSource(reads, defaults), this.#coding);
   }
+}
 
-  #decodeVersioned({ value, commitTs }: Versioned): VersionedValue<ValueOut<V>> {
-    return withJson({ value: this.#coding.decodeValue(value), commitTs: commitTs as Timestamp });
-  }
+function versioned<T>(value: T, { commitTs }: Versioned): VersionedValue<T> {
+  return withJson({ value, commitTs: commitTs as Timestamp });
 }
 
 const WITH_COMMIT_TS = { needsCommitTs: true };

@@ -48,6 +48,7 @@ import type { TransactionCore } from "./core.ts";
 import type { CommitResult } from "./data.ts";
 import { lockKeys, type LockRequest } from "./locks.ts";
 import { assertKey, deleteKey, insertKey, putKey } from "./writes.ts";
+import { createWriteBase, WRITE_BASE, type WriteBase } from "./write_base.ts";
 import { StatementReader, TransactionSource } from "./reader.ts";
 import { COMPOSED, type ComposedCall, type Composing, CORE, MAX_KEY_BYTES } from "./composed_call.ts";
 
@@ -188,7 +189,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       const encoded = this.#keyOf(key);
       const locked = await this.#lock(name, { keys: [encoded], wants: "values", options });
       const value = locked.get(encoded)?.value;
-      return value === undefined ? undefined : this.#coding.decodeValue(value);
+      return value === undefined ? undefined : this.#coding.decodeValue(value, encoded);
     });
   }
 
@@ -253,7 +254,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
           for (const key of keys) {
             const value = locked.get(key)?.value;
             if (value === undefined) continue;
-            found.push({ key: this.#coding.decodeKey(key), value: this.#coding.decodeValue(value) });
+            found.push({ key: this.#coding.decodeKey(key), value: this.#coding.decodeValue(value, key) });
           }
         }
         if (found.length >= limit) break;
@@ -405,11 +406,11 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
         key: encoded,
         read,
         change: (current) => {
-          const changed = change(current === undefined ? undefined : coding.decodeValue(current));
+          const changed = change(current === undefined ? undefined : coding.decodeValue(current, encoded));
           return isPromise(changed) ? Promise.resolve(changed).then(encode) : encode(changed);
         },
       });
-      return value === undefined ? undefined : coding.decodeValue(value);
+      return value === undefined ? undefined : coding.decodeValue(value, encoded);
     });
   }
 
@@ -419,6 +420,10 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   [CORE](): ViewInternals {
     return { core: this.#core, prefix: this.#coding.prefix };
+  }
+
+  [WRITE_BASE](): WriteBase {
+    return createWriteBase(this.#core, this.#coding.prefix);
   }
 
   [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T> {
@@ -487,7 +492,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   #valuesOf(found: KeyMap<Uint8Array>): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
     const { clock } = this.#core.txn.session.settings.environment;
-    return this.#coding.decodeMap(found, (value) => this.#coding.decodeValue(value), clock);
+    return this.#coding.decodeMap(found, (value, key) => this.#coding.decodeValue(value, key), clock);
   }
 
   #keysOf(keys: Iterable<KeyIn<K>>): Uint8Array[] {

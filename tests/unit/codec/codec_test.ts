@@ -125,6 +125,8 @@ test("keys under a prefix of a view sort by their values", () => {
 
 test("the entry point has these names and no others", () => {
   const names = [
+    "DecodeError",
+    "ValidationError",
     "boolean",
     "bytes",
     "float64",

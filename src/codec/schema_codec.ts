@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+// Validated, versioned values. Version 1 is stored in the plain format. Later versions start with "v", the
+// version in decimal and ":", as neither JSON nor a structured value can, so a plain codec never misreads them.
+
+import { equalBytes } from "../bytes/compare.ts";
+import { concatBytes } from "../bytes/concat.ts";
+import { nameOf, utf8Encode } from "../bytes/utf8.ts";
+import { checkNames } from "../config/checks.ts";
+import { TikvError } from "../errors.ts";
+import type { Codec } from "./codec.ts";
+import { type StandardSchema, synchronous, validate } from "./standard_schema.ts";
+
+/** The versions of a schema codec. */
+export interface SchemaOptions<O> {
+  /**
+   * Pure functions that convert version 1 to 2, 2 to 3, and so on. Reads apply the missing ones and validate the
+   * result. Only ever append to the list.
+   */
+  readonly upgrades?: readonly ((old: never) => unknown)[] | undefined;
+  /**
+   * For a rolling deployment: converts a value to the previous version. Writes store that version, which the
+   * previous release can read, whenever the last upgrade restores the value from it exactly.
+   */
+  readonly downgrade?: ((value: O) => unknown) | undefined;
+}
+
+/** A codec that accepts a schema's input `I`, and stores and returns its output `O`. */
+export interface SchemaCodec<I, O> extends Codec<O> {
+  /** The schema of the current version. */
+  readonly schema: StandardSchema<I, O>;
+  /** Validates and encodes an input. */
+  encode(value: I): Uint8Array;
+  /** Validates and encodes a value that was read. */
+  encode(value: O): Uint8Array;
+}
+
+/** What collections need from a schema codec. */
+export interface Versioning {
+  readonly version: number;
+  /** Yields a value as stored, then after each upgrade. An upgrade may modify the previous form. */
+  formsOf(encoded: Uint8Array): Iterable<unknown>;
+}
+
+/** Adds validation and versions to a plain format. */
+export function schemaCodec<I, O>(
+  format: Codec<unknown>,
+  schema: StandardSchema<I, O>,
+  options: SchemaOptions<O> = {},
+): SchemaCodec<I, O> {
+  const { upgrades, downgrade } = checkArguments(schema, options);
+  const version = upgrades.length + 1;
+
+  function* formsOf(encoded: Uint8Array): Iterable<unknown> {
+    const stored = versionOf(encoded);
+    if (stored > version) {
+      throw new TikvError("codec", `Cannot decode version ${stored}: this release reads up to ${version}`);
+    }
+    let value = format.decode(stored === 1 ? encoded : encoded.subarray(`v${stored}:`.length));
+    yield value;
+    for (const upgrade of upgrades.slice(stored - 1)) {
+      yield value = synchronous(upgrade(value as never), "An upgrade");
+    }
+  }
+
+  function decode(encoded: Uint8Array): O {
+    try {
+      return validate(schema, [...formsOf(encoded)].at(-1));
+    } catch (cause) {
+      if (TikvError.is(cause)) throw cause;
+      const message = `Cannot decode a value of version ${
+        versionOf(encoded)
+      }: the schema or an upgrade failed`;
+      throw new TikvError("codec", message, { cause });
+    }
+  }
+
+  function assertRestores(encoded: Uint8Array, expected: Uint8Array): O {
+    const value = decode(encoded);
+    if (equalBytes(format.encode(value), expected)) return value;
+    throw new Error("Validating the stored value changed it");
+  }
+
+  function encode(input: I | O): Uint8Array {
+    const payload = format.encode(validate(schema, input));
+    const encoded = withVersion(version, payload);
+    let value: O;
+    try {
+      value = assertRestores(encoded, payload);
+    } catch (cause) {
+      throw new TypeError(
+        "Cannot encode the value: it would not be read back as written. The schema must accept its own output " +
+          "unchanged, and types that JSON lacks, such as Date, need codec.structured(schema)",
+        { cause },
+      );
+    }
+    if (downgrade === undefined) return encoded;
+    const previous = withVersion(version - 1, format.encode(synchronous(downgrade(value), "The downgrade")));
+    try {
+      assertRestores(previous, payload);
+      return previous;
+    } catch {
+      // The previous version cannot represent this value.
+      return encoded;
+    }
+  }
+
+  // On the function, so that a codec that replaces `decode` does not inherit it.
+  Object.defineProperty(decode, VERSIONING, { value: { version, formsOf } satisfies Versioning });
+  return { schema, encode, decode };
+}
+
+/** Returns the versioning of a schema codec, or undefined for any other codec. */
+export function versioningOf({ decode }: Codec<unknown>): Versioning | undefined {
+  return (decode as { readonly [VERSIONING]?: Versioning })[VERSIONING];
+}
+
+/** Returns the version of a stored value. */
+export function versionOf(encoded: Uint8Array): number {
+  if (encoded[0] !== 0x76) return 1;
+  return Number(/^v([1-9]\d*):/.exec(String.fromCharCode(...encoded.subarray(0, 12)))?.[1] ?? 1);
+}
+
+function withVersion(version: number, payload: Uint8Array): Uint8Array {
+  return version === 1 ? payload : concatBytes(utf8Encode(`v${version}:`), payload);
+}
+
+function checkArguments<O>(
+  schema: StandardSchema<unknown, O>,
+  options: SchemaOptions<O>,
+): SchemaOptions<O> & { readonly upgrades: readonly ((old: never) => unknown)[] } {
+  if (typeof schema?.["~standard"]?.validate !== "function") {
+    throw new TypeError(
+      `Cannot use ${nameOf(schema)} as a schema: expected a Standard Schema, such as Zod's`,
+    );
+  }
+  checkNames("the options of the codec", options, new Set(["upgrades", "downgrade"]));
+  const { upgrades = [], downgrade } = options;
+  if (!Array.isArray(upgrades) || [...upgrades].some((upgrade) => typeof upgrade !== "function")) {
+    throw new TypeError('Invalid "upgrades": expected an array of functions');
+  }
+  if (downgrade !== undefined && (typeof downgrade !== "function" || upgrades.length === 0)) {
+    throw new TypeError('Invalid "downgrade": expected a function that reverses the last of "upgrades"');
+  }
+  return { upgrades: [...upgrades], downgrade };
+}
+
+// Registered globally, because the codec and the collection may come from different copies of the package.
+const VERSIONING: unique symbol = Symbol.for("@tikv/client/versioning");

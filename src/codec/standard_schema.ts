@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+// The part of Standard Schema 1 (https://standardschema.dev) that codecs use, typed structurally.
+
+import { isPromise } from "../async/is_promise.ts";
+
+/** A problem that a schema found. */
+export interface SchemaIssue {
+  /** The schema's description of it. */
+  readonly message: string;
+  /** Its location in the value. */
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
+
+/** The result of a schema's validation. */
+export type SchemaResult<O> =
+  | { readonly value: O; readonly issues?: undefined }
+  | { readonly issues: readonly SchemaIssue[] };
+
+/** A schema of Zod, Valibot, ArkType or another Standard Schema library, with input `I` and output `O`. */
+export interface StandardSchema<I = unknown, O = I> {
+  /** The interface that the libraries share. */
+  readonly "~standard": {
+    readonly validate: (value: unknown) => SchemaResult<O> | Promise<SchemaResult<O>>;
+    readonly types?: { readonly input: I; readonly output: O } | undefined;
+  };
+}
+
+/** A value does not match its schema. Writes throw it; for a stored value it is a `DecodeError`'s `cause`. */
+export class ValidationError extends TypeError {
+  /** The schema's issues. Not enumerable, because some libraries attach the whole value. */
+  declare readonly issues: readonly SchemaIssue[];
+
+  /** Creates the error. */
+  constructor(issues: readonly SchemaIssue[]) {
+    const { path = [], message = "rejected" } = issues[0] ?? {};
+    const at = Array.from(path, (item) => String(typeof item === "object" ? item.key : item)).join(".");
+    const more = issues.length > 1 ? ` (and ${issues.length - 1} more)` : "";
+    super(`Invalid value${at && ` at ${JSON.stringify(at)}`}: ${message}${more}`);
+    this.name = "ValidationError";
+    Object.defineProperty(this, "issues", { value: issues });
+  }
+}
+
+/** Returns the schema's output for a value, or throws a {@linkcode ValidationError}. */
+export function validate<O>(schema: StandardSchema<unknown, O>, value: unknown): O {
+  const result = synchronous(schema["~standard"].validate(value), "The schema");
+  if (result.issues) throw new ValidationError(result.issues);
+  return result.value;
+}
+
+/** Rejects a promise as the result of a user's function. */
+export function synchronous<T>(result: T | Promise<T>, source: string): T {
+  if (!isPromise(result)) return result;
+  // The error below replaces a rejection, which would otherwise be unhandled.
+  result.then(undefined, () => {});
+  throw new TypeError(`${source} returned a promise, but codecs are synchronous: it is async, or it threw`);
+}

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+// Where the index entries of a stored record may be. The codec that indexed it need not be the current one, and
+// nothing records which it was. So these are only candidates, to be confirmed by reading the index.
+
+import { equalBytes } from "../bytes/compare.ts";
+import { copyBytes } from "../bytes/concat.ts";
+import type { Codec, KeyCodec } from "../codec/codec.ts";
+import { json } from "../codec/json.ts";
+import { hasEntry, type IndexEntry, type Indexing, type IndexRule, type Layout } from "./layout.ts";
+
+/** A layout with any codecs. */
+export type AnyLayout = Layout<KeyCodec<unknown>, Codec<unknown>>;
+
+/** A record's stored value, or its absence. */
+export class StoredRecord {
+  /** The entries according to the current codec. */
+  readonly indexing: Indexing;
+  readonly isDecodable: boolean;
+  /** Those entries, and the entries of the value as stored and after each upgrade. */
+  readonly candidates: readonly IndexEntry[];
+  readonly #layout: AnyLayout;
+  readonly #encoded: Uint8Array | undefined;
+  /** The entries of the undecoded forms; undefined if the bytes have no such form. */
+  #earlier: IndexEntry[] | undefined;
+
+  constructor(
+    layout: AnyLayout,
+    { own, encoded, maxKeyBytes }: {
+      readonly own: Uint8Array;
+      readonly encoded: Uint8Array | undefined;
+      readonly maxKeyBytes: number;
+    },
+  ) {
+    this.#layout = layout;
+    this.#encoded = encoded;
+    this.indexing = layout.index(own, encoded, maxKeyBytes);
+    this.isDecodable = this.indexing.failures.every(({ rule }) => rule !== undefined);
+    if (encoded !== undefined && layout.rules.length > 0 && !(layout.isPlain && this.isDecodable)) {
+      try {
+        for (const form of layout.versioning?.formsOf(encoded) ?? [json().decode(encoded)]) {
+          (this.#earlier ??= []).push(...layout.indexValue(own, form, maxKeyBytes).entries);
+        }
+      } catch {
+        // The bytes are not JSON, or an upgrade failed: there are no further forms.
+      }
+    }
+    const { entries } = this.indexing;
+    this.candidates = [...entries, ...(this.#earlier ?? []).filter((entry) => !hasEntry(entries, entry))];
+  }
+
+  /** The entry in an index according to the current codec. */
+  entryOf(rule: IndexRule): IndexEntry | undefined {
+    return this.indexing.entries.find((entry) => entry.rule === rule);
+  }
+
+  /** Whether the value does not decode, or the index rejects it. */
+  fails(rule: IndexRule): boolean {
+    return !this.isDecodable || this.indexing.failures.some((failure) => failure.rule === rule);
+  }
+
+  /** Whether a custom codec conceals an earlier form of the value that may have had another entry. */
+  isOpaque(rule: IndexRule): boolean {
+    const { versioning, isPlain, coding } = this.#layout;
+    if (this.#encoded === undefined || (versioning !== undefined && this.#earlier !== undefined)) {
+      return false;
+    }
+    if (!this.isDecodable) return true;
+    const entry = this.entryOf(rule);
+    if (isPlain || (entry !== undefined && hasEntry(this.#earlier ?? [], entry))) return false;
+    try {
+      const value = coding.values.decode(copyBytes(this.#encoded));
+      const again = coding.encodeValue(value);
+      // A randomized encoding, such as encryption, never reproduces its bytes.
+      return !equalBytes(again, this.#encoded) && equalBytes(again, coding.encodeValue(value));
+    } catch {
+      return true;
+    }
+  }
+}
