@@ -3,7 +3,7 @@
 import { parseHex } from "../bytes/hex.ts";
 import { nameOf } from "../bytes/utf8.ts";
 import { packEntryKey } from "./key.ts";
-import { checkKeyTotal, checkSchedule } from "./limits.ts";
+import { checkSchedule } from "./limits.ts";
 import type { AtomicWrite, Check, Message, Mutation } from "./request.ts";
 import { packValue, stampText } from "./row.ts";
 import type {
@@ -52,10 +52,8 @@ export class AtomicBatch implements AtomicOperation {
       if (!MUTATION_TYPES.includes(type)) {
         throw new TypeError(`Invalid mutation type "${type}": expected one of ${MUTATION_TYPES.join(", ")}`);
       }
-      if (type === "delete" ? Reflect.get(mutation, "value") : !Reflect.has(mutation, "value")) {
-        throw new TypeError(
-          `Invalid mutation: "${type}" ${type === "delete" ? "takes no" : "needs a"} value`,
-        );
+      if (type !== "delete" && !Reflect.has(mutation, "value")) {
+        throw new TypeError(`Invalid mutation: "${type}" needs a value`);
       }
       if (type === "set") this.set(key, mutation.value, { expireIn: mutation.expireIn ?? undefined });
       else if (type === "delete") this.delete(key);
@@ -77,10 +75,11 @@ export class AtomicBatch implements AtomicOperation {
   }
 
   set(key: KvKey, value: unknown, options?: { expireIn?: number | undefined }): this {
-    const ttlMs = options?.expireIn;
-    if (ttlMs !== undefined && !(Number.isInteger(ttlMs) && ttlMs >= 0)) {
-      throw new TypeError(`expireIn must be a non-negative integer: received ${ttlMs}`);
+    const expireIn = options?.expireIn;
+    if (expireIn !== undefined && !(Number.isFinite(expireIn) && expireIn >= 0)) {
+      throw new TypeError(`expireIn must be a non-negative number: received ${expireIn}`);
     }
+    const ttlMs = expireIn === undefined ? undefined : Math.ceil(expireIn);
     const data = packValue(value, this.#blobReads);
     return this.#add(["set", key, value, ...ttlMs === undefined ? [] : [options]], () => {
       if ((ttlMs ?? 0) > MOST_EXPIRE_MS) throw new TypeError(`expireIn is too large: received ${ttlMs}`);
@@ -113,7 +112,6 @@ export class AtomicBatch implements AtomicOperation {
       enqueues: [...this.#enqueues],
       blobReads: [...this.#blobReads],
     };
-    checkKeyTotal(write);
     const stamp = await this.#write(write);
     return stamp === undefined ? { ok: false } : { ok: true, versionstamp: stampText(stamp) };
   }

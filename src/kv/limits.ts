@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The limits of Deno KV. TiKV would accept more; a program that stays within these runs on every backend.
+// The limits of Deno KV, except those listed in docs/deno-kv.md. TiKV would accept more.
 
 import type { AtomicWrite, ReadRange } from "./request.ts";
 
@@ -34,14 +34,7 @@ export function checkWrite({ checks, mutations, enqueues }: AtomicWrite): number
     total += checkValueSize(payload.length) + 4 * backoffMs.length;
     for (const key of keysIfUndelivered) total += checkWriteKey(key.length);
   }
-  return checkTotal(total);
-}
-
-/** The further limits of `Deno.Kv` itself: the keys that get a value have their own total, and count twice. */
-export function checkKeyTotal(write: AtomicWrite): void {
-  const keyBytes = write.mutations.reduce((sum, each) => sum + ("value" in each ? each.key.length : 0), 0);
-  checkTotal(checkWrite(write) + keyBytes);
-  atMost(keyBytes, MOST_TOTAL_KEY_BYTES, "Total key size too large", " bytes");
+  return atMost(total, MOST_WRITE_BYTES, "Total mutation size too large", " bytes");
 }
 
 /** Rejects a value that is too large. */
@@ -76,10 +69,6 @@ function checkWriteKey(bytes: number): number {
   return atMost(bytes, MOST_KEY_BYTES, "Key too large for write", " bytes");
 }
 
-function checkTotal(bytes: number): number {
-  return atMost(bytes, MOST_WRITE_BYTES, "Total mutation size too large", " bytes");
-}
-
 function atMost(seen: number, most: number, condition: string, unit: string = ""): number {
   if (seen <= most) return seen;
   throw new TypeError(`${condition} (max ${most}${unit}): received ${seen}`);
@@ -96,7 +85,7 @@ const MOST_RANGES = 10;
 const MOST_CHECKS = 100;
 const MOST_MUTATIONS = 1_000;
 const MOST_WRITE_BYTES = 819_200;
-const MOST_TOTAL_KEY_BYTES = 81_920;
 const MOST_WATCHED_KEYS = 10;
-const MOST_BACKOFFS = 5;
+// Deno takes 5.
+const MOST_BACKOFFS = 10;
 const MOST_BACKOFF_MS = 3_600_000;

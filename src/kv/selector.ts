@@ -30,7 +30,7 @@ export function checkSelector(selector: KvListSelector): void {
 export function selectionOf(selector: SelectorFields): Selection {
   if (selector.prefix === undefined) {
     const [start, end] = [packKey(selector.start as KvKey), packKey(selector.end as KvKey)];
-    if (compareBytes(start, end) > 0) throw new TypeError("Start key is greater than end key");
+    if (compareBytes(start, end) > 0) return { start, end: start, common: start };
     const differsAt = start.findIndex((byte, i) => byte !== end[i]);
     return { start, end, common: differsAt < 0 ? start : start.subarray(0, differsAt) };
   }
@@ -38,10 +38,11 @@ export function selectionOf(selector: SelectorFields): Selection {
   const boundOf = (name: "start" | "end", edge: number): Uint8Array => {
     const key = selector[name];
     const bound = key === undefined ? concatBytes(common, Uint8Array.of(edge)) : packKey(key);
-    if (bound.length > common.length && startsWith(bound, common)) return bound;
-    throw new TypeError(`Invalid selector: "${name}" must begin with "prefix" and be longer than it`);
+    if (startsWith(bound, common)) return bound;
+    throw new TypeError(`Invalid selector: "${name}" must begin with "prefix"`);
   };
-  return { start: boundOf("start", 0x00), end: boundOf("end", 0xff), common };
+  const [start, end] = [boundOf("start", 0x00), boundOf("end", 0xff)];
+  return { start, end: compareBytes(start, end) > 0 ? start : end, common };
 }
 
 /**

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Seeded random values and programs for a `Deno.Kv`, including invalid calls.
 
+import { compareBytes } from "../../src/bytes/compare.ts";
+import { packKey } from "../../src/kv/key.ts";
 import { SeededRandom } from "../../src/testing/mod.ts";
 
 /** A random serializable value, with shared references and cycles. */
@@ -52,7 +54,8 @@ export function show(value: unknown): string {
 
 /**
  * Runs a program and returns everything it observed. With `isRemote`, it avoids what Deno's KV Connect client
- * itself does differently: queues, the order of concurrent calls, and the class of a server's error.
+ * itself does differently: queues, the order of concurrent calls, and the class of a server's error. Without it,
+ * it avoids the inputs that only `openKv()` accepts, which `tests/compat/kv_inputs_test.ts` covers.
  */
 export async function runProgram(
   kv: Deno.Kv,
@@ -79,22 +82,27 @@ export async function runProgram(
   const mutate = (operation: Deno.AtomicOperation, at: Deno.KvKey, index: number = 0): Deno.AtomicOperation =>
     random.pick<() => Deno.AtomicOperation>([
       () => operation.set(at, value()),
-      () => operation.set(at, value(), { expireIn: rarely(1e9, -1, 1.5, NaN, 1e18) }),
+      () => operation.set(at, value(), { expireIn: rarely(1e9, -1, isRemote ? 1.5 : -1.5, NaN, 1e18) }),
       () => operation.delete(at),
       () => operation.set(at, new Deno.KvU64(2n ** 64n - 1n)).sum(at, 5n).min(at, 9n),
       ...index > 0 ? [] : [
         () => operation[random.pick(["sum", "min", "max"] as const)](at, rarely(3n, -1n, 1)),
         () =>
           operation.mutate(
-            { type: rarely("sum", "add", "delete"), key: at, value: random.pick([1, 1n, NaN]) } as never,
+            {
+              type: rarely("sum", "add", isRemote ? "delete" : "sum"),
+              key: at,
+              value: random.pick([1, 1n, NaN]),
+            } as never,
           ),
       ],
       () => operation.check({ key: at, versionstamp: rarely(null, "", "A".repeat(20)) }).set(at, 1),
       () => operation.check(...checks.slice(-2)),
       () =>
-        isRemote
-          ? operation
-          : operation.enqueue(1, { delay: rarely(1, -1, 3e9), backoffSchedule: some(6, () => 1) }),
+        isRemote ? operation : operation.enqueue(1, {
+          delay: rarely(1, -1, 3e9),
+          backoffSchedule: rarely(some(5, () => 1), Array(11).fill(1)),
+        }),
     ])();
   const observe = async (call: () => unknown): Promise<unknown> => {
     let phase = "throws";
@@ -115,13 +123,13 @@ export async function runProgram(
     atomic: () => some(4, key).reduce(mutate, kv.atomic()).commit(),
     fill: () => some(8, key).reduce((operation, at, i) => operation.set(at, i), kv.atomic()).commit(),
     large: () => {
-      const [count, keyBytes, valueBytes] = random.pick(
-        [[1_000, 1, 0], [40, 2_046, 0], [12, 1_000, 61_500]] as const,
+      const [count, keyBytes, valueBytes, excess] = random.pick(
+        [[1_000, 1, 0, 1], [40, 2_046, 0, 400], [12, 1_000, 61_500, 2]] as const,
       );
       const operation = kv.atomic().check(
         ...Array(rarely(100, 101)).fill({ key: [0], versionstamp: "1".repeat(20) }),
       );
-      for (let i = count + random.int(2); i > 0; i--) {
+      for (let i = count + random.int(2) * (isRemote ? 1 : excess); i > 0; i--) {
         operation.set(["k".repeat(keyBytes)], new Uint8Array(valueBytes));
       }
       return operation.commit();
@@ -154,6 +162,7 @@ export async function runProgram(
         {},
         { start: prefix },
       );
+      if (!isRemote && isLenient(selector)) return;
       const options = {
         reverse: random.int(2) === 0,
         ...random.pick([{}, { limit: 1 + random.int(5) }]),
@@ -180,6 +189,17 @@ export async function runProgram(
   // Versionstamps differ between backends, but their order must not.
   const stamps = [...new Set(log.join().match(STAMP))].sort();
   return log.map((line) => line.replace(STAMP, (stamp) => `#${stamps.indexOf(stamp)}`));
+}
+
+/** Whether a bound equals the prefix, or the bounds are reversed. */
+function isLenient({ prefix, start, end }: Partial<Record<"prefix" | "start" | "end", Deno.KvKey>>): boolean {
+  const order = (a: unknown, b: unknown): number => compareBytes(packKey(a as never), packKey(b as never));
+  try {
+    return prefix === undefined ? order(start, end) > 0 : order(prefix, start ?? end) === 0;
+  } catch {
+    // An invalid or missing key, which both sides treat alike.
+    return false;
+  }
 }
 
 const STAMP = /versionstamp: "\w{20}"/g;
