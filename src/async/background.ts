@@ -1,18 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Deadline } from "./deadline.ts";
+import type { Idleness } from "./idleness.ts";
 
 /** Work that goes on after the call that started it: it is waited for, or ended, at close. */
 export class Background {
   readonly #controller = new AbortController();
   readonly #onError: (name: string, error: unknown) => void;
+  readonly #idleness: Idleness | undefined;
   #size = 0;
   /** Those who wait until nothing runs; no more begins by then. */
   readonly #onNone: (() => void)[] = [];
   #isClosed = false;
 
-  /** `onError` hears of work that failed for another reason than being ended by `close()`. */
-  constructor(onError: (name: string, error: unknown) => void) {
+  /**
+   * @param onError receives failures, except those caused by `close()`
+   * @param idleness is held while work runs
+   */
+  constructor(onError: (name: string, error: unknown) => void, idleness?: Idleness) {
+    this.#idleness = idleness;
     this.#onError = onError;
   }
 
@@ -30,7 +36,9 @@ export class Background {
   start(name: string, work: (signal: AbortSignal) => Promise<void>): boolean {
     if (this.#isClosed) return false;
     this.#size++;
+    this.#idleness?.hold();
     void this.#run(name, work).then(() => {
+      this.#idleness?.release();
       if (--this.#size === 0) { for (const resolve of this.#onNone) resolve(); }
     });
     return true;

@@ -2,14 +2,21 @@
 
 import { TikvError } from "../errors.ts";
 import type { Clock } from "./clock.ts";
+import type { Idleness } from "./idleness.ts";
 import { requestScope } from "./request_scope.ts";
 
 /** The public calls of a client that are under way, and whether more may begin. */
 export class Running {
+  /** Each call keeps the client awake. */
+  readonly idleness: Idleness | undefined;
   readonly #isInScope = requestScope();
   #size = 0;
   #isShut = false;
   #onNone: (() => void) | undefined;
+
+  constructor(idleness?: Idleness) {
+    this.idleness = idleness;
+  }
 
   /** How many there are. */
   get size(): number {
@@ -37,10 +44,12 @@ export class Running {
   enter(): void {
     this.assertInScope();
     this.#size++;
+    this.idleness?.hold();
   }
 
   /** A call is over. */
   leave(): void {
+    this.idleness?.release();
     if (--this.#size === 0) this.#onNone?.();
   }
 

@@ -3,6 +3,7 @@
 // with only `connectTxn()` does not contain it.
 
 import type { Deadline } from "../async/deadline.ts";
+import type { Idleness } from "../async/idleness.ts";
 import { Operation } from "../async/operation.ts";
 import { outside } from "../async/outside.ts";
 import { Running } from "../async/running.ts";
@@ -89,8 +90,8 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   const { settings, throttleOf, prefetches = false } = options;
   const endpoints = parsePdAddresses(options.endpoints);
   const isTls = endpoints.isTls ?? settings.tls !== undefined;
-  const { transport, close } = await openTransport(settings, isTls, options.transport);
-  const running = new Running();
+  const { transport, idleness, close } = await openTransport(settings, isTls, options.transport);
+  const running = new Running(idleness);
   const prefetchKeyspace = prefetches ? settings.keyspace : undefined;
   const parts = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
   const pd = await openPdCore(parts, deadline);
@@ -143,17 +144,19 @@ interface Foundation {
   /** With the keys of raw data. */
   readonly pd: PdService;
   readonly transport: Transport;
+  readonly idleness: Idleness | undefined;
   /** Of resource groups, where the client keeps to them. */
   readonly throttle: Throttle | undefined;
 }
 
 function storeLayersOf(
-  { settings, pd, transport }: Foundation,
+  { settings, pd, transport, idleness }: Foundation,
   apiOf: ApiOf,
 ): StoreLayers {
   const { environment, observe } = settings;
   const { meta } = pd;
   const client = new StoreClient({
+    idleness,
     transport,
     environment,
     settings,
@@ -173,7 +176,7 @@ function storeLayersOf(
   });
   const stores: StoreCache = new StoreCache({
     meta,
-    environment,
+    environment: idleness?.environment ?? environment,
     settings,
     observe,
     probe: (address, until) => client.probe(address, until),
@@ -190,7 +193,7 @@ function storeLayersOf(
 
 /** The way to the regions of one kind of data: their borders look different to each. */
 function routingOf(
-  { settings, throttle, pd: { clusterId } }: Foundation,
+  { settings, throttle, idleness, pd: { clusterId } }: Foundation,
   { client, stores }: StoreLayers,
   { api, meta }: { readonly api: ApiCodec; readonly meta: PdMeta },
 ): OfMode["routing"] {
@@ -200,7 +203,12 @@ function routingOf(
   // What is read anew at an interval must live until then.
   const regionCacheTtlMs = Math.max(settings.regionCacheTtlMs, 2 * regionsRefreshMs);
   const cacheSettings = { regionCacheBytes, regionCacheTtlMs };
-  const regions = new RegionCache({ loader, environment, settings: cacheSettings, observe });
+  const regions = new RegionCache({
+    loader,
+    environment: idleness?.environment ?? environment,
+    settings: cacheSettings,
+    observe,
+  });
   const ofRegions = new RegionSender({ client, regions, stores, loader, api, settings, clusterId });
   const { resourceGroup } = settings;
   const budgeted = throttle?.wrap(ofRegions) ?? ofRegions;
@@ -237,7 +245,8 @@ function layersOf(
   const api = createApiCodec(keys, keyspace?.name);
   const pd = new PdService(core, keys);
   const throttle = throttleOf?.(pd, settings);
-  const foundation: Foundation = { settings, pd, transport, throttle };
+  const { idleness } = running;
+  const foundation: Foundation = { settings, pd, transport, idleness, throttle };
   const guard = new ModeGuard(settings.mode, keyspace !== undefined);
   const ofStores = storeLayersOf(foundation, storeApis(api, keyspace, guard));
   const { client, stores, targets: storeTargets } = ofStores;
@@ -279,6 +288,8 @@ function layersOf(
   };
   const ofMode = (mode: DataMode | undefined): OfMode => mode === "txn" ? txn ??= openTxn() : ofRaw;
 
+  // Scheduled work keeps the client awake.
+  if (settings.regionsRefreshMs > 0 || settings.gc !== undefined) idleness?.hold();
   if (settings.regionsRefreshMs > 0) {
     const { environment, observe, regionsRefreshMs: intervalMs } = settings;
     const caches = () => [ofRaw, txn].flatMap((one) => one?.routing.regions ?? []);

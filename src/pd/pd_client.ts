@@ -193,8 +193,8 @@ export class Pd {
     const parsed = parsePdAddresses(endpoints);
     const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, options.signal);
     const given = options.transport ?? createHttp2Transport;
-    const { transport, close } = await openTransport(settings, parsed.isTls === true, given);
-    const parts = { endpoints: parsed, settings, transport, running: new Running(), onClose: close };
+    const { transport, idleness, close } = await openTransport(settings, parsed.isTls === true, given);
+    const parts = { endpoints: parsed, settings, transport, running: new Running(idleness), onClose: close };
     const core = await openPdCore(parts, deadline);
     const service = new PdService(core, options.keys ?? v1Codec("raw"));
     if (options.keys !== undefined) return new Pd(service);

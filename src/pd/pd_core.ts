@@ -55,12 +55,14 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
     await parts.onClose?.();
     throw new TypeError('Cannot use "tls" with http:// addresses of PD: expected https:// or no scheme');
   }
+  const idleness = parts.running?.idleness;
   const link = new PdLink({
+    idleness,
     endpoints,
     isTls,
     transport,
     controlTransport: settings.controlTransport,
-    environment: settings.environment,
+    environment: idleness?.environment ?? settings.environment,
     observe: settings.observe,
     tracing: settings.tracer?.ofParts,
     maxResponseBytes: settings.maxResponseBytes,
@@ -84,6 +86,7 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
     await parts.onClose?.();
     throw withCallerFrames(operation.fail(error));
   }
+  idleness?.touch();
   const mode = new ServiceMode(link);
   const storage = new StorageCalls(link);
   const resourceManagers = new ServiceNodes(link, { mode, storage, kind: RESOURCE_MANAGERS });

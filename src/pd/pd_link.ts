@@ -11,6 +11,7 @@ import * as compact from "../../gen/compact.ts";
 import { CircuitBreaker, type CircuitBreakerSettings } from "../async/circuit_breaker.ts";
 import type { Environment, Timer } from "../async/clock.ts";
 import { Deadline } from "../async/deadline.ts";
+import type { Idleness } from "../async/idleness.ts";
 import { Operation } from "../async/operation.ts";
 import type { Schema } from "../config/schema.ts";
 import { TikvError } from "../errors.ts";
@@ -29,6 +30,7 @@ import { withRequiredVersion } from "./rpc_versions.ts";
 /** Options of a new {@linkcode PdLink}. */
 export interface PdLinkOptions extends PdChannelOptions {
   readonly endpoints: PdAddresses;
+  readonly idleness?: Idleness | undefined;
   readonly isTls: boolean;
   /** Time for one request to one member. */
   readonly pdTimeoutMs: number;

@@ -34,6 +34,7 @@ export async function* watchStorage(
   const { clock } = link.environment;
   const whole = link.operation(watch.name, new Deadline(clock, Infinity, watch.signal));
   let held: ReturnType<typeof link.scope.hold> | undefined;
+  link.options.idleness?.hold();
   try {
     held = link.scope.hold(whole.deadline.signal);
     const deadline = new Deadline(clock, Infinity, held.signal);
@@ -61,6 +62,7 @@ export async function* watchStorage(
     throw withCallerFrames(whole.fail(error));
   } finally {
     held?.release();
+    link.options.idleness?.release();
   }
 }
 

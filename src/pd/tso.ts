@@ -75,6 +75,7 @@ export class Tso {
     this.#times = new TimestampTimes(link.observe, link.environment.clock);
     this.#deadlines = new SharedDeadlines(link.environment.clock, WHAT);
     this.#stopListening = link.members.onLeader((leader) => this.#follow(leader.address));
+    link.options.idleness?.onIdle(() => this.#suspend());
   }
 
   /** The largest timestamp that was handed out; 0 before the first. */
@@ -129,13 +130,25 @@ export class Tso {
     this.#isClosed = true;
     this.#stopListening();
     if (typeof this.#flush === "object") this.#flush.cancel();
-    const { transport, controlTransport } = this.#link.options;
-    const mayEnd = controlTransport === undefined && transport.waitsForEnds === true;
-    if (mayEnd && this.#batches.length === 0) this.#stream?.wire.end();
+    if (this.#batches.length === 0) this.#endStream();
     this.#takeBack();
     this.#dropStream(closedError());
     this.#rejectAll(() => closedError());
     this.#deadlines.close();
+  }
+
+  /** Drops the stream and the timer, unless a request is pending. The next one opens a new stream. */
+  #suspend(): void {
+    if (this.#batches.length > 0 || this.#waiting.size > 0) return this.#link.options.idleness?.touch();
+    this.#endStream();
+    this.#dropStream(new TikvError("connection", "The client is idle"));
+    this.#deadlines.close();
+  }
+
+  /** Half-closes the stream where that is possible: PD logs a cancelled one as a failure. */
+  #endStream(): void {
+    const { transport, controlTransport } = this.#link.options;
+    if (controlTransport === undefined && transport.waitsForEnds === true) this.#stream?.wire.end();
   }
 
   #schedule(): void {
@@ -191,6 +204,7 @@ export class Tso {
   }
 
   #open(): OpenStream {
+    this.#link.options.idleness?.touch();
     const route = this.#source.route();
     const stream: OpenStream = {
       route,

@@ -143,6 +143,10 @@ export interface Transport {
    * The client then sends large requests as unary calls.
    */
   mayStall?(address: string): boolean;
+  /** Closes each connection after its last call. A client that owns the transport calls it when it becomes idle. */
+  drain?(): void;
+  /** Whether an open connection keeps the process alive. An idle client then does so in its place. */
+  keepsProcessAlive?(): boolean;
   /** Ends every call and connection; resolves when nothing is left. Idempotent. */
   close(): Promise<void>;
   /**

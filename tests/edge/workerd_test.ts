@@ -195,3 +195,14 @@ test("a client that connects inside blockConcurrencyWhile() works in the block a
   await call(worker, "/write");
   assert.deepEqual(await call(worker, "/block"), { isFound: true });
 });
+
+test("a Durable Object's idle client holds no timers and no sockets, and reconnects", async () => {
+  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using worker = await startKeeper(cluster);
+  const held = async (path: string): Promise<number[]> => Object.values(await call<object>(worker, path));
+  for (let round = 0; round < 2; round++) {
+    assert.ok((await held("/write")).every((count) => count > 0));
+    await until(async () => (await held("/held")).every((count) => count === 0), "nothing is held", 10_000);
+  }
+  assert.doesNotMatch(worker.log(), /uncaught|different request|hung/i);
+});

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { Idleness } from "../../async/idleness.ts";
+import { keepProcessAlive } from "../../async/process_hold.ts";
 import { TikvError } from "../../errors.ts";
 import { TRACING_CHANNELS } from "../../observe/channels.ts";
 import { attributesOfServer } from "../../observe/tracer.ts";
@@ -30,6 +32,7 @@ export type TransportSettings = Pick<
 /** What a client sends with, and how it gives that back. */
 export interface ClientTransport {
   readonly transport: Transport;
+  readonly idleness: Idleness;
   /** Closes it, unless it was there before the client. */
   close(): Promise<void> | undefined;
 }
@@ -49,10 +52,21 @@ export async function openTransport(
   isTls: boolean,
   given: Transport | TransportMaker,
 ): Promise<ClientTransport> {
-  if (typeof given !== "function") return { transport: given, close: () => undefined };
-  const transport = await given(optionsOfSettings(settings, isTls));
-  checkMethods("transport", transport ?? null, METHODS);
-  return { transport, close: () => transport.close() };
+  const isOwn = typeof given === "function";
+  const transport = isOwn ? await given(optionsOfSettings(settings, isTls)) : given;
+  if (isOwn) checkMethods("transport", transport ?? null, METHODS);
+  const idleness = new Idleness(settings.environment, settings.idleCloseMs);
+  let letProcessExit: (() => void) | undefined;
+  idleness.onIdle(() => {
+    if (transport.keepsProcessAlive?.()) letProcessExit ??= keepProcessAlive();
+    if (isOwn) transport.drain?.();
+  });
+  const close = (): Promise<void> | undefined => {
+    idleness.close();
+    letProcessExit?.();
+    return isOwn ? transport.close() : undefined;
+  };
+  return { transport, idleness, close };
 }
 
 function optionsOfSettings(settings: TransportSettings, isTls: boolean): Http2TransportOptions {

@@ -265,6 +265,17 @@ class Transport2 implements Http2Transport {
     return "Bun" in globalThis && (this.#lanes.get(address)?.[0]?.firstWindowBytes ?? 0) < SAFE_WINDOW_BYTES;
   }
 
+  drain(): void {
+    for (const lane of [...this.#lanes.values()].flat()) {
+      for (const session of [...lane.sessions]) session.drain("the client is idle");
+    }
+  }
+
+  keepsProcessAlive(): boolean {
+    // In Bun, those of connect-node do not.
+    return this.#sockets.count > 0 && !(this.#connector.sendsPings === true && "Bun" in globalThis);
+  }
+
   async close(): Promise<void> {
     this.#closing.abort(closedLoss());
     for (const lanes of this.#lanes.values()) for (const lane of lanes) lane.close(closedLoss());

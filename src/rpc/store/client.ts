@@ -2,6 +2,7 @@
 
 import type { Environment, Timer } from "../../async/clock.ts";
 import { Deadline } from "../../async/deadline.ts";
+import type { Idleness } from "../../async/idleness.ts";
 import { SingleFlight } from "../../async/single_flight.ts";
 import type { Encoding } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
@@ -45,6 +46,7 @@ export interface StoreClientOptions {
   readonly transport: Transport;
   readonly environment: Environment;
   readonly settings: StoreClientSettings;
+  readonly idleness?: Idleness | undefined;
   readonly observer?: Observer | undefined;
   readonly dials?: DialTimes | undefined;
   readonly interceptors?: readonly Interceptor[] | undefined;
@@ -95,6 +97,7 @@ export class StoreClient {
   readonly #probes = new SingleFlight<string, Liveness>();
   readonly #resolves = new SingleFlight<string, unknown>();
   readonly #ttlChecks: TtlChecks;
+  readonly #idleness: Idleness | undefined;
   #sweeper: Timer | undefined;
   #hungWatch: Timer | undefined;
   /** Ends the calls that are inside interceptors. */
@@ -106,6 +109,8 @@ export class StoreClient {
     this.#settings = settings;
     this.#interceptors = interceptors;
     this.#time = options.time;
+    this.#idleness = options.idleness;
+    this.#idleness?.onIdle(() => this.#suspend());
     this.#shared = {
       transport,
       clock: environment.clock,
@@ -334,6 +339,7 @@ export class StoreClient {
   }
 
   #open(address: string): StoreChannel {
+    this.#idleness?.touch();
     const channel = new StoreChannel(address, this.#shared);
     this.#channels.set(address, channel);
     this.#sweepLater();
@@ -369,6 +375,16 @@ export class StoreClient {
       channel.retire();
     }
     if (this.#channels.size > 0) this.#sweepLater();
+  }
+
+  /** Drops the streams and timers, unless a request is pending. The next one opens a new channel. */
+  #suspend(): void {
+    if (this.stats().some(({ inFlight, queued }) => inFlight + queued > 0)) return this.#idleness?.touch();
+    for (const channel of this.#channels.values()) channel.retire();
+    this.#channels.clear();
+    this.#sweeper?.cancel();
+    this.#hungWatch?.cancel();
+    this.#sweeper = this.#hungWatch = undefined;
   }
 }
 

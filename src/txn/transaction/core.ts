@@ -4,6 +4,7 @@
 import { onAborted } from "../../async/abort_listeners.ts";
 import type { Operation } from "../../async/operation.ts";
 import type { Timer } from "../../async/clock.ts";
+import type { Idleness } from "../../async/idleness.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
 import { TikvError } from "../../errors.ts";
 import { eitherOf, runOperation, spanFor, told } from "../../plan/session.ts";
@@ -63,6 +64,8 @@ export class TransactionCore implements TransactionData {
   #run: CommitRun | undefined;
   /** Set while it would be told that the client is closed. */
   #stopWatching: (() => void) | undefined;
+  /** Held until it ends. */
+  #idleness: Idleness | undefined;
   #afterLife: Timer | undefined;
   #commitWait: CommitWait | undefined;
   #ending: Promise<CommitResult> | undefined;
@@ -100,6 +103,8 @@ export class TransactionCore implements TransactionData {
     });
     this.#defaults = defaults;
     this.#commitWait = settings.commitWait;
+    this.#idleness = txn.session.running?.idleness;
+    this.#idleness?.hold();
   }
 
   get state(): TransactionState {
@@ -390,6 +395,8 @@ export class TransactionCore implements TransactionData {
 
   /** Ends what runs and lets nothing begin any more. */
   #end(): void {
+    this.#idleness?.release();
+    this.#idleness = undefined;
     this.#afterLife?.cancel();
     this.#heartbeat.close();
     this.pipeline?.stop();
