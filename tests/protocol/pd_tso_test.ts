@@ -281,8 +281,8 @@ test("a timeout of a timestamp tells what went wrong meanwhile", async () => {
   await pd.close();
 });
 
-test("an idle stream is kept, and one that ended while idle is replaced without an error", async () => {
-  const { clock, network, cluster, pd } = await pdSetup();
+test("a stream is kept until idleCloseMs, and one that ended while idle is replaced without an error", async () => {
+  const { clock, network, cluster, pd } = await pdSetup({ pd: { idleCloseMs: 300_001 } });
   await clock.run(pd.timestamp());
   await clock.advance(300_000);
   await clock.run(pd.timestamp());
