@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { startCli } from "../helpers/backup_world.ts";
-import { tikv, tikvOk } from "../helpers/command_line.ts";
+import { temporaryFiles, tikv, tikvOk } from "../helpers/command_line.ts";
 import { until } from "../helpers/until.ts";
 
 test("doctor reports the age of the safe point and the barriers that block it", async () => {
@@ -38,4 +38,26 @@ test("serve-kv collects with --gc-keep, and a schedule needs the history to keep
     120_000,
   );
   assert.equal(await server.kill("SIGTERM"), 0, server.output);
+});
+
+test("playground --server-version 8.5 stores GC state that the latest version continues with", async () => {
+  assert.match((await tikv("playground", "--server-version", "8.1")).err, /expected 8.5, latest/);
+  await using file = await temporaryFiles();
+  const dataDir = file("data");
+  const args = ["playground", "--server-version", "8.5", "--pd-port", "0", "--data-dir", dataDir];
+  await using server = await startCli(args);
+  await until(() => !server.isRunning || server.output.includes("Ctrl-C"), "the playground starts", 120_000);
+  const address = /pd-1 +(\S+)/.exec(server.output)?.[1] ?? assert.fail(server.output);
+  await using old = await connect(address, { mode: "txn", timeoutMs: 120_000 });
+  await assert.rejects(old.pd.gc.states(), /runs v8\.5\.7/);
+  const barrier = { name: "export", ts: await old.pd.timestamp(), ttlMs: Infinity };
+  await old.pd.gc.setBarrier(barrier);
+  await old.gc(await old.pd.timestamp(), { waitMs: 0 });
+  await old.close();
+  assert.equal(await server.kill("SIGTERM"), 0, server.output);
+
+  await using cluster = await Playground.start({ dataDir });
+  await using client = await connect(cluster, { mode: "txn" });
+  const { txnSafePoint, gcSafePoint, barriers } = await client.pd.gc.state();
+  assert.deepEqual([txnSafePoint, gcSafePoint, barriers], [barrier.ts, barrier.ts, [barrier]]);
 });

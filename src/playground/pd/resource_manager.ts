@@ -31,6 +31,9 @@ export function addResourceManagerMethods(
     isService ? checkService(scope, isWrite) : checkPd(scope, isWrite);
   const { resourceGroups: groups } = cluster;
   const { method } = ResourceManager;
+  // The groups of PD 8.5 belong to no keyspace.
+  const hasKeyspaces = cluster.version !== "8.5";
+  const idOf = (value: KeyspaceIDValue | undefined): number => keyspaceOf(hasKeyspaces ? value : undefined);
   const shown = (keyspaceId: number, group: ResourceGroup, withStats: boolean): ResourceGroup => {
     group.RUStats = withStats ? groups.consumptionOf(keyspaceId, group.name) : undefined;
     return group;
@@ -102,7 +105,11 @@ export function addResourceManagerMethods(
         };
       });
       const keyspace = { case: "value", value: keyspaceId } as const;
-      return [{ resourceGroupName: group.name, keyspaceId: { keyspace }, grantedRUTokens: granted }];
+      return [{
+        resourceGroupName: group.name,
+        ...hasKeyspaces && { keyspaceId: { keyspace } },
+        grantedRUTokens: granted,
+      }];
     });
     return create(TokenBucketsResponseSchema, { responses });
   });
@@ -128,7 +135,7 @@ const NOT_LEADER = "not leader";
 const DONE = "Success!";
 
 /** Whose groups a request means; `ExtractKeyspaceID()` in PD's `pkg/mcs/resourcemanager/server/utils.go`. */
-function idOf(value: KeyspaceIDValue | undefined): number {
+function keyspaceOf(value: KeyspaceIDValue | undefined): number {
   if (value === undefined) return NULL_KEYSPACE;
   return value.keyspace.case === "value" ? value.keyspace.value : 0;
 }

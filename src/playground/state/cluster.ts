@@ -225,7 +225,7 @@ export class Cluster {
     this.faults = new Faults(random);
     this.oracle = new Oracle(clock);
     const { clusterId, meta, oracle } = this;
-    this.services = new Services({ clock, clusterId, meta, oracle });
+    this.services = new Services({ clock, clusterId, meta, oracle, version: options.pdVersion });
     const limit: MaxTsLimit = {
       oracle: this.oracle,
       action: options.maxTsAction,

@@ -54,6 +54,8 @@ export interface ServicesOptions {
   readonly clock: Clock;
   readonly clusterId: bigint;
   readonly meta: MetaStorage;
+  /** The version that the servers register. */
+  readonly version: string;
   /** The clock of PD, which the first group goes on with. */
   readonly oracle: Oracle;
 }
@@ -123,7 +125,7 @@ export class Services {
       utf8Encode(JSON.stringify({
         "name": server.name,
         "service-addr": url,
-        "version": "v9.0.0",
+        "version": `v${this.#options.version}`,
         "git-hash": "None",
         "deploy-path": "/",
         "start-timestamp": Math.floor(this.#options.clock.wallNow() / 1_000),

@@ -125,12 +125,14 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     const encoded = rules.encodeRawKey(key);
     checkRawReadInRegion(rules, region, encoded);
     checkEntrySize(cluster, region, entryBytes([{ key: encoded, value }]));
+    // TiKV 8.5 does not know the flag, and writes the value.
+    const deletes = request.delete && cluster.version !== "8.5";
     const { previous, hasSwapped } = cluster.raw.compareAndSwap(family, { key: encoded, value }, {
       expected: request.previousNotExist ? undefined : request.previousValue,
       ttlSeconds: ttl,
-      deletes: request.delete,
+      deletes,
     });
-    if (hasSwapped) note(cluster, region, [{ key: encoded, value: request.delete ? undefined : value, ttl }]);
+    if (hasSwapped) note(cluster, region, [{ key: encoded, value: deletes ? undefined : value, ttl }]);
     return create(
       RawCASResponseSchema,
       previous === undefined

@@ -152,6 +152,7 @@ export function checkHistory(dataDir: string, tokens: Tokens): Promise<void> {
 
     const { gcSafePoint, txnSafePoint, barriers } = await pd.gc.state();
     assert.deepEqual([gcSafePoint, txnSafePoint].map(String), [tokens.safePoint, tokens.safePoint]);
+    assert.equal(text(await pd.storage.get("/tidb/store/gcworker/saved_safe_point")), tokens.safePoint);
     const names = barriers.map(({ name }) => name);
     assert.deepEqual(["export", "deleted"].map((name) => names.includes(name)), [true, false]);
     assert.deepEqual((await pd.gc.states()).barriers.map(({ name }) => name), ["global"]);

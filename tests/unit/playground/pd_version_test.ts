@@ -61,3 +61,11 @@ test("PD 8.5 cleans a service ID as a path", async () => {
   await update("..", 0n, 0n);
   assert.equal(await safePoint(), 0n);
 });
+
+test("PD 8.5 shares resource groups between keyspaces", async () => {
+  await using cluster = await Playground.start({ version: "8.5", apiVersion: 2, keyspaces: ["a", "b"] });
+  await using a = await connect(cluster, { keyspace: "a" });
+  await a.pd.resourceGroups.add("reports", { unitsPerSecond: 1_000 });
+  await using b = await connect(cluster, { keyspace: "b" });
+  assert.equal((await b.pd.resourceGroups.get("reports"))?.unitsPerSecond, 1_000);
+});
