@@ -7,7 +7,7 @@ import type { Codec } from "../codec/codec.ts";
 import type { ByteKeys, Coding, ValueIn, ValueOut } from "../codec/coding.ts";
 import * as schema from "../config/schema.ts";
 import { TikvError } from "../errors.ts";
-import type { Timestamp } from "../types.ts";
+import type { Entry, Timestamp } from "../types.ts";
 
 /** A validated definition. */
 export interface LogLayout<V extends Codec<unknown>> {
@@ -61,10 +61,10 @@ export function encodeEntry<V extends Codec<unknown>>(
 
 export function decodeEntry<V extends Codec<unknown>>(
   { coding }: LogLayout<V>,
-  stored: Uint8Array,
+  { key, value: stored }: Entry,
 ): ValueOut<V> {
   if (stored[0] !== VERSION) throw formatError("entry");
-  return coding.decodeValue(stored.subarray(1));
+  return coding.decodeValue(stored.subarray(1), key);
 }
 
 function formatError(what: string): TikvError {

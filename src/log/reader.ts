@@ -47,7 +47,7 @@ export async function readLog<V extends Codec<unknown>>(
 ): Promise<LogEntry<ValueOut<V>>[]> {
   const { rows, trimmed } = await readPage(log, request);
   assertKept(request.after, trimmed);
-  return rows.map((row) => entryOf(log.layout, row));
+  return rows.map((row) => entryOf(log, row));
 }
 
 /** Polls for the next entries until the signal aborts. */
@@ -55,7 +55,7 @@ export function followLog<V extends Codec<unknown>>(
   log: StoredLog<V>,
   options: { readonly after: string | undefined; readonly pollMs: number; readonly signal: AbortSignal },
 ): Source<LogEntry<ValueOut<V>>> {
-  const { client, layout } = log;
+  const { client } = log;
   const { pollMs, signal } = options;
   const pause = new Pause(internalsOf(client).environment.clock);
   let { after } = options;
@@ -66,7 +66,7 @@ export function followLog<V extends Codec<unknown>>(
       for (;;) {
         signal.throwIfAborted();
         const row = rest.pop();
-        if (row !== undefined) return entryOf(layout, row);
+        if (row !== undefined) return entryOf(log, row);
         if (isAtEnd) await pause.wait(pollMs, signal);
         const page = await retrying(
           { client, name: "Reading a log", signal },
@@ -134,11 +134,15 @@ function rangeOf(after: string, through: string): KeyRange {
 }
 
 function entryOf<V extends Codec<unknown>>(
-  layout: LogLayout<V>,
+  { layout, prefix }: StoredLog<V>,
   { key, value }: Entry,
 ): LogEntry<ValueOut<V>> {
   const position = positionOf(key);
-  return withJson({ position, ts: timestampAt(position), value: decodeEntry(layout, value) });
+  return withJson({
+    position,
+    ts: timestampAt(position),
+    value: decodeEntry(layout, { key: concatBytes(prefix, key), value }),
+  });
 }
 
 function positionOf(key: Uint8Array): string {

@@ -19,10 +19,10 @@ export interface VirtualWorld {
 
 /** Runs a test on a transactional playground in virtual time, and closes its clients. */
 export async function inVirtualTime(
-  options: PlaygroundOptions,
+  { startMs, ...options }: PlaygroundOptions & { readonly startMs?: number },
   body: (world: VirtualWorld) => Promise<void>,
 ): Promise<void> {
-  const clock = new ManualClock();
+  const clock = new ManualClock(startMs);
   await using cluster = await Playground.start({ stores: 3, mode: "txn", clock, seed: 1, ...options });
   const clients: Client[] = [];
   const warnings: string[] = [];
