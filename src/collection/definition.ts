@@ -9,7 +9,7 @@ import { type KeyOut, ROOT_CODING, subCoding } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
 import type { Raw } from "../raw/api.ts";
-import type { Reader } from "../txn/snapshot/reader.ts";
+import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { type IndexRule, Layout } from "./layout.ts";
 import { BoundReader } from "./reader.ts";
@@ -106,7 +106,7 @@ class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   // The overloads of the interface say what comes of what.
-  in(target: ViewsOf<Transaction | Raw | Reader>): never {
+  in(target: ViewsOf<Transaction | Raw | ReaderLike>): never {
     if (typeof target?.sub !== "function") {
       throw new TypeError(
         `Invalid argument of in(), ${nameOf(target)}: expected a transaction, a snapshot or "client.raw"`,
@@ -132,7 +132,7 @@ class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return migrate(this.#layout, client, options);
   }
 
-  #bind(root: Transaction | Raw | Reader): unknown {
+  #bind(root: Transaction | Raw | ReaderLike): unknown {
     const { name, prefix, coding: { keys: key, values: value }, rules } = this.#layout;
     if ("commit" in root) return new BoundWriter(root, this.#layout);
     if (!("checksum" in root)) return new BoundReader(root, this.#layout);

@@ -11,7 +11,7 @@ import type { TupleItem } from "../codec/tuple.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
 import type { ScanResult } from "../plan/scan_result.ts";
 import { prefixOfView } from "../plan/typed_reader.ts";
-import type { Reader } from "../txn/snapshot/reader.ts";
+import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
 import { runComposed } from "../txn/transaction/composed_call.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import { type IndexRule, type Layout, type PartsCodec, partsOf, TUPLE } from "./layout.ts";
@@ -19,10 +19,10 @@ import type { EntryReader, IndexRange, UniqueIndexReader } from "./types.ts";
 
 /** The entries of a collection where they are read; each index is a field of its name. */
 export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements EntryReader<K, V> {
-  readonly #entries: Reader<K, V>;
+  readonly #entries: ReaderLike<K, V>;
 
   /** `root` has the keys of the layout. */
-  constructor(root: Reader, layout: Layout<K, V>) {
+  constructor(root: ReaderLike, layout: Layout<K, V>) {
     const { prefix, coding: { keys: key, values: value }, rules } = layout;
     this.#entries = root.sub<K, V>(prefix, { key, value });
     for (const rule of rules) {
@@ -54,7 +54,7 @@ export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 
   count(range: RawRange<K>, options?: CallOptions): Promise<number> {
-    return this.#entries.count(range, options);
+    return countKeys(this.#entries, range, options);
   }
 }
 
@@ -69,12 +69,12 @@ interface Lead {
 
 class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   implements UniqueIndexReader<K, V, AnyIndex> {
-  readonly #root: Reader;
+  readonly #root: ReaderLike;
   readonly #layout: Layout<K, V>;
   readonly #rule: IndexRule;
-  readonly #index: Reader<PartsCodec, typeof bytes>;
+  readonly #index: ReaderLike<PartsCodec, typeof bytes>;
 
-  constructor(root: Reader, layout: Layout<K, V>, rule: IndexRule) {
+  constructor(root: ReaderLike, layout: Layout<K, V>, rule: IndexRule) {
     this.#root = root;
     this.#layout = layout;
     this.#rule = rule;
@@ -118,7 +118,7 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   }
 
   count(range: IndexRange<AnyIndex>, options?: CallOptions): Promise<number> {
-    return this.#index.count(range as RawRange<PartsCodec>, options);
+    return countKeys(this.#index, range as RawRange<PartsCodec>, options);
   }
 
   #parts(value: TupleItem): readonly TupleItem[] {

@@ -9,7 +9,7 @@ import type { TupleItem, TuplePrefix } from "../codec/tuple.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
 import type { ScanResult } from "../plan/scan_result.ts";
 import type { AtomicRaw, Raw } from "../raw/api.ts";
-import type { Reader } from "../txn/snapshot/reader.ts";
+import type { Reader, ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
 import type { CallOptions, Entry } from "../types.ts";
 
@@ -129,7 +129,7 @@ export interface ViewsOf<T> {
 }
 
 /** A snapshot or a view of one. */
-export interface ReaderViews extends ViewsOf<Reader> {
+export interface ReaderViews extends ViewsOf<ReaderLike> {
   /** Only raw data has it. */
   readonly checksum?: undefined;
 }
@@ -149,7 +149,7 @@ export interface TransactionRunner {
     },
   ): Promise<T>;
   /** As in `Client`. */
-  snapshot(options?: CallOptions): Promise<Reader>;
+  snapshot(options?: CallOptions): Promise<ReaderLike>;
 }
 
 /** Counters of {@linkcode Collection.reindex}. */

@@ -6,12 +6,14 @@ import { nameOf, toBytes } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { ROOT_CODING, subCoding } from "../codec/coding.ts";
 import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
+import type { ReaderLike } from "../txn/snapshot/reader.ts";
+import type { Timestamp } from "../types.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { ExpiringEntries, ExpiringWrites, readNewest } from "./entries.ts";
 import type { ExpiringLayout } from "./layout.ts";
 import { sweep } from "./sweep.ts";
 import { startSweeper } from "./sweeper.ts";
-import type { Expiring, ExpiringOptions, ExpiringViews } from "./types.ts";
+import type { Expiring, ExpiringOptions } from "./types.ts";
 
 /**
  * Defines a key prefix whose entries can expire. The definition holds no connection and can be shared by the
@@ -70,6 +72,8 @@ export function layoutOf<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   };
 }
 
+type TimedReader = ReaderLike & { readonly ts: Timestamp };
+
 class DefinedExpiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements Expiring<K, V> {
   readonly #layout: ExpiringLayout<K, V>;
 
@@ -78,8 +82,8 @@ class DefinedExpiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> imp
   }
 
   in(view: Transaction): ExpiringWrites<K, V>;
-  in(view: ExpiringViews): ExpiringEntries<K, V>;
-  in(view: Transaction | ExpiringViews): ExpiringEntries<K, V> {
+  in(view: TimedReader): ExpiringEntries<K, V>;
+  in(view: Transaction | TimedReader): ExpiringEntries<K, V> {
     if (typeof view?.sub === "function") {
       if ("commit" in view) return new ExpiringWrites(view, this.#layout);
       if ("ts" in view) return new ExpiringEntries(view, view.ts, this.#layout);

@@ -8,7 +8,7 @@ import type { Coding, KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { CALL_NAMES, checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import { prefixOfView, TypedReader } from "../plan/typed_reader.ts";
-import type { Reader } from "../txn/snapshot/reader.ts";
+import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
 import {
@@ -32,7 +32,7 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
   readonly #coding: Coding<K, V>;
 
   /** `root` has the keys of the layout, at the moment `ts`. */
-  constructor(root: Reader, ts: Timestamp, layout: ExpiringLayout<K, V>) {
+  constructor(root: ReaderLike, ts: Timestamp, layout: ExpiringLayout<K, V>) {
     const source = new ExpiringSource(root, ts, layout);
     const coding = layout.coding.under(concatBytes(prefixOfView(root), layout.prefix));
     super(source, coding);

@@ -6,7 +6,7 @@ import { compareBytes } from "../bytes/compare.ts";
 import { KeySet } from "../bytes/key_map.ts";
 import { ALL_KEYS, contains, keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
-import type { Reader } from "../txn/snapshot/reader.ts";
+import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
 import { decodeLasting, dueMsOf, endOfDue, ownKeyOf, SHARDS } from "./layout.ts";
 import type { AnyLayout } from "./sweep.ts";
@@ -38,17 +38,17 @@ export interface ExpiryQuery {
 
 /** Counts the entries of a range that have not expired; `undefined` if a scan of them is cheaper. */
 export async function countLive(
-  entries: Reader,
-  index: Reader,
+  entries: ReaderLike,
+  index: ReaderLike,
   query: ExpiryQuery,
 ): Promise<number | undefined> {
-  const stored = await entries.count(query.range, query.options);
+  const stored = await countKeys(entries, query.range, query.options);
   if (stored <= PAGE_KEYS) return stored === 0 ? 0 : undefined;
   return stored - (await expiredAmong(entries, [...await dueKeys(index, query)], query)).size;
 }
 
 async function expiredAmong(
-  entries: Reader,
+  entries: ReaderLike,
   keys: readonly Uint8Array[],
   { nowMs, options }: Omit<ExpiryQuery, "range">,
 ): Promise<KeySet> {
@@ -62,7 +62,7 @@ async function expiredAmong(
 }
 
 /** A skip scan: one request for a small index, about one per shard for a large one. */
-async function dueKeys(index: Reader, { range, nowMs, options }: ExpiryQuery): Promise<KeySet> {
+async function dueKeys(index: ReaderLike, { range, nowMs, options }: ExpiryQuery): Promise<KeySet> {
   const dueMs = dueMsOf(nowMs);
   const isDue = (key: Uint8Array): boolean => compareBytes(key, endOfDue(key[0] ?? 0, dueMs)) < 0;
   const end = Uint8Array.of(SHARDS);

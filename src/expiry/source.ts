@@ -15,7 +15,7 @@ import {
   readNamesOf,
   type ScanPass,
 } from "../plan/typed_reader.ts";
-import type { Reader } from "../txn/snapshot/reader.ts";
+import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import { MAX_TS } from "../txn/timestamps.ts";
 import { type CallOptions, type Entry, physicalMsOf, type Timestamp } from "../types.ts";
 import { decodeLasting, type LastingValue } from "./layout.ts";
@@ -28,11 +28,11 @@ export class ExpiringSource implements ByteSource {
   // Without `turn`, results are decoded in one slice: a reader does not expose its client's clock.
   readonly clock: Clock = UNPACED;
   readonly scanOptions = EXPIRING_SCAN;
-  readonly #entries: Reader;
-  readonly #index: () => Reader;
+  readonly #entries: ReaderLike;
+  readonly #index: () => ReaderLike;
   readonly #ts: Timestamp;
 
-  constructor(root: Reader, ts: Timestamp, { prefix, indexPrefix }: AnyLayout) {
+  constructor(root: ReaderLike, ts: Timestamp, { prefix, indexPrefix }: AnyLayout) {
     this.#entries = root.sub(prefix, BYTES);
     this.#index = () => root.sub(indexPrefix, BYTES);
     this.#ts = ts;

@@ -8,7 +8,7 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyIn, KeyOut, RawRange, ValueIn, ValueOut } from "../codec/coding.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
 import type { ScanResult } from "../plan/scan_result.ts";
-import type { Reader } from "../txn/snapshot/reader.ts";
+import type { Reader, ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import type { CallOptions, Entry, Timestamp } from "../types.ts";
 
@@ -85,7 +85,9 @@ export type ExpiringViews = Reader & { readonly ts: Timestamp };
 /** The part of a client that {@linkcode Expiring.get} uses. */
 export interface NewestClient {
   /** As in `Client`. */
-  snapshot(options?: CallOptions & { readonly ts?: "latest" | undefined }): Promise<ExpiringViews>;
+  snapshot(
+    options?: CallOptions & { readonly ts?: "latest" | undefined },
+  ): Promise<ReaderLike & { readonly ts: Timestamp }>;
 }
 
 /** The part of a client that a sweep uses. */
@@ -138,7 +140,7 @@ export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   /** The entries in a transaction, or a view of one. */
   in(txn: Transaction): ExpiringWriter<K, V>;
   /** The entries in a snapshot, where they are read. */
-  in(snapshot: ExpiringViews): ExpiringReader<K, V>;
+  in(snapshot: ReaderLike & { readonly ts: Timestamp }): ExpiringReader<K, V>;
 
   /**
    * Reads the latest value; `undefined` if there is none. Costs one request, plus a timestamp from PD if the
