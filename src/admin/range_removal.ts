@@ -16,6 +16,7 @@ import { textErrorOf } from "../region/failure/reply_error.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { CallOptions } from "../types.ts";
 import type { TxnSession } from "../txn/session.ts";
+import { type BackupAccess, guardBackups } from "./backup_guard.ts";
 
 /** Options of {@linkcode Ranges.destroy}. */
 export interface DestroyRangeOptions extends CallOptions {
@@ -31,6 +32,13 @@ export interface DestroyRangeOptions extends CallOptions {
    * @default {maxConcurrentParts} of the client
    */
   readonly concurrency?: number | undefined;
+  /**
+   * Proceeds even if a `tikv backup` has not logged the range's latest commits. The backup then cannot restore
+   * the time from the first of them until its next snapshot.
+   *
+   * @default {false}
+   */
+  readonly ignoreBackups?: boolean | undefined;
 }
 
 /** Options of {@linkcode Ranges.delete}. */
@@ -61,62 +69,73 @@ export interface RemovalContext {
   readonly session: TxnSession;
   readonly stores: StoreTargets;
   readonly defaults: CallOptions;
+  readonly backups: BackupAccess;
 }
 
 /** Removes a range through the regions that have it. */
 export async function deleteRange(
-  { session, defaults }: Omit<RemovalContext, "stores">,
+  { session, defaults, backups }: Omit<RemovalContext, "stores">,
   input: RangeInput,
   options: DeleteRangeOptions = {},
 ): Promise<DeletedRange> {
-  const { notifyOnly, concurrency = session.routing.concurrency } = DELETE.ofCall(options);
+  const { notifyOnly, ignoreBackups, concurrency = session.routing.concurrency } = DELETE.ofCall(options);
   const range = boundedRange(input, "delete");
   const start = startOfLongCall(session, { name: "ranges.delete", options, defaults });
-  return await runOperation(
-    session,
-    start,
-    async (operation) =>
-      withJsonWithin({
-        regions: await askRegions(session, { range, notifyOnly, concurrency }, operation),
-      }),
-  );
+  return await runOperation(session, start, async (operation) => {
+    const remove = (): Promise<number> => askRegions(session, { range, notifyOnly, concurrency }, operation);
+    const removal = { session, backups, range, ignoreBackups, operation };
+    return withJsonWithin({ regions: await (notifyOnly ? remove() : guardBackups(removal, remove)) });
+  });
 }
 
 /** Removes a range on every store, below the regions. */
 export async function destroyRange(
-  { session, stores, defaults }: RemovalContext,
+  { session, stores, defaults, backups }: RemovalContext,
   input: RangeInput,
   options: DestroyRangeOptions = {},
 ): Promise<DestroyedRange> {
-  const { concurrency = session.routing.concurrency } = CONCURRENT.ofCall(options);
+  const { ignoreBackups, concurrency = session.routing.concurrency } = DESTROY.ofCall(options);
   const range = boundedRange(input, "destroy");
   const start = startOfLongCall(session, { name: "ranges.destroy", options, defaults });
   return await runOperation(session, start, async (operation) => {
     if (isEmptyRange(range)) return withJsonWithin({ stores: 0, regions: 0 });
-    const all = await stores.list(operation).catch((error: unknown) => {
-      session.settings.observe({ type: "destroy-failure" });
-      throw error;
-    });
-    const failures: { readonly store: PlanStore; readonly error: unknown }[] = [];
-    const doubts: Doubt[] = [];
-    await runParts(all, async (store, ofPart) => {
-      try {
-        await destroyOn(store, { stores, range }, ofPart);
-      } catch (error) {
-        session.settings.observe({ type: "destroy-failure", storeId: store.id });
-        ofPart.deadline.throwIfOver("destroy a range");
-        // The others can free their disks all the same.
-        failures.push({ store, error });
-        if (ofPart.doubt !== undefined) doubts.push(ofPart.doubt);
-      }
-      return undefined;
-    }, { operation, concurrency });
-    // Parts that do not throw are taken for answered.
-    for (const doubt of doubts) operation.noteDoubt(doubt);
-    if (failures.length > 0) throw failureOf(failures, all.length);
+    const count = await guardBackups(
+      { session, backups, range, ignoreBackups, operation },
+      () => destroyOnAll({ session, stores }, { range, concurrency }, operation),
+    );
     const regions = await askRegions(session, { range, notifyOnly: true, concurrency }, operation);
-    return withJsonWithin({ stores: all.length, regions });
+    return withJsonWithin({ stores: count, regions });
   });
+}
+
+/** Returns the number of stores. */
+async function destroyOnAll(
+  { session, stores }: Pick<RemovalContext, "session" | "stores">,
+  { range, concurrency }: { readonly range: KeyRange; readonly concurrency: number },
+  operation: Operation,
+): Promise<number> {
+  const all = await stores.list(operation).catch((error: unknown) => {
+    session.settings.observe({ type: "destroy-failure" });
+    throw error;
+  });
+  const failures: { readonly store: PlanStore; readonly error: unknown }[] = [];
+  const doubts: Doubt[] = [];
+  await runParts(all, async (store, ofPart) => {
+    try {
+      await destroyOn(store, { stores, range }, ofPart);
+    } catch (error) {
+      session.settings.observe({ type: "destroy-failure", storeId: store.id });
+      ofPart.deadline.throwIfOver("destroy a range");
+      // The others can free their disks all the same.
+      failures.push({ store, error });
+      if (ofPart.doubt !== undefined) doubts.push(ofPart.doubt);
+    }
+    return undefined;
+  }, { operation, concurrency });
+  // Parts that do not throw are taken for answered.
+  for (const doubt of doubts) operation.noteDoubt(doubt);
+  if (failures.length > 0) throw failureOf(failures, all.length);
+  return all.length;
 }
 
 async function destroyOn(
@@ -199,13 +218,20 @@ const REGION_MS = 100_000;
 /** The option whose default is that of the client. */
 export type Concurrency = Pick<DestroyRangeOptions, "concurrency">;
 
+type ConcurrentOptions = Omit<DestroyRangeOptions, "ignoreBackups">;
+
 /** The options of a call that works on many regions or stores. */
-export const CONCURRENT: schema.Of<DestroyRangeOptions, schema.Call & Concurrency> = schema.call<
-  DestroyRangeOptions,
+export const CONCURRENT: schema.Of<ConcurrentOptions, schema.Call & Concurrency> = schema.call<
+  ConcurrentOptions,
   Concurrency
 >({ concurrency: schema.integer(1, 2 ** 16) });
 
-const DELETE = schema.call<DeleteRangeOptions, Concurrency>({
+const DESTROY = schema.call<DestroyRangeOptions, Concurrency>({
   ...CONCURRENT.fields,
+  ignoreBackups: schema.boolean.default(false),
+});
+
+const DELETE = schema.call<DeleteRangeOptions, Concurrency>({
+  ...DESTROY.fields,
   notifyOnly: schema.boolean.default(false).orNull(),
 });

@@ -14,6 +14,7 @@ import type { Session } from "../plan/session.ts";
 import type { CallOptions } from "../types.ts";
 import type { Pd } from "../pd/pd_client.ts";
 import type { StoreTargets } from "../plan/plan.ts";
+import type { BackupAccess } from "./backup_guard.ts";
 import type { TxnLayers } from "./txn_layers.ts";
 import { checksumRange, type RangeChecksum, type RangeChecksumOptions } from "./range_checksum.ts";
 import {
@@ -77,6 +78,9 @@ export interface Ranges {
    *
    * The range needs both ends. If a store fails, the others still drop the range and the error names that
    * store; repeat the call.
+   *
+   * If a `tikv backup` covers the range, the call first waits until it has logged the range's commits, and fails
+   * with `misuse` if it is behind and not running. The deletion ends the backup's restorable window.
    *
    * @example Remove a tenant
    * ```ts
@@ -200,7 +204,11 @@ export interface RangesParts {
 }
 
 /** The ranges of a client. */
-export function createRanges(parts: RangesParts, defaults: CallOptions): Ranges {
+export function createRanges(
+  parts: RangesParts,
+  { defaults, changes }: { readonly defaults: CallOptions; readonly changes: BackupAccess["changes"] },
+): Ranges {
+  const backups = { pd: () => parts.pd(), changes };
   // Cursors are good for one cluster and keyspace.
   const placeOf = ({ settings: { keyspace = "", apiVersion } }: Session): string =>
     `${parts.clusterId}/${apiVersion}/${keyspace}`;
@@ -214,12 +222,12 @@ export function createRanges(parts: RangesParts, defaults: CallOptions): Ranges 
     reopen: async (range, options) => await reopenRange(flashbackContext(), range, options),
     destroy: async (range, options) =>
       await destroyRange(
-        { session: parts.txn().session, stores: parts.storeTargets, defaults },
+        { session: parts.txn().session, stores: parts.storeTargets, defaults, backups },
         range,
         options,
       ),
     delete: async (range, options) =>
-      await deleteRange({ session: parts.txn().session, defaults }, range, options),
+      await deleteRange({ session: parts.txn().session, defaults, backups }, range, options),
     checksum: async (range, options) => {
       const context = { parts: parts.txn(), defaults, keyPrefix: parts.txnKeyPrefix() };
       return await checksumRange(context, range, options);

@@ -13,6 +13,7 @@ import { type BufferOptions, ChangeBuffer, type FeedItem } from "./change_buffer
 import { crashesOnFeeds, type FeedFailure, goneError, messageOf } from "./feed_error.ts";
 import { type FeedHub, hubOf } from "./feed_hub.ts";
 import { feedOperation, type FeedParts } from "./feed_parts.ts";
+import { OutOfOrderError } from "./out_of_order_error.ts";
 import { type Piece, Pieces } from "./pieces.ts";
 import type { RowChange } from "./row_matcher.ts";
 import { reportStall } from "./stall_report.ts";
@@ -204,10 +205,7 @@ export class ChangeFeed {
       for (const change of changes) {
         const { commitTs } = change;
         if (commitTs <= this.#toldTs) {
-          const message =
-            `Out-of-order change: region ${regionId} sent a commit at ${commitTs} after resolving ` +
-            `${this.#toldTs}. The last cursor would skip it: restart from a new snapshot`;
-          throw new TikvError("protocol", message, { context: { regionId } });
+          throw new OutOfOrderError({ regionId, commitTs, resolvedTs: this.#toldTs });
         }
         if (this.#horizon === undefined || commitTs <= this.#horizon) this.#buffer.add(change);
       }

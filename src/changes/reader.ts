@@ -48,7 +48,11 @@ export interface ReaderOptions extends ChangesOptions {
    * `ts`, but a row may be repeated, and only the cursors of `resolved` events are valid.
    */
   readonly splitsTransactions?: boolean | undefined;
+  /** The caller has its own GC barrier, so a feed with a `since` sets none. It still fails if GC passes it. */
+  readonly hasOwnBarrier?: boolean | undefined;
 }
+
+type FeedHistory = Pick<HeldHistory, "ts" | "signal" | "advance" | typeof Symbol.asyncDispose>;
 
 /** Reads changes for one reader. */
 export interface FeedStart {
@@ -91,15 +95,15 @@ async function startReader(
     : { commitTs: before(feed, since), startTs: MAX_TS };
   const ts = position === undefined ? undefined : beginningOf(position) as Timestamp;
   const { background, settings: { environment } } = feed.session;
-  const holding = hold({ ts, ttlMs });
+  const holding = options.hasOwnBarrier && ts !== undefined ? unheld(ts) : hold({ ts, ttlMs });
   const ending = eitherOf(signal, leaving);
-  let held: HeldHistory;
+  let held: FeedHistory;
   try {
     held = await new Deadline(environment.clock, Infinity, ending).race(holding, "hold history");
   } catch (error) {
     if (ending?.aborted) {
       // PD may hear of it all the same, and would keep what nobody needs.
-      const drop = async (late: HeldHistory): Promise<void> => await late[Symbol.asyncDispose]();
+      const drop = async (late: FeedHistory): Promise<void> => await late[Symbol.asyncDispose]();
       background.start("release the history of changes", () => holding.then(drop, () => {}));
     }
     throw asReader(error);
@@ -118,7 +122,7 @@ async function startReader(
 /** One pass over the changes from some position on. */
 export class ChangeReader implements Source<ReaderEvent> {
   readonly #feed: ChangeFeed;
-  readonly #history: HeldHistory;
+  readonly #history: FeedHistory;
   readonly #context: ChangesContext;
   readonly #format: CursorFormat;
   readonly #exceptSource: bigint | undefined;
@@ -132,7 +136,7 @@ export class ChangeReader implements Source<ReaderEvent> {
 
   constructor({ context, held, format, signal, options, ranges, seen }: {
     readonly context: ChangesContext;
-    readonly held: HeldHistory;
+    readonly held: FeedHistory;
     readonly format: CursorFormat;
     readonly signal: AbortSignal | undefined;
     readonly options: ReaderOptions;
@@ -248,6 +252,11 @@ export class ChangeReader implements Source<ReaderEvent> {
 
   readonly #onLost = (): void => this.#feed.close(asReader(this.#history.signal.reason));
   readonly #onAbort = (): void => this.#feed.close(this.#signal?.reason);
+}
+
+function unheld(ts: Timestamp): Promise<FeedHistory> {
+  const { signal } = new AbortController();
+  return Promise.resolve({ ts, signal, advance: () => {}, [Symbol.asyncDispose]: () => Promise.resolve() });
 }
 
 function spillFilesOf(

@@ -49,7 +49,10 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
   }
 
   get ranges(): Ranges {
-    return createRanges(this.#parts, this.#defaults);
+    return createRanges(this.#parts, {
+      defaults: this.#defaults,
+      changes: (range, options) => this.changes(range, { ...options, mode: "txn" }),
+    });
   }
 
   async holdHistory(options?: HoldHistoryOptions): Promise<HeldHistory> {

@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+// A range deletion erases MVCC history, and no change feed reports it. So it first lets the backups of the range
+// log that history, and announces itself to them.
+
+import { Deadline } from "../async/deadline.ts";
+import type { Operation } from "../async/operation.ts";
+import { ALL_KEYS, intersect, type KeyRange } from "../bytes/key_range.ts";
+import { TikvError } from "../errors.ts";
+import type { Pd } from "../pd/pd_client.ts";
+import type { TxnSession } from "../txn/session.ts";
+import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
+import { BackupRegistry, type Deletion, type Registration } from "./backup_registry.ts";
+
+/** How a deletion reaches the backups and their unread commits. */
+export interface BackupAccess {
+  readonly pd: () => Pd;
+  readonly changes: (
+    range: KeyRange,
+    options: { readonly since: Timestamp; readonly signal: AbortSignal },
+  ) => AsyncIterable<{ readonly kind: "transaction" | "resolved"; readonly ts: Timestamp }>;
+}
+
+/** A range deletion that is about to start. */
+export interface Removal {
+  readonly session: TxnSession;
+  readonly backups: BackupAccess;
+  readonly range: KeyRange;
+  readonly ignoreBackups: boolean;
+  readonly operation: Operation;
+}
+
+/** Runs `remove`, unless it would erase commits that a backup still has to log. */
+export async function guardBackups<T>(removal: Removal, remove: () => Promise<T>): Promise<T> {
+  const guard = new BackupGuard(removal);
+  await guard.prepare();
+  const { environment: { clock }, observe } = removal.session.settings;
+  const warn = (cause: unknown): void =>
+    observe({ type: "warning", message: "Failed to report a range deletion to the backups in PD", cause });
+  const done = new AbortController();
+  const renewals = (async (): Promise<void> => {
+    const deadline = Deadline.after(clock, Infinity, done.signal);
+    while (await deadline.sleep(LEASE_MS / 3, WHAT).then(() => true, () => false)) {
+      await guard.announce(LEASE_MS).catch(warn);
+    }
+  })();
+  // After a failure the lease is left to expire: a store may still be deleting.
+  const result = await remove().finally(() => {
+    done.abort();
+    return renewals;
+  });
+  await guard.announce(0).catch(warn);
+  return result;
+}
+
+class BackupGuard {
+  readonly #removal: Removal;
+  readonly #registry: BackupRegistry;
+  /** By the name of the backup. */
+  readonly #deletions = new Map<string, Omit<Deletion, "untilTs">>();
+
+  constructor(removal: Removal) {
+    this.#removal = removal;
+    this.#registry = new BackupRegistry(removal.backups.pd().storage);
+  }
+
+  async prepare(): Promise<void> {
+    const { session, range, operation } = this.#removal;
+    const backups = await this.#backups();
+    if (backups.length === 0) return;
+    const nowTs = await session.oracle.timestamp(operation);
+    const id = `${nowTs}`;
+    await Promise.all(
+      backups.filter(({ heldUntilTs }) => heldUntilTs > nowTs).map(async (backup) => {
+        this.#deletions.set(backup.name, { id, range, fromTs: await this.#safeTs(backup, nowTs) });
+      }),
+    );
+    await this.announce(LEASE_MS);
+  }
+
+  /** Lists the backups again, since one may have started meanwhile. */
+  async announce(leaseMs: number): Promise<void> {
+    for (const { name, checkpointTs } of await this.#backups()) {
+      // One key serves all deletions of an abandoned backup, which would never remove them.
+      const deletion = this.#deletions.get(name) ?? { id: "any", range: ALL_KEYS, fromTs: checkpointTs };
+      this.#deletions.set(name, deletion);
+      const nowTs = await this.#removal.backups.pd().timestamp(this.#call());
+      const untilTs = nowTs + (BigInt(leaseMs) << 18n) as Timestamp;
+      await this.#registry.announce(name, { ...deletion, untilTs }, this.#call());
+    }
+  }
+
+  async #backups(): Promise<Registration[]> {
+    const { session: { settings: { keyspace } }, range } = this.#removal;
+    const all = await this.#registry.list(this.#call()).catch((error) => {
+      // No backup runs on a PD without meta storage.
+      if (TikvError.is(error) && error.kind === "unsupported") return [];
+      throw error;
+    });
+    return all.filter((backup) =>
+      backup.keyspace === keyspace && intersect(backup.range, range) !== undefined
+    );
+  }
+
+  /** The timestamp up to which the backup loses nothing. */
+  async #safeTs(backup: Registration, nowTs: Timestamp): Promise<Timestamp> {
+    const { operation: { deadline }, ignoreBackups } = this.#removal;
+    const quietTs = await this.#quietUntil(backup, nowTs);
+    if (quietTs >= nowTs) return nowTs;
+    let { checkpointTs } = backup;
+    for (let idleMs = 0; idleMs < IDLE_MS; idleMs += POLL_MS) {
+      const latest = await this.#registry.get(backup.name, this.#call()) ?? backup;
+      if (latest.checkpointTs >= nowTs) return nowTs;
+      if (latest.checkpointTs > checkpointTs) [checkpointTs, idleMs] = [latest.checkpointTs, 0];
+      if (ignoreBackups) break;
+      await deadline.sleep(POLL_MS, WHAT);
+    }
+    if (ignoreBackups) return quietTs > checkpointTs ? quietTs : checkpointTs;
+    const time = new Date(physicalMsOf(checkpointTs)).toISOString();
+    throw new TikvError(
+      "misuse",
+      `Backup "${backup.name}" has not logged the commits to the range since ${time}, which the deletion ` +
+        'would erase: run tikv backup first, or pass "ignoreBackups"',
+    );
+  }
+
+  /** How long after the backup's checkpoint the range is known to have had no commit. */
+  async #quietUntil(backup: Registration, nowTs: Timestamp): Promise<Timestamp> {
+    const { backups, range, operation: { deadline } } = this.#removal;
+    let quietTs = backup.checkpointTs;
+    const over = new AbortController();
+    const stop = deadline.within(FEED_MS).onOver(WHAT, (reason) => over.abort(reason));
+    try {
+      const shared = intersect(backup.range, range) ?? range;
+      for await (const { kind, ts } of backups.changes(shared, { since: quietTs, signal: over.signal })) {
+        quietTs = kind === "resolved" ? ts : ts - 1n as Timestamp;
+        if (kind !== "resolved" || quietTs >= nowTs) break;
+      }
+    } catch (error) {
+      deadline.throwIfOver(WHAT);
+      if (!TikvError.is(error)) throw error;
+      // After GC has passed the checkpoint, the backup can log nothing anyway, and records that gap itself.
+      if (error.kind === "snapshot-too-old") return nowTs;
+    } finally {
+      stop();
+    }
+    return quietTs;
+  }
+
+  #call(): CallOptions {
+    const { session: { settings }, operation: { deadline } } = this.#removal;
+    deadline.throwIfOver(WHAT);
+    return { signal: deadline.signal, timeoutMs: Math.min(settings.timeoutMs, deadline.remainingMs()) };
+  }
+}
+
+const WHAT = "wait for the backups of the range";
+const LEASE_MS = 30_000;
+const FEED_MS = 30_000;
+/** A running backup writes a checkpoint about once a second. */
+const IDLE_MS = 5_000;
+const POLL_MS = 250;

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+// What `tikv backup` and range deletions exchange through PD's meta storage. The format is in docs/backup-format.md.
+
+import { hex, parseHex } from "../bytes/hex.ts";
+import type { KeyRange } from "../bytes/key_range.ts";
+import { utf8Decode } from "../bytes/utf8.ts";
+import { TikvError } from "../errors.ts";
+import type { PdStorage } from "../pd/storage.ts";
+import type { CallOptions, Timestamp } from "../types.ts";
+
+/** The position of a backup. Only that backup writes it. */
+export interface Registration {
+  /** The name of its GC barrier. */
+  readonly name: string;
+  /** Undefined on API V1. */
+  readonly keyspace: string | undefined;
+  readonly range: KeyRange;
+  /** The log is on disk up to here. */
+  readonly checkpointTs: Timestamp;
+  /** Written before each checkpoint, so it is never behind the log unless PD has lost writes. */
+  readonly seenTs: Timestamp;
+  /** After this the backup counts as abandoned, and no longer delays a deletion. */
+  readonly heldUntilTs: Timestamp;
+  /** The latest gap, for a run that continues from an older copy of the directory. */
+  readonly gap: { readonly fromTs: Timestamp; readonly toTs: Timestamp } | undefined;
+}
+
+/** Announces a range deletion to one backup, which removes it once it has recorded it. */
+export interface Deletion {
+  readonly id: string;
+  readonly range: KeyRange;
+  /** The deletion erases no commit up to here that the backup lacks. */
+  readonly fromTs: Timestamp;
+  /** The end of the deletion or, while it runs, of its lease. */
+  readonly untilTs: Timestamp;
+}
+
+/** The registered backups of a cluster. */
+export class BackupRegistry {
+  readonly #storage: PdStorage;
+
+  constructor(storage: PdStorage) {
+    this.#storage = storage;
+  }
+
+  async list(call: CallOptions): Promise<Registration[]> {
+    const { entries } = await this.#storage.list({ prefix: BACKUPS }, call);
+    return entries.map(({ value }) => parse<Registration>(value));
+  }
+
+  async get(name: string, call: CallOptions): Promise<Registration | undefined> {
+    const value = await this.#storage.get(BACKUPS + name, call);
+    return value && parse<Registration>(value);
+  }
+
+  /** Returns the registration that it has replaced. */
+  async put({ range, ...rest }: Registration, call: CallOptions): Promise<Registration | undefined> {
+    const options = { ...call, withPrevious: true };
+    const { previous } = await this.#storage.put(BACKUPS + rest.name, textOf(range, rest), options);
+    return previous && parse<Registration>(previous);
+  }
+
+  async deletions(name: string, call: CallOptions): Promise<Deletion[]> {
+    const { entries } = await this.#storage.list({ prefix: `${DELETIONS}${name}/` }, call);
+    return entries.filter(({ value }) => value.length > 0).map(({ value }) => parse<Deletion>(value));
+  }
+
+  async announce(name: string, { range, ...rest }: Deletion, call: CallOptions): Promise<void> {
+    await this.#storage.put(`${DELETIONS}${name}/${rest.id}`, textOf(range, rest), call);
+  }
+
+  async acknowledge(name: string, { id }: Deletion, call: CallOptions): Promise<void> {
+    const key = `${DELETIONS}${name}/${id}`;
+    await this.#storage.delete(key, call).catch((error) => {
+      // PD 7.5 cannot delete.
+      if (!TikvError.is(error) || error.kind !== "unsupported") throw error;
+      return this.#storage.put(key, "", call);
+    });
+  }
+}
+
+function textOf({ start, end }: KeyRange, fields: object): string {
+  const all = { ...fields, startHex: hex(start), endHex: hex(end) };
+  return JSON.stringify(all, (_, value: unknown) => typeof value === "bigint" ? String(value) : value);
+}
+
+function parse<T>(bytes: Uint8Array): T {
+  const revive = (name: string, value: string): unknown => name.endsWith("Ts") ? BigInt(value) : value;
+  const { startHex, endHex, ...fields } = JSON.parse(utf8Decode(bytes), revive);
+  return { ...fields, range: { start: parseHex(startHex), end: parseHex(endHex) } };
+}
+
+const BACKUPS = "/tikv-client/backups/";
+const DELETIONS = "/tikv-client/range-deletions/";
