@@ -11,6 +11,7 @@ import {
   readSync,
   renameSync,
   rmSync,
+  statSync,
   writeSync,
 } from "node:fs";
 import { crc32 } from "node:zlib";
@@ -76,6 +77,8 @@ export class WalFile {
 
   /** Atomically replaces the file, or creates it, with a snapshot that consists of these records. */
   rewrite(records: Iterable<Uint8Array>): void {
+    // The temporary file of a directory that has replaced ours is not ours either.
+    this.#assertAtPath();
     const temporary = this.#path + TEMPORARY_SUFFIX;
     const fd = openSync(temporary, "w");
     let end = HEADER_BYTES;
@@ -84,6 +87,7 @@ export class WalFile {
       writeFully(fd, headerOf(end), 0);
       // Otherwise a power loss could replace the old log with an incomplete file.
       fsyncSync(fd);
+      this.#assertAtPath();
       // Windows cannot replace an open file.
       if (this.#fd !== undefined) closeSync(this.#ownFile());
       this.#fd = undefined;
@@ -114,6 +118,16 @@ export class WalFile {
     if (nlink === 0) throw new Error(`"${this.#path}" was deleted or replaced`);
     if (size !== this.#fileBytes) throw new Error(`"${this.#path}" was modified by another process`);
     return this.#fd;
+  }
+
+  /** After the directory was renamed, the path may name the log of another playground. */
+  #assertAtPath(): void {
+    if (this.#fd === undefined) return;
+    const own = fstatSync(this.#ownFile(), { bigint: true });
+    const found = statSync(this.#path, { bigint: true, throwIfNoEntry: false });
+    if (found?.ino !== own.ino || found.dev !== own.dev) {
+      throw new Error(`"${this.#path}" was moved or replaced`);
+    }
   }
 
   /** Returns where the snapshot ends. */

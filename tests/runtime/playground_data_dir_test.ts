@@ -11,6 +11,7 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   statSync,
   symlinkSync,
@@ -350,6 +351,24 @@ test("a failed compaction leaves the old log complete", SLOW, async () => {
   assert.throws(() => wal.rewrite(interrupted()), /No space left/);
   wal.close();
   assert.deepEqual(contentsOf(dataDir), before);
+});
+
+test("a compaction after the directory was renamed leaves the log at the old path intact", async () => {
+  await using file = await temporaryFiles();
+  const [old, current] = [new WalFile(walOf(file("data"))), new WalFile(walOf(file("data")))];
+  mkdirSync(file("data"));
+  old.rewrite([Uint8Array.of(1)]);
+  renameSync(file("data"), file("moved"));
+  mkdirSync(file("data"));
+  current.rewrite([Uint8Array.of(2)]);
+  const before = contentsOf(file("data"));
+  try {
+    assert.throws(() => old.rewrite([Uint8Array.of(3)]), /was moved or replaced/);
+    assert.deepEqual(contentsOf(file("data")), before);
+  } finally {
+    old.close();
+    current.close();
+  }
 });
 
 test("a keyspace's GC collects old versions although raw data was used first", SLOW, async () => {
