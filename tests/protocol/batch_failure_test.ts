@@ -178,7 +178,7 @@ test("a store that is older than a command does not know it, and has done nothin
   store.stream(0).answer(batch, { responses: [create(BatchCommandsResponse_ResponseSchema)] });
   const error = await failure;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["unsupported", false]);
-  assert.match(error.message, /TiKV 8.0 or newer/);
+  assert.match(error.message, /TiKV 8.1 or newer/);
 });
 
 test("answers to nothing are counted and told at most once a second", async () => {

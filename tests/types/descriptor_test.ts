@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as pb from "../../gen/kvrpcpb_pb.ts";
+import { TIKV_BASELINE } from "../../src/rpc/capabilities.ts";
 import { define, type Definition, type Generated, schemas } from "../../src/rpc/commands/descriptor.ts";
 import { manyKeys, oneError, oneKey, same } from "../../src/rpc/commands/keyspace_fields.ts";
 
@@ -12,7 +13,7 @@ type Whole = Definition<Parameters<Cleanup["encode"]>[0], pb.CleanupResponse>;
 
 const whole: Whole = {
   codec: schemas(pb.CleanupRequestSchema, pb.CleanupResponseSchema),
-  call: { batchTag: 6, effect: "write", isLong: false },
+  call: { batchTag: 6, effect: "write", isLong: false, needs: TIKV_BASELINE },
   keys: { mode: "txn", encode: oneKey, decode: oneError },
   timestamp: undefined,
   guard: undefined,
