@@ -140,6 +140,7 @@ const DECLARED = {
       "separator CHARACTER": "Cell separator, or tab (default: detected)",
       "no-quotes": "Treat quotes as ordinary characters",
       "no-header": "The first line is data; columns are named 1, 2, 3",
+      "all-rows": "Store repeated headers, footers and separator lines of a table as rows",
       "header-line N": "Line of the header; the lines above it are skipped",
       "ttl SECONDS": "TTL for all entries, in place of those in a dump (raw data)",
       "no-ttl": "Discard the TTLs in a dump: even expired entries are stored permanently",

@@ -13,6 +13,8 @@ export interface CsvForm {
   readonly hasSpaces?: boolean | undefined;
   /** Quotes are characters like any other, as databases export them. */
   readonly isUnquoted?: boolean | undefined;
+  /** A BOM at the start of a row, where files were concatenated, is not part of the first cell. */
+  readonly skipsBom?: boolean | undefined;
 }
 
 /** A row, and where the next one begins. */
@@ -49,7 +51,7 @@ export function rowAt(
   const separator = form.separator.charCodeAt(0);
   const { length } = text;
   const cells: string[] = [];
-  let at = start;
+  let at = form.skipsBom === true && text.charCodeAt(start) === BOM ? start + 1 : start;
   for (;;) {
     if (cells.length === MAX_COLUMNS) {
       throw new TextFault(start, `the row has more than ${MAX_COLUMNS} cells`);
@@ -129,3 +131,4 @@ const LF = 0x0a;
 const CR = 0x0d;
 const SPACE = 0x20;
 const QUOTE = 0x22;
+const BOM = 0xfeff;

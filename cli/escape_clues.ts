@@ -40,7 +40,7 @@ export class EscapeClues {
   /** Inspects one text of a row. */
   note(row: FileRow, column: "key" | "value", text: string): void {
     this.#isTable = !row.isObject;
-    this.#looksOwn &&= row.hasOwnColumns() && (!row.isObject || !this.#isNamed || isPrintableAscii(text));
+    this.#looksOwn &&= row.hasOwnColumns() && (!row.isObject || isPrintableAscii(text));
     if (this.#choice[`${column}s`] === "hex") this.#hex ??= row.place;
     let [hasBytes, hasOther] = [false, false];
     for (let at = text.indexOf("\\"); at >= 0; at = text.indexOf("\\", at + 1)) {
@@ -59,7 +59,8 @@ export class EscapeClues {
   /** The reading that fits the rows so far, without the checks of {@linkcode EscapeClues.decide}. */
   get likely(): Reading {
     const hasEscapes = this.#bytes !== undefined || this.#doubled !== undefined;
-    return hasEscapes && this.#literal === undefined && !this.#isTable && !this.#isNamed ? "escaped" : "text";
+    const isDump = this.#looksOwn && this.#literal === undefined && !this.#isTable;
+    return hasEscapes && isDump && !this.#isNamed ? "escaped" : "text";
   }
 
   /** The reading; undefined while it makes no difference. Throws if it would be a guess. */
@@ -75,7 +76,7 @@ export class EscapeClues {
       );
     }
     if (this.contradiction !== undefined) throw new InputError(this.contradiction, this.#bytes);
-    if (this.#literal !== undefined && !this.#isNamed) {
+    if (this.#literal !== undefined && this.#looksOwn && !this.#isNamed) {
       throw new InputError(
         `ambiguous escapes: a literal backslash here, and on line ${this.#bytes.line} a byte escape; ` +
           "pass --values utf8 if backslashes are literal, or --values escaped if they start escapes",
@@ -101,9 +102,18 @@ export class EscapeClues {
 
   /** A warning for a file that is loaded although it allows another reading. */
   get warning(): string | undefined {
-    if (this.likely !== "escaped" || this.#bytes !== undefined) return this.contradiction;
-    return `read as an older dump, in which the two backslashes on line ${this.#doubled?.line} are one; if ` +
-      "another program wrote the file, pass --values utf8 --format json";
+    if (this.likely === "escaped") {
+      const how = this.#bytes === undefined
+        ? `the two backslashes on line ${this.#doubled?.line} are one`
+        : `\\xNN on line ${this.#bytes.line} is a byte`;
+      return `read as an older dump, in which ${how}; if another program wrote the file, pass --values utf8 ` +
+        "--format json, and otherwise --format dump";
+    }
+    // An older dump that another tool has reformatted.
+    if (this.#bytes !== undefined && this.#literal === undefined && !this.#isTable && !this.#isNamed) {
+      return `\\xNN on line ${this.#bytes.line} is stored as text; if it stands for a byte, pass --format dump`;
+    }
+    return this.contradiction;
   }
 }
 

@@ -10,6 +10,8 @@ export interface JsonObject {
   readonly source: string;
   /** In a long row, nested arrays and objects are left empty. */
   readonly members: Readonly<Record<string, unknown>>;
+  /** It is an item of an array. */
+  readonly isItem: boolean;
 }
 
 /** What may come next. */
@@ -23,7 +25,8 @@ export function jsonCutter(): Cutter<JsonObject> {
     for (;;) {
       if (isBatchFull(records, end)) return end;
       let at = end;
-      while (isSpace(text.charCodeAt(at))) at++;
+      // Concatenated files can each have a BOM.
+      while (isSpace(text.charCodeAt(at)) || text.charCodeAt(at) === BOM) at++;
       if (at === text.length) {
         if (isLast && wants !== "anything" && wants !== "object" && wants !== "nothing") {
           throw new TextFault(at, 'found the end, expected "]": the file is truncated');
@@ -44,8 +47,9 @@ export function jsonCutter(): Cutter<JsonObject> {
       const close = endOfObject(text, at);
       if (close === undefined && !isLast) return end;
       const source = text.slice(at, close);
-      records.push({ offset: at, record: { source, members: parse(source, at) } });
-      wants = wants === "anything" || wants === "object" ? "object" : "comma or end";
+      const isItem: boolean = wants !== "anything" && wants !== "object";
+      records.push({ offset: at, record: { source, members: parse(source, at), isItem } });
+      wants = isItem ? "comma or end" : "object";
       end = at + source.length;
     }
   };
@@ -163,3 +167,4 @@ const OPEN_LIST = 0x5b;
 const CLOSE_LIST = 0x5d;
 const COLON = 0x3a;
 const COMMA = 0x2c;
+const BOM = 0xfeff;

@@ -15,6 +15,7 @@ import { INTERRUPTED, withInterrupt } from "./interrupt.ts";
 import { limitsOf, LoadCheck, Preview, type SizeLimits } from "./load_check.ts";
 import { hintsOf, planOf } from "./load_options.ts";
 import { LoadWriter } from "./load_writer.ts";
+import { LineNotes } from "./non_data.ts";
 import { type CommandLine, numberOf, pdAddressesOf, textOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
 import { Progress } from "./progress.ts";
@@ -77,6 +78,7 @@ class Load {
   readonly #maker: EntryMaker;
   readonly #clues: EscapeClues;
   readonly #check: LoadCheck;
+  readonly #notes = new LineNotes();
   readonly #restoresTtl: boolean;
   writer: LoadWriter | undefined;
 
@@ -84,7 +86,10 @@ class Load {
     this.#line = line;
     this.#source = source;
     this.#maker = new EntryMaker(plan);
-    this.#hints = { ...hintsOf(line, plan), columns: this.#maker.columns };
+    // Any key can occur in an export.
+    const isAllData = plan.origin === "export" || line.values["all-rows"] === true;
+    const onNote = isAllData ? undefined : this.#notes.add.bind(this.#notes);
+    this.#hints = { ...hintsOf(line, plan), columns: this.#maker.columns, onNote };
     this.#clues = new EscapeClues(plan);
     this.#check = new LoadCheck(this.#maker, this.#clues, limits);
     this.#restoresTtl = this.#maker.isPlain && line.values["no-ttl"] !== true &&
@@ -176,10 +181,18 @@ class Load {
         this.#check.add(row);
         const decided = this.#clues.decide();
         reading ??= decided;
+        if (decided !== undefined && decided !== reading) {
+          throw new InputError(
+            "earlier rows were read as an older dump, which cannot contain this row: pass --format dump, or " +
+              "--format json --values utf8 if backslashes are literal",
+            row.place,
+          );
+        }
       }
       return use(this.#maker.entryOf(row, reading ?? "text"), row);
     });
     this.#check.report();
+    this.#notes.report();
   }
 
   #assertTtl(isSupported: boolean): void {
@@ -224,7 +237,8 @@ async function eachRow(
 }
 
 /** Scripts are spared the note in the ordinary case, a header on line 1. */
-function reportHeader({ headerLine, names }: TableForm): void {
-  if (headerLine === undefined || (headerLine === 1 && process.stderr.isTTY !== true)) return;
+function reportHeader({ headerLine, names, isHeaderUncertain }: TableForm): void {
+  const isOrdinary = headerLine === 1 && isHeaderUncertain !== true;
+  if (headerLine === undefined || (isOrdinary && process.stderr.isTTY !== true)) return;
   console.error(`(using line ${headerLine} as the header: ${quoted(names.join(", "))})`);
 }

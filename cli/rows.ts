@@ -6,6 +6,7 @@ import { ENCODINGS, type NamedEncoding, quoted } from "./encoding.ts";
 import { InputError, type Place, type Source, textOf } from "./input.ts";
 import { seenAt } from "./json_fault.ts";
 import { jsonCutter, type JsonObject, sourceOfMember } from "./json_rows.ts";
+import { type LineNote, NonDataFilter } from "./non_data.ts";
 import { behindText, placeIn, recordsOf } from "./records.ts";
 import { columnOf, type TableForm, tableFormOf, type TableHints } from "./table_form.ts";
 
@@ -20,6 +21,8 @@ export interface FileHints extends TableHints {
   readonly encoding?: string | undefined;
   /** In an export, a row of empty cells is the empty key with an empty value. */
   readonly keepsEmptyRows?: boolean | undefined;
+  /** Called for lines of a table that may not be data. Without it, every line is a row. */
+  readonly onNote?: ((note: LineNote) => void) | undefined;
   /** Called before the first row of a table. */
   readonly onTable?: ((form: TableForm) => void) | undefined;
 }
@@ -35,7 +38,7 @@ export interface FileRow {
   encodingOf(column: string): NamedEncoding | undefined;
   /** When the entry of a dump line expires, in Unix milliseconds. */
   expiresAtMs(): number | undefined;
-  /** Whether it has only the columns that `dump` or `txn export` writes. */
+  /** Whether it has the columns and the layout that `dump` or `txn export` writes. */
   hasOwnColumns(): boolean;
   /** The whole row as JSON; a table row throws rather than build a text far above `maxBytes`. */
   whole(maxBytes?: number): string;
@@ -58,13 +61,17 @@ export async function* rowsOf(
       hints.onTable?.(form);
       const table = new Table(form);
       const text = joined(start.slice(form.dataAt), pieces);
-      for await (const records of recordsOf(text, csvCutter(form), placeIn(start, form.dataAt))) {
+      const filter = hints.onNote && new NonDataFilter(form, hints.onNote);
+      const cutter = csvCutter({ ...form, skipsBom: filter !== undefined });
+      for await (const records of recordsOf(text, cutter, placeIn(start, form.dataAt))) {
         // Rows of separators only stand below what a spreadsheet once had.
-        yield records.filter(({ record }) =>
-          hints.keepsEmptyRows === true || record.some((cell) => cell !== "")
+        yield records.filter(({ place, record }) =>
+          (hints.keepsEmptyRows === true || record.some((cell) => cell !== "")) &&
+          (filter?.keeps(place, record) ?? true)
         )
           .map(({ place, record }) => new TableRow(place, table.fitted(place, record), table));
       }
+      filter?.end();
     }
   } finally {
     await pieces.return();
@@ -161,7 +168,9 @@ class ObjectRow implements FileRow {
   }
 
   hasOwnColumns(): boolean {
-    return Object.keys(this.#object.members).every((name) => DUMP_MEMBERS.has(name));
+    const { members, source, isItem } = this.#object;
+    return !isItem && source.startsWith('{"key":"') && source.includes('","value":"') &&
+      Object.keys(members).every((name) => DUMP_MEMBERS.has(name));
   }
 
   whole(): string {

@@ -23,6 +23,12 @@ export interface TableForm extends CsvForm {
   readonly names: readonly string[];
   /** Undefined without a header. */
   readonly headerLine: number | undefined;
+  /** The rows above the header. */
+  readonly titles?: readonly (readonly string[])[] | undefined;
+  /** A name in the header ends with a space. */
+  readonly isPadded?: boolean | undefined;
+  /** A later line could be the header too, but is more probably data. */
+  readonly isHeaderUncertain?: boolean | undefined;
   /** The offset of the first data row. */
   readonly dataAt: number;
 }
@@ -31,7 +37,7 @@ export interface TableForm extends CsvForm {
  * The form in which the start of a text has the columns that are wanted.
  *
  * They are looked for in the first rows, since exports put titles above a table, and with each separator:
- * so none is guessed by counting. If another line could be the header, the table is rejected.
+ * so none is guessed by counting. If another line is as likely to be the header, the table is rejected.
  *
  * @param isWhole whether nothing comes behind the start
  */
@@ -74,10 +80,22 @@ export function tableFormOf(start: string, isWhole: boolean, hints: TableHints):
   }
   // A title is narrower than its table. A line with exactly the wanted names is not a title.
   const isExact = names.length > 1 && names.length === columns.length;
+  const lower = isExact
+    ? []
+    : others.filter(({ line, cells }) => line > header.line && cells.length >= names.length);
+  const headerLike = lower.filter(({ cells }) =>
+    columns.every((name) => cells.includes(name)) && cells.every(isNameLike)
+  );
+  // A line such as "Sorted by,id" starts with its label, and is directly above the table or set apart from it.
+  const mayBeLabel = !columns.includes(names[0] ?? "");
   const rival = header.above.find(({ cells }) => withoutEmptyEnd(cells).length >= names.length) ??
-    (isExact
-      ? undefined
-      : others.find(({ line, cells }) => line > header.line && cells.length >= names.length));
+    lower.find(({ form, cells }) =>
+      (form === header.form || names.length === 1) && withoutEmptyEnd(cells).length > names.length
+    ) ??
+    headerLike.find(({ line, above }) => {
+      const previous = above.at(-1)?.line ?? 0;
+      return mayBeLabel && (previous === header.line || previous < line - 1);
+    });
   if (rival !== undefined) {
     throw new InputError(
       `ambiguous header: line ${header.line} contains ${wanted}, but line ${rival.line} ` +
@@ -90,7 +108,16 @@ export function tableFormOf(start: string, isWhole: boolean, hints: TableHints):
   const { form, cells, line, next } = header;
   const hasSpaces = header.hasSpaces ??
     (cells.length > 1 && cells.slice(1).every((name) => name.startsWith(" ")));
-  return { ...form, hasSpaces, names, headerLine: line, dataAt: next };
+  return {
+    ...form,
+    hasSpaces,
+    names,
+    headerLine: line,
+    titles: header.above.map((row) => row.cells).filter(([first = ""]) => /\p{L}/u.test(first)),
+    isPadded: cells.some((name) => name.endsWith(" ")),
+    isHeaderUncertain: mayBeLabel && headerLike.length > 0,
+    dataAt: next,
+  };
 }
 
 /** The index of a column: by its name, else by the only one that differs in case and outer spaces. */
@@ -180,6 +207,10 @@ function widestOf(tried: readonly Tried[]): Tried {
   const width = ({ rows }: Tried): number =>
     Math.max(0, ...rows.map(({ cells, fault }) => fault === undefined ? cells.length : 0));
   return tried.reduce((widest, one) => (width(one) > width(widest) ? one : widest));
+}
+
+function isNameLike(cell: string): boolean {
+  return /^\s*(?:[\p{L}_][\p{L}\d_ -]*)?$/u.test(cell);
 }
 
 function withoutEmptyEnd(names: readonly string[]): string[] {

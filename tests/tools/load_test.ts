@@ -87,7 +87,9 @@ test("an older dump loads byte for byte, and so does the dump of what was loaded
   const want = (await readFile(join(GOLDEN, "dump_format_1.hex"), "utf8")).trimEnd().split("\n");
   await using stage = await Stage.open();
   const golden = await readFile(join(GOLDEN, "dump_format_1.jsonl"));
-  assert.deepEqual(await stage.load("dump.jsonl", golden), { code: 0, out: "14 rows loaded", err: "" });
+  const { code, out, err } = await stage.load("dump.jsonl", golden);
+  assert.deepEqual([code, out], [0, "14 rows loaded"]);
+  assert.match(err, /^\(read as an older dump.*\)$/);
   assert.deepEqual(await stage.storedHex(), want);
   for (const encodings of [[], ["--keys", "utf8", "--values", "utf8"], ["--values", "hex"]]) {
     const dumped = await stage.tikv("dump", ...encodings);
