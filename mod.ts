@@ -63,6 +63,7 @@ export type {
   TlsMaterial,
   TlsOptions,
 } from "./src/config/client_options.ts";
+export type { CustomBatchPolicy } from "./src/config/batch_policy.ts";
 export {
   AssertionFailedError,
   DeadlockError,

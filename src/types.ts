@@ -9,9 +9,15 @@ export type RegionId = bigint;
 /** Identifier of a store. */
 export type StoreId = bigint;
 
-/** Composes a {@linkcode Timestamp} from its physical and logical parts. */
-export function timestampOf(physicalMs: bigint, logical: bigint): Timestamp {
-  return ((physicalMs << 18n) + logical) as Timestamp;
+/** Composes a {@linkcode Timestamp} from Unix milliseconds, rounded down, and a logical counter. */
+export function timestampOf(physicalMs: number | bigint, logical: number | bigint = 0n): Timestamp {
+  return ((integerOf("physicalMs", physicalMs) << 18n) + integerOf("logical", logical)) as Timestamp;
+}
+
+function integerOf(name: string, value: number | bigint): bigint {
+  if (typeof value === "bigint") return value;
+  if (Number.isFinite(value)) return BigInt(Math.floor(value));
+  throw new RangeError(`Cannot use ${value} as "${name}": expected a finite number or a bigint`);
 }
 
 /** The wall-clock part of a timestamp, in milliseconds since 1970. */

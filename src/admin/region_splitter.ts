@@ -15,7 +15,7 @@ export function createRegionSplitter({ pd: { core, meta }, regions }: {
   readonly pd: PdService;
   readonly regions: Pick<RegionCache, "peek" | "invalidate">;
 }): RegionSplitter {
-  const run = runnerOf(core);
+  const run = runnerOf(core, { isInternal: true });
   return {
     async split(keys, operation): Promise<void> {
       const { deadline } = operation;

@@ -91,7 +91,9 @@ export function isPrefixInput<P, B>(input: PrefixInput<P> | BoundsInput<B>): inp
 export function orderedRange(start: Uint8Array, end: Uint8Array): KeyRange {
   if (end.length > 0 && compareBytes(start, end) > 0) {
     const bounds = `start ${shortKey(start, false)}, end ${shortKey(end, false)}`;
-    throw new RangeError(`Cannot use the range: start is after end: ${bounds}`);
+    throw new RangeError(
+      `Cannot use the range: start is after end: ${bounds}; "reverse" does not swap the bounds`,
+    );
   }
   return { ...WHOLE, start, end };
 }

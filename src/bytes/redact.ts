@@ -11,9 +11,15 @@ import { hex } from "./hex.ts";
  */
 export function shortKey(key: Uint8Array, reveal: boolean): string {
   const unit = key.length === 1 ? "byte" : "bytes";
-  if (!reveal) return `? (${key.length} ${unit})`;
+  if (!reveal) return `<redacted> (${key.length} ${unit})`;
   if (key.length <= SHOWN_BYTES) return key.length === 0 ? "(empty)" : hex(key);
   return `${hex(key.subarray(0, SHOWN_BYTES))}... (${key.length} ${unit})`;
+}
+
+/** The message of a `KeyExistsError`. */
+export function keyExistsMessage(key: Uint8Array, reveal: boolean): string {
+  const hint = reveal ? "" : '; set "revealKeys" to show keys in messages';
+  return `Key ${shortKey(key, reveal)} already exists${hint}`;
 }
 
 /** A store's error string, which has keys in forms that differ between versions: only its name is shown. */

@@ -115,7 +115,7 @@ async function lookUpKeyspace(
   if (name === undefined) return undefined;
   deadline.throwIfOver("look up the keyspace");
   const options = { timeoutMs: deadline.remainingMs(), signal: deadline.signal };
-  return await runnerOf(core)(
+  return await runnerOf(core, { isInternal: true })(
     "pd.keyspaces.getEnabled",
     options,
     (call) => enabledKeyspace(core.link, name, call),

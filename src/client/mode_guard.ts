@@ -12,6 +12,7 @@ export type DataMode = "raw" | "txn";
 export class ModeGuard {
   readonly #fixed: DataMode | undefined;
   readonly #allowsBoth: boolean;
+  readonly #hasOwnKeys: boolean;
   #first: DataMode | undefined;
   #hasUsedBoth = false;
 
@@ -21,6 +22,7 @@ export class ModeGuard {
    */
   constructor(mode: DataMode | "mixed" | undefined, hasOwnKeys: boolean) {
     this.#fixed = mode === "mixed" ? undefined : mode;
+    this.#hasOwnKeys = hasOwnKeys;
     this.#allowsBoth = mode === "mixed" || (hasOwnKeys && mode === undefined);
   }
 
@@ -48,11 +50,12 @@ export class ModeGuard {
       return;
     }
     const reason = this.#fixed === undefined
-      ? `it has used ${NAMES[first]} before, and in API version 1 both would share their keys`
+      ? `it has used ${NAMES[first]} before, and in API V1 both would share their keys`
       : `it was connected with "mode" "${first}"`;
+    const remedy = this.#hasOwnKeys ? 'omit "mode"' : "run the cluster with API V2";
     throw new TikvError(
       "unsupported",
-      `Cannot use ${NAMES[mode]} with this client: ${reason}; expected one kind only, or "mode" "mixed"`,
+      `Cannot use ${NAMES[mode]} with this client: ${reason}; to use both, ${remedy}`,
     );
   }
 }

@@ -161,8 +161,9 @@ export function checkMethods(name: string, value: unknown, methods: readonly str
     const has = typeof value === "object" && value !== null && method in value &&
       typeof (value as Record<string, unknown>)[method] === "function";
     if (!has) {
+      const hint = typeof value === "function" ? "; did you mean to call it?" : "";
       throw new TypeError(
-        `Cannot use ${nameOf(value)} as "${name}": expected an object with a method "${method}"`,
+        `Cannot use ${nameOf(value)} as "${name}": expected an object with a method "${method}"${hint}`,
       );
     }
   }

@@ -13,6 +13,7 @@ import type { TracerLike } from "../observe/tracer.ts";
 import type { Interceptor } from "../observe/interceptor.ts";
 import type { ApiVersionInput, TransactionIsolation } from "../types.ts";
 import { checkApiVersion, checkBoolean, checkLabels, checkMethods, entriesOf } from "./checks.ts";
+import { batchPolicy, type CustomBatchPolicy } from "./batch_policy.ts";
 import * as schema from "./schema.ts";
 
 /**
@@ -268,12 +269,12 @@ export interface ClientOptions {
   /**
    * When a batch of fewer than `batchWaitSize` commands waits for more, trading latency for fewer messages.
    * `"overload"`: while the store's load is above `overloadThreshold`. `"adaptive"`: also while the store has
-   * requests in flight and new ones arrive less than `maxBatchWaitMs` apart on average. High-priority requests
-   * never wait.
+   * requests in flight and new ones arrive less than `maxBatchWaitMs` apart on average. A
+   * {@linkcode CustomBatchPolicy} is `"adaptive"` with other parameters. High-priority requests never wait.
    *
    * @default {"none"} a batch holds the commands of one event loop callback
    */
-  readonly batchPolicy?: "none" | "overload" | "adaptive" | "always" | undefined;
+  readonly batchPolicy?: "none" | "overload" | "adaptive" | "always" | CustomBatchPolicy | undefined;
   /**
    * The longest wait under a `batchPolicy`, from 1 to 1000.
    *
@@ -379,21 +380,22 @@ export interface ClientOptions {
    */
   readonly maxResponseBytes?: number | undefined;
   /**
-   * Maximum key size, checked before sending.
+   * Maximum key size, checked before sending. A key that a transaction writes or locks is measured after its
+   * encoding, as TiKV does: the default allows 7,279 bytes.
    *
    * @default {8192} `storage.max-key-size` of TiKV, which counts the 4 bytes of a keyspace too
    */
   readonly maxKeyBytes?: number | undefined;
   /**
-   * Maximum size of a key plus its value, checked before sending.
+   * Maximum size of a key plus its value, checked before sending. From 8 MiB on, TiKV's overhead counts too.
    *
    * @default {8388608} `raftstore.raft-entry-max-size` of TiKV
    */
   readonly maxEntryBytes?: number | undefined;
   /**
    * Target size of a request that locks, writes or commits a transaction's keys, up to 1 MiB. One-phase commit
-   * needs all writes in one request, so a larger value extends it to larger transactions. A store fails a request
-   * whose locks exceed its `raft-entry-max-size`, and each lock repeats the primary key.
+   * needs all writes in one request, so a larger value extends it to larger transactions. Each lock repeats the
+   * primary key, so a request is also cut where its locks would take half of `maxEntryBytes`.
    *
    * @default {16384} `TxnCommitBatchSize` of client-go
    */
@@ -555,6 +557,7 @@ export interface ClientOptions {
 interface Converted {
   apiVersion: "v1" | "v1ttl" | "v2" | undefined;
   mode: ClientOptions["mode"];
+  batchPolicy: NonNullable<ClientOptions["batchPolicy"]>;
   pdCircuitBreaker: schema.Checked<PdCircuitBreakerOptions> | undefined;
   gc: schema.Checked<GcScheduleOptions, { waitMs: number | undefined }> | undefined;
   addressMap: ReadonlyMap<string, string>;
@@ -619,7 +622,15 @@ const RESOURCE_CONTROL = schema.object<ResourceControlOptions, { version2: Versi
 export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientOptions, Converted>({
   apiVersion: schema.custom((_, value) => checkApiVersion(value)),
   keyspace: schema.text.map(notEmpty('a name, or none for "DEFAULT"')),
-  mode: schema.oneOf("raw", "txn", "mixed"),
+  mode: schema.custom((name, mode: "raw" | "txn" | "mixed") => {
+    if (!["optimistic", "pessimistic"].includes(mode)) {
+      return schema.oneOf("raw", "txn", "mixed").check(name, mode);
+    }
+    throw new RangeError(
+      `Cannot use "${mode}" as "${name}" of a client, which selects "raw" or "txn" data: ` +
+        "pass it to transaction() or begin()",
+    );
+  }),
   timeoutMs: schema.duration.default(20_000),
   attemptTimeoutMs: schema.duration.default(5_000),
   longAttemptTimeoutMs: schema.duration.default(60_000),
@@ -638,7 +649,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   connectionsPerStore: schema.integer(1, 256).default(4),
   // The IDs of a batch stream are plain numbers, and its frames must stay far below 4 GiB.
   maxBatchSize: schema.integer(0, 4096).default(128),
-  batchPolicy: schema.oneOf("none", "overload", "adaptive", "always").default("none"),
+  batchPolicy: batchPolicy.default("none"),
   maxBatchWaitMs: schema.number(1, 1_000).default(1),
   batchWaitSize: schema.integer(1).default(8),
   overloadThreshold: schema.number(0).default(200),

@@ -197,6 +197,15 @@ export function bigint<T extends bigint>(): Field<T, T> {
   });
 }
 
+/** An unsigned 64-bit integer, given as a `bigint` or a number. */
+export const uint64: Field<number | bigint, bigint> = custom((name, value) => {
+  if (typeof value !== "bigint") {
+    return BigInt(checkNumber(name, value, { min: 0, max: Number.MAX_SAFE_INTEGER, isWhole: true }));
+  }
+  if (value >= 0n && value < 1n << 64n) return value;
+  throw new RangeError(`Cannot use ${value} as "${name}": expected at most 64 bits`);
+});
+
 /** A timestamp that PD can have issued. */
 export const timestamp: Field<Timestamp, Timestamp> = asGiven((name, value) => {
   if (typeof value === "bigint") return assertOfCluster(name, value);

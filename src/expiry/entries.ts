@@ -136,11 +136,13 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
 
   /** `previousMs` is the expiry time of the live entry that is replaced, if it is known. */
   #write(own: Uint8Array, entry: LastingValue, previousMs: number = Infinity): void {
-    this.#entries.put(own, encodeLasting(entry));
     const dueMs = dueMsOf(entry.expiresAtMs);
-    if (dueMs === dueMsOf(previousMs)) return;
+    const isMoved = dueMs !== dueMsOf(previousMs);
+    // Either put may exceed a limit. A spare index key is harmless, but an entry without one is never swept.
+    if (isMoved && dueMs !== Infinity) this.#index.put(indexKeyOf(own, dueMs), MARK);
+    this.#entries.put(own, encodeLasting(entry));
+    if (!isMoved) return;
     if (previousMs !== Infinity) this.#index.delete(indexKeyOf(own, previousMs));
-    if (dueMs !== Infinity) this.#index.put(indexKeyOf(own, dueMs), MARK);
     if (dueMs < this.nowMs) this.layout.backdatedAtMs.set(shardOf(own), this.nowMs);
   }
 

@@ -89,6 +89,18 @@ export type ClientEvent =
     readonly waiting: number;
   }
   | {
+    /** Queued commands could not be sent: no stream is writable, or the store's in-flight limit is reached. */
+    readonly type: "batch-blocked";
+    readonly address: string;
+    readonly waiting: number;
+  }
+  | {
+    /** The streams to idle stores were closed; see `idleCloseMs`. */
+    readonly type: "idle-close";
+    readonly stores: number;
+    readonly durationMs: number;
+  }
+  | {
     /** A response arrived for an abandoned command. */
     readonly type: "late-answer";
     readonly address: string;
@@ -170,6 +182,13 @@ export type ClientEvent =
     readonly keys: number;
     /** Those that had been written since the timestamp of the lock. */
     readonly conflicts: number;
+    /** Keys whose locks a rerun statement kept from its previous run, without a request. Not part of `keys`. */
+    readonly reused?: number | undefined;
+  }
+  | {
+    /** A task that resolves another transaction's locks in the background started or finished. */
+    readonly type: "lock-resolution";
+    readonly state: "started" | "finished";
   }
   | {
     /** A transaction's heartbeat stopped. */

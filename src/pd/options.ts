@@ -28,6 +28,7 @@ export type PdConnectionOptions = Pick<
   | "idleCloseMs"
   | "maxResponseBytes"
   | "observe"
+  | "slowCallMs"
   | "logger"
   | "tracer"
   | "expectClusterId"
@@ -110,6 +111,7 @@ const PD = schema.object<PdOptions, Pick<CheckedClientOptions, keyof PdOptions &
     "idleCloseMs",
     "maxResponseBytes",
     "observe",
+    "slowCallMs",
     "logger",
     "tracer",
     "expectClusterId",

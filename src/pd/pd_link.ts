@@ -345,6 +345,7 @@ export class PdLink {
       operation.attempts++;
       call.attempt.isOpen = true;
       let error: unknown;
+      const sentAt = deadline.clock.now();
       try {
         const attempt = deadline.within(call.attemptTimeoutMs ?? this.options.pdTimeoutMs);
         const answer = await request.send(route, attempt);
@@ -353,6 +354,13 @@ export class PdLink {
       } catch (failure) {
         error = failure;
         tellBreaker?.(deadline.isAborted ? "left" : isOverload(error) ? "overloaded" : "served");
+      } finally {
+        operation.times?.addRequest({
+          method: request.name,
+          address: route.address,
+          durationMs: deadline.clock.now() - sentAt,
+          isError: error !== undefined,
+        });
       }
       if (deadline.isAborted) throw deadline.signal?.reason;
       call.attempt.isOpen = false;

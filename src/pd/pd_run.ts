@@ -1,16 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { CallTimes } from "../async/call_times.ts";
 import { withCallerFrames } from "../async/caller_frames.ts";
 import { Deadline } from "../async/deadline.ts";
 import { Operation } from "../async/operation.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
 import * as schema from "../config/schema.ts";
+import { emitCall } from "../observe/call_events.ts";
+import { noObserver } from "../observe/events.ts";
 import type { CallOptions } from "../types.ts";
 import type { PdCore } from "./pd_core.ts";
 import type { PdOperationCall, PdRun } from "./pd_link.ts";
 
-/** Returns the function that runs each top-level call to a PD: with its own deadline, span and error context. */
-export function runnerOf({ settings, link, running }: PdCore): PdRun {
+/**
+ * Returns the function that runs each top-level call to a PD: with its own deadline, span, events and error context.
+ * A step of another call is `isInternal`, and is not reported as a call of the user.
+ */
+export function runnerOf(
+  { settings, link, running }: PdCore,
+  { isInternal = false }: { readonly isInternal?: boolean } = {},
+): PdRun {
+  const isObserved = !isInternal && settings.observe !== noObserver;
   return async <T, O extends CallOptions, S extends CallOptions = CallOptions>(
     name: string,
     options: O,
@@ -27,7 +37,15 @@ export function runnerOf({ settings, link, running }: PdCore): PdRun {
       options.signal,
     );
     const { observe: observer, tracer } = settings;
-    const operation = new Operation(name, { deadline, environment, observer, tracing: tracer?.ofParts });
+    const times = isObserved && settings.slowCallMs !== Infinity ? new CallTimes() : undefined;
+    const operation = new Operation(name, {
+      deadline,
+      environment,
+      observer,
+      times,
+      tracing: tracer?.ofParts,
+    });
+    let failure: unknown;
     running?.enter();
     try {
       link.scope.throwIfClosed();
@@ -39,8 +57,10 @@ export function runnerOf({ settings, link, running }: PdCore): PdRun {
           : tracer.run(name, { isWhole: true, isCall: true, attributes, work: call })),
       );
     } catch (error) {
-      throw withCallerFrames(operation.fail(error));
+      failure = operation.fail(error);
+      throw withCallerFrames(failure);
     } finally {
+      if (isObserved) emitCall(settings, operation, failure);
       running?.leave();
     }
   };

@@ -9,6 +9,7 @@ import { compareEnds, intersect, isEmptyRange, keyAfter, type KeyRange } from ".
 import { compareBytes } from "../bytes/compare.ts";
 import { YOUNG } from "../bytes/young_array.ts";
 import { TikvError } from "../errors.ts";
+import { emitCall } from "../observe/call_events.ts";
 import { noObserver } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";
 import { STALE } from "../region/send.ts";
@@ -21,7 +22,6 @@ import {
   type Session,
   spanFor,
   startOperation,
-  tellCall,
 } from "./session.ts";
 import type { ScanRequest } from "./scan_request.ts";
 import type { PageTiming } from "./scan_result.ts";
@@ -90,7 +90,9 @@ export function pageCallsOf(
       const start = { name, options: { timeoutMs }, defaults: { ...defaults, signal } };
       return startOperation(timed, start);
     },
-    onPage: observe === noObserver ? undefined : (operation, error) => tellCall(session, operation, error),
+    onPage: observe === noObserver
+      ? undefined
+      : (operation, error) => emitCall(session.settings, operation, error),
   };
 }
 

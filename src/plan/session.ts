@@ -151,25 +151,6 @@ async function performTimed<T>(
   }
 }
 
-/** Tells the observers of a client of a call that is over, and has no account but that of its operation. */
-export function tellCall(
-  { settings }: Pick<Session, "settings">,
-  operation: Operation,
-  error: unknown,
-): void {
-  const { observe, slowCallMs } = settings;
-  const { name, times } = operation;
-  const call = {
-    operation: name,
-    durationMs: operation.deadline.elapsedMs(),
-    error: error === undefined ? undefined : kindOf(error),
-  };
-  observe({ type: "call", ...call });
-  if (times === undefined || call.durationMs <= slowCallMs) return;
-  times.addWaits(operation.causes);
-  observe({ type: "slow-call", ...call, requests: times.requests, waits: times.waits, steps: times.steps });
-}
-
 /** Tells the observers of a client how the work ended, and how long it took. */
 export async function told<T>(
   { settings }: Pick<Session, "settings">,

@@ -75,8 +75,8 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const text = this.#coding.textOf(value);
     if (text === undefined) return this.entry(key, value, ttl);
     const encoded = this.briefKey(key);
-    // No character has more bytes than three; what may be too large is measured.
-    const isSmall = encoded.length + text.length * 3 <= this.#scope.session.settings.maxEntryBytes;
+    // A character has at most three bytes, and a fourth covers TiKV's overhead. What may be too large is measured.
+    const isSmall = encoded.length + text.length * 4 <= this.#scope.session.settings.maxEntryBytes;
     return isSmall ? { key: encoded, value: text, ttl } : this.entry(key, value, ttl);
   }
 }

@@ -4,6 +4,7 @@ import type { Operation } from "../async/operation.ts";
 import { shortKey } from "../bytes/redact.ts";
 import { TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
+import { mostValueBytes } from "../plan/entry_size.ts";
 import { assertKeySize } from "../plan/key_size.ts";
 import { namedSender } from "../plan/resource_group.ts";
 import { narrowDefaults, runOperation, type Session, sessionOfBegun } from "../plan/session.ts";
@@ -88,13 +89,17 @@ export function runCall<T>(
 export function assertEntrySize(scope: RawScope, key: Uint8Array, value: Uint8Array): void {
   const { settings } = scope.session;
   assertKeySize(settings, key);
-  const { maxEntryBytes, revealKeys } = settings;
+  const { apiVersion: format, maxEntryBytes, revealKeys } = settings;
   const size = key.length + value.length;
-  if (size <= maxEntryBytes) return;
+  const limit = Math.min(maxEntryBytes, key.length + mostValueBytes(key.length, { format, maxEntryBytes }));
+  if (size <= limit) return;
+  const reason = size > maxEntryBytes
+    ? `${maxEntryBytes} ("maxEntryBytes")`
+    : `${limit} ("maxEntryBytes" less TiKV's overhead)`;
   const shown = shortKey(key, revealKeys);
   throw new TikvError(
     "too-large",
-    `Cannot write key ${shown}: it has ${size} bytes with its value, the limit is ${maxEntryBytes} ("maxEntryBytes")`,
+    `Cannot write key ${shown}: it has ${size} bytes with its value, the limit is ${reason}`,
   );
 }
 

@@ -2,11 +2,15 @@
 // The client measures sizes as TiKV does: it accepts what a store accepts, and rejects the rest before sending.
 
 import assert from "node:assert/strict";
-import type { Transaction } from "../../mod.ts";
+import type { Client, Transaction } from "../../mod.ts";
+import { createKeyvStore } from "../../src/adapters/keyv.ts";
 import * as codec from "../../src/codec/mod.ts";
 import { defineCollection } from "../../src/collection/mod.ts";
+import { defineExpiring } from "../../src/expiry/mod.ts";
+import { openKv } from "../../src/kv/mod.ts";
 import { type Backend, contract, type Scene } from "./backend.ts";
 
+const ENTRY_BYTES = 8 * 1024 * 1024;
 const TOO_LARGE = { kind: "too-large" };
 const needs = ["size-limits"] as const;
 
@@ -15,8 +19,97 @@ function longestTxnKeyBytes({ cluster }: Scene): number {
   return cluster.options.apiVersion === 2 ? 7_275 : 7_279;
 }
 
+/**
+ * Asserts that the shortest value that the client rejects is too large for a store, and that one shorter by the
+ * variable part of a Raft entry is not. `write` rejects with the client's own error if its check fails.
+ */
+async function assertEntryLimit(
+  scene: Scene,
+  { accepts, write }: {
+    readonly accepts: (value: Uint8Array) => Promise<boolean>;
+    readonly write: (client: Client, value: Uint8Array) => Promise<unknown>;
+  },
+): Promise<void> {
+  const bytes = new Uint8Array(ENTRY_BYTES);
+  let [accepted, rejected] = [ENTRY_BYTES - 16_384, ENTRY_BYTES];
+  while (rejected - accepted > 1) {
+    const middle = (accepted + rejected) >> 1;
+    if (await accepts(bytes.subarray(0, middle))) accepted = middle;
+    else rejected = middle;
+  }
+  const unchecked = await scene.connect({ maxEntryBytes: 2 * ENTRY_BYTES });
+  await assert.rejects(write(unchecked, bytes.subarray(0, rejected)), { message: /raftEntryTooLarge/ });
+  await write(scene.client, bytes.subarray(0, accepted - 40));
+}
+
+/** Registers the tests on raw data. */
+export function rawSizeLimitsSuite(backend: Backend): void {
+  contract(backend, "a raw write rejects an entry when a store would", { needs }, async (scene) => {
+    const key = scene.prefix.padEnd(4_000, "k");
+    const signal = AbortSignal.abort("accepted");
+    await assertEntryLimit(scene, {
+      accepts: (value) =>
+        scene.client.raw.put(key, value, { signal }).then(() => true, (e) => e === "accepted"),
+      write: ({ raw }, value) => raw.put(key, value),
+    });
+    await scene.client.raw.delete(key);
+    const entries = [[`${scene.prefix}a`, "1"], [key, new Uint8Array(ENTRY_BYTES - key.length)]] as const;
+    await assert.rejects(scene.client.raw.batchPut(entries), { ...TOO_LARGE, message: /"maxEntryBytes"/ });
+    assert.equal(await scene.client.raw.has(`${scene.prefix}a`), false);
+  });
+}
+
 /** Registers the tests on transactional data. */
 export function txnSizeLimitsSuite(backend: Backend): void {
+  contract(backend, "a transaction rejects an entry when a store would", { needs }, async (scene) => {
+    const key = scene.prefix.padEnd(4_000, "k");
+    await assertEntryLimit(scene, {
+      accepts: async (value) => {
+        await using txn = await scene.client.begin();
+        try {
+          txn.put(key, value);
+          return true;
+        } catch {
+          return false;
+        }
+      },
+      write: (client, value) => client.transaction((txn) => txn.put(key, value)),
+    });
+  });
+
+  contract(
+    backend,
+    "an expiring entry whose index key is too large is not written",
+    { needs },
+    async (scene) => {
+      const codes = defineExpiring({ prefix: scene.prefix, key: codec.utf8, value: codec.utf8 });
+      const key = "k".repeat(longestTxnKeyBytes(scene) - scene.prefix.length);
+      await using txn = await scene.client.begin();
+      assert.throws(() => codes.in(txn).put(key, "1", { ttlMs: 60_000 }), TOO_LARGE);
+      assert.equal(txn.keyCount, 0);
+    },
+  );
+
+  contract(
+    backend,
+    "an adapter and KV reject only the write whose key is too large",
+    { needs },
+    async (scene) => {
+      const { client, prefix } = scene;
+      const store = createKeyvStore(client, { prefix: `${prefix}keyv/` });
+      const [long, short] = await Promise.allSettled([
+        store.set("k".repeat(7_500), "1"),
+        store.set("k", "1"),
+      ]);
+      assert.match(long.status === "rejected" ? long.reason.message : "", /^Cannot use key .*"maxKeyBytes"/);
+      assert.equal(short.status, "fulfilled");
+      await store.disconnect();
+      using kv = await openKv(client, { prefix: prefix.padEnd(6_000, "p") });
+      await assert.rejects(kv.set(["k".repeat(1_500)], 1), { message: /^Cannot use key .*"maxKeyBytes"/ });
+      assert.equal((await kv.set(["k"], 1)).ok, true);
+    },
+  );
+
   contract(backend, "a transaction rejects a key exactly when a store would", { needs }, async (scene) => {
     const longest = scene.prefix.padEnd(longestTxnKeyBytes(scene), "k");
     const longer = `${longest}k`;

@@ -57,6 +57,26 @@ test("[RPC-015] [CFG-008] the adaptive policy waits only for frequent, concurren
   assert.deepEqual(await batchSizes(adaptive, 11), SINGLES);
 });
 
+test("[CFG-008] a custom policy waits according to its parameters", async () => {
+  const sizes = (batchPolicy: ClientOptions["batchPolicy"], gapMs: number) =>
+    batchSizes({ batchPolicy, maxBatchWaitMs: 10 }, gapMs);
+  // The put counts as an arrival too.
+  const afterSingles = (singles: number, rest: number[]): number[] => [...Array(singles).fill(1), ...rest];
+  assert.deepEqual(await sizes({ strategy: "interval" }, 1), await sizes("adaptive", 1));
+  assert.deepEqual(await sizes({ strategy: "interval", weight: 1 }, 1), afterSingles(1, [8, 8, 8, 8, 7]));
+  assert.deepEqual(
+    await sizes({ strategy: "interval", maxInterval: 1 }, 1),
+    afterSingles(1, [8, 8, 8, 8, 7]),
+  );
+  assert.deepEqual(await sizes({ strategy: "interval", threshold: 0.05 }, 1), SINGLES);
+  assert.deepEqual(await sizes({ strategy: "probability" }, 1), afterSingles(3, [8, 8, 8, 8, 5]));
+  assert.deepEqual(await sizes({ strategy: "probability" }, 11), SINGLES);
+  // Two batches of one command, the put and the first get, lower the average from 8 to 5.48.
+  const adapting = { strategy: "interval", weight: 1 } as const;
+  assert.equal((await sizes({ ...adapting, roundSizeUpAt: 0.8 }, 1))[1], 5);
+  assert.equal((await sizes({ ...adapting, roundSizeUpAt: 0.4 }, 1))[1], 6);
+});
+
 test("[RPC-015] under the adaptive policy a sequential caller never waits", async () => {
   const store = new ScriptedStore({ answers: true, settings: { batchPolicy: "adaptive" } });
   // The clock stands still, so a wait would never end.
@@ -113,4 +133,7 @@ test("[CFG-008] [CFG-010] invalid wait options are rejected", async () => {
   for (const options of [{ batchPolicy: "turbo" }, { maxBatchWaitMs: 0 }, { batchWaitSize: 1.5 }]) {
     await assert.rejects(connect(cluster, options as never), new RegExp(`"${Object.keys(options)}"`));
   }
+  await assert.rejects(connect(cluster, { batchPolicy: {} as never }), /"batchPolicy.strategy"/);
+  const batchPolicy = { strategy: "interval", weight: 2 } as const;
+  await assert.rejects(connect(cluster, { batchPolicy }), /"batchPolicy.weight"/);
 });

@@ -101,14 +101,16 @@ test("a commit whose time is up says whose lock it waited for, and since when th
   const since = new Date(Number(startTs >> 18n)).toISOString();
   const whose = `locked by transaction ${startTs} (${since})`;
   assert.ok(
-    error.message.endsWith(`Key ? (6 bytes) is ${whose}: the prewrite is blocked [backoff: txnLock]`),
+    error.message.endsWith(
+      `Key <redacted> (6 bytes) is ${whose}: the prewrite is blocked [backoff: txnLock]`,
+    ),
     error.message,
   );
   await clock.run(release());
 });
 
 test("a body whose time is up says which lock it waits for; the key only if keys may be shown", async () => {
-  for (const [revealKeys, shown] of [[false, "? (1 byte)"], [true, "6b"]] as const) {
+  for (const [revealKeys, shown] of [[false, "<redacted> (1 byte)"], [true, "6b"]] as const) {
     await using world = await scene({ revealKeys });
     const { clock, client } = world;
     const { startTs, release } = await world.hold("k");
@@ -143,7 +145,7 @@ test("a body that waits for another transaction on a key that it has locked is t
   const since = new Date(Number(inner >> 18n)).toISOString();
   assert.equal(
     error.message,
-    "Timed out after 4000 ms trying to run the transaction; it holds the lock on key ? (1 byte), " +
+    "Timed out after 4000 ms trying to run the transaction; it holds the lock on key <redacted> (1 byte), " +
       `which transaction ${inner} (${since}) in this client is waiting for; ` +
       "the callback must not await that transaction",
   );

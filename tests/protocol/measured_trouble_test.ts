@@ -143,6 +143,37 @@ const ROWS:
       ],
     ],
     [
+      "[OBS-020] commands above a store's in-flight limit",
+      ({ clock, cluster, client }) => {
+        cluster.faults.add({ method: "RawGet" }, fault.delay(10));
+        return clock.run(Promise.all(["a", "b"].map((key) => client.raw.get(key))));
+      },
+      [/^batch_client_no_available_connection_total [1-9]/m],
+      { maxInFlightRequests: 1 },
+    ],
+    [
+      "[OBS-020] closing the connection of an idle store",
+      async ({ clock, client }) => {
+        await clock.run(client.raw.get("a"));
+        await clock.advance(5_000);
+      },
+      [/^batch_client_reset_count 1$/m],
+      { idleCloseMs: 1_000 },
+    ],
+    [
+      "[OBS-042] a lock that a reader resolves in the background",
+      async ({ clock, cluster, client, other }) => {
+        await cluster.split("m");
+        cluster.faults.add({ method: "KvCommit", key: "z" }, fault.dropRequest());
+        cluster.faults.add({ method: "KvResolveLock" }, fault.delay(1_000));
+        await clock.run(
+          other.transaction((txn) => ["a", "z"].forEach((key) => txn.put(key, "1")), { commit: "2pc" }),
+        );
+        await clock.run((await clock.run(client.snapshot())).get("z"));
+      },
+      [/^lock_resolver_async_running_tasks\{type="read_resolve"\} 1$/m],
+    ],
+    [
       "[OBS-042] parts of a pipelined transaction",
       ({ clock, client }) =>
         clock.run(client.transaction(async (txn) => {

@@ -37,7 +37,7 @@ test("a write conflict names both timestamps and redacts the key", () =>
     await assert.rejects(loser.commit(), {
       kind: "write-conflict",
       message: new RegExp(
-        `^Write conflict on key \\? \\(1 byte\\): startTs ${loser.startTs}, conflicting commitTs \\d+ `,
+        `^Write conflict on key <redacted> \\(1 byte\\): startTs ${loser.startTs}, conflicting commitTs \\d+ `,
       ),
     });
   }));
@@ -51,7 +51,7 @@ test("a deadlock names the other transaction", () =>
     const waiting = first.getForUpdate("b");
     await assert.rejects(second.getForUpdate("a"), {
       kind: "deadlock",
-      message: `Deadlock with transaction ${first.startTs} while locking key ? (1 byte)`,
+      message: `Deadlock with transaction ${first.startTs} while locking key <redacted> (1 byte)`,
     });
     await second.rollback();
     await waiting;

@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, type ClientEvent, connect, type ConnectOptions, TikvError } from "../../mod.ts";
+import { Pd } from "../../src/pd/mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 
@@ -161,4 +162,38 @@ test("[REG-059] an error tells which stores its time went to, also without an ob
   assert.equal(requests.reduce((sum, { count }) => sum + count, 0), attempts);
   assert.ok(requests.every(({ method, errors, count }) => method === "RawGet" && errors === count));
   assert.ok(requests.reduce((sum, { totalMs }) => sum + totalMs, 0) >= 2_000);
+});
+
+test("a PD call emits call, and slow-call if it exceeds slowCallMs", async () => {
+  await using world = await scene({ slowCallMs: 50 });
+  const { clock, cluster, client, told } = world;
+  await clock.run(client.pd.timestamp());
+  assert.deepEqual(told("slow-call"), []);
+  using _slow = cluster.faults.add({ method: "GetAllStores" }, fault.delay(252));
+  await clock.run(client.pd.stores());
+  await assert.rejects(clock.run(client.pd.stores({ timeoutMs: 100 })), { kind: "timeout" });
+
+  const calls = [["pd.stores", 252, undefined], ["pd.stores", 100, "timeout"]];
+  const summary = ({ operation, durationMs, error }: EventOf<"call" | "slow-call">) => [
+    operation,
+    Math.round(durationMs),
+    error,
+  ];
+  assert.deepEqual(told("call").map(summary), [["pd.timestamp", 0, undefined], ...calls]);
+  assert.deepEqual(told("slow-call").map(summary), calls);
+  const requests = told("slow-call")[0]?.requests.map(({ method, totalMs }) => [method, totalMs]);
+  assert.deepEqual(requests, [["GetAllStores", 252]]);
+});
+
+test("Pd.connect() accepts slowCallMs", async () => {
+  await using world = await scene();
+  const { clock, cluster } = world;
+  const { pd: endpoints, ...options } = cluster.connectOptions();
+  const slow: string[] = [];
+  const observe = (event: ClientEvent) => void (event.type === "slow-call" && slow.push(event.operation));
+  const { transport, environment } = options;
+  const pd = await clock.run(Pd.connect([...endpoints], { transport, environment, observe, slowCallMs: 50 }));
+  using _slow = cluster.faults.add({ method: "GetAllStores" }, fault.delay(100));
+  await clock.run(pd.stores().finally(() => pd.close()));
+  assert.deepEqual(slow, ["pd.stores"]);
 });

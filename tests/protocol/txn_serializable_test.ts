@@ -205,7 +205,7 @@ test("a conflict names its key and range, redacted unless keys are revealed", as
       const { message, key, range } = await conflictOf(txn.commit());
       const place = revealKeys
         ? "6262 in the scanned range [61, 63)"
-        : "? (2 bytes) in the scanned range [? (1 byte), ? (1 byte))";
+        : "<redacted> (2 bytes) in the scanned range [<redacted> (1 byte), <redacted> (1 byte))";
       assert.equal(message, `Serialization conflict on key ${place}: inserted by a concurrent transaction`);
       assert.deepEqual([key, range?.start, range?.end].map((bytes) => bytes && utf8Decode(bytes)), [
         "bb",

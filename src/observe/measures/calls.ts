@@ -71,6 +71,15 @@ export function transactionMeasures(make: InstrumentMaker): (event: ClientEvent)
     help: "Lock resolver actions.",
     labels: ["type"],
   });
+  const resolving = make({
+    kind: "gauge",
+    name: "lock_resolver_async_running_tasks",
+    help: "Tasks that are resolving locks in the background.",
+    labels: ["type"],
+    otel: "tikv.client.txn.lock_resolutions",
+    unit: "{task}",
+  });
+  let resolvingTasks = 0;
   const latches = make({
     kind: "histogram",
     name: "local_latch_wait_seconds",
@@ -139,6 +148,7 @@ export function transactionMeasures(make: InstrumentMaker): (event: ClientEvent)
       }
       case "fair-lock":
         fairLocks(event.keys, "new");
+        if (event.reused !== undefined) fairLocks(event.reused, "derived");
         if (event.conflicts > 0) fairLocks(event.conflicts, "locked_with_conflict");
         return;
       case "heartbeat-end":
@@ -154,6 +164,9 @@ export function transactionMeasures(make: InstrumentMaker): (event: ClientEvent)
         return onFlush(event);
       case "lock":
         return locks(1, event.action === "wait" ? "not_expired" : "resolve");
+      case "lock-resolution":
+        resolvingTasks += event.state === "started" ? 1 : -1;
+        return resolving(resolvingTasks, "read_resolve");
       case "latch":
         return latches(event.waitMs / 1_000);
     }

@@ -164,6 +164,21 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
     otel: "tikv.client.connection.outage.duration",
     unit: "s",
   });
+  const blocked = make({
+    kind: "counter",
+    name: "batch_client_no_available_connection_total",
+    help: "Times that queued commands found no stream with capacity.",
+    labels: [],
+    otel: "tikv.client.batch.blocked",
+    unit: "{batch}",
+  });
+  const resets = make({
+    kind: "histogram",
+    name: "batch_client_reset",
+    help: "Time to close the connections of idle stores.",
+    labels: [],
+    bounds: doubling(0.001, 28),
+  });
   const states = make({
     kind: "gauge",
     name: "grpc_connection_state",
@@ -189,6 +204,10 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
         sent(event.commands, event.address);
         if (event.waiting > 0) overloads(1);
         return;
+      case "batch-blocked":
+        return blocked(1);
+      case "idle-close":
+        return resets(event.durationMs / 1_000);
       case "late-answer":
         return late(1, event.address);
       case "rpc":

@@ -124,7 +124,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     const region = write(scope, context);
     const encoded = rules.encodeRawKey(key);
     checkRawReadInRegion(rules, region, encoded);
-    checkEntrySize(cluster, region, entryBytes([{ key: encoded, value }]));
+    checkEntrySize(cluster, region, entryBytes(cluster, [{ key: encoded, value }]));
     // TiKV 8.5 does not know the flag, and writes the value.
     const deletes = request.delete && cluster.version !== "8.5";
     const { previous, hasSwapped } = cluster.raw.compareAndSwap(family, { key: encoded, value }, {
@@ -149,8 +149,10 @@ interface Written {
 }
 
 /** About what protobuf adds to each pair, and to the whole, in an entry of the raft log. */
-const PAIR_OVERHEAD_BYTES = 16;
-const ENTRY_OVERHEAD_BYTES = 64;
+const PAIR_OVERHEAD_BYTES = 19;
+const ENTRY_OVERHEAD_BYTES = 16;
+/** What a store appends to each pair: an expiry time, or a timestamp and flags. */
+const SUFFIX_BYTES = { v1: 0, v1ttl: 8, v2: 9 } as const;
 
 function write(scope: StoreScope, context: Context | undefined): Region {
   return checkRegion(scope.cluster, scope.storeId, context, { isWrite: true });
@@ -166,7 +168,7 @@ function put(
   const { cluster } = scope;
   const region = write(scope, context);
   const encoded = pairs.map((pair) => ({ ...pair, key: cluster.rules.encodeRawKey(pair.key) }));
-  checkEntrySize(cluster, region, entryBytes(encoded));
+  checkEntrySize(cluster, region, entryBytes(cluster, encoded));
   for (const { key } of encoded) checkWritten(cluster, region, key);
   for (const pair of encoded) cluster.raw.put(family, pair, pair.ttl);
   if (family === "default") note(cluster, region, encoded);
@@ -230,8 +232,11 @@ function assertPairs({ length }: { readonly length: number }, isAtomic: boolean)
   throw new StorageError("an empty request", "EmptyRequest");
 }
 
-function entryBytes(pairs: readonly { readonly key: Uint8Array; readonly value: Uint8Array }[]): number {
-  let bytes = ENTRY_OVERHEAD_BYTES;
+function entryBytes(
+  { rules }: Cluster,
+  pairs: readonly { readonly key: Uint8Array; readonly value: Uint8Array }[],
+): number {
+  let bytes = ENTRY_OVERHEAD_BYTES + pairs.length * SUFFIX_BYTES[rules.version];
   for (const { key, value } of pairs) bytes += key.length + value.length + PAIR_OVERHEAD_BYTES;
   return bytes;
 }

@@ -141,12 +141,15 @@ export interface FinishOptions {
   readonly isFlashback?: boolean | undefined;
 }
 
+/** What a Raft entry has besides its changes. */
+const ENTRY_OVERHEAD_BYTES = 32;
+
 /** Writes the changes of a command. */
 export function finish(scope: RegionScope, txn: MvccTxn, options: FinishOptions = {}): void {
   const { cluster, storeId, region, context } = scope;
   if (txn.changes.length === 0) return;
   // Pessimistic locks that exceed the leader's memory quota are proposed like any other write.
-  if (options.isSplit !== true) checkEntrySize(cluster, region, txn.sizeBytes());
+  if (options.isSplit !== true) checkEntrySize(cluster, region, txn.sizeBytes() + ENTRY_OVERHEAD_BYTES);
   if (options.isInMemory !== true) {
     const isForced = context?.diskFullOpt === DiskFullOpt.AllowedOnAlreadyFull;
     if (!isForced) checkRegion(cluster, storeId, context, { isWrite: true });

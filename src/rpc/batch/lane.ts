@@ -34,6 +34,8 @@ export interface LanesOwner {
   onAnswers(answers: BatchAnswers): void;
   /** Commands were sent together; others wait for room. */
   onBatch(commands: number, waiting: number): void;
+  /** Queued commands cannot be sent now. */
+  onBlocked?(waiting: number): void;
   onLateAnswer(): void;
   onUnknownId(id: number): void;
   onSettled(entry: Entry, isError: boolean, outcome: unknown): void;
@@ -266,12 +268,13 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     if (this.#wait !== undefined && this.#isHeld(this.#wait)) return;
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
       const stream = this.#pickStream();
-      if (stream === undefined) return;
+      if (stream === undefined) return this.#owner.onBlocked?.(this.#queue.length);
       const batch = this.#takeBatch(next, this.#room());
-      if (batch.length === 0) return;
+      if (batch.length === 0) return this.#owner.onBlocked?.(this.#queue.length);
       this.batches++;
       this.commands += batch.length;
       stream.send(batch, this.#writer);
+      this.#wait?.noteBatch(batch.length);
       this.#owner.onBatch(batch.length, this.#queue.length);
     }
   }

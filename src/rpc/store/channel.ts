@@ -153,6 +153,10 @@ export class StoreChannel implements LanesOwner {
     this.#shared.observer?.({ type: "batch", address: this.address, commands, waiting });
   }
 
+  onBlocked(waiting: number): void {
+    this.#shared.observer?.({ type: "batch-blocked", address: this.address, waiting });
+  }
+
   onLateAnswer(): void {
     this.#shared.observer?.({ type: "late-answer", address: this.address });
   }

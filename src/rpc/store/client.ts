@@ -369,19 +369,26 @@ export class StoreClient {
   /** Lets go of stores that nothing was sent to since the last time. */
   #sweep(): void {
     this.#sweeper = undefined;
-    for (const channel of [...this.#channels.values()]) {
-      if (!channel.sweep()) continue;
+    this.#retire([...this.#channels.values()].filter((channel) => channel.sweep()));
+    if (this.#channels.size > 0) this.#sweepLater();
+  }
+
+  #retire(idle: readonly StoreChannel[]): void {
+    const { clock, observer } = this.#shared;
+    const startedAt = clock.now();
+    for (const channel of idle) {
       this.#channels.delete(channel.address);
       channel.retire();
     }
-    if (this.#channels.size > 0) this.#sweepLater();
+    if (idle.length > 0) {
+      observer?.({ type: "idle-close", stores: idle.length, durationMs: clock.now() - startedAt });
+    }
   }
 
   /** Drops the streams and timers, unless a request is pending. The next one opens a new channel. */
   #suspend(): void {
     if (this.stats().some(({ inFlight, queued }) => inFlight + queued > 0)) return this.#idleness?.touch();
-    for (const channel of this.#channels.values()) channel.retire();
-    this.#channels.clear();
+    this.#retire([...this.#channels.values()]);
     this.#sweeper?.cancel();
     this.#hungWatch?.cancel();
     this.#sweeper = this.#hungWatch = undefined;

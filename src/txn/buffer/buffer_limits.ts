@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { TikvError } from "../../errors.ts";
+import { mostValueBytes } from "../../plan/entry_size.ts";
 
 /** How much a buffer takes. Everything is unlimited by default, as in client-go. */
 export interface BufferLimits {
@@ -51,6 +52,10 @@ export function assertFits(
   if (keyBytes > MAX_KEY_BYTES) throw tooLarge("the key", keyBytes, `${MAX_KEY_BYTES} bytes`);
   const entryBytes = keyBytes + valueBytes;
   if (entryBytes > maxEntryBytes) throw tooLarge("the entry", entryBytes, `${maxEntryBytes} bytes`);
+  const storeBytes = keyBytes + mostValueBytes(keyBytes, { format: "txn", maxEntryBytes });
+  if (entryBytes > storeBytes) {
+    throw tooLarge("the entry", entryBytes, `${storeBytes} bytes ("maxEntryBytes" less TiKV's overhead)`);
+  }
   const isNew = replacedBytes === undefined;
   const growthBytes = isNew ? entryBytes : valueBytes - replacedBytes;
   // What makes a full buffer smaller, or leaves it as large as it is, always fits.

@@ -2,7 +2,7 @@
 // What stores answer about a key when they did not do what was asked: one table, error → kind.
 
 import { Assertion, type KeyError, type LockInfo, WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
-import { shortKey, shortText } from "../../bytes/redact.ts";
+import { keyExistsMessage, shortKey, shortText } from "../../bytes/redact.ts";
 import {
   AssertionFailedError,
   type AssertionFailedErrorOptions,
@@ -102,7 +102,7 @@ function conflictOf({ conflict: one }: KeyError, facts: KeyErrorFacts): TikvErro
 
 function existingOf({ alreadyExist: one }: KeyError, facts: KeyErrorFacts): TikvError | undefined {
   if (one === undefined) return undefined;
-  return new KeyExistsError(`Key ${shown(one.key, facts)} already exists`, {
+  return new KeyExistsError(keyExistsMessage(one.key, facts.revealKeys), {
     key: one.key,
     context: contextOf(facts),
   });

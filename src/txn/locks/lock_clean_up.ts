@@ -88,12 +88,14 @@ export class CleanUp {
         if (!signal.aborted) this.#warn(error);
       } finally {
         this.#running--;
+        observe({ type: "lock-resolution", state: "finished" });
         for (const id of ids) this.#underWay.delete(id);
       }
     });
     // A client that is being closed leaves them to others.
     if (!isStarted) return;
     this.#running++;
+    observe({ type: "lock-resolution", state: "started" });
     for (const id of ids) this.#underWay.add(id);
   }
 

@@ -45,6 +45,13 @@ export class LockClock implements Oracle {
     return ts;
   }
 
+  /** As {@linkcode LockClock.assertIssued}, for a user's timestamp: Unix time is rejected too. */
+  assertPast(ts: Timestamp, operation: Operation, what: string = READ): void | Promise<void> {
+    const checking = this.assertIssued(ts, operation, what);
+    if (checking === undefined) return this.#assertNotUnixTime(ts, what);
+    return checking.then(() => this.#assertNotUnixTime(ts, what));
+  }
+
   /**
    * Refuses a timestamp that the cluster has not handed out yet. Who reads at one would see other data
    * there later, and would have every commit wait behind it until then. Asks only when the timestamp
@@ -52,9 +59,19 @@ export class LockClock implements Oracle {
    *
    * @param what as the error says it
    */
-  assertPast(ts: Timestamp, operation: Operation, what: string = READ): void | Promise<void> {
+  assertIssued(ts: Timestamp, operation: Operation, what: string): void | Promise<void> {
     if (this.#last !== undefined && ts <= this.#last.ts) return;
     return this.#assertPastNow(ts, operation, what);
+  }
+
+  /** As a timestamp, Unix time in seconds or milliseconds is January 1, 1970, when all data is absent. */
+  #assertNotUnixTime(ts: Timestamp, what: string): void {
+    if (ts < YEAR_2001_SECONDS || ts >= YEAR_2286_MS) return;
+    // A simulated clock may really be in 1970.
+    if (physicalMsOf(this.#last?.ts ?? ts) < YEAR_2001_SECONDS * 1_000n) return;
+    throw new RangeError(
+      `Cannot ${what} ${ts}: it looks like Unix time; convert milliseconds with timestampOf()`,
+    );
   }
 
   async #assertPastNow(ts: Timestamp, operation: Operation, what: string): Promise<void> {
@@ -89,6 +106,8 @@ export class LockClock implements Oracle {
 }
 
 const READ = "read at";
+const YEAR_2001_SECONDS = 1_000_000_000n;
+const YEAR_2286_MS = 10_000_000_000_000n;
 /** Far below the shortest time to live of a lock, 3 s; client-go's reading is up to 2 s old. */
 const MAX_AGE_MS = 200;
 /** Time for PD to answer as long as there is an older reading. */

@@ -140,7 +140,7 @@ export class LockResolver {
   ): Promise<TransactionEnd> {
     const { startTs, primary, isGivenUp = false } = txn;
     const { calls, clock, known } = this.#parts;
-    await clock.assertPast(startTs as Timestamp, operation, "check the status of transaction");
+    await clock.assertIssued(startTs as Timestamp, operation, "check the status of transaction");
     let forcesSyncCommit = false;
     for (;;) {
       operation.deadline.throwIfOver("check the status of a transaction");

@@ -130,11 +130,13 @@ export function moveTransaction<S extends TransactionState>(from: TransactionSta
 /** The error of a call on a transaction that is over or about to be; it says how that came about. */
 export function overError(what: string, state: TransactionState): TikvError<"misuse"> {
   const cause = "cause" in state ? state.cause : undefined;
-  return new TikvError("misuse", `Cannot ${what}: the transaction ${WHERE[state.name]}`, { cause });
+  // A verb phrase, or the name of a call such as `txn.get` or `assertExists`.
+  const action = /^[a-z]+[.A-Z]/.test(what) ? `run ${what}` : what;
+  return new TikvError("misuse", `Cannot ${action}: the transaction ${WHERE[state.name]}`, { cause });
 }
 
 const WHERE: Readonly<Record<TransactionStateName, string>> = {
-  "active": "goes on",
+  "active": "is active",
   "committing": "is being committed",
   "committed": "was committed",
   "undetermined": "has an undetermined commit outcome",

@@ -227,7 +227,10 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]> {
     const name = "txn.scanForUpdate";
     return this.#core.call({ name }, async () => {
-      checkCallOptions(options ?? null, LOCK_SCAN_NAMES);
+      checkCallOptions(options, LOCK_SCAN_NAMES);
+      if (options?.limit === undefined) {
+        throw new TypeError('Missing option: scanForUpdate() requires "limit", the most keys to lock');
+      }
       assertWhole(this.#core, "lock keys");
       const { after, reverse, signal, timeoutMs, waitMs, skipLocked } = options;
       this.#checkSkipping(skipLocked);

@@ -48,9 +48,9 @@ test("parseEscaped() refuses a backslash that starts no escape", () => {
 });
 
 test("shortKey() tells only the length unless it may reveal the key", () => {
-  assert.equal(shortKey(Uint8Array.of(1, 2), false), "? (2 bytes)");
-  assert.equal(shortKey(Uint8Array.of(1), false), "? (1 byte)");
-  assert.equal(shortKey(Uint8Array.of(), false), "? (0 bytes)");
+  assert.equal(shortKey(Uint8Array.of(1, 2), false), "<redacted> (2 bytes)");
+  assert.equal(shortKey(Uint8Array.of(1), false), "<redacted> (1 byte)");
+  assert.equal(shortKey(Uint8Array.of(), false), "<redacted> (0 bytes)");
   assert.equal(shortKey(Uint8Array.of(1, 0xab), true), "01ab");
   assert.equal(shortKey(Uint8Array.of(), true), "(empty)");
   assert.equal(shortKey(new Uint8Array(32), true), "00".repeat(32));

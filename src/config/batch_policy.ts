@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import * as schema from "./schema.ts";
+
+/** A `batchPolicy` with its own parameters, like client-go's `custom`. Its `t` is `maxBatchWaitMs`. */
+export interface CustomBatchPolicy {
+  /**
+   * What decides on a wait (`v`). `"interval"`: the average time between requests, in units of `maxBatchWaitMs`, is
+   * below `threshold`. `"probability"`: the fraction of requests that follow another within `maxBatchWaitMs` is
+   * above it.
+   */
+  readonly strategy: "interval" | "probability";
+  /**
+   * See `strategy` (`p`).
+   *
+   * @default 1 for `"interval"`, 0.5 for `"probability"`
+   */
+  readonly threshold?: number | undefined;
+  /**
+   * The weight of the latest request in the moving average, from 0.001 to 1 (`w`).
+   *
+   * @default {0.2}
+   */
+  readonly weight?: number | undefined;
+  /**
+   * The most that one interval counts for, in units of `maxBatchWaitMs`, so that the average recovers after a pause
+   * (`n`).
+   *
+   * @default {5}
+   */
+  readonly maxInterval?: number | undefined;
+  /**
+   * Ends a wait at the average size of recent batches, rounded up from this fraction on (`q`).
+   *
+   * @default {undefined} a wait ends at `batchWaitSize`
+   */
+  readonly roundSizeUpAt?: number | undefined;
+}
+
+type BatchPolicy = "none" | "overload" | "adaptive" | "always" | CustomBatchPolicy;
+
+/** The schema of the option. */
+export const batchPolicy: schema.Field<BatchPolicy, BatchPolicy> = schema.custom((name, value) =>
+  typeof value === "object" && value !== null ? CUSTOM.check(name, value) : NAMED.check(name, value)
+);
+
+const NAMED = schema.oneOf("none", "overload", "adaptive", "always");
+const CUSTOM = schema.object<CustomBatchPolicy, CustomBatchPolicy>({
+  strategy: schema.oneOf("interval", "probability").required(),
+  threshold: schema.number(0),
+  weight: schema.number(0.001, 1),
+  maxInterval: schema.number(1, 1_000_000),
+  roundSizeUpAt: schema.number(0, 1),
+}).nested();
