@@ -1,5 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The latest state of some keys, now and after each change.
+//
+// A committed row is only a hint until it is resolved: other rows of its transaction, or earlier commits, may still be
+// on their way. A hint therefore triggers a snapshot read of all keys. Resolved events cover what is too large for that.
 
 import { compareBytes, equalBytes } from "../bytes/compare.ts";
 import { withJson } from "../bytes/json_form.ts";
@@ -14,8 +17,10 @@ import { checkMethods, checkNames, checkSignal, namesOf } from "../config/checks
 import { eitherOf } from "../plan/session.ts";
 import type { Timestamp } from "../types.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
+import type { ReadKind } from "./feed_hub.ts";
 import { LazyIterator, type ScopeGuard, type Source } from "./lazy_iterator.ts";
 import type { ChangeReader, FeedStart } from "./reader.ts";
+import type { RowChange } from "./row_matcher.ts";
 
 /** Options of `client.watch()`. */
 export interface WatchOptions<V extends Codec<unknown> = ByteValues> {
@@ -63,8 +68,11 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
         context.guard,
         async (leaving) => {
           const { startReader } = await context.load();
-          const reader = await startReader(watched.ranges, { signal, canPoll: true }, leaving);
-          return new Watch({ reader, watched, decode, context, signal });
+          let watch: Watch<ValueOut<V>> | undefined = undefined;
+          // Rows arrive in later tasks than the one that starts the reader.
+          const onCommit = (row: RowChange): void => watch?.hint(row);
+          const reader = await startReader(watched.ranges, { signal, canPoll: true, onCommit }, leaving);
+          return watch = new Watch({ reader, watched, decode, context, signal });
         },
         (state) => state,
       ),
@@ -111,8 +119,12 @@ class Watch<V> implements Source<WatchedState<V>> {
   /** The encoded values, which a poll compares. */
   readonly #stored = new KeyMap<Uint8Array>();
   #changed = new KeyMap<true>();
-  /** Of the last snapshot that was read; it includes all events up to here. */
-  #readTs: Timestamp | undefined;
+  #storedBytes = 0;
+  /** Hinted keys, with a commit that the state does not include yet. */
+  readonly #hints = new KeyMap<bigint>();
+  #isReadDue = false;
+  /** Of the last snapshot or resolved event; the state includes all commits up to here. */
+  #ts: Timestamp | undefined;
 
   constructor(options: WatchParts<V>) {
     this.#options = options;
@@ -120,20 +132,30 @@ class Watch<V> implements Source<WatchedState<V>> {
 
   async next(): Promise<WatchedState<V>> {
     const { reader } = this.#options;
-    if (this.#readTs === undefined) return this.#state(await this.#read(reader.startTs));
+    if (this.#ts === undefined) return this.#state(await this.#read("first"));
     for (;;) {
-      const event = await reader.nextOrStall();
-      if (event === undefined) {
-        await this.#poll();
-        if (this.#changed.size > 0) return this.#state(this.#readTs);
-      } else if (event.ts > this.#readTs) {
+      // Events come first: reading them frees the buffer and advances the GC barrier.
+      const event = this.#isReadDue && !reader.hasMore ? undefined : await reader.nextOrStall();
+      if (event === undefined) await this.#poll();
+      else if (event.ts > this.#ts) {
         for (const { key, value } of event.rows) this.#apply(key, value);
-        // Only the latest counts: whoever was away for a while does not have to see the rest.
-        if (event.kind === "resolved" && this.#changed.size > 0 && !reader.hasMore) {
-          return this.#state(event.ts as Timestamp);
-        }
+        if (event.kind !== "resolved") continue;
+        this.#advance(event.ts as Timestamp);
       }
+      // Only the latest counts: whoever was away for a while does not have to see the rest.
+      const isLatest = event === undefined || (!reader.hasMore && !this.#isReadDue);
+      if (isLatest && this.#changed.size > 0) return this.#state(this.#ts);
     }
+  }
+
+  /** Takes a row that is committed but not resolved. */
+  hint({ key, commitTs }: RowChange): void {
+    const isLarge = this.#stored.size > PROMPT_ENTRIES || this.#storedBytes > PROMPT_BYTES;
+    if (isLarge || commitTs <= (this.#ts ?? 0n)) return;
+    const isNewest = commitTs > (this.#hints.get(key) ?? 0n);
+    if (isNewest && this.#hints.size < PROMPT_ENTRIES) this.#hints.set(key.slice(), commitTs);
+    this.#isReadDue = true;
+    this.#options.reader.interrupt();
   }
 
   close(): Promise<void> {
@@ -142,8 +164,10 @@ class Watch<V> implements Source<WatchedState<V>> {
   }
 
   async #poll(): Promise<void> {
+    const kind = this.#isReadDue ? "prompt" : "poll";
+    this.#isReadDue = false;
     try {
-      await this.#read(undefined);
+      await this.#read(kind);
     } catch (error) {
       if (!TikvError.is(error) || error.retry === "never") throw error;
       this.#options.reader.warn("watch() failed to poll its keys and will retry", error);
@@ -151,11 +175,12 @@ class Watch<V> implements Source<WatchedState<V>> {
   }
 
   /** Replaces the state by a snapshot, or leaves it alone if reading fails. */
-  async #read(ts: Timestamp | undefined): Promise<Timestamp> {
+  async #read(kind: ReadKind): Promise<Timestamp> {
     const { reader, watched: { keys, ranges }, context, signal } = this.#options;
+    const ts = kind === "first" ? reader.startTs : undefined;
     const snapshot = await context.snapshot({ ts, signal: eitherOf(signal, this.#leaving.signal) });
     const found = new KeyMap<Uint8Array>();
-    const permit = await reader.admitRead(ts === undefined ? "poll" : "first", this.#leaving.signal);
+    const permit = await reader.admitRead(kind, this.#leaving.signal);
     try {
       if (keys !== undefined) {
         for (const [key, value] of await snapshot.batchGet(keys)) found.set(key, value);
@@ -172,11 +197,23 @@ class Watch<V> implements Source<WatchedState<V>> {
       const before = this.#stored.get(key);
       if (before === undefined || !equalBytes(before, value)) this.#apply(key, value);
     }
-    return this.#readTs = snapshot.ts;
+    return this.#advance(snapshot.ts);
+  }
+
+  #advance(ts: Timestamp): Timestamp {
+    for (const [key, commitTs] of [...this.#hints]) {
+      if (commitTs > ts) continue;
+      this.#hints.delete(key);
+      // A snapshot does not show a write that repeats the value.
+      this.#changed.set(key, true);
+    }
+    this.#isReadDue &&= this.#hints.size > 0;
+    return this.#ts = ts;
   }
 
   #apply(key: Uint8Array, value: Uint8Array | undefined): void {
     this.#changed.set(key.slice(), true);
+    this.#storedBytes += (value?.length ?? 0) - (this.#stored.get(key)?.length ?? 0);
     if (value === undefined) {
       this.#entries.delete(key);
       this.#stored.delete(key);
@@ -193,4 +230,7 @@ class Watch<V> implements Source<WatchedState<V>> {
   }
 }
 
+/** Above either, a watch does not read its keys again for a hint. */
+const PROMPT_ENTRIES = 1_000;
+const PROMPT_BYTES = 1024 * 1024;
 const NAMES = namesOf<WatchOptions>({ value: true, signal: true });

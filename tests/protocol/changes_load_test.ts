@@ -294,7 +294,7 @@ test("a stale lock is cleared although another program stays subscribed", async 
   });
 });
 
-test("a stale lock on an unknown key is reported, and watch() polls until it is gone", async () => {
+test("a stale lock on an unknown key is reported, and does not block watch()", async () => {
   await withScene({}, async ({ cluster, client, warnings, put, pass }) => {
     const foreign = openFeed(cluster);
     foreign.register("s");
@@ -306,7 +306,7 @@ test("a stale lock on an unknown key is reported, and watch() polls until it is 
       await put("t", value);
       assert.equal((await watch.next()).value.entries.get("t"), value);
     }
-    await pass(10_000);
+    await pass(15_000);
     assert.match(warnings.join(), /stale lock/);
     foreign.stream.cancel(undefined);
     const next = watch.next();

@@ -89,13 +89,13 @@ export class TransactionSource implements ByteSource {
   }
 }
 
-/** A transaction as it was before a statement. */
+/** A read-only view of a transaction: as it was before a statement, or for a live query. */
 export class StatementReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements Reader<K, V> {
-  readonly #source: TransactionSource;
+  readonly #source: ByteSource;
   readonly #coding: Coding<K, V>;
 
-  constructor(source: TransactionSource, coding: Coding<K, V>) {
+  constructor(source: ByteSource, coding: Coding<K, V>) {
     super(source, coding);
     this.#source = source;
     this.#coding = coding;

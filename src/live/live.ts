@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { equalBytes } from "../bytes/compare.ts";
+import { type KeyRange, mergeRanges, type RangeInput, toRange } from "../bytes/key_range.ts";
+import { nameOf } from "../bytes/utf8.ts";
+import { LazyIterator } from "../changes/lazy_iterator.ts";
+import type { Client } from "../client/client.ts";
+import { internalsOf } from "../client/internals.ts";
+import * as schema from "../config/schema.ts";
+import { TikvError } from "../errors.ts";
+import type { Reader } from "../txn/snapshot/reader.ts";
+import { type LiveResult, SharedQuery } from "./shared_query.ts";
+
+/** Options of {@linkcode live}. */
+export interface LiveOptions {
+  /**
+   * Calls with the same client and key share one query while it has subscribers, and the first call's callback and
+   * `minIntervalMs` apply. The key must therefore include every parameter of the callback, such as the user.
+   */
+  readonly key?: string | undefined;
+  /** The minimum time between the starts of two runs. @default {50} */
+  readonly minIntervalMs?: number | undefined;
+  /** Cancels the iterations of this call, which then reject with the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/**
+ * Yields the result of a read-only callback, and reruns it whenever a commit changes what it has read: a key, an absent
+ * key, the part of a range that a scan has read, or a count.
+ *
+ * Each result is that of a snapshot at its `ts`, and timestamps increase. A slow consumer skips to the latest result.
+ * Concurrent iterations share one query and its result objects; the query runs only while it has one.
+ *
+ * The callback may read only within `range`, which can be a list; any other read is a `RangeError`. An error from the
+ * callback ends all iterations. Outages are retried, and reported to the client's logger. The requirements of
+ * `client.changes()` apply.
+ *
+ * @example Follow the number of open tickets
+ * ```ts
+ * import assert from "node:assert/strict";
+ * import { connect } from "@tikv/client";
+ * import { live } from "@tikv/client/live";
+ *
+ * const client = await connect("http://127.0.0.1:2379");
+ * const open = { prefix: "open/" };
+ * const counts = [];
+ * for await (const { value } of live(client, open, (reader) => reader.count(open))) {
+ *   if (counts.push(value) === 2) break;
+ *   await client.transaction((txn) => txn.put("open/1", "The printer is on fire"));
+ * }
+ * assert.deepEqual(counts, [0, 1]);
+ * await client.close();
+ * ```
+ *
+ * @experimental
+ */
+export function live<T>(
+  client: Client,
+  range: RangeInput | readonly RangeInput[],
+  callback: (reader: Reader) => Promise<T> | T,
+  options: LiveOptions = {},
+): AsyncIterable<LiveResult<T>> {
+  const { key, minIntervalMs, signal } = OPTIONS.read("the options of the live query", options);
+  const { feeds, assertInScope = () => {} } = internalsOf(client ?? {});
+  if (feeds === undefined) {
+    throw new TypeError(`Cannot run a live query on ${nameOf(client)}: expected a client of connect()`);
+  }
+  const ranges = mergeRanges([range].flat().map(toRange));
+  if (ranges.length === 0) throw new RangeError("Cannot run a live query: its range is empty");
+  if (typeof callback !== "function") {
+    throw new TypeError(`Cannot use ${nameOf(callback)} as a live query: expected a function`);
+  }
+  const id = key ?? Symbol();
+  const join = (): SharedQuery<T> => {
+    signal?.throwIfAborted();
+    const queries = QUERIES.get(client) ?? new Map<string | symbol, SharedQuery<unknown>>();
+    QUERIES.set(client, queries);
+    const query = queries.get(id) ??
+      new SharedQuery({ client, feeds, ranges, callback, minIntervalMs, onEnd: () => queries.delete(id) });
+    queries.set(id, query);
+    if (isSame(query.ranges, ranges)) return query as SharedQuery<T>;
+    throw new TikvError("misuse", 'Cannot share the live query: its "key" is in use with another range');
+  };
+  return {
+    [Symbol.asyncIterator]: () =>
+      new LazyIterator(
+        { assertInScope },
+        () => Promise.resolve(join().subscribe(signal)),
+        (result) => result,
+      ),
+  };
+}
+
+function isSame(a: readonly KeyRange[], b: readonly KeyRange[]): boolean {
+  return a.length === b.length &&
+    a.every(({ start, end }, i) => b[i] && equalBytes(start, b[i].start) && equalBytes(end, b[i].end));
+}
+
+/** The running queries of each client. */
+const QUERIES = new WeakMap<Client, Map<string | symbol, SharedQuery<unknown>>>();
+
+const OPTIONS = schema.object<LiveOptions>({
+  key: schema.text,
+  minIntervalMs: schema.number(0, 3_600_000).default(50),
+  signal: schema.signal,
+});

@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+// A run is a read-only serializable transaction, which records its read set and commits without a request.
+
+import type { Clock } from "../async/clock.ts";
+import type { KeyMap } from "../bytes/key_map.ts";
+import { contains, covers, type KeyRange } from "../bytes/key_range.ts";
+import { shortKey } from "../bytes/redact.ts";
+import type { Client } from "../client/client.ts";
+import { ROOT_CODING } from "../codec/coding.ts";
+import { kindOf, TikvError } from "../errors.ts";
+import type { ScanRequest } from "../plan/scan_request.ts";
+import type { ByteSource, Found, ReadNames, ScanPass } from "../plan/typed_reader.ts";
+import type { Reads } from "../txn/serializable/read_set.ts";
+import { validate } from "../txn/serializable/validation.ts";
+import type { Reader } from "../txn/snapshot/reader.ts";
+import { CORE } from "../txn/transaction/composed_call.ts";
+import type { TransactionCore } from "../txn/transaction/core.ts";
+import { StatementReader, TransactionSource } from "../txn/transaction/reader.ts";
+import type { ViewInternals } from "../txn/transaction/view.ts";
+import type { CallOptions, Timestamp } from "../types.ts";
+
+/** What a live query reads, and how. */
+export interface Query<T> {
+  readonly client: Client;
+  /** Sorted and disjoint. */
+  readonly ranges: readonly KeyRange[];
+  readonly callback: (reader: Reader) => Promise<T> | T;
+}
+
+/** Runs the callback at a new timestamp. */
+export function runQuery<T>(
+  { client, ranges, callback }: Query<T>,
+  signal: AbortSignal,
+): Promise<{ readonly value: T; readonly ts: Timestamp; readonly reads: Reads }> {
+  return inTransaction({ client, signal }, async (core) => {
+    const source = new GuardedSource(core, ranges);
+    let value: T;
+    try {
+      value = await callback(new StatementReader(source, ROOT_CODING));
+    } finally {
+      source.throwIfFailed();
+    }
+    return { value, ts: core.reads.ts, reads: readsOf(core) };
+  });
+}
+
+/** Repeats the reads without the callback. Returns a new timestamp at which they still hold, if they do. */
+export async function revalidate(
+  reads: Reads,
+  call: { readonly client: Client; readonly signal: AbortSignal },
+): Promise<Timestamp | undefined> {
+  try {
+    return await inTransaction(call, async (core) => {
+      const { txn, validationSource: sourceAt } = core;
+      const validation = { ...reads, txn, sourceAt, sizeBytes: 0, yieldsTo: [], hasQueued: false };
+      await core.run("live", undefined, (operation) => validate(validation, txn.startTs, operation));
+      return txn.startTs;
+    });
+  } catch (error) {
+    if (kindOf(error) === "write-conflict") return undefined;
+    throw error;
+  }
+}
+
+function inTransaction<T>(
+  { client, signal }: { readonly client: Client; readonly signal: AbortSignal },
+  body: (core: TransactionCore) => Promise<T>,
+): Promise<T> {
+  return client.transaction(
+    (txn) => body((txn as unknown as { [CORE](): ViewInternals })[CORE]().core),
+    { signal, mode: "optimistic", isolation: "serializable", maxAttempts: 1 },
+  );
+}
+
+function readsOf({ reads: { readSet }, settings }: TransactionCore): Reads {
+  if (readSet !== undefined && readSet.sizeBytes <= settings.maxReadSetBytes) return readSet.reads();
+  throw new TikvError("too-large", `The live query has read more than ${settings.maxReadSetBytes} bytes`);
+}
+
+/**
+ * Rejects reads outside the subscribed ranges, and remembers failures. A failed read is missing from the read set, so a
+ * result that the callback computed despite it would never be refreshed.
+ */
+class GuardedSource implements ByteSource {
+  readonly names: ReadNames;
+  readonly clock: Clock;
+  readonly #inner: TransactionSource;
+  readonly #ranges: readonly KeyRange[];
+  readonly #revealKeys: boolean;
+  #failure: { readonly error: unknown } | undefined;
+
+  constructor(core: TransactionCore, ranges: readonly KeyRange[]) {
+    this.#inner = new TransactionSource(core, { writes: core.buffer, isUnvalidated: false });
+    this.names = this.#inner.names;
+    this.clock = this.#inner.clock;
+    this.#ranges = ranges;
+    this.#revealKeys = core.txn.session.settings.revealKeys;
+  }
+
+  throwIfFailed(): void {
+    if (this.#failure !== undefined) throw this.#failure.error;
+  }
+
+  get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<Found | undefined> {
+    return this.#inner.get(this.#checkKey(key), name, options).catch(this.#fail);
+  }
+
+  batchGet<T>(
+    keys: Iterable<T>,
+    encode: (key: T) => Uint8Array,
+    options: CallOptions | undefined,
+  ): Promise<KeyMap<Found | undefined>> {
+    return this.#inner.batchGet(keys, (key) => this.#checkKey(encode(key)), options).catch(this.#fail);
+  }
+
+  scan(request: ScanRequest): ScanPass {
+    this.#checkRange(request.range);
+    const [pass, fail] = [this.#inner.scan(request), this.#fail];
+    return async function* (limit, timing): ReturnType<ScanPass> {
+      try {
+        yield* pass(limit, timing);
+      } catch (error) {
+        fail(error);
+      }
+    };
+  }
+
+  count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined> {
+    this.#checkRange(range);
+    return this.#inner.count(range, options).catch(this.#fail);
+  }
+
+  #checkKey(key: Uint8Array): Uint8Array {
+    if (this.#ranges.some((range) => contains(range, key))) return key;
+    return this.#refuse(`key ${shortKey(key, this.#revealKeys)}`);
+  }
+
+  #checkRange(inner: KeyRange): void {
+    if (this.#ranges.some((range) => covers(range, inner))) return;
+    this.#refuse(
+      `from ${shortKey(inner.start, this.#revealKeys)} to ${shortKey(inner.end, this.#revealKeys)}`,
+    );
+  }
+
+  #refuse(what: string): never {
+    return this.#fail(
+      new RangeError(
+        `Cannot read ${what}: it is outside the range of the live query. ` +
+          "Pass every range that the callback reads, including the index prefix of a collection",
+      ),
+    );
+  }
+
+  readonly #fail = (error: unknown): never => {
+    this.#failure ??= { error };
+    throw error;
+  };
+}

@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+// The checkers of `live_data_test.ts` on the three-store cluster in TIKV_CLUSTER_DIR, while stores are killed, leaders
+// move and regions split and merge. TIKV_ROUNDS sets the length.
+
+import assert from "node:assert/strict";
+import { env } from "node:process";
+import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { type Client, connect, type Interceptor, TikvError } from "../../mod.ts";
+import { SeededRandom } from "../../src/testing/mod.ts";
+import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
+import { clusterControl } from "../contract/cluster_control.ts";
+import { restartStores } from "../contract/process_control.ts";
+import { LiveWorkload } from "./live_workload.ts";
+import { LogWorkload, WINDOW_MS } from "./log_workload.ts";
+
+const { TIKV_CLUSTER_DIR: folder, TIKV_ROUNDS: rounds = "8" } = env;
+const sleep = (ms: number): Promise<void> => setTimeout(ms);
+
+if (folder) {
+  test("the log loses no entry and no live result stays stale while stores are killed and leaders move", async () => {
+    assert.deepEqual(await runOnCluster(folder, { isControl: false }), []);
+  });
+
+  test("both checkers find the anomalies of their negative controls on the cluster", async () => {
+    const found = (await runOnCluster(folder, { isControl: true })).join();
+    assert.match(found, /lost /);
+    assert.match(found, /stale /);
+  });
+}
+
+async function runOnCluster(folder: string, { isControl }: { isControl: boolean }): Promise<string[]> {
+  const cluster = new LocalCluster(folder);
+  const options = { mode: "txn", apiVersion: cluster.spec.apiVersion === "v2" ? 2 : 1 } as const;
+  const { split, merge, moveLeader } = clusterControl(cluster.pdAddresses, options);
+  assert.ok(split && merge && moveLeader);
+  const random = new SeededRandom(Number(env.TIKV_SEED ?? 1));
+  // Writers pause beyond the window at every step of a commit.
+  const pause: Interceptor = async (call, next) => {
+    if (/KvPrewrite|KvCommit/.test(call.method) && random.int(25) === 0) await sleep(1.5 * WINDOW_MS);
+    return await next(call);
+  };
+  await using writer = await connect(cluster.pdAddresses, {
+    ...options,
+    timeoutMs: 60_000,
+    interceptors: [pause],
+  });
+  await using reader = await connect(cluster.pdAddresses, { ...options, timeoutMs: 60_000 });
+  const prefix = `live/${(await reader.snapshot()).ts}/`;
+  const log = new LogWorkload(random, { prefix: `${prefix}log/`, isNaive: isControl });
+  const queries = new LiveWorkload(random, prefix);
+  for (const key of ["h", "log/m"]) await split(prefix + key);
+  const stop = new AbortController();
+  const reading = Promise.all([
+    log.follow(reader, stop.signal),
+    queries.subscribe(reader, stop.signal, { losesDeletes: isControl }),
+  ]);
+  const counts = { kills: 0, transfers: 0, splits: 0, merges: 0, failed: 0 };
+  const anomalies: string[] = [];
+
+  const disturb = async (round: number): Promise<void> => {
+    if (round % 4 === 1) {
+      const region = await reader.pd.region(prefix + (round % 8 === 1 ? "log/i/" : "a"));
+      const leader = (await reader.pd.stores()).find(({ id }) => id === region?.leader?.storeId);
+      await (cluster.stores.find(({ launch }) => launch.address === leader?.address) ?? assert.fail()).stop();
+      counts.kills++;
+      await sleep(5_000);
+      return await restartStores(cluster);
+    }
+    if (round % 4 === 2) await split(`${prefix}e`).then(() => counts.splits++);
+    if (round % 4 === 3) await merge(`${prefix}e`).then(() => counts.merges++);
+    for (const key of ["a", "log/i/"]) await moveLeader(prefix + key).then(() => counts.transfers++);
+  };
+  const runRounds = async (): Promise<void> => {
+    const isStale = (): boolean => anomalies.length > 0;
+    for (
+      let round = 0;
+      isControl ? round < 30 && (round < 6 || !isStale()) : round < Number(rounds);
+      round++
+    ) {
+      let isDisturbed = !isControl;
+      const work = async (workload: { step(client: Client): Promise<void> }): Promise<void> => {
+        for (let steps = 0; steps < 5 || isDisturbed; steps++) {
+          await workload.step(writer).catch((error) =>
+            TikvError.is(error) ? counts.failed++ : Promise.reject(error)
+          );
+          await sleep(100);
+        }
+      };
+      const disturbing = isControl ? undefined : disturb(round).finally(() => isDisturbed = false);
+      await Promise.all([disturbing, ...[log, log, log, log, queries, queries].map(work)]);
+      if (!isStale()) anomalies.push(...await queries.findStale(reader, sleep, isControl ? 2_000 : 120_000));
+    }
+    anomalies.push(...await log.check(reader, sleep), ...await queries.findWrong(reader));
+  };
+  try {
+    await Promise.race([runRounds(), reading]);
+  } finally {
+    stop.abort();
+    await restartStores(cluster);
+  }
+  await reading;
+  const totals = {
+    entries: log.seen.length,
+    late: log.late,
+    results: queries.resultCount,
+    anomalies: anomalies.length,
+  };
+  console.log(JSON.stringify({ ...totals, ...counts }));
+  return anomalies;
+}

@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+// The log, live queries and watch() under the nemesis, each with a negative control.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, TikvError } from "../../mod.ts";
+import { troubleFeeds } from "./follower.ts";
+import { LiveWorkload } from "./live_workload.ts";
+import { LogWorkload } from "./log_workload.ts";
+import type { Outcome } from "./recorded.ts";
+import { forEachSeed } from "./seeds.ts";
+import { SimClient, simulate, type Simulation } from "./simulation.ts";
+import { runWorkers, type Step, Tally } from "./workers.ts";
+
+test("log: a follower sees each committed entry once, in causal order, under faults and clock skew", async () => {
+  const totals = { entries: 0, late: 0 };
+  const isGate = await forEachSeed(8, async (seed) => {
+    const { anomalies, workload } = await simulateLog(seed, { isNaive: false });
+    assert.deepEqual(anomalies, []);
+    totals.entries += workload.seen.length;
+    totals.late += workload.late;
+  });
+  console.log(`log: ${JSON.stringify(totals)}`);
+  if (isGate) assert.ok(totals.entries > 400 && totals.late > 0);
+});
+
+test("log: the checker finds lost and misordered entries in a log keyed by start timestamps", async () => {
+  const kinds = new Set<string | undefined>();
+  for (let seed = 1; seed <= 30 && kinds.size < 2; seed++) {
+    for (const anomaly of (await simulateLog(seed, { isNaive: true })).anomalies) {
+      kinds.add(anomaly.split(" ")[0]);
+    }
+  }
+  assert.deepEqual([...kinds].sort(), ["lost", "misordered"]);
+});
+
+test("live queries and watch(): results equal snapshots and none stays stale, under faults", async () => {
+  let results = 0;
+  const isGate = await forEachSeed(3, async (seed) => {
+    const { anomalies, workload } = await simulateLive(seed, { losesDeletes: false });
+    assert.deepEqual(anomalies, []);
+    results += workload.resultCount;
+  });
+  console.log(`live: ${results} results`);
+  if (isGate) assert.ok(results > 100);
+});
+
+test("live queries: the checker finds a stale result if the feed hides deletes", async () => {
+  let anomalies: string[] = [];
+  for (let seed = 1; seed <= 10 && anomalies.length === 0; seed++) {
+    ({ anomalies } = await simulateLive(seed, { losesDeletes: true }));
+  }
+  assert.match(anomalies[0] ?? "none", /^stale /);
+});
+
+interface Checked<W> {
+  readonly anomalies: string[];
+  readonly workload: W;
+}
+
+async function simulateLog(seed: number, options: { isNaive: boolean }): Promise<Checked<LogWorkload>> {
+  let workload!: LogWorkload;
+  let anomalies: string[] = [];
+  await simulate(seed, { skewMs: ({ random }) => random.pick([0, -3_600_000, 60_000]) }, async (sim) => {
+    workload = new LogWorkload(sim.random, options);
+    const { client } = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
+    const stop = new AbortController();
+    const following = workload.follow(client, stop.signal);
+    await runWorkers(sim, {
+      workers: 5,
+      steps: 10,
+      pauseMs: 300,
+      tally: new Tally(),
+      step: stepOf(workload),
+    });
+    return async () => {
+      anomalies = await Promise.race([workload.check(client, (ms) => sim.sleep(ms)), following as never]);
+      stop.abort();
+      await following;
+      await client.close();
+    };
+  });
+  return { anomalies, workload };
+}
+
+async function simulateLive(
+  seed: number,
+  options: { losesDeletes: boolean },
+): Promise<Checked<LiveWorkload>> {
+  let workload!: LiveWorkload;
+  const anomalies: string[] = [];
+  await simulate(seed, { limitMs: 1_800_000 }, async (sim: Simulation) => {
+    workload = new LiveWorkload(sim.random);
+    const { client } = await SimClient.open(sim.cluster, {});
+    const checker = client.with({ timeoutMs: 300_000 });
+    const [stop, state] = [new AbortController(), { isOver: false }];
+    const subscribed = workload.subscribe(client, stop.signal, options);
+    const troubling = troubleFeeds(sim, state);
+    for (let round = 0; round < 6 && anomalies.length === 0; round++) {
+      await runWorkers(sim, { workers: 3, steps: 2, tally: new Tally(), step: stepOf(workload) });
+      const patienceMs = options.losesDeletes ? 5_000 : 120_000;
+      const finding = workload.findStale(checker, (ms) => sim.sleep(ms), patienceMs);
+      anomalies.push(...await Promise.race([finding, subscribed as never]));
+    }
+    state.isOver = true;
+    await troubling;
+    return async () => {
+      stop.abort();
+      await subscribed;
+      anomalies.push(...await workload.findWrong(checker));
+      await client.close();
+    };
+  });
+  return { anomalies, workload };
+}
+
+function stepOf(workload: { step(client: Client): Promise<void> }): Step {
+  return async (client) => {
+    try {
+      await client.race(workload.step(client.client));
+      return "committed";
+    } catch (error) {
+      if (client.isGone) return "vanished";
+      if (!TikvError.is(error)) throw error;
+      return error.kind as Outcome;
+    }
+  };
+}

@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+// Writers, a follower and a trimmer of one log, and the check of what the follower saw. Runs on any cluster.
+
+import { type Client, codec, TikvError, type Transaction, type TransactionOptions } from "../../mod.ts";
+import { concatBytes } from "../../src/bytes/concat.ts";
+import { parseHex } from "../../src/bytes/hex.ts";
+import { utf8Encode } from "../../src/bytes/utf8.ts";
+import { defineLog, type LogEntry } from "../../src/log/mod.ts";
+import type { SeededRandom } from "../../src/testing/mod.ts";
+
+interface Event {
+  /** The transaction, and the index of the append within it. */
+  readonly id: string;
+  /** The last entry of a transaction that was acknowledged before this one began. */
+  readonly follows?: string | undefined;
+  /** What it has raised the shared counter to. */
+  readonly count?: number | undefined;
+}
+
+const EVENTS = codec.json<Event>();
+const RECEIPTS = { key: codec.utf8, value: codec.json<string[]>() };
+export const WINDOW_MS = 1_000;
+
+export class LogWorkload {
+  readonly seen: LogEntry<Event>[] = [];
+  readonly acknowledged: string[] = [];
+  /** Attempts that missed the window. */
+  late = 0;
+  readonly #random: SeededRandom;
+  readonly #prefix: string;
+  readonly #isNaive: boolean;
+  readonly #log;
+  #transactions = 0;
+
+  /** With `isNaive`, the negative control, keys come from the start timestamp and no commit is refused. */
+  constructor(random: SeededRandom, { prefix = "", isNaive = false }) {
+    this.#random = random;
+    this.#prefix = prefix;
+    this.#isNaive = isNaive;
+    this.#log = defineLog({ prefix: `${prefix}i/`, value: EVENTS, windowMs: WINDOW_MS });
+  }
+
+  /** Runs one transaction, which also stores the IDs of its entries under an ordinary key. */
+  async step(client: Client): Promise<void> {
+    const random = this.#random;
+    const name = String(++this.#transactions);
+    const follows = this.acknowledged.at(-1);
+    const ids = Array.from({ length: 1 + random.int(3) }, (_, index) => `${name}.${index}`);
+    const [counts, hasSavepoint, hasStatement] = [
+      random.int(3) === 0,
+      random.int(4) === 0,
+      random.int(3) === 0,
+    ];
+    const receipt = `${this.#prefix}${random.pick(["j", "j", "b", "p"])}/`;
+    const options: TransactionOptions = {
+      ...random.pick(
+        [{}, { pessimisticAfter: 1 }, { mode: "pessimistic" }, { isolation: "serializable" }] as const,
+      ),
+      commit: random.pick(["auto", "auto", "1pc", "async", "2pc"] as const),
+      onCommit: ({ error }) => void (String(error).includes("windowMs") && this.late++),
+    };
+    await client.transaction(async (txn) => {
+      const body = async (): Promise<void> => {
+        const counter = txn.sub(this.#prefix, { value: codec.json<number>() });
+        const count = counts ? await counter.increment("j") : undefined;
+        for (const [index, id] of ids.entries()) this.#append(txn, index, { id, follows, count });
+        txn.sub(receipt, RECEIPTS).put(name, ids);
+      };
+      if (hasStatement) await txn.statement(body, { current: txn.mode === "pessimistic" });
+      else await body();
+      if (!hasSavepoint) return;
+      const savepoint = txn.savepoint();
+      this.#append(txn, ids.length, { id: `${name}.undone` });
+      txn.rollbackTo(savepoint);
+    }, options);
+    this.acknowledged.push(...ids);
+  }
+
+  /** Follows until the signal aborts. Now and then it trims what it has seen, and resumes from its position. */
+  async follow(client: Client, signal: AbortSignal): Promise<void> {
+    try {
+      for (;;) {
+        const after = this.seen.at(-1)?.position;
+        for await (const entry of this.#log.follow(client, { after, signal, pollMs: 100 })) {
+          this.seen.push(entry);
+          if (this.#random.int(20) === 0) break;
+        }
+        await this.#log.trim(client, { through: this.seen.at(-1)?.position ?? "", signal }).catch((error) => {
+          if (!TikvError.is(error)) throw error;
+        });
+      }
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    }
+  }
+
+  /** Call it when no commit is running. Resolves once the follower has passed every committed entry. */
+  async check(client: Client, sleep: (ms: number) => Promise<void>): Promise<string[]> {
+    // Prewrites of abandoned commits can succeed until their window ends.
+    await sleep(WINDOW_MS + 100);
+    await client.transaction((txn) => this.#log.in(txn).append({ id: "end" }));
+    while (this.seen.at(-1)?.value.id !== "end") await sleep(100);
+    const snapshot = await client.snapshot();
+    const committed = new Set(["end"]);
+    for (const letter of ["j", "b", "p"]) {
+      for await (const { value } of snapshot.sub(`${this.#prefix}${letter}/`, RECEIPTS).scan({})) {
+        for (const id of value) committed.add(id);
+      }
+    }
+    const anomalies: string[] = [];
+    const met = new Set<string>();
+    let last = { position: "", count: 0, id: "" };
+    for (const { position, value: { id, follows, count } } of this.seen) {
+      const [name, index = "0"] = id.split(".");
+      if (!committed.has(id)) anomalies.push(`phantom ${id}`);
+      if (met.has(id)) anomalies.push(`duplicate ${id}`);
+      const isSplit = index !== "0" && last.id !== `${name}.${Number(index) - 1}`;
+      const isEarly = (follows !== undefined && !met.has(follows)) || (count ?? Infinity) < last.count;
+      if (position <= last.position || isSplit || isEarly) anomalies.push(`misordered ${id}`);
+      met.add(id);
+      last = { position, id, count: count ?? last.count };
+    }
+    for (const id of new Set([...committed, ...this.acknowledged])) {
+      if (!met.has(id)) anomalies.push(`lost ${id}`);
+    }
+    return anomalies;
+  }
+
+  #append(txn: Transaction, index: number, event: Event): void {
+    if (!this.#isNaive) return this.#log.in(txn).append(event);
+    const ts = txn.startTs + (BigInt(WINDOW_MS) << 18n);
+    const position = parseHex(((ts << 32n) + BigInt(index)).toString(16).padStart(24, "0"));
+    const key = concatBytes(utf8Encode(`${this.#prefix}i/\x02`), position);
+    txn.put(key, concatBytes(Uint8Array.of(1), EVENTS.encode(event)));
+  }
+}
