@@ -24,6 +24,8 @@ export interface FeedOptions extends BufferOptions {
   readonly ranges: readonly KeyRange[];
   /** The reader can read snapshots instead, so no store is put at risk for it. */
   readonly canPoll: boolean;
+  /** Receives each committed row as it arrives: before it is resolved, in any order, and at least once. */
+  readonly onCommit?: ((row: RowChange) => void) | undefined;
   /** Up to where garbage is collected, at the time of the call. */
   readonly safePoint: (operation: Operation) => Promise<Timestamp>;
 }
@@ -94,6 +96,13 @@ export class ChangeFeed {
       }
       await new Promise<void>((resolve) => this.#wake = resolve);
     }
+  }
+
+  /** Makes a waiting `next()` return undefined. */
+  interrupt(): void {
+    if (this.#wake === undefined) return;
+    this.#isPollDue = true;
+    this.#notify();
   }
 
   /** Ends the feed and discards what is buffered; a call that waits rejects with the reason. Idempotent. */
@@ -207,6 +216,7 @@ export class ChangeFeed {
         if (commitTs <= this.#toldTs) {
           throw new OutOfOrderError({ regionId, commitTs, resolvedTs: this.#toldTs });
         }
+        this.#options.onCommit?.(change);
         if (this.#horizon === undefined || commitTs <= this.#horizon) this.#buffer.add(change);
       }
       this.#makeRoom();

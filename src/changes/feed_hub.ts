@@ -11,12 +11,16 @@ import { feedOperation, type FeedParts } from "./feed_parts.ts";
 import { RegionFeed, type Subscriber, type Subscription } from "./region_feed.ts";
 import type { MatchBudget } from "./row_matcher.ts";
 
+/** Why a watch reads a snapshot: to start, after a commit, or during a stall. */
+export type ReadKind = "first" | "prompt" | "poll";
+
 /** What all feeds of one client and data mode share, so that the cluster's load does not grow with their number. */
 export class FeedHub {
   readonly timers: AlignedTimers;
   /** Bounds the snapshot reads of watches. Polls of a stalled region must not delay the start of other watches. */
-  readonly reads: Readonly<Record<"first" | "poll", Semaphore>> = {
+  readonly reads: Readonly<Record<ReadKind, Semaphore>> = {
     first: new Semaphore(MAX_READS),
+    prompt: new Semaphore(MAX_READS),
     poll: new Semaphore(MAX_READS),
   };
   readonly #parts: FeedParts;

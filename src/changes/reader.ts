@@ -14,7 +14,7 @@ import type { ChangesOptions } from "./changes_options.ts";
 import { CursorFormat, type Position } from "./cursor.ts";
 import { ChangeFeed } from "./feed.ts";
 import { goneError, RAW_KEYS } from "./feed_error.ts";
-import { hubOf } from "./feed_hub.ts";
+import { hubOf, type ReadKind } from "./feed_hub.ts";
 import type { FeedParts } from "./feed_parts.ts";
 import type { Source } from "./lazy_iterator.ts";
 import type { RowChange } from "./row_matcher.ts";
@@ -43,6 +43,11 @@ export interface ReaderEvent {
 export interface ReaderOptions extends ChangesOptions {
   /** It reads a snapshot whenever `nextOrStall()` returns undefined. */
   readonly canPoll?: boolean | undefined;
+  /**
+   * Receives each committed row as it arrives: before it is resolved, in any order, and at least once. It must not
+   * change the bytes, which the row's event shares.
+   */
+  readonly onCommit?: ((row: RowChange) => void) | undefined;
   /**
    * With `spillDirectory`, a transaction that exceeds the buffer arrives as several events. Events still ascend by
    * `ts`, but a row may be repeated, and only the cursors of `resolved` events are valid.
@@ -143,7 +148,7 @@ export class ChangeReader implements Source<ReaderEvent> {
     readonly ranges: readonly KeyRange[];
     readonly seen: Position;
   }) {
-    const { exceptSource, maxBufferedBytes: maxBytes = BUFFERED_BYTES, canPoll = false } = options;
+    const { exceptSource, maxBufferedBytes: maxBytes = BUFFERED_BYTES, canPoll = false, onCommit } = options;
     this.#context = context;
     this.#format = format;
     this.#exceptSource = exceptSource;
@@ -159,6 +164,7 @@ export class ChangeReader implements Source<ReaderEvent> {
       createSpillFile,
       splitsTransactions: options.splitsTransactions === true,
       canPoll,
+      onCommit: onCommit && ((row) => onCommit({ ...row, key: context.feed.keys.decodeKey(row.key) })),
       safePoint,
     });
     this.#history = held;
@@ -215,8 +221,13 @@ export class ChangeReader implements Source<ReaderEvent> {
     }
   }
 
+  /** Makes a waiting `nextOrStall()` return undefined. */
+  interrupt(): void {
+    this.#feed.interrupt();
+  }
+
   /** Waits for a turn to read a snapshot. */
-  admitRead(kind: "first" | "poll", signal: AbortSignal | undefined): Promise<Permit> {
+  admitRead(kind: ReadKind, signal: AbortSignal | undefined): Promise<Permit> {
     const { feed } = this.#context;
     const deadline = new Deadline(
       feed.session.settings.environment.clock,

@@ -98,6 +98,19 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
         runOnCluster({ binaries: await binaries(), apiVersion, stores: 3 }, { name, suites, print }),
     };
   });
+  const liveData = (["v1", "v2"] as const).map((apiVersion): Step => {
+    const name = `${apiVersion} live data`;
+    const suites: Suite[] = [{
+      name: "checkers",
+      runtime: "deno",
+      files: testFiles("model/live_data_cluster_test.ts"),
+    }];
+    return {
+      name,
+      run: async (print) =>
+        runOnCluster({ binaries: await binaries(), apiVersion, stores: 3 }, { name, suites, print }),
+    };
+  });
   const drills = (["v1", "v2"] as const).map((apiVersion): Step => {
     const name = `${apiVersion} backup`;
     // The guide is written for a new cluster with the default API version.
@@ -111,5 +124,5 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
         runOnCluster({ binaries: await binaries(), apiVersion, stores: 3 }, { name, suites, print }),
     };
   });
-  return [...contracts, ...serializable, ...chaos, ...drills];
+  return [...contracts, ...serializable, ...liveData, ...chaos, ...drills];
 }

@@ -22,6 +22,12 @@ export const GIT: Prerequisite = {
   isPresent: () => prints(["git", "rev-parse", "--is-inside-work-tree"], /^true/),
 };
 
+export const CHROMIUM: Prerequisite = {
+  name: "chromium",
+  remedy: "install Chromium, as `chromium` on the PATH",
+  isPresent: () => prints(["chromium", "--version"], /^Chromium/m),
+};
+
 export const JSR: Prerequisite = {
   name: "jsr",
   remedy: "run it where the JSR registry is reachable",
@@ -30,7 +36,7 @@ export const JSR: Prerequisite = {
 };
 
 /** Everything that `--require` accepts. */
-export const PREREQUISITES: readonly Prerequisite[] = [GO, CC, GIT, JSR];
+export const PREREQUISITES: readonly Prerequisite[] = [GO, CC, GIT, CHROMIUM, JSR];
 
 function prints([program = "", ...args]: readonly string[], expected: RegExp): Promise<boolean> {
   return execute(program, args).then(({ success, text }) => success && expected.test(text), () => false);

@@ -10,7 +10,7 @@ import { goProgram } from "../go_program.ts";
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../runtimes.ts";
 import { adapterSuite, CONFIGURATIONS, contractSuite, runOnCluster } from "./cluster_steps.ts";
 import { execute } from "./execute.ts";
-import { CC, GIT, GO, JSR } from "./prerequisites.ts";
+import { CC, CHROMIUM, GIT, GO, JSR } from "./prerequisites.ts";
 import { FAILED, PASSED, type Step } from "./step.ts";
 import { passedTests, REPORTS, runSuite, RUNTIMES, type Suite, testFiles } from "./suite.ts";
 
@@ -235,6 +235,7 @@ export const ALL_STEPS: readonly Step[] = [
     load: MIXED,
   }),
   suite("workerd", "deno", { files: testFiles("edge") }),
+  suite("browser", "deno", { files: testFiles("browser"), prerequisites: [CHROMIUM], load: MIXED }),
   command("known bugs", ["task", "known-bugs", "--jobs", "1"]),
   suite("package", "deno", {
     files: testFiles("pack"),

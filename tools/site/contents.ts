@@ -27,6 +27,8 @@ export const CONTENTS: readonly Chapter[] = [
       "collections",
       "expiry",
       "changes",
+      "live-queries",
+      "log",
       "replicas",
       "testing",
       "persistent-playground",
