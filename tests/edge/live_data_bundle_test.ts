@@ -6,8 +6,15 @@ import { PROGRAMS } from "./bundle_limits.ts";
 import { bundle } from "./workerd.ts";
 
 test("programs that import neither live queries nor the log bundle neither", async () => {
-  for (const [entry, marker] of [["live", "outside the range of the live query"], ["log", "it was trimmed through"]] as const) {
+  for (
+    const [entry, marker] of [["live", "outside the range of the live query"], [
+      "log",
+      "it was trimmed through",
+    ]] as const
+  ) {
     assert.ok((await bundle(`src/${entry}/mod.ts`)).includes(marker));
-    for (const [name, file] of PROGRAMS) assert.ok(!(await bundle(`tests/edge/${file}`)).includes(marker), name);
+    for (const [name, file] of PROGRAMS) {
+      assert.ok(!(await bundle(`tests/edge/${file}`)).includes(marker), name);
+    }
   }
 });
