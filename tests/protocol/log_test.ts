@@ -89,6 +89,33 @@ for (const mode of MODES) {
     }));
 }
 
+for (const [delayMs, outcome, wanted] of [[0, "commits", ["crashed"]], [1_500, "rolls back", []]] as const) {
+  test(`log: a reader ${outcome} the async commit of a crashed writer whose prewrite took ${delayMs} ms`, () =>
+    inVirtualTime({ splitKeys: ["m"] }, async ({ client, open, sleep }) => {
+      let prewrites: number | undefined;
+      const writer = await open({
+        interceptors: [async (call, next) => {
+          if (prewrites === undefined || !call.method.startsWith("Kv")) return await next(call);
+          // Both prewrites arrive, the second one late, and the writer never hears of them.
+          if (++prewrites === 2) await sleep(delayMs);
+          if (prewrites <= 2) await next(call);
+          return await new Promise<never>(() => {});
+        }],
+      });
+      await writer.transaction((txn) => log.in(txn).append("first"));
+      prewrites = 0;
+      writer.transaction((txn) => {
+        txn.put("z", "1");
+        log.in(txn).append("crashed");
+      }).catch(() => {});
+      await sleep(1_200);
+      await (await client.snapshot()).batchGet(["a", "y"]);
+      await sleep(400);
+      assert.deepEqual(valuesOf(await log.read(client)), ["first", ...wanted]);
+      assert.equal(await (await client.snapshot()).has("z"), wanted.length > 0);
+    }));
+}
+
 test("log: a rerun statement appends once, after the transaction that it waited for", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     let runs = 0;
