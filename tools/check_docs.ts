@@ -20,8 +20,8 @@ import { CACHE_DIR } from "./runtimes.ts";
 const ROOT = join(import.meta.dirname ?? ".", "..");
 const OUT = join(CACHE_DIR, "examples");
 
-/** What programs of readers have, and the client has not; at the version of `package.json`. */
-const OF_READERS = { "@opentelemetry/api": "npm:@opentelemetry/api@1.10.0" };
+/** What programs of readers have, and the client has not; at the versions that the tests use. */
+const OF_READERS = { "@opentelemetry/api": "npm:@opentelemetry/api@1.10.0", "zod": "npm:zod@4.6.7" };
 
 async function filesBelow(folder: string, suffix: string): Promise<string[]> {
   const entries = await readdir(join(ROOT, folder), { withFileTypes: true, recursive: true });

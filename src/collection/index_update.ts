@@ -79,8 +79,10 @@ export class IndexUpdate {
     const taken = added.filter((entry) => entry.rule.isUnique && !this.#isFree(entry));
     if (!reads.isComplete) return undefined;
     if (!isAssumed) {
+      // The codec that indexed the record otherwise may also have put it in an index where it now has no value.
+      const isOutdated = derived.some((entry) => !hasEntry(held, entry));
       this.#searches = this.#layout.rules
-        .filter((rule) => !isHeld(rule) && !this.#found.has(rule) && mayHaveEntry(old, rule))
+        .filter((rule) => !isHeld(rule) && !this.#found.has(rule) && (isOutdated || mayHaveEntry(old, rule)))
         .map((rule) => ({ rule, old }));
       if (this.#searches.length > 0) return undefined;
     }

@@ -3,7 +3,6 @@
 // record never lacks a unique entry that it had, even if the job is interrupted.
 
 import { concatBytes } from "../bytes/concat.ts";
-import { KeySet } from "../bytes/key_map.ts";
 import { toRange } from "../bytes/key_range.ts";
 import { toBytes } from "../bytes/utf8.ts";
 import { internalsOf } from "../client/internals.ts";
@@ -14,7 +13,7 @@ import { kindOf, TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
 import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
 import type { IndexEntry, Layout } from "./layout.ts";
-import { PageRepair, removeStale, repairRecords } from "./repair.ts";
+import { Claims, PageRepair, removeStale, repairRecords } from "./repair.ts";
 import type { AnyLayout } from "./stored_record.ts";
 import type {
   MigrateOptions,
@@ -88,7 +87,7 @@ async function* repair(
 ): AsyncGenerator<{ readonly page: PageRepair; readonly totals: Totals; readonly cursor: string }> {
   const { within = "", signal, timeoutMs, dryRun = false, rewrites = false } = job;
   const call = { signal, timeoutMs };
-  const claimed = dryRun ? new KeySet() : undefined;
+  const claimed = dryRun ? new Claims() : undefined;
   // The cursor of a dry run must not make a real run skip records.
   const scope = {
     range: toRange({ prefix: concatBytes(toBytes(within), layout.prefix) }),
@@ -142,7 +141,7 @@ async function* repair(
             reason: String(error),
           });
         }
-        for (const { rule, key } of page.added) if (rule.isUnique) claimed?.add(key);
+        for (const entry of page.added) claimed?.add(entry);
         totals = {
           entries: totals.entries + page.entries,
           rewritten: totals.rewritten + page.rewritten,

@@ -4,7 +4,7 @@
 
 import { equalBytes } from "../bytes/compare.ts";
 import { copyBytes } from "../bytes/concat.ts";
-import type { KeySet } from "../bytes/key_map.ts";
+import { crc64 } from "../bytes/crc64.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { maxKeyBytesOf } from "../txn/transaction/composed_call.ts";
 import { hasEntry, type IndexEntry, type Indexing } from "./layout.ts";
@@ -17,8 +17,23 @@ export interface RepairContext {
   readonly txn: Transaction;
   /** Also stores each record as the codec encodes it now. */
   readonly rewrites: boolean;
-  /** Only in a dry run: the unique keys that earlier pages would have written. */
-  readonly claimed: KeySet | undefined;
+  /** Only in a dry run. */
+  readonly claimed: Claims | undefined;
+}
+
+/** The unique entries that earlier pages of a dry run would have written, as checksums to save memory. */
+export class Claims {
+  readonly #owners = new Map<bigint, number>();
+
+  add({ rule, key, value }: IndexEntry): void {
+    if (rule.isUnique) this.#owners.set(crc64(key), ownerHashOf(value));
+  }
+
+  /** Whether the entry's record has claimed it; undefined if no record has. */
+  isOwn({ key, value }: IndexEntry): boolean | undefined {
+    const owner = this.#owners.get(crc64(key));
+    return owner === undefined ? undefined : owner === ownerHashOf(value);
+  }
 }
 
 /** Why a record is left out of an index, or is left as it is. */
@@ -51,7 +66,7 @@ export async function repairRecords(
   const page = new PageRepair();
   const isFree = (entry: IndexEntry): boolean => {
     const value = reads.get(entry.key);
-    if (claimed?.has(entry.key) === true) return false;
+    if (claimed?.isOwn(entry) === false) return false;
     if (value === undefined || !entry.rule.isUnique || reads.has(entry)) return true;
     const own = layout.ownerOf(entry.rule, [], value);
     const owner = new StoredRecord(layout, { own, encoded: reads.get(layout.keyOf(own)), maxKeyBytes });
@@ -130,15 +145,17 @@ export async function removeStale(
     }
     const { rule, own } = lead;
     const { entries, failures } = layout.index(own, encoded, maxKeyBytesOf(txn));
-    // A live record keeps a unique value until it has another one, and everything if it does not decode.
+    // A live record keeps an entry until it has the successor, and also if that is unknown.
     const isUnknown = failures.some((one) => one.rule === undefined || (one.rule === rule && rule.isUnique));
     if (isUnknown || hasEntry(entries, { key })) continue;
-    const successor = entries.find((entry) => entry.rule === rule && rule.isUnique);
+    const successor = entries.find((entry) => entry.rule === rule);
     stale.push({ key, owner: layout.keyOf(own), successor });
   }
   await reads.load(stale.flatMap(({ successor }) => successor === undefined ? [] : [successor.key]));
   for (const { key, owner, successor } of stale) {
-    if (successor !== undefined && !reads.has(successor) && claimed?.has(successor.key) !== true) continue;
+    if (successor !== undefined && !reads.has(successor)) {
+      if (claimed === undefined || (successor.rule.isUnique && claimed.isOwn(successor) !== true)) continue;
+    }
     txn.delete(key);
     page.removed++;
     if (owner !== undefined) page.changed.push(owner);
@@ -172,6 +189,10 @@ function stableOf(first: Indexing, second: Indexing): Indexing {
     entries: first.entries.filter((entry) => !unstable.includes(entry)),
     failures: [...first.failures, ...unstable.map(({ rule }) => ({ rule, error }))],
   };
+}
+
+function ownerHashOf(value: Uint8Array): number {
+  return Number(BigInt.asUintN(30, crc64(value)));
 }
 
 function reasonOf(error: unknown): string {

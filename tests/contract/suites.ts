@@ -15,6 +15,7 @@ import { pdSuite } from "./pd_suite.ts";
 import { planSuite } from "./plan_suite.ts";
 import { rawChangeSuite } from "./raw_change_suite.ts";
 import { rawSuite } from "./raw_suite.ts";
+import { releaseSuite } from "./release_suite.ts";
 import { scanSuite } from "./scan_suite.ts";
 import { txnSizeLimitsSuite } from "./size_limits_suite.ts";
 import { strictnessLimitsSuite } from "./strictness_limits_suite.ts";
@@ -71,6 +72,7 @@ const TXN_SUITES: readonly ((backend: Backend) => void)[] = [
   txnLocksSuite,
   txnChangeSuite,
   collectionSuite,
+  releaseSuite,
   expirySuite,
   txnCountSuite,
   txnSizeLimitsSuite,

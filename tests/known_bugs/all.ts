@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { COLLECTIONS } from "./collections.ts";
 import type { KnownBug } from "./known_bug.ts";
 import { OTHER_CLIENTS } from "./other_clients.ts";
 import { OWN } from "./own.ts";
 
 /** Every bug that is kept; the suites have to notice each. */
-export const KNOWN_BUGS: readonly KnownBug[] = [...OTHER_CLIENTS, ...OWN];
+export const KNOWN_BUGS: readonly KnownBug[] = [...OTHER_CLIENTS, ...OWN, ...COLLECTIONS];

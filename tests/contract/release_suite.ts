@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+// A rolling deployment: two releases write one collection side by side, while migrations run and crash.
+
+import assert from "node:assert/strict";
+import { type Client, codec, type Reader } from "../../mod.ts";
+import { UniqueIndexError } from "../../src/collection/mod.ts";
+import { SeededRandom } from "../../src/testing/mod.ts";
+import {
+  entriesOf,
+  FIRST_SCHEMA,
+  normalize,
+  SECOND_SCHEMA,
+  storedEntries,
+  UPGRADES,
+  type User,
+  type Users,
+  usersWith,
+} from "../helpers/user_releases.ts";
+import { forEachSeed } from "../model/seeds.ts";
+import { type Backend, contract, type Scene } from "./backend.ts";
+
+const PLAIN = usersWith(codec.json<User>());
+const FIRST = usersWith(codec.json(FIRST_SCHEMA));
+const SECOND = usersWith(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }));
+const KEYS = Array.from({ length: 30 }, (_, i) => `u${i}`);
+/** Records that are only ever incremented. */
+const COUNTERS = ["c0", "c1", "c2"];
+
+/** Registers the seeded test of a rolling deployment. */
+export function releaseSuite(backend: Backend): void {
+  contract(
+    backend,
+    "indexes match the records while two releases write and a migration crashes",
+    { needs: ["missing-keys", "lock-records"], hasRivals: true },
+    async (scene) => {
+      const seen = new Set<string>();
+      await forEachSeed(2, (seed) => deploy(scene, seed, seen));
+      assert.deepEqual([...seen].sort(), ["crash", "duplicate", "invalid", "newer"]);
+    },
+  );
+}
+
+async function deploy(scene: Scene, seed: number, seen: Set<string>): Promise<void> {
+  const { client } = scene;
+  const within = `${scene.prefix}${seed}/`;
+  const visits = new Map(COUNTERS.map((key) => [key, 0]));
+  const snapshot = async (): Promise<Reader> => (await client.snapshot()).sub(within);
+
+  const write = async (users: Users, random: SeededRandom): Promise<void> => {
+    const key = random.pick(random.int(5) === 0 ? COUNTERS : KEYS);
+    const action = visits.has(key) ? "visit" : random.pick(["put", "put", "visit", "delete"]);
+    const email = random.pick(["", `${random.int(8)}@x`, `${random.int(8)}@X`, `${key}@X`]) || undefined;
+    const user = { name: random.pick(["Ada", " Bob ", "Cy", ""]), email };
+    try {
+      await client.transaction(async (root) => {
+        const txn = root.sub(within);
+        const isNewer = users !== SECOND &&
+          (await txn.getForUpdate(`user/${key}`))?.[0] === "v".charCodeAt(0);
+        const all = users.in(txn);
+        if (action === "put") await all.put(key, user);
+        else if (action === "delete") await all.delete(key);
+        else await all.update(key, (old) => old && { ...old, visits: (old.visits ?? 0) + 1 });
+        assert.ok(!isNewer, "the first release overwrote version 2");
+      }, { mode: random.pick(["optimistic", "pessimistic"] as const), maxAttempts: 100, timeoutMs: 60_000 });
+      if (visits.has(key)) visits.set(key, (visits.get(key) ?? 0) + 1);
+    } catch (error) {
+      if (error instanceof UniqueIndexError) seen.add("duplicate");
+      else if (error instanceof codec.DecodeError) seen.add(users === SECOND ? "invalid" : "newer");
+      else if (!(error instanceof codec.ValidationError && user.name === "")) throw error;
+    }
+  };
+  let writers = 0;
+  const writeMany = async (users: Users, count: number): Promise<void> => {
+    const random = new SeededRandom(seed * 100 + writers++);
+    for (let i = 0; i < count; i++) {
+      await write(users, random);
+      if (i % 5 === 4) await assertConsistent(await snapshot());
+    }
+  };
+  let cursor: string | undefined;
+  const migrate = async (migrator: Client): Promise<void> => {
+    await SECOND.migrate(migrator, {
+      within,
+      cursor,
+      timeoutMs: 60_000,
+      onProgress: (progress) => cursor = progress.cursor,
+    });
+  };
+  const migrateWithCrashes = async (): Promise<void> => {
+    const random = new SeededRandom(seed);
+    for (const bound of [4, 12, 24]) {
+      // The client sends nothing after the request at which it crashes, not even a rollback.
+      let left = 1 + random.int(bound);
+      const crashing = await scene.connect({
+        interceptors: [async (call, next) => {
+          const response = left-- > 0 ? await next(call) : undefined;
+          if (left <= 0) throw new Error("crashed");
+          return response;
+        }],
+      });
+      await migrate(crashing).catch((error) => {
+        if (left > 0) throw error;
+        seen.add("crash");
+      });
+      await crashing.close({ timeoutMs: 1 });
+      await assertConsistent(await snapshot());
+    }
+    await migrate(client);
+  };
+
+  await client.transaction(async (txn) => {
+    const all = PLAIN.in(txn.sub(within));
+    await all.put("untouched", { name: "", email: "untouched@X" });
+    await Promise.all(
+      [...KEYS, ...COUNTERS].map((key, i) =>
+        all.put(key, { name: i % 4 === 3 && i < KEYS.length ? "" : " N", email: `${key}@X` })
+      ),
+    );
+  });
+  await Promise.all([writeMany(PLAIN, 10), writeMany(FIRST, 10)]);
+  await Promise.all([writeMany(FIRST, 30), writeMany(SECOND, 30), migrateWithCrashes()]);
+  await writeMany(FIRST, 5);
+
+  // The first release has stopped. The operator migrates again and deletes the records that fail.
+  const { skipped } = await SECOND.migrate(client, { within });
+  await assertConsistent(await snapshot());
+  if (skipped.some(({ key }) => key === "untouched")) seen.add("invalid");
+  for (const { key } of skipped) await client.transaction((txn) => SECOND.in(txn.sub(within)).delete(key));
+  const view = await snapshot();
+  const records = await SECOND.in(view).scan({}).toArray();
+  assert.deepEqual(
+    await storedEntries(view),
+    records.flatMap(({ key, value }) => entriesOf(key, value)).sort(),
+  );
+  for (const [key, count] of visits) {
+    assert.equal((await SECOND.in(view).get(key))?.visits ?? 0, count, "lost update");
+  }
+  const again = await SECOND.migrate(client, { within });
+  assert.deepEqual(again, {
+    entries: records.length,
+    rewritten: 0,
+    added: 0,
+    removed: 0,
+    failed: 0,
+    skipped: [],
+  });
+}
+
+/** In each index every record has the entry of its stored or of its normalized value, and there are no others. */
+async function assertConsistent(view: Reader): Promise<void> {
+  const left = new Set(await storedEntries(view));
+  for (
+    const { key, value } of await view.sub("user/", { key: codec.utf8, value: codec.utf8 }).scan({}).toArray()
+  ) {
+    const stored: User = JSON.parse(value.replace(/^v2:/, ""));
+    const forms = value.startsWith("v2:") || stored.name === "" ? [stored] : [stored, normalize(stored)];
+    for (const index of ["byEmail", "byName", "byRole"]) {
+      const allowed = forms.map((form) => entriesOf(key, form).find((entry) => entry.startsWith(index)));
+      const found = allowed.find((entry) => entry !== undefined && left.has(entry));
+      assert.ok(allowed.includes(found), `${key} is missing from ${index}: ${value}`);
+      left.delete(found ?? "");
+    }
+  }
+  assert.deepEqual([...left], [], "stale index entries");
+}

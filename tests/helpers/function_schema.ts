@@ -1,0 +1,18 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { StandardSchema } from "../../src/codec/mod.ts";
+
+/** A Standard Schema from a function, whose error becomes the issue. tests/interfaces/ runs real libraries. */
+export function schemaOf<I, O>(parse: (value: I) => O): StandardSchema<I, O> {
+  return {
+    "~standard": {
+      validate: (value) => {
+        try {
+          return { value: parse(value as I) };
+        } catch (error) {
+          return { issues: [{ message: (error as Error).message }] };
+        }
+      },
+    },
+  };
+}

@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { KnownBug } from "./known_bug.ts";
+
+const file = "tests/unit/collection/codec_change_test.ts";
+
+/** Bugs that broke the indexes or the records of a collection. */
+export const COLLECTIONS: readonly KnownBug[] = [
+  {
+    name: "index-entries-assumed",
+    effect: "After a codec change, a write leaves its record out of the indexes, and duplicates are accepted",
+    from: "f15b5da",
+    changes: [{
+      file: "src/collection/index_update.ts",
+      text: "const isAssumed = this.#layout.isPlain && old.isDecodable &&",
+      by: "const isAssumed = old.isDecodable ||",
+    }],
+    caughtBy: { file, filter: "from JSON to a schema", failure: "wrong entries" },
+  },
+  {
+    name: "reindex-frees-undecodable",
+    effect: "reindex() frees the unique values of a live record that the codec rejects",
+    from: "f15b5da",
+    changes: [{ file: "src/collection/repair.ts", text: "if (isUnknown || hasEntry(", by: "if (hasEntry(" }],
+    caughtBy: { file, filter: "that a schema rejects", failure: "entries of a live record were removed" },
+  },
+  {
+    name: "newer-version-overwritten",
+    effect: "An old release overwrites a record of a later version and drops its fields",
+    from: "f15b5da",
+    changes: [{
+      file: "src/collection/writer.ts",
+      text: "if (current !== undefined) this.#assertNotNewer(own, current);",
+      by: "",
+    }],
+    caughtBy: { file, filter: "never overwrites", failure: "overwritten" },
+  },
+];

@@ -1,0 +1,272 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, type Codec, codec } from "../../../mod.ts";
+import { defineCollection, type TransactionRunner, UniqueIndexError } from "../../../src/collection/mod.ts";
+import { inWorld } from "../../helpers/adapter_world.ts";
+import {
+  entriesOf,
+  FIRST_SCHEMA,
+  normalize,
+  SECOND_SCHEMA,
+  storedEntries,
+  UPGRADES,
+  type User,
+  usersWith,
+} from "../../helpers/user_releases.ts";
+
+const JSON_CODEC = codec.json<User>();
+const MODES = ["optimistic", "pessimistic"] as const;
+const ADA = { name: " Ada ", email: "Ada@x" };
+
+function mapped(
+  inner: Codec<User>,
+  read: (user: User) => User,
+  write = (user: User): User => user,
+): Codec<User> {
+  return { encode: (user) => inner.encode(write(user)), decode: (bytes) => read(inner.decode(bytes)) };
+}
+
+function scrambled(inner: Codec<User>): Codec<User> {
+  const flip = (bytes: Uint8Array): Uint8Array => bytes.map((byte) => byte ^ 0xaa);
+  return { encode: (user) => flip(inner.encode(user)), decode: (bytes) => inner.decode(flip(bytes)) };
+}
+
+function salted(inner: Codec<User>): Codec<User> {
+  let salt = 0;
+  return {
+    encode: (user) => Uint8Array.of(salt++, ...inner.encode(user)),
+    decode: (bytes) => inner.decode(bytes.subarray(1)),
+  };
+}
+
+const reversed = (user: User): User => ({ ...user, email: user.email && [...user.email].reverse().join("") });
+const NORMALIZING = mapped(JSON_CODEC, normalize);
+const CHANGES: Record<string, [from: Codec<User>, to: Codec<User>]> = {
+  "JSON to a schema": [JSON_CODEC, codec.json(SECOND_SCHEMA)],
+  "JSON to version 2": [JSON_CODEC, codec.json(SECOND_SCHEMA, { upgrades: UPGRADES })],
+  "JSON to a custom codec": [JSON_CODEC, NORMALIZING],
+  "JSON to a custom codec that drops a field": [JSON_CODEC, mapped(JSON_CODEC, ({ name }) => ({ name }))],
+  "a custom codec to a schema": [NORMALIZING, codec.json(FIRST_SCHEMA)],
+  "a custom codec to JSON": [NORMALIZING, JSON_CODEC],
+  "one binary codec to another": [scrambled(JSON_CODEC), scrambled(NORMALIZING)],
+  "one randomized codec to another": [salted(JSON_CODEC), salted(NORMALIZING)],
+  "a binary codec to one that reads the same bytes differently": [
+    scrambled(JSON_CODEC),
+    scrambled(mapped(JSON_CODEC, reversed, reversed)),
+  ],
+};
+
+for (const [change, [from, to]] of Object.entries(CHANGES)) {
+  test(`after a change from ${change}, each write leaves exactly the record's entries`, () =>
+    inWorld(async ({ client }) => {
+      const [before, after] = [usersWith(from), usersWith(to)];
+      for (const mode of MODES) {
+        for (const action of ["put", "update", "delete", "reindex", "migrate"] as const) {
+          const within = `${mode}/${action}/`;
+          await client.transaction((txn) => before.in(txn.sub(within)).put("ada", ADA));
+          if (action === "reindex" || action === "migrate") await after[action](client, { within });
+          await client.transaction(async (txn) => {
+            const all = after.in(txn.sub(within));
+            if (action === "put") await all.put("ada", { ...ADA, role: "admin" });
+            if (action === "update") await all.update("ada", (user) => user && { ...user, email: "New@x" });
+            if (action === "delete") await all.delete("ada");
+          }, { mode });
+          const view = (await client.snapshot()).sub(within);
+          const ada = await after.in(view).get("ada");
+          assert.deepEqual(
+            await storedEntries(view),
+            ada ? entriesOf("ada", ada) : [],
+            `${within}: wrong entries`,
+          );
+          if (ada?.email === undefined) continue;
+          const copy = client.transaction((txn) => after.in(txn.sub(within)).put("eve", ada), { mode });
+          await assert.rejects(copy, UniqueIndexError);
+        }
+      }
+    }));
+}
+
+const REJECTIONS: Record<string, [from: Codec<User>, to: Codec<User>]> = {
+  "a schema": [JSON_CODEC, codec.json(SECOND_SCHEMA)],
+  "a custom codec": [JSON_CODEC, NORMALIZING],
+  "a binary codec": [scrambled(JSON_CODEC), scrambled(NORMALIZING)],
+  "a codec of another format": [scrambled(JSON_CODEC), JSON_CODEC],
+};
+
+for (const [name, [from, to]] of Object.entries(REJECTIONS)) {
+  test(`a record that ${name} rejects keeps its unique value until it is replaced or deleted`, () =>
+    inWorld(async ({ client }) => {
+      const after = usersWith(to);
+      const eve = { name: "Eve", email: "a@x", role: "admin" };
+      await client.transaction(async (txn) => {
+        for (const key of ["a", "b"]) await usersWith(from).in(txn).put(key, { name: "", email: `${key}@x` });
+      });
+      for (const job of ["reindex", "migrate"] as const) {
+        const { removed, skipped } = await after[job](client);
+        assert.equal(removed, 0, "entries of a live record were removed");
+        assert.deepEqual(skipped?.map(({ key }) => key), ["a", "b"]);
+      }
+      await client.transaction(async (txn) => {
+        await assert.rejects(after.in(txn).put("eve", eve), UniqueIndexError);
+        await after.in(txn).delete("a");
+        await after.in(txn).put("b", { ...eve, email: "other@x" });
+        await after.in(txn).put("eve", eve);
+      });
+      assert.deepEqual(
+        await storedEntries(await client.snapshot()),
+        [...entriesOf("b", { ...eve, email: "other@x" }), ...entriesOf("eve", eve)].sort(),
+      );
+    }));
+}
+
+test("entries that reindex() derived with an intermediate schema are found by the next one", () =>
+  inWorld(async ({ client }) => {
+    await client.transaction((txn) => usersWith(JSON_CODEC).in(txn).put("ada", ADA));
+    await usersWith(codec.json(SECOND_SCHEMA)).reindex(client);
+    const upgrades = [(user: User): User => ({ ...user, role: "guest", email: `3.${user.email}` })];
+    await client.transaction((txn) =>
+      usersWith(codec.json(FIRST_SCHEMA, { upgrades })).in(txn).delete("ada")
+    );
+    assert.deepEqual(await storedEntries(await client.snapshot()), []);
+  }));
+
+test("a pessimistic write finds entries that another release wrote after its start", () =>
+  inWorld(async ({ client }) => {
+    await using txn = await client.begin({ mode: "pessimistic" });
+    await client.transaction((other) => usersWith(scrambled(JSON_CODEC)).in(other).put("ada", ADA));
+    await usersWith(scrambled(NORMALIZING)).in(txn).delete("ada");
+    await txn.commit();
+    assert.deepEqual(await storedEntries(await client.snapshot()), []);
+  }));
+
+test("reindex() conflicts with a delete by a release that derives other entries", () =>
+  inWorld(async ({ client }) => {
+    await client.transaction((txn) => txn.put("user/ada", JSON.stringify(ADA)));
+    await client.transaction((txn) => txn.put("user/bob", '{"name":"Bob"}'));
+    let races = 0;
+    const racing: TransactionRunner = {
+      snapshot: (options) => client.snapshot(options),
+      transaction: (body, options) =>
+        client.transaction(async (txn) => {
+          assert.deepEqual(await storedEntries(txn).then((all) => all.filter((one) => /ada$/.test(one))), []);
+          const result = await body(txn);
+          if (races++ === 0) {
+            await client.transaction((other) => usersWith(JSON_CODEC).in(other).delete("ada"));
+          }
+          return result;
+        }, options),
+    };
+    assert.deepEqual(await usersWith(NORMALIZING).reindex(racing), { entries: 1, added: 2, removed: 0 });
+  }));
+
+for (const mode of MODES) {
+  test(`exactly one of two concurrent writes takes over the value of a missing record (${mode})`, () =>
+    inWorld(async ({ client }) => {
+      const users = usersWith(JSON_CODEC);
+      await client.transaction((txn) => users.in(txn).put("ada", ADA));
+      await client.transaction((txn) => txn.delete("user/ada"));
+      await client.transaction(async (txn) => {
+        const results = await Promise.allSettled(["b", "c"].map((key) => users.in(txn).put(key, ADA)));
+        assert.deepEqual(results.map(({ status }) => status), ["fulfilled", "rejected"]);
+      }, { mode });
+      assert.equal((await users.in(await client.snapshot()).byEmail.get("Ada@x"))?.key, "b");
+    }));
+}
+
+test("a release does not take over a value that another release derives from a live record", () =>
+  inWorld(async ({ client }) => {
+    await client.transaction((txn) => usersWith(NORMALIZING).in(txn).put("ada", ADA));
+    const eve = { name: "Eve", email: "ada@x" };
+    await assert.rejects(
+      client.transaction((txn) => usersWith(JSON_CODEC).in(txn).put("eve", eve)),
+      UniqueIndexError,
+    );
+  }));
+
+test("a record whose normalized value is taken keeps its old one, and its write is rejected", () =>
+  inWorld(async ({ client }) => {
+    const after = usersWith(codec.json(SECOND_SCHEMA));
+    await client.transaction(async (txn) => {
+      await usersWith(JSON_CODEC).in(txn).put("ada", ADA);
+      await after.in(txn).put("eve", { name: "Eve", email: "ada@x" });
+    });
+    await assert.rejects(after.reindex(client), UniqueIndexError);
+    await assert.rejects(client.transaction((txn) => after.in(txn).put("ada", ADA)), UniqueIndexError);
+    assert.deepEqual(await after.in(await client.snapshot()).byEmail.scanKeys({}).toArray(), ["ada", "eve"]);
+  }));
+
+test("a release never overwrites or deletes a record of a later version", () =>
+  inWorld(async ({ client }) => {
+    const second = usersWith(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }));
+    await client.transaction((txn) => second.in(txn).put("ada", ADA));
+    const stored = await (await client.snapshot()).scan({}).toArray();
+    const first = codec.json(FIRST_SCHEMA);
+    const unindexed = defineCollection({ prefix: "user/", key: codec.utf8, value: first });
+    await client.transaction(async (txn) => {
+      for (
+        const all of [
+          ...[first, JSON_CODEC, NORMALIZING].map((one) => usersWith(one).in(txn)),
+          unindexed.in(txn),
+        ]
+      ) {
+        for (
+          const write of [
+            () => all.put("ada", ADA),
+            () => all.update("ada", () => ADA),
+            () => all.delete("ada"),
+          ]
+        ) {
+          await assert.rejects(
+            write,
+            { name: "DecodeError", key: codec.utf8.encode("user/ada") },
+            "overwritten",
+          );
+        }
+      }
+    });
+    assert.match((await usersWith(first).migrate(client)).skipped[0]?.reason ?? "", /version 2.*up to 1/);
+    assert.deepEqual(await (await client.snapshot()).scan({}).toArray(), stored);
+  }));
+
+test("a write that cannot find its entry in a large index is rejected, unless the value does not decode", () =>
+  inWorld(async ({ client }) => {
+    await fillEmailIndex(client);
+    const after = usersWith(scrambled(NORMALIZING));
+    await client.transaction(async (txn) => {
+      const before = usersWith(scrambled(JSON_CODEC)).in(txn);
+      await before.put("ada", ADA);
+      await before.put("bad", { name: "", email: "bad@x" });
+      await usersWith(JSON_CODEC).in(txn).put("json", { name: "J", email: "Json@x" });
+      txn.put("user/unindexed", '{"name":"U","email":"U@x"}');
+    });
+    await client.transaction(async (txn) => {
+      await assert.rejects(after.in(txn).delete("ada"), {
+        kind: "misuse",
+        message: /"byEmail".*migrate\(\)/,
+      });
+      await after.in(txn).delete("bad");
+      await usersWith(NORMALIZING).in(txn).delete("json");
+      await usersWith(codec.json(SECOND_SCHEMA)).in(txn).delete("unindexed");
+    });
+    const { byEmail } = after.in(await client.snapshot());
+    assert.deepEqual(await byEmail.scanKeys({ start: ["A"] }).toArray(), ["ada"]);
+  }));
+
+function fillEmailIndex(client: Client): Promise<void> {
+  return client.transaction((txn) => {
+    const index = txn.sub("index/user/", { key: codec.tuple() });
+    for (let i = 0; i <= 10_000; i++) index.put(["byEmail", `${i}`], `\x01u${i}`);
+  });
+}
+
+test("with a schema, a put of unchanged entries costs one read, and an update two", () =>
+  inWorld(async ({ client, cost }) => {
+    const users = usersWith(codec.json(SECOND_SCHEMA));
+    const put = (): Promise<void> => client.transaction((txn) => users.in(txn).put("bob", { name: "Bob" }));
+    assert.deepEqual([(await cost(put))[1], (await cost(put))[1]], [2, 2]);
+    const update = (): Promise<unknown> =>
+      client.transaction((txn) => users.in(txn).update("bob", (user) => user && { ...user, visits: 1 }));
+    assert.equal((await cost(update))[1], 3);
+  }));

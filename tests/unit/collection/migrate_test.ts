@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, codec } from "../../../mod.ts";
+import { defineCollection, type TransactionRunner } from "../../../src/collection/mod.ts";
+import { inWorld } from "../../helpers/adapter_world.ts";
+import { schemaOf } from "../../helpers/function_schema.ts";
+import {
+  FIRST_SCHEMA,
+  SECOND_SCHEMA,
+  storedEntries,
+  UPGRADES,
+  type User,
+  usersWith,
+} from "../../helpers/user_releases.ts";
+
+const first = usersWith(codec.json<User>());
+const second = usersWith(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }));
+
+function fill(client: Client, count: number, special: Record<string, User> = {}): Promise<unknown> {
+  const keys = Array.from({ length: count }, (_, i) => `u${100 + i}`);
+  return client.transaction((txn) =>
+    Promise.all(keys.map((key) => first.in(txn).put(key, special[key] ?? { name: "N", email: `${key}@X` })))
+  );
+}
+
+async function everything(client: Client): Promise<unknown> {
+  return await (await client.snapshot()).scan({}).toArray();
+}
+
+test("a dry run writes nothing and lists the failures of the real run, including duplicates across pages", () =>
+  inWorld(async ({ client, warnings }) => {
+    await fill(client, 300, {
+      u101: { name: "" },
+      u102: { name: "A", email: "Same@x" },
+      u103: { name: "B", email: "SAME@x" },
+      u399: { name: "C", email: "same@X" },
+    });
+    const before = await everything(client);
+    const dry = await second.migrate(client, { dryRun: true });
+    assert.deepEqual([await everything(client), warnings], [before, []]);
+    const real = await second.migrate(client);
+    assert.deepEqual(dry, real);
+    const { skipped, ...counts } = real;
+    assert.deepEqual(counts, { entries: 300, rewritten: 297, added: 596, removed: 297, failed: 3 });
+    assert.deepEqual(skipped.map(({ key, index }) => `${key} ${index}`), [
+      "u101 undefined",
+      "u103 byEmail",
+      "u399 byEmail",
+    ]);
+    assert.match(skipped[0]?.reason ?? "", /name is empty/);
+    assert.match(warnings.join(), /cannot be migrated/);
+    const view = (await client.snapshot()).sub("user/", { value: codec.utf8 });
+    assert.equal(await view.get("u102"), 'v2:{"name":"A","email":"same@x","role":"member"}');
+    assert.equal(await view.get("u103"), '{"name":"B","email":"SAME@x"}');
+    assert.deepEqual(await second.migrate(client), { ...real, rewritten: 0, added: 0, removed: 0 });
+  }));
+
+test("migrate() resumes after the last transaction, and rejects the cursor of another job", () =>
+  inWorld(async ({ client }) => {
+    await fill(client, 300);
+    let cursor: string | undefined;
+    const totals = { entries: 0, runs: 0 };
+    for (let isDone = false; !isDone; totals.runs++) {
+      isDone = await second.migrate(client, {
+        cursor,
+        onProgress: (progress) => {
+          cursor = progress.cursor;
+          totals.entries += progress.entries;
+          return Promise.reject(new Error("crashed"));
+        },
+      }).then(() => true, (error) => (assert.equal(error.message, "crashed"), false));
+    }
+    // Two pages of records, four of index entries, and the run that finds nothing left.
+    assert.deepEqual(totals, { entries: 300, runs: 7 });
+    assert.deepEqual(await second.migrate(client), {
+      entries: 300,
+      rewritten: 0,
+      added: 0,
+      removed: 0,
+      failed: 0,
+      skipped: [],
+    });
+    for (const other of [{ dryRun: true }, { within: "t/" }, { cursor: "x" }]) {
+      await assert.rejects(second.migrate(client, { cursor, ...other }), RangeError);
+    }
+    await assert.rejects(second.migrate(client, { dry: true } as never), TypeError);
+  }));
+
+test("migrate() keeps the first 1,000 failures and passes all of them to onProgress", () =>
+  inWorld(async ({ client }) => {
+    await client.transaction((txn) => {
+      for (let i = 0; i < 1_100; i++) txn.put(`user/${i}`, "{");
+    });
+    let reported = 0;
+    const result = await second.migrate(client, { onProgress: ({ skipped }) => reported += skipped.length });
+    assert.deepEqual([result.failed, reported, result.skipped.length], [1_100, 1_100, 1_000]);
+  }));
+
+test("migrate() lets two records swap their unique values", () =>
+  inWorld(async ({ client }) => {
+    await fill(client, 2, { u100: { name: "b", email: "a" }, u101: { name: "a", email: "b" } });
+    const upgrades = [(user: User): User => ({ ...user, email: user.name })];
+    assert.equal((await usersWith(codec.json(FIRST_SCHEMA, { upgrades })).migrate(client)).failed, 0);
+    assert.deepEqual((await storedEntries(await client.snapshot())).slice(0, 2), [
+      "byEmail a u101",
+      "byEmail b u100",
+    ]);
+  }));
+
+test("reindex() does not index a random default, and migrate() stores it", () =>
+  inWorld(async ({ client }) => {
+    await fill(client, 1, { u100: { name: "N" } });
+    let next = 0;
+    const users = usersWith(
+      codec.json(schemaOf((user: User): User => ({ ...user, email: user.email ?? `${next++}` }))),
+    );
+    const { added, skipped } = await users.reindex(client);
+    assert.deepEqual([added, skipped?.map(({ index }) => index)], [0, ["byEmail"]]);
+    assert.equal((await users.migrate(client)).failed, 0);
+    const all = users.in(await client.snapshot());
+    assert.equal((await all.byEmail.get((await all.get("u100"))?.email ?? ""))?.key, "u100");
+  }));
+
+test("migrate() does not rewrite with a codec that transforms twice, or with plain JSON", () =>
+  inWorld(async ({ client }) => {
+    await client.transaction((txn) => txn.put("n/a", "5.0"));
+    const before = await everything(client);
+    const plain = codec.json<number>();
+    const custom = { encode: plain.encode, decode: (bytes: Uint8Array) => plain.decode(bytes) * 100 };
+    const failed = [];
+    for (const value of [plain, custom, codec.json(schemaOf((n: number) => n * 100))]) {
+      failed.push((await defineCollection({ prefix: "n/", key: codec.utf8, value }).migrate(client)).failed);
+    }
+    assert.deepEqual([failed, await everything(client)], [[0, 1, 1], before]);
+  }));
+
+test("migrate() splits a page that outgrows a transaction, and reports a record that outgrows an entry", () =>
+  inWorld(async ({ client }) => {
+    await client.transaction((txn) => {
+      for (const [key, size] of Object.entries({ a: 700, b: 700, c: 3_000, d: 700 })) {
+        txn.put(`n/${key}`, `${size}`);
+      }
+    });
+    const value = codec.json(schemaOf((text: string) => text), {
+      upgrades: [(size: number) => "x".repeat(size)],
+    });
+    const texts = defineCollection({ prefix: "n/", key: codec.utf8, value });
+    const limited: TransactionRunner = {
+      snapshot: (options) => client.snapshot(options),
+      transaction: (body, options) => client.transaction(body, { ...options, maxTotalBytes: 1_000 }),
+    };
+    for (const dryRun of [true, false]) {
+      const { rewritten, skipped } = await texts.migrate(limited, { dryRun });
+      assert.deepEqual([rewritten, skipped.map(({ key }) => key)], [3, ["c"]]);
+    }
+  }));
