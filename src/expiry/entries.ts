@@ -75,7 +75,13 @@ export async function readNewest<K extends KeyCodec<unknown>, V extends Codec<un
   const newest = (await client.snapshot({ ts: "latest" })).sub(prefix, { key: bytes, value: bytes });
   const stored = await newest.get(own, options);
   if (stored === undefined || stored.length === 0) return undefined;
-  const { value, expiresAtMs } = decodeLasting(stored);
+  let entry: LastingValue;
+  try {
+    entry = decodeLasting(stored);
+  } catch (error) {
+    throw coding.decodeError(error, { key: own, value: stored });
+  }
+  const { value, expiresAtMs } = entry;
   // The wall clock may be behind PD's, and the estimate stands still while the machine is suspended.
   const estimateMs = Math.max(systemClock.wallNow(), internalsOf(client).clusterTimeMs() ?? Infinity);
   if (expiresAtMs !== Infinity && expiresAtMs <= estimateMs) {

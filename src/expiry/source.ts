@@ -11,6 +11,7 @@ import type { ScanRequest } from "../plan/scan_request.ts";
 import {
   type ByteSource,
   type Pages,
+  prefixOfView,
   type ReadNames,
   readNamesOf,
   type ScanPass,
@@ -31,11 +32,13 @@ export class ExpiringSource implements ByteSource {
   readonly #entries: ReaderLike;
   readonly #index: () => ReaderLike;
   readonly #ts: Timestamp;
+  readonly #coding: AnyLayout["coding"];
 
-  constructor(root: ReaderLike, ts: Timestamp, { prefix, indexPrefix }: AnyLayout) {
+  constructor(root: ReaderLike, ts: Timestamp, { prefix, indexPrefix, coding }: AnyLayout) {
     this.#entries = root.sub(prefix, BYTES);
     this.#index = () => root.sub(indexPrefix, BYTES);
     this.#ts = ts;
+    this.#coding = coding;
   }
 
   /** The time that decides what has expired. The latest data has no timestamp, so this machine's clock does. */
@@ -51,7 +54,7 @@ export class ExpiringSource implements ByteSource {
     const stored = await this.#entries.get(key, options);
     // Some stores return an empty value for a missing key, and no entry is empty.
     if (stored === undefined || stored.length === 0) return undefined;
-    const found = decodeLasting(stored);
+    const found = this.#decode(key, stored);
     return found.expiresAtMs > this.nowMs ? found : undefined;
   }
 
@@ -63,7 +66,7 @@ export class ExpiringSource implements ByteSource {
     const live = new KeyMap<LastingValue>();
     const { nowMs } = this;
     for (const [key, stored] of await this.#entries.batchGet(Array.from(keys, encode), options)) {
-      const found = decodeLasting(stored);
+      const found = this.#decode(key, stored);
       if (found.expiresAtMs > nowMs) live.set(key, found);
     }
     return live;
@@ -77,6 +80,14 @@ export class ExpiringSource implements ByteSource {
     return countLive(this.#entries, this.#index(), { range, nowMs: this.nowMs, options });
   }
 
+  #decode(key: Uint8Array, value: Uint8Array): LastingValue {
+    try {
+      return decodeLasting(value);
+    } catch (error) {
+      throw this.#coding.under(prefixOfView(this.#entries)).decodeError(error, { key, value });
+    }
+  }
+
   async *#livePages(scan: ScanRequest): Pages {
     const { nowMs } = this;
     let left = scan.limit;
@@ -84,7 +95,7 @@ export class ExpiringSource implements ByteSource {
     for await (const page of this.#storedPages(scan)) {
       const live: Entry[] = [];
       for (const { key, value: stored } of page) {
-        const { value, expiresAtMs } = decodeLasting(stored);
+        const { value, expiresAtMs } = this.#decode(key, stored);
         if (expiresAtMs <= nowMs) continue;
         live.push({ key, value });
         if (--left === 0) break;

@@ -81,6 +81,10 @@ test("every read of an undecodable expiring entry reports its whole key", async 
     () => view.scan({}).toArray(),
   ]);
   await assertEachNames("p/k", [() => codes.get(client, "k")]);
+  await client.transaction((txn) => txn.put("p/a", "no header"));
+  const error = { name: "DecodeError", message: /expiry header/, key: codec.utf8.encode("p/a") };
+  await assert.rejects(codes.get(client, "a"), error);
+  await assert.rejects(codes.in(await client.snapshot()).scan({}).toArray(), error);
 });
 
 test("every raw read of an undecodable value reports its whole key, and JSON the parser's error", async () => {
