@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { mostValueBytes } from "../src/plan/entry_size.ts";
 import { mostKeyBytes } from "../src/plan/key_size.ts";
 import { resolveSettings } from "../src/config/settings.ts";
 import { showInLine } from "./encoding.ts";
@@ -15,6 +16,8 @@ import { SeenKeys } from "./seen_keys.ts";
 const KNOWN_KEYS = 5_000_000;
 /** In a dump a duplicate is only worth a note. */
 const KNOWN_DUMP_KEYS = 100_000;
+/** The most that IDs, epochs and a keyspace prefix add to the smallest Raft entry. */
+const HEADER_MARGIN_BYTES = 64;
 const SHOWN_ROWS = 5;
 const SHOWN_CHARACTERS = 60;
 /** These write transactional data without `--txn`. */
@@ -25,25 +28,34 @@ export interface SizeLimits {
   readonly keyBytes: number;
   /** Of a key with its value. */
   readonly entryBytes: number;
+  /** The longest value that fits into a store's Raft entry with a key of this length. */
+  valueBytes(keyBytes: number): number;
 }
 
 /** The limits that the client will have. */
 export async function limitsOf(line: CommandLine): Promise<SizeLimits> {
   const settings = resolveSettings(await connectOptionsOf(line));
   const mode = line.values.txn === true || TXN_COMMANDS.has(line.command) ? "txn" : "raw";
-  return { keyBytes: mostKeyBytes(settings, mode), entryBytes: settings.maxEntryBytes };
+  const { apiVersion, maxEntryBytes } = settings;
+  const format = mode === "txn" ? mode : apiVersion;
+  // An export must stay importable, but a load had better reject a value that might not fit.
+  const marginBytes = line.command === "load" ? HEADER_MARGIN_BYTES : 0;
+  return {
+    keyBytes: mostKeyBytes(settings, mode),
+    entryBytes: maxEntryBytes,
+    valueBytes: (keyBytes) => mostValueBytes(keyBytes, { format, maxEntryBytes }) - marginBytes,
+  };
 }
 
 /** Why no store takes the entry; undefined if they do. */
 export function faultOf(
   [key, value]: readonly [key: Uint8Array, value: Uint8Array],
-  { keyBytes, entryBytes }: SizeLimits,
+  { keyBytes, entryBytes, valueBytes }: SizeLimits,
 ): string | undefined {
   if (key.length > keyBytes) return `the key has ${key.length} bytes, expected at most ${keyBytes}`;
   const size = key.length + value.length;
-  return size <= entryBytes
-    ? undefined
-    : `the key and its value have ${size} bytes, expected at most ${entryBytes}`;
+  const limit = size > entryBytes ? entryBytes : key.length + valueBytes(key.length);
+  return size <= limit ? undefined : `the key and its value have ${size} bytes, expected at most ${limit}`;
 }
 
 /** Validates rows before they are written. It retains none of them. */

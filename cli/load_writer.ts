@@ -37,6 +37,8 @@ export class LoadWriter {
 
   async add(entry: LoadedEntry, place: Place): Promise<void> {
     if (this.#toSkip-- > 0) return;
+    // Alone, a large value commits in one phase. Otherwise its lock needs room for another row's key.
+    if (entry.value.length >= CHUNK_BYTES) await this.flush();
     this.#chunk.push(entry);
     this.#bytes += entry.key.length + entry.value.length;
     this.#last = place;

@@ -56,6 +56,11 @@ async function* chunksOf(
   for await (const page of pages) {
     for (const entry of page) {
       if (toSkip-- > 0) continue;
+      // Alone, a large value commits in one phase. Otherwise its lock needs room for another entry's key.
+      if (chunk.length > 0 && (entry.value?.length ?? 0) >= CHUNK_BYTES) {
+        chunks.push(chunk);
+        chunk = [];
+      }
       chunk.push(entry);
       bytes += entry.key.length + (entry.value?.length ?? 0);
       if (chunk.length < CHUNK_ENTRIES && bytes < CHUNK_BYTES) continue;

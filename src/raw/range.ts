@@ -4,9 +4,10 @@
 import type { Operation } from "../async/operation.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { withJson } from "../bytes/json_form.ts";
-import type { KeyRange } from "../bytes/key_range.ts";
+import { isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
 import { copyTree } from "../bytes/ownership.ts";
 import { type Routing, sendRange } from "../plan/dispatch.ts";
+import { assertKeySize } from "../plan/key_size.ts";
 import { runParts } from "../plan/run.ts";
 import { shardRange } from "../plan/shard.ts";
 import type { Region } from "../region/cache/region.ts";
@@ -18,7 +19,9 @@ import { writeCommandsOf } from "./write_commands.ts";
 
 /** Removes all keys of a range, region by region. */
 export async function deleteRange(scope: RawScope, range: KeyRange, operation: Operation): Promise<void> {
-  const { routing } = scope.session;
+  const { routing, settings } = scope.session;
+  // Stores limit the bounds like keys, but only those of the first and last region would reject them.
+  if (!isEmptyRange(range)) [range.start, range.end].forEach((bound) => assertKeySize(settings, bound));
   await sendRange(routing, {
     range,
     request: ({ start, end }) =>

@@ -44,6 +44,16 @@ async function assertEntryLimit(
 
 /** Registers the tests on raw data. */
 export function rawSizeLimitsSuite(backend: Backend): void {
+  contract(backend, "deleteRange() with a bound that is too large deletes nothing", {
+    needs: [...needs, "split"],
+  }, async ({ client, control, prefix }) => {
+    const raw = client.raw.sub(prefix);
+    await control.split(`${prefix}m`);
+    await raw.batchPut([["a", "1"], ["z", "1"]]);
+    await assert.rejects(raw.deleteRange({ end: "z".repeat(8_192) }), TOO_LARGE);
+    assert.equal(await raw.has("a"), true);
+  });
+
   contract(backend, "a raw write rejects an entry when a store would", { needs }, async (scene) => {
     const key = scene.prefix.padEnd(4_000, "k");
     const signal = AbortSignal.abort("accepted");
