@@ -17,7 +17,7 @@ import { rawChangeSuite } from "./raw_change_suite.ts";
 import { rawSuite } from "./raw_suite.ts";
 import { releaseSuite } from "./release_suite.ts";
 import { scanSuite } from "./scan_suite.ts";
-import { txnSizeLimitsSuite } from "./size_limits_suite.ts";
+import { rawSizeLimitsSuite, txnSizeLimitsSuite } from "./size_limits_suite.ts";
 import { strictnessLimitsSuite } from "./strictness_limits_suite.ts";
 import { strictnessPdSuite } from "./strictness_pd_suite.ts";
 import { strictnessSuite } from "./strictness_suite.ts";
@@ -52,6 +52,7 @@ const RAW_SUITES: readonly ((backend: Backend) => void)[] = [
   rawCollectionSuite,
   scanSuite,
   rawCountSuite,
+  rawSizeLimitsSuite,
   pagingSuite,
   movementSuite,
   troubleSuite,
