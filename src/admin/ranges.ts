@@ -76,6 +76,8 @@ export interface Ranges {
    * **Irreversible, and bypasses isolation:** transactions that still use the range get wrong results, also
    * for their other keys. Call `client.gc()` first, with a timestamp after the last write.
    *
+   * On API V1 it also deletes the raw keys between the memcomparable-encoded bounds.
+   *
    * The range needs both ends. If a store fails, the others still drop the range and the error names that
    * store; repeat the call.
    *
@@ -98,7 +100,8 @@ export interface Ranges {
 
   /**
    * Like {@linkcode Ranges.destroy}, with the same risks, but region by region through Raft: slower, and an
-   * offline store catches up by itself. For raw data, use `raw.deleteRange()`.
+   * offline store catches up by itself. On API V1 it deletes raw keys in the range too; to delete raw data, use
+   * `raw.deleteRange()`.
    */
   delete(range: RangeInput, options?: DeleteRangeOptions): Promise<DeletedRange>;
 

@@ -15,6 +15,8 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { finishFlashback, prepareFlashback } from "../mvcc/flashback.ts";
 import { Panic } from "../panic.ts";
+import type { SortedRange } from "../sorted_map.ts";
+import type { Cluster } from "../state/cluster.ts";
 import { checkRangeInRegion, checkRegion } from "../state/region_check.ts";
 import { RegionRefusal } from "../state/region_refusal.ts";
 import { clampToRegion } from "../state/regions.ts";
@@ -24,7 +26,7 @@ import { finish, openForWrite, txnCommand } from "./txn_access.ts";
 /** Commands over ranges, and the broadcast. */
 export const TXN_RANGES: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kvDeleteRange, "DeleteRange", (scope, { context, startKey, endKey, notifyOnly }) => {
-    const { rules, mvcc } = scope.cluster;
+    const { rules } = scope.cluster;
     rules.checkRanges("delete_range", "txn", context?.apiVersion ?? 0, [{ start: startKey, end: endKey }]);
     const range = { start: encodeBytes(startKey), end: encodeBytes(endKey) };
     const { region } = openForWrite(scope, context, []);
@@ -33,7 +35,7 @@ export const TXN_RANGES: readonly StoreCommand[] = [
       throw new RegionRefusal({ message: "invalid delete range command, start_key is not before end_key" });
     }
     checkRangeInRegion(region, range);
-    if (!notifyOnly) mvcc.tables.deleteRange(range);
+    if (!notifyOnly) deleteStored(scope.cluster, range);
     return create(DeleteRangeResponseSchema);
   }),
 
@@ -43,7 +45,7 @@ export const TXN_RANGES: readonly StoreCommand[] = [
     if (endKey.length === 0) throw new Panic("assertion failed: !req.get_end_key().is_empty()");
     // Below the regions: whatever the store has of the range, transactional or raw.
     const range = { start: encodeBytes(startKey), end: encodeBytes(endKey) };
-    if (compareBytes(range.start, range.end) < 0) cluster.mvcc.tables.deleteRange(range);
+    if (compareBytes(range.start, range.end) < 0) deleteStored(cluster, range);
     return create(UnsafeDestroyRangeResponseSchema);
   }),
 
@@ -91,3 +93,9 @@ export const TXN_RANGES: readonly StoreCommand[] = [
     return create(BroadcastTxnStatusResponseSchema);
   }),
 ];
+
+/** TiKV deletes the encoded range from every column family, so on API V1 it deletes raw keys too. */
+function deleteStored({ mvcc, raw }: Cluster, range: SortedRange): void {
+  mvcc.tables.deleteRange(range);
+  for (const family of Object.values(raw.families)) family.deleteRange(range);
+}
