@@ -8,12 +8,14 @@ import { parsePdAddresses } from "../src/pd/pd_address.ts";
 import { adviceOf, type Circumstances } from "./advice.ts";
 import { DataProbe, THOROUGH } from "./data_probe.ts";
 import { gcFindings } from "./doctor_gc.ts";
+import { stateNameOf, storeFindings } from "./doctor_stores.ts";
 import { printable, quoted, showBytes } from "./encoding.ts";
 import type { CommandLine, LineConnectOptions } from "./options.ts";
 import { connectOptionsOf, pdAddressesOf } from "./options.ts";
 import { isUnreadable } from "./other_kind.ts";
 import { json, type Print, table } from "./output.ts";
 import { hostPortOf, refusalOf, resolves, speaksTls } from "./probe.ts";
+import { reserveBytesOf } from "./store_config.ts";
 
 /** One thing that was looked at. */
 interface Finding {
@@ -45,7 +47,8 @@ class Examination {
   readonly findings: Finding[] = [];
   readonly #options: LineConnectOptions;
   readonly #isTxn: boolean;
-  #isServed = false;
+  /** The stores that accept connections. */
+  readonly #reached: PdStore[] = [];
 
   constructor(options: LineConnectOptions, isTxn: boolean) {
     this.#options = options;
@@ -69,12 +72,13 @@ class Examination {
       }
       this.#add({ what: "cluster id", says: String(pd.clusterId), isGood: true });
       await this.#lookAtCluster(pd);
-      if (this.#isServed) await this.#read(seeds);
+      if (this.#reached.length > 0) await this.#read(seeds);
       if (this.findings.every(({ isGood }) => isGood)) {
         await this.#step(BOUNDARIES, () => this.#checkBoundaries(pd));
         await this.#step(DATA_MODE, () => this.#checkDataMode(seeds));
         await this.#step("GC safe point", () => this.#checkGc(seeds));
       }
+      await this.#step("store health", () => this.#checkHealth(pd));
     } finally {
       await Promise.all(members.map((pd) => pd.close()));
     }
@@ -190,8 +194,22 @@ class Examination {
     }
   }
 
-  async #probeStore({ id, state, version, address }: PdStore): Promise<void> {
-    if (await this.#probe(`store ${id} (${state}, ${version})`, address)) this.#isServed = true;
+  async #probeStore(store: PdStore): Promise<void> {
+    const { id, state, version, address } = store;
+    if (await this.#probe(`store ${id} (${state}, ${version})`, address)) this.#reached.push(store);
+  }
+
+  /** A store can serve reads while it refuses writes. */
+  async #checkHealth(pd: Pd): Promise<void> {
+    const rows = await Promise.all(this.#reached.map(async (known) => {
+      const [store = known, stateName, reserveBytes] = await Promise.all([
+        pd.store(known.id),
+        stateNameOf(pd, known.id),
+        reserveBytesOf(this.#dialledFor(known.statusAddress), this.#options.tls),
+      ]);
+      return storeFindings(store, { stateName, reserveBytes });
+    }));
+    for (const finding of rows.flat()) this.#add(finding);
   }
 
   async #step(what: string, work: () => Promise<void>): Promise<void> {

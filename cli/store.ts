@@ -73,7 +73,8 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
     async batchDelete(keys): Promise<void> {
       await client.transaction((txn) => {
         for (const key of keys) txn.delete(key);
-      });
+        // Deleting is how space is freed. TiKV allows raw deletes on an almost full disk by itself.
+      }, { onFullDisk: "write-almost-full" });
     },
     async deleteRange(range): Promise<void> {
       const snapshot = await client.snapshot();

@@ -42,6 +42,9 @@ export async function main(args: readonly string[], print: Print = printToConsol
     if (!TikvError.is(error)) return FAILED;
     for (const { reason, count, waitedMs } of error.context.causes ?? []) {
       console.error(`  backed off ${count} times for ${reason}, ${Math.round(waitedMs)} ms in total`);
+      if (reason === "tikvDiskFull") {
+        console.error("  a store's disk is full or almost full: see tikv doctor");
+      }
     }
     return error.kind === "undetermined" ? UNDETERMINED : FAILED;
   }

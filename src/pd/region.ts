@@ -84,6 +84,12 @@ export interface PdStoreReport {
   readonly isBusy: boolean;
   /** 1 is healthy, 100 is the slowest. */
   readonly slowScore: number;
+  /** Regions whose files on this store are corrupt; absent if there are none. */
+  readonly damagedRegionIds?: readonly bigint[];
+  /** Present while its gRPC service is paused. */
+  readonly isPaused?: true;
+  /** Present while it shuts down gracefully. */
+  readonly isStopping?: true;
 }
 
 /** A region in any of the shapes in which PD sends it. */
@@ -158,6 +164,9 @@ export function withReport(store: PdStore, stats: StoreStats | undefined): PdSto
     queries: counts.reduce((sum, count) => sum + Number(count), 0),
     isBusy: stats.isBusy,
     slowScore: Number(stats.slowScore),
+    ...stats.damagedRegionsId.length > 0 && { damagedRegionIds: stats.damagedRegionsId },
+    ...stats.isGrpcPaused && { isPaused: true },
+    ...stats.isStopping && { isStopping: true },
   };
   return { ...store, report };
 }

@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+// The rows of `tikv doctor` about what PD reports of each store.
+
+import { TikvError } from "../mod.ts";
+import type { Pd, PdStore, PdStoreReport } from "../src/pd/mod.ts";
+
+/** A row; a good one with advice is a warning. */
+export interface StoreFinding {
+  readonly what: string;
+  readonly says: string;
+  readonly answer: string;
+  readonly isGood: boolean;
+  readonly advice?: string | undefined;
+}
+
+/** What is known of a store besides its heartbeat. */
+export interface StoreFacts {
+  /** PD's name of its state, such as `Disconnected`. */
+  readonly stateName?: string | undefined;
+  /** Its `storage.reserve-space`; undefined if its status port cannot be read. */
+  readonly reserveBytes?: number | undefined;
+}
+
+/** PD's own verdict on the heartbeats of a store, which depends on neither the store's clock nor ours. */
+export async function stateNameOf(pd: Pd, id: bigint): Promise<string | undefined> {
+  try {
+    const page = await pd.http("GET", `/pd/api/v1/store/${id}`) as { store?: { state_name?: string } } | null;
+    return page?.store?.state_name;
+  } catch (error) {
+    // A proxy in front of PD may pass gRPC only.
+    if (!TikvError.is(error)) throw error;
+    return undefined;
+  }
+}
+
+/** The disk row of a store, and a row for each condition that it is in. */
+export function storeFindings(store: PdStore, facts: StoreFacts): StoreFinding[] {
+  const conditions = CONDITIONS.filter(({ when }) => when(store, facts))
+    .map(({ when: _, ...row }) => ({ what: `store ${store.id} state`, ...row }));
+  const { report } = store;
+  if (report === undefined || report.capacityBytes === 0) return conditions;
+  const says = `${gibibytes(report.availableBytes)} of ${gibibytes(report.capacityBytes)} GiB free`;
+  return [{ what: `store ${store.id} disk`, says, ...diskVerdict(report, facts) }, ...conditions];
+}
+
+/** The thresholds are those of `DiskUsageChecker` in TiKV's `components/server/src/common.rs`, v8.5.7. */
+function diskVerdict(
+  { availableBytes, capacityBytes }: PdStoreReport,
+  { reserveBytes }: StoreFacts,
+): Omit<StoreFinding, "what" | "says"> {
+  const reserved = reserveBytes === 0 ? 0 : Math.max(0.05 * capacityBytes, reserveBytes ?? 0);
+  if (availableBytes <= reserved / 2) {
+    const advice =
+      "the store refuses all writes, even deletes: enlarge its disk, or remove files such as logs " +
+      "and space_placeholder_file";
+    return { answer: "full", isGood: false, advice };
+  }
+  if (availableBytes <= reserved) {
+    return { answer: "almost full", isGood: false, advice: `the store refuses transactions: ${FREE_SPACE}` };
+  }
+  if (reserveBytes === undefined && availableBytes <= DEFAULT_RESERVE_BYTES) {
+    const advice =
+      `with the default storage.reserve-space of 5 GiB, the store refuses transactions: ${FREE_SPACE}`;
+    return { answer: "probably almost full", isGood: true, advice };
+  }
+  if (availableBytes < LOW_SPACE_SHARE * capacityBytes) {
+    return { answer: "low on space", isGood: true, advice: `the disk is filling up: ${FREE_SPACE}` };
+  }
+  return { answer: "ok", isGood: true };
+}
+
+function gibibytes(bytes: number): string {
+  return (bytes / 2 ** 30).toFixed(bytes < 2 ** 30 ? 2 : 1);
+}
+
+const DEFAULT_RESERVE_BYTES = 5 * 2 ** 30;
+/** PD's defaults: it moves no replica to a store with less free space, and may evict leaders from a slower one. */
+const LOW_SPACE_SHARE = 0.2;
+const SLOW_SCORE = 80;
+const FREE_SPACE = "add capacity, or run tikv delete and then tikv gc, which work on an almost full disk";
+const NO_HEARTBEAT =
+  "the store accepts connections but does not report to PD: check its log and its route to PD";
+
+interface Condition extends Omit<StoreFinding, "what"> {
+  readonly when: (store: PdStore, facts: StoreFacts) => boolean;
+}
+
+const CONDITIONS: readonly Condition[] = [
+  {
+    when: (_, { stateName }) => stateName === "Down",
+    says: "down",
+    answer: "PD is replacing its replicas",
+    isGood: false,
+    advice: NO_HEARTBEAT,
+  },
+  {
+    when: (_, { stateName }) => stateName === "Disconnected",
+    says: "disconnected",
+    answer: "no recent heartbeat",
+    isGood: false,
+    advice: NO_HEARTBEAT,
+  },
+  {
+    when: ({ report }) => report?.damagedRegionIds !== undefined,
+    says: "damaged",
+    answer: "has regions with corrupt files",
+    isGood: false,
+    advice: "check the store's disk and log; PD replaces the replicas if healthy ones exist",
+  },
+  {
+    when: ({ report }) => report?.isPaused === true,
+    says: "paused",
+    answer: "its gRPC service is paused",
+    isGood: false,
+    advice: "resume it with PUT /resume_grpc on its status port",
+  },
+  {
+    when: ({ state }) => state === "offline",
+    says: "offline",
+    answer: "is being removed",
+    isGood: true,
+    advice: "keep it running until it is a tombstone; that needs enough other stores with free space",
+  },
+  {
+    when: ({ report }) => report?.isStopping === true,
+    says: "stopping",
+    answer: "is shutting down",
+    isGood: true,
+    advice: "run doctor again after its restart",
+  },
+  {
+    when: ({ report }) => report?.isBusy === true,
+    says: "busy",
+    answer: "may delay or reject requests",
+    isGood: true,
+    advice: "it is overloaded, or catching up after a restart: see tikv top",
+  },
+  {
+    when: ({ report }) => (report?.slowScore ?? 0) >= SLOW_SCORE,
+    says: "slow",
+    answer: `slow score of ${SLOW_SCORE} or more`,
+    isGood: true,
+    advice: "check the latency of its disk; PD may move its leaders away",
+  },
+];
