@@ -106,10 +106,11 @@ export class Members {
       if (deadline.isAborted) throw error;
     } finally {
       grace?.cancel();
-      leaveAlone.abort();
+      if (results.size < seeds.length) leaveAlone.abort();
     }
-    const late = new TikvError("timeout", "the request timed out");
-    return seeds.map((address) => results.get(address) ?? { address, error: late });
+    return seeds.map((address) =>
+      results.get(address) ?? { address, error: new TikvError("timeout", "the request timed out") }
+    );
   }
 
   /** Takes the membership that the seeds agreed on, and keeps it fresh from then on. */

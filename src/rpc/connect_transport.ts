@@ -61,18 +61,25 @@ export function createConnectTransport(
       method: DescMethodUnary<I, O>,
       signal: AbortSignal | undefined,
       timeoutMs: number | undefined,
-      header: HeadersInit | undefined,
+      sent: HeadersInit | undefined,
       input: MessageInitShape<I>,
     ): Promise<UnaryResponse<I, O>> {
       const target = endpoint();
-      const wire = wireOptions(signal, timeoutMs, header);
+      const wire = wireOptions(signal, timeoutMs, sent);
       const reply = await transport.unary(target, pathOf(method), encode(method.input, input), wire);
+      let header: Headers | undefined;
+      let trailer: Headers | undefined;
       return {
         stream: false,
         service: method.parent,
         method,
-        header: new Headers(reply.headers),
-        trailer: new Headers(reply.trailers),
+        // Few callers read them.
+        get header(): Headers {
+          return header ??= new Headers(reply.headers);
+        },
+        get trailer(): Headers {
+          return trailer ??= new Headers(reply.trailers);
+        },
         message: decode(method.output, reply.message, target),
       };
     },

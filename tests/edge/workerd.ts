@@ -37,6 +37,7 @@ export interface WorkerOptions {
 /** A running workerd process. */
 export interface RunningWorker extends AsyncDisposable {
   readonly url: string;
+  readonly pid: number | undefined;
   /** What it has logged. */
   log(): string;
 }
@@ -82,6 +83,7 @@ export async function startWorker(code: string, options: WorkerOptions): Promise
   if (typeof first !== "string") assert.fail(`workerd did not start: ${log}`);
   return {
     url: `http://127.0.0.1:${JSON.parse(first).port}`,
+    pid: child.pid,
     log: () => log,
     async [Symbol.asyncDispose](): Promise<void> {
       child.kill("SIGKILL");

@@ -16,23 +16,30 @@ export const MAX_HEADER_BYTES: number = 256 * 1024;
 /** Encodes a header block. */
 export function encodeHeaders(headers: Metadata): Uint8Array {
   // A table size of 0 satisfies any SETTINGS_HEADER_TABLE_SIZE that the peer may send (4.2).
-  const block = [0x20];
-  const encoder = new TextEncoder();
-  const entries = Object.entries(headers);
-  // Pseudo-headers must come first, and an object lists numeric names before all others.
-  entries.sort(([a], [b]) => Number(b.startsWith(":")) - Number(a.startsWith(":")));
-  for (const field of entries) {
-    block.push(0);
-    for (const text of field) {
-      const bytes = encoder.encode(text);
-      block.push(Math.min(bytes.length, 127));
-      for (let rest = bytes.length - 127; rest >= 0; rest = rest < 128 ? -1 : rest >>> 7) {
-        block.push(rest < 128 ? rest : rest & 127 | 128);
-      }
-      for (const byte of bytes) block.push(byte);
-    }
+  let pseudo = "\x20";
+  let regular = "";
+  for (const name in headers) {
+    const field = `\0${literal(name)}${literal(headers[name] ?? "")}`;
+    // Pseudo-headers must come first, and an object lists numeric names before all others.
+    if (name.startsWith(":")) pseudo += field;
+    else regular += field;
   }
-  return Uint8Array.from(block);
+  const text = pseudo + regular;
+  const block = new Uint8Array(text.length);
+  for (let i = 0; i < block.length; i++) block[i] = text.charCodeAt(i);
+  return block;
+}
+
+/** A string literal (5.2), with one character per byte. */
+function literal(text: string): string {
+  const bytes = /[^ -~]/.test(text)
+    ? Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("")
+    : text;
+  let length = String.fromCharCode(Math.min(bytes.length, 127));
+  for (let rest = bytes.length - 127; rest >= 0; rest = rest < 128 ? -1 : rest >>> 7) {
+    length += String.fromCharCode(rest < 128 ? rest : rest & 127 | 128);
+  }
+  return length + bytes;
 }
 
 /** Decodes the header blocks of one connection, in order. */

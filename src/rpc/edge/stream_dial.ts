@@ -71,7 +71,7 @@ export class StreamDial implements Dialing {
     const destroy = (): void => this.#end(H2_ERROR.NO_ERROR);
     this.#listener.connected({
       h2,
-      link: { request: (headers) => h2.request(headers), noteRead: () => {}, destroy },
+      link: { request: (headers) => h2.request(headers), noteRead: () => {}, destroy, isDestroyedSoon: true },
       // `h2.destroyed` covers the channel too.
       socket: { destroyed: false, destroy },
     });
@@ -109,7 +109,8 @@ export class StreamDial implements Dialing {
 
   #end(code: number): void {
     if (this.#stage === "over") return;
-    const canSend = this.#stage === "connected";
+    // A server opens no streams, so a GOAWAY without an error would tell it nothing.
+    const canSend = this.#stage === "connected" && code !== H2_ERROR.NO_ERROR;
     this.#stage = "over";
     this.#connection.destroy(code);
     const farewell = canSend ? this.#connection.takeOutput() : undefined;

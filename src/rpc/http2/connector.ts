@@ -93,6 +93,8 @@ export interface Http2Streams {
   noteRead(stream: Http2Stream): void;
   /** Ends the session and its streams. */
   destroy(loss: ConnectionLost): void;
+  /** `destroy()` may be called in a microtask, rather than in a later turn of the event loop. */
+  readonly isDestroyedSoon?: boolean | undefined;
 }
 
 /** A received header block. */

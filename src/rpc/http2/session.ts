@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { isPromise } from "../../async/is_promise.ts";
-import type { Clock, Timer } from "../../async/clock.ts";
+import { type Clock, microtask, type Timer } from "../../async/clock.ts";
 import type { ConnectionId, Metadata } from "../transport.ts";
 import { ConnectionLost } from "./connection_lost.ts";
 import type { Connected, Dialing, DialListener, Http2Peer, Http2Stream, SessionLimits } from "./connector.ts";
@@ -92,6 +92,7 @@ export class Session {
   #isVerifying = false;
   #pingTimer: Timer | undefined;
   #wakeTimer: Timer | undefined;
+  #farewellTimer: Timer | undefined;
   #wakeAt = Infinity;
 
   /** Starts to dial; `owner` hears how it goes, never before the constructor has returned. */
@@ -206,7 +207,7 @@ export class Session {
     const isEnding = this.#calls.size > 0 && [...this.#calls].every((call) => call.isEnding);
     if (this.#state.t !== "ready" || !isEnding) return this.close(loss);
     this.drain(loss.message);
-    this.#clock.timer(FAREWELL_MS, () => this.close(loss), { background: true });
+    this.#farewellTimer = this.#clock.timer(FAREWELL_MS, () => this.close(loss), { background: true });
   }
 
   /** Ends the connection and every call on it. */
@@ -215,6 +216,7 @@ export class Session {
     if (state.t === "closed") return;
     this.#wakeTimer?.cancel();
     this.#pingTimer?.cancel();
+    this.#farewellTimer?.cancel();
     // Moved first: Bun reports the end from within destroy().
     this.#move({ t: "closed", loss }, loss.message);
     if (state.t === "connecting") {
@@ -222,13 +224,15 @@ export class Session {
       state.dialing.cancel();
       return;
     }
-    // Not from within an event of the session, there it takes Deno's process down.
-    this.#clock.timer(0, () => {
+    const destroy = (): void => {
       state.link.destroy(loss);
       state.socket.destroy();
       for (const call of [...this.#calls]) call.lost(loss);
       this.#calls.clear();
-    });
+    };
+    // Not from within an event of the session, there it takes Deno's process down.
+    if (state.link.isDestroyedSoon) microtask(destroy);
+    else this.#clock.timer(0, destroy);
   }
 
   #connecting(): Connecting {

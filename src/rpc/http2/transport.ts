@@ -277,8 +277,9 @@ class Transport2 implements Http2Transport {
   }
 
   async close(): Promise<void> {
-    this.#closing.abort(closedLoss());
-    for (const lanes of this.#lanes.values()) for (const lane of lanes) lane.close(closedLoss());
+    const loss = closedLoss();
+    this.#closing.abort(loss);
+    for (const lanes of this.#lanes.values()) for (const lane of lanes) lane.close(loss);
     this.#lanes.clear();
     await this.#sockets.whenNone();
   }
