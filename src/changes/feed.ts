@@ -9,6 +9,7 @@ import { TikvError } from "../errors.ts";
 import type { Region } from "../region/cache/region.ts";
 import type { Timestamp } from "../types.ts";
 import { MAX_TS } from "../txn/timestamps.ts";
+import { HAS_REQUEST_SCOPES } from "../async/request_scope.ts";
 import { type BufferOptions, ChangeBuffer, type FeedItem } from "./change_buffer.ts";
 import { crashesOnFeeds, type FeedFailure, goneError, messageOf } from "./feed_error.ts";
 import { type FeedHub, hubOf } from "./feed_hub.ts";
@@ -329,7 +330,11 @@ export class ChangeFeed {
     const horizon = this.#buffer.shed(this.#toldTs);
     const message =
       `Change feed backlog exceeds "maxBufferedBytes" (${this.#options.maxBytes}): the excess is ` +
-      'fetched repeatedly, and the feed may never catch up. Set "spillDirectory" or raise the limit';
+      "fetched repeatedly, and the feed may never catch up. " +
+      // A Worker's files are in memory.
+      (HAS_REQUEST_SCOPES
+        ? "Raise the limit, or follow a smaller range"
+        : 'Set "spillDirectory" or raise the limit');
     if (!this.#options.canPoll) this.#hub.warn("backlog", message);
     if (this.#horizon !== undefined && this.#horizon <= horizon) return;
     this.#horizon = horizon;

@@ -6,6 +6,7 @@ import { sendToKey } from "../plan/dispatch.ts";
 import type { Region } from "../region/cache/region.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { keyErrorOf } from "../txn/locks/key_error.ts";
+import { memoryDefault } from "../config/memory_defaults.ts";
 import { AlignedTimers } from "./aligned_timers.ts";
 import { feedOperation, type FeedParts } from "./feed_parts.ts";
 import { RegionFeed, type Subscriber, type Subscription } from "./region_feed.ts";
@@ -107,5 +108,5 @@ const FIRST_KEY = new Uint8Array(1);
 const MAX_READS = 128;
 const MAX_LOCK_SCANS = 8;
 /** For uncommitted prewrites. A transaction that exceeds it is scanned after its commit instead. */
-const MATCH_BYTES = 32 * 1024 * 1024;
+const MATCH_BYTES = memoryDefault({ usual: 32, inWorkers: 8 });
 const WARN_AGAIN_MS = 60_000;

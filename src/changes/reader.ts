@@ -10,6 +10,7 @@ import type { CallOptions, Timestamp } from "../types.ts";
 import type { HeldHistory, HoldHistoryOptions } from "../admin/gc/history.ts";
 import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";
 import { MAX_TS } from "../txn/timestamps.ts";
+import { memoryDefault } from "../config/memory_defaults.ts";
 import type { ChangesOptions } from "./changes_options.ts";
 import { CursorFormat, type Position } from "./cursor.ts";
 import { ChangeFeed } from "./feed.ts";
@@ -322,4 +323,4 @@ const HISTORY_TTL_MS = 300_000;
 const RAW_AGE = 10_000n << 18n;
 /** Time for PD to answer a reader that leaves. */
 const RELEASE_MS = 1_000;
-const BUFFERED_BYTES = 64 * 1024 * 1024;
+const BUFFERED_BYTES = memoryDefault({ usual: 64, inWorkers: 16 });

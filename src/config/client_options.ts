@@ -4,6 +4,7 @@
 
 import type { Transport as ConnectTransport } from "@connectrpc/connect";
 import { type Environment, systemEnvironment } from "../async/clock.ts";
+import { HAS_REQUEST_SCOPES } from "../async/request_scope.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
 import type { Observer } from "../observe/events.ts";
 import type { LoggerLike } from "../observe/logger.ts";
@@ -14,6 +15,7 @@ import type { Interceptor } from "../observe/interceptor.ts";
 import type { ApiVersionInput, TransactionIsolation } from "../types.ts";
 import { checkApiVersion, checkBoolean, checkLabels, checkMethods, entriesOf } from "./checks.ts";
 import { batchPolicy, type CustomBatchPolicy } from "./batch_policy.ts";
+import { memoryDefault } from "./memory_defaults.ts";
 import * as schema from "./schema.ts";
 
 /**
@@ -315,7 +317,7 @@ export interface ClientOptions {
    */
   readonly maxConcurrentParts?: number | undefined;
   /**
-   * Memory limit of the region cache (LRU).
+   * Memory limit of the region cache (LRU). In Cloudflare Workers the default is 8 MiB.
    *
    * @default {67108864} 64 MiB
    */
@@ -359,7 +361,8 @@ export interface ClientOptions {
    */
   readonly keepAliveTimeoutMs?: number | undefined;
   /**
-   * How long a connection without calls stays open.
+   * How long a connection without calls stays open. A client without calls also stops its timers after this time,
+   * and resumes with the next call. In Cloudflare Workers the default is 10 seconds.
    *
    * @default {180000} client-go closes idle connections after 3 min
    */
@@ -374,7 +377,7 @@ export interface ClientOptions {
   readonly windowBytes?: number | undefined;
   /**
    * Maximum response size. A larger response is rejected before it is buffered, without affecting other
-   * requests.
+   * requests. In Cloudflare Workers the default is 16 MiB.
    *
    * @default {67108864} 64 MiB: eight of TiKV's largest entries; client-go has no limit
    */
@@ -656,17 +659,17 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   compression: schema.oneOf("none", "gzip").default("none"),
   maxInFlightRequests: schema.integer(1).default(16_384),
   maxConcurrentParts: schema.integer(1).default(32),
-  regionCacheBytes: schema.integer(1).default(64 * 1024 * 1024),
+  regionCacheBytes: schema.integer(1).default(memoryDefault({ usual: 64, inWorkers: 8 })),
   regionCacheTtlMs: schema.duration.default(600_000),
   storeLivenessTimeoutMs: schema.duration.default(1_000),
   regionsRefreshMs: schema.duration.default(0),
   storesRefreshMs: schema.duration.default(60_000),
   keepAliveMs: schema.duration.default(10_000),
   keepAliveTimeoutMs: schema.duration.default(3_000),
-  idleCloseMs: schema.duration.default(180_000),
+  idleCloseMs: schema.duration.default(HAS_REQUEST_SCOPES ? 10_000 : 180_000),
   // The length prefix of a gRPC frame has 32 bits.
   windowBytes: schema.integer(65_535, 2 ** 31 - 1).default(4 * 1024 * 1024),
-  maxResponseBytes: schema.integer(1, 0xffff_ffff).default(64 * 1024 * 1024),
+  maxResponseBytes: schema.integer(1, 0xffff_ffff).default(memoryDefault({ usual: 64, inWorkers: 16 })),
   maxKeyBytes: schema.integer(1).default(8 * 1024),
   maxEntryBytes: schema.integer(1).default(8 * 1024 * 1024),
   commitBatchBytes: schema.integer(1, 1024 * 1024).default(16 * 1024),

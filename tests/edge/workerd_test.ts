@@ -206,3 +206,18 @@ test("a Durable Object's idle client holds no timers and no sockets, and reconne
   }
   assert.doesNotMatch(worker.log(), /uncaught|different request|hung/i);
 });
+
+test("a Worker has lower memory defaults, and still reads and follows more data than they allow at once", async () => {
+  await using cluster = await Playground.start({ stores: 1, mode: "txn", ports: {} });
+  await using client = await connect(cluster, { timeoutMs: 60_000, attemptTimeoutMs: 60_000 });
+  const since = await client.pd.timestamp();
+  const keys = Array.from({ length: 20 }, (_, index) => `big/${index}`);
+  for (const key of keys) await client.transaction((txn) => txn.put(key, new Uint8Array(1 << 20)));
+  await using worker = await startWorker(await bundle("tests/edge/memory_worker.js"), {
+    variables: { PD_ADDRESS: cluster.pdAddresses.join(), SINCE: `${since}`, KEYS: keys.join() },
+    compatibilityDate: CURRENT,
+  });
+  const { warnings, ...rest } = await call<{ warnings: string[] }>(worker, "/");
+  assert.deepEqual(rest, { read: 20, followed: 20, defaults: [16 << 20, 8 << 20, 10_000] });
+  assert.match(warnings.join(), /"maxBufferedBytes" \(16777216\).*follow a smaller range/);
+});
