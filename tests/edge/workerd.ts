@@ -15,10 +15,10 @@ import { temporaryFiles } from "../helpers/command_line.ts";
 export const ROOT: string = join(import.meta.dirname ?? ".", "..", "..");
 
 /** Returns the minified bundle of a file. The platform is neutral, so a `node:` import is an error. */
-export async function bundle(file: string): Promise<string> {
+export async function bundle(file: string, extraFlags: readonly string[] = []): Promise<string> {
   // The `bun` export condition resolves the package's name to its sources.
   const flags = ["--bundle", "--minify", "--format=esm", "--platform=neutral", "--conditions=bun"];
-  const args = [file, ...flags, "--external:cloudflare:*"];
+  const args = [file, ...flags, ...extraFlags, "--external:cloudflare:*"];
   const { stdout } = await promisify(execFile)(await toolBinary("esbuild"), args, {
     cwd: ROOT,
     maxBuffer: 1 << 24,
