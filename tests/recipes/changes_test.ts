@@ -127,3 +127,20 @@ test("a browser that comes back gets what it has missed", async () => {
     assert.equal(await program.ended, 0, program.output());
   });
 });
+
+test("a browser receives heartbeats while the feed is stalled", async () => {
+  await withProgram("live.ts", async (_client, start, cluster) => {
+    const program = start();
+    const port = Number((await program.waitFor(/port: (\d+)/))[1]);
+    for (const { id } of cluster.stores()) await cluster.stopStore(id);
+    let text = "";
+    const call = request({ host: "127.0.0.1", port }, (response) => {
+      response.on("data", (part) => text += part).on("error", () => {});
+    }).on("error", () => {}).end();
+    try {
+      await until(() => text.includes(": heartbeat\n\n"), "a heartbeat");
+    } finally {
+      call.destroy();
+    }
+  });
+});
