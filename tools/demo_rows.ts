@@ -2,7 +2,7 @@
 // What the demo loads: the lines of real files, one row each.
 
 import { readdir, stat } from "node:fs/promises";
-import { basename, join, relative } from "node:path";
+import { basename, join, relative, sep } from "node:path";
 import { utf8Encode } from "../src/bytes/utf8.ts";
 import { rowAt } from "../cli/csv.ts";
 import { InputError, type Source, sourceOf, textOf } from "../cli/input.ts";
@@ -31,7 +31,9 @@ export async function rowsOf(path: string): Promise<Row[]> {
   for (const file of files) {
     const source = await sourceOf(file);
     try {
-      rows.push(...await rowsOfFile(isFolder ? relative(path, file) : basename(file), source));
+      rows.push(
+        ...await rowsOfFile(isFolder ? relative(path, file).replaceAll(sep, "/") : basename(file), source),
+      );
     } catch (error) {
       if (!(error instanceof InputError)) throw error;
       // Folders have pictures and archives in them; a file that was named has to be readable.

@@ -103,9 +103,14 @@ export function layerViolation(file: string, imported: string): string | undefin
   return undefined;
 }
 
+/** With forward slashes, and on Windows without one before the drive. */
+const ROOT = decodeURIComponent(new URL("..", import.meta.url).pathname).replace(/^\/(?=\w:)/, "");
+
 /** The path of a linted file relative to the root of the project. */
-export function projectPath(filename: string): string {
+export function projectPath(filename: string, root: string = ROOT): string {
   const path = filename.replaceAll("\\", "/");
+  // The clone itself may be in a folder named `src` or `tools`.
+  if (path.startsWith(root)) return path.slice(root.length);
   const found = /(?:^|\/)((?:src|gen|cli|tests|tools|bench|docs)\/.*|mod\.ts)$/.exec(path);
   return found?.[1] ?? path;
 }

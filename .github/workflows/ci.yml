@@ -25,7 +25,24 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: bash .ci/run
         env:
-          TIKV_REQUIRE: go,cc,git,jsr
+          TIKV_REQUIRE: go,cc,git,nginx,jsr
+  readme:
+    # The README's two commands, with only Node and npm. Windows checks out with core.autocrlf=true.
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-15, macos-15-intel, windows-2025, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
+        with:
+          node-version: 20
+      - run: npx --yes deno@2.9.6 task demo
+      - run: npx --yes deno@2.9.6 task test
   tikv:
     # The latest LTS release of TiKV and PD.
     runs-on: ubuntu-24.04

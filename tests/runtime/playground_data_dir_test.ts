@@ -212,7 +212,7 @@ test("a second playground is refused under any path until the first closes", SLO
   const started = starts.flatMap((start) => start.status === "fulfilled" ? [start.value] : []);
   try {
     assert.equal(started.length, 1);
-    symlinkSync(dataDir, file("link"));
+    symlinkSync(dataDir, file("link"), "junction");
     await assertRefused({ dataDir: file("link") }, /in use by another playground in this process/);
   } finally {
     for (const cluster of started) await cluster.close();
@@ -220,7 +220,10 @@ test("a second playground is refused under any path until the first closes", SLO
   assert.deepEqual(await rawKeys(file("link")), []);
 });
 
-test("a socket file locks while its process lives, and is replaced after SIGKILL", SLOW, async () => {
+test("a socket file locks while its process lives, and is replaced after SIGKILL", {
+  ...SLOW,
+  skip: process.platform === "win32" && "Windows locks with a named pipe",
+}, async () => {
   await using file = await temporaryFiles();
   const path = file("lock.sock");
   const script = `import net from "node:net";

@@ -117,7 +117,9 @@ function command(
   });
 }
 
-test("the command prints where it listens, and stops cleanly on SIGTERM and SIGINT", async () => {
+test("the command prints where it listens, and stops cleanly on SIGTERM and SIGINT", {
+  skip: process.platform === "win32" && "Windows cannot send a signal to a process",
+}, async () => {
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
     let hasAsked = false;
     const args = ["--stores", "2", "--services", "--pd-port", "0"];

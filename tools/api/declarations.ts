@@ -25,6 +25,11 @@ export function fileOfEntry(entry: string): string {
   return entry === "." ? "client" : entry.slice("./".length);
 }
 
+/** A relative path with forward slashes, also on Windows. */
+function pathIn(root: string, file: string): string {
+  return relative(root, file).replaceAll("\\", "/");
+}
+
 /** Reads sources as their own declarations: that is quick, because everything exported has a type. */
 function programOf(root: string, entries: readonly string[]): ts.Program {
   const options: ts.CompilerOptions = {
@@ -47,7 +52,7 @@ function programOf(root: string, entries: readonly string[]): ts.Program {
     const text = host.readFile(name);
     if (text === undefined) return undefined;
     // Generated files have types everywhere, and nothing of them but names is shown.
-    if (name.startsWith(join(root, "gen/"))) return ts.createSourceFile(name, text, version, true);
+    if (pathIn(root, name).startsWith("gen/")) return ts.createSourceFile(name, text, version, true);
     const declared = ts.transpileDeclaration(text, {
       fileName: name,
       compilerOptions: { ...options, isolatedDeclarations: true, removeComments: true, noEmit: false },
@@ -229,7 +234,7 @@ class Reporter {
           ? undefined
           : this.#resolve(found);
         const file = symbol?.declarations?.[0]?.getSourceFile().fileName ?? "";
-        const isOwn = relative(this.#root, file).startsWith("src/");
+        const isOwn = pathIn(this.#root, file).startsWith("src/");
         if (symbol !== undefined && isOwn && (this.#places.get(symbol)?.page ?? INTERNAL) === INTERNAL) {
           isForInsiders = true;
         }
@@ -276,7 +281,7 @@ class Reporter {
     const page = this.#pageOf(pageName);
     const isTopLevel = declared.parent === file || ts.isVariableDeclarationList(declared.parent);
     if (!isTopLevel) return undefined;
-    const path = relative(this.#root, file.fileName);
+    const path = pathIn(this.#root, file.fileName);
     if (path.startsWith("gen/") || file.fileName.includes("/node_modules/")) {
       const from = path.startsWith("gen/") ? `../../../gen/${basename(path)}` : this.#packageOf(found);
       return this.#import(page, from, symbol.name, symbol);

@@ -17,7 +17,7 @@ test("collections and details of a second copy of the modules work with the clie
   const copy = await mkdtemp(join(ROOT, ".cache", "reload-"));
   try {
     await cp(join(ROOT, "src"), join(copy, "src"), { recursive: true });
-    await symlink(join(ROOT, "gen"), join(copy, "gen"));
+    await symlink(join(ROOT, "gen"), join(copy, "gen"), "junction");
     const urlOf = (path: string): string => pathToFileURL(join(copy, "src", path)).href;
     const { defineCollection, UniqueIndexError }: typeof collection = await import(
       urlOf("collection/mod.ts")
