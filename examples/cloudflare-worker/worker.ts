@@ -53,7 +53,10 @@ function failure(error: unknown): Response {
   return Response.json({ error: error.kind }, { status: 503 });
 }
 
-/** A Durable Object keeps its sockets between requests, so it can share one client. */
+/**
+ * A Durable Object keeps its sockets between requests, so it can share one client. After 10 seconds without a call
+ * the client drops its sockets and timers, so that the object can hibernate.
+ */
 export class Counters {
   readonly #env: Env;
   #client: Promise<TxnClient> | undefined;
