@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Every command of the CLI. After a change, `deno run -A tools/cli_reference.ts` updates the reference page.
 
-import { backup } from "./backup/backup.ts";
-import { listBackup, verifyBackup } from "./backup/inspect.ts";
+import { backup, pruneBackup, rebuildBackup } from "./backup/backup.ts";
+import { backupStatus, listBackup, verifyBackup } from "./backup/inspect.ts";
 import { restore } from "./backup/restore.ts";
 import { changes } from "./changes.ts";
 import { regions, stores, tso } from "./cluster.ts";
@@ -189,10 +189,11 @@ const DECLARED = {
     options: {
       ...RANGE,
       "once": "Exit when the backup has reached the present",
+      "deadline DURATION": "With --once: fail after this long (default: after 1h without progress)",
       "retain DURATION": "DELETE files that are not needed to restore this far back (default: keep all)",
       "snapshot-every DURATION": "Interval between snapshots (default: 1d)",
       "snapshot": "Take a snapshot now, also to continue after a gap or a damaged file",
-      "hold-gc DURATION": "Hold back GC this long after exit (default: 1d; 0s releases it)",
+      "hold-gc DURATION": "Hold back GC this long after the last progress (default: 1d; 0s releases it)",
       ...MIXED,
     },
     examples: ["backup orders.backup --prefix order/ --retain 7d", "backup orders.backup --once"],
@@ -200,16 +201,46 @@ const DECLARED = {
     run: checked(backup, "subscribe"),
   },
   "backup list": {
-    summary: "Show the restorable window of a backup",
+    summary: "Show the restorable windows and the gaps of a backup",
     operands: "DIR",
     options: { "json": "Print JSON, with every file" },
     examples: ["backup list orders.backup"],
     isLocal: true,
     run: listBackup,
   },
+  "backup status": {
+    summary: "Show the lag of a backup in seconds",
+    details: "Exits with 1 if nothing is restorable, a needed file is missing, or the lag exceeds --max-lag.",
+    operands: "DIR",
+    options: { "max-lag DURATION": "The largest acceptable lag (default: any)", "json": "Print JSON" },
+    examples: ["backup status orders.backup --max-lag 5m"],
+    isLocal: true,
+    run: backupStatus,
+  },
+  "backup prune": {
+    summary: "Apply retention to a stopped backup offline, also on a full disk",
+    operands: "DIR",
+    options: {
+      "retain DURATION": "DELETE files that are not needed to restore this far back (required)",
+      "json": "Print JSON",
+    },
+    examples: ["backup prune orders.backup --retain 7d"],
+    isLocal: true,
+    isWrite: true,
+    run: pruneBackup,
+  },
+  "backup rebuild": {
+    summary: "Rewrite the manifest of a stopped backup from its files",
+    operands: "DIR",
+    options: { "json": "Print JSON" },
+    examples: ["backup rebuild orders.backup"],
+    isLocal: true,
+    isWrite: true,
+    run: rebuildBackup,
+  },
   "backup verify": {
     summary: "Check the files of a backup offline",
-    details: "Exits with 1 on a gap or a missing or damaged file.",
+    details: "Exits with 1 on a missing or damaged file, or a gap that no snapshot has closed.",
     operands: "DIR",
     options: { "json": "Print JSON" },
     examples: ["backup verify orders.backup"],
@@ -225,6 +256,8 @@ const DECLARED = {
       ...RANGE,
       "to-prefix KEY": "Write under this prefix in place of the restored one",
       "resume": "Continue an interrupted restore",
+      "dry-run": "Count what would be added, changed and deleted, without writing",
+      "ignore-gaps": "Restore a time in a gap from the incomplete log; the result may be WRONG",
       "skip-damaged": "Start from an older snapshot if the newest is missing or damaged",
       "replace": "OVERWRITE and DELETE keys of the target range until it equals the backup",
       ...MIXED,

@@ -1,18 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-// A backup directory that is open for writing. A file is synced before the manifest names it, and deleted after the
-// manifest has stopped naming it, so a crash leaves only excess data.
+// A backup directory that is open for writing. A file is durable before the manifest names it.
 
-import { mkdir, readdir, rm, stat, truncate } from "node:fs/promises";
+import { mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { Timestamp } from "../../mod.ts";
 import { InputError } from "../input.ts";
-import type { Backup } from "./files.ts";
+import { type Catalog, findBackup } from "./catalog.ts";
 import type { DirectoryLock } from "./lock.ts";
-import { DATA_FILE, findManifest, MANIFEST, type Manifest, writeManifest } from "./manifest.ts";
+import { type Backup, filesOf, type Manifest } from "./manifest.ts";
+import { replaceFile, writeManifestFile } from "./manifest_file.ts";
+import { type DataName, FORMAT_1_MANIFEST, isFormat1, MANIFEST, parseName, snapshotName } from "./names.ts";
 
 /** Creates the directory unless it exists. Throws if it has other content than a backup. */
 export async function prepareDirectory(directory: string): Promise<void> {
-  if (await findManifest(directory) !== undefined) return;
+  if (await findBackup(directory) !== undefined) return;
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const other = (await readdir(directory)).find((name) =>
     !name.startsWith(".") && name !== "lost+found" && !name.startsWith(MANIFEST)
@@ -21,57 +21,82 @@ export async function prepareDirectory(directory: string): Promise<void> {
   throw new InputError(`"${directory}" contains "${other}" but no ${MANIFEST}: use an empty directory`);
 }
 
-/** The name of the snapshot at a timestamp. */
-export function snapshotName(ts: Timestamp): string {
-  return `snapshot-${ts}.tikv`;
-}
-
-/** Serializes the updates of the manifest. */
+/** The state of a backup, and the writes of its manifest. */
 export class BackupDirectory implements Backup {
   readonly directory: string;
   readonly lock: DirectoryLock;
-  /** As it is on disk. */
+  /** Ahead of the manifest on disk until the next {@linkcode save}. */
   manifest: Manifest;
-  #updating: Promise<void> = Promise.resolve();
+  #hasFormat1: boolean;
+  #saving: Promise<unknown> = Promise.resolve();
 
-  constructor({ directory, manifest }: Backup, lock: DirectoryLock) {
+  constructor(
+    { directory, manifest, version }: Pick<Catalog, keyof Backup | "version">,
+    lock: DirectoryLock,
+  ) {
     this.directory = directory;
     this.manifest = manifest;
     this.lock = lock;
+    this.#hasFormat1 = version === 1;
   }
 
-  /** Saves a change, then deletes the files that it has dropped. After a failure all later updates fail too. */
-  update(change: (manifest: Manifest) => Partial<Manifest>): Promise<void> {
-    return this.#updating = this.#updating.then(async () => {
-      const before = this.manifest;
-      const after = { ...before, ...change(before) };
+  /** Changes the state in memory only. */
+  set(change: Partial<Manifest>): void {
+    this.manifest = { ...this.manifest, ...change };
+  }
+
+  /** Applies a change at once, and resolves when the manifest on disk has it. */
+  save(change: Partial<Manifest> = {}): Promise<void> {
+    this.set(change);
+    const saved = this.#saving.then(async () => {
       await this.lock.assertHeld();
-      await writeManifest(this.directory, after);
-      this.manifest = after;
-      const kept = namesIn(after);
-      for (const name of namesIn(before)) if (!kept.has(name)) await this.#remove(name);
+      if (this.#hasFormat1) await this.#upgrade();
+      await writeManifestFile(this);
+      this.#hasFormat1 = false;
     });
+    // The caller gets the error.
+    this.#saving = saved.catch(() => {});
+    return saved;
   }
 
-  /** Removes what an earlier run wrote after its last checkpoint. */
-  async recover(): Promise<void> {
-    const kept = namesIn(this.manifest);
-    for (const name of await readdir(this.directory)) {
-      if (DATA_FILE.test(name.replace(/\.info(?:\.new)?$/, "")) && !kept.has(name)) await this.#remove(name);
+  /** Deletes the selected data files, except those of the manifest and of the pending snapshot. */
+  async remove(selects: (file: DataName, names: ReadonlySet<string>) => boolean): Promise<void> {
+    await this.lock.assertHeld();
+    const names = new Set((await readdir(this.directory)).sort());
+    const kept = new Set(filesOf(this.manifest).map(({ name }) => name));
+    for (const name of names) {
+      const file = kept.has(name) ? undefined : parseName(name);
+      if (file === undefined || (file.type === "part" && file.ts === this.manifest.pendingTs)) continue;
+      if (selects(file, names)) await this.#remove(name);
     }
-    const last = this.manifest.logs.at(-1);
-    if (last === undefined) return;
-    const path = join(this.directory, last.name);
-    // A missing file is reported by the verification.
-    if (await stat(path).then(({ size }) => size > last.bytes, () => false)) await truncate(path, last.bytes);
+    if (!this.#hasFormat1 && ![...names].some((name) => parseName(name) && isFormat1(name))) {
+      await this.#remove(FORMAT_1_MANIFEST);
+    }
+  }
+
+  /** Deletes the parts of abandoned snapshots. */
+  removeOrphans(): Promise<void> {
+    return this.remove(({ type, ts }, names) => type === "part" && !names.has(snapshotName(ts)));
+  }
+
+  /** Deletes what an earlier run has left unfinished. */
+  async recover(): Promise<void> {
+    await this.removeOrphans();
+    for (const name of await readdir(this.directory)) {
+      if (/^\..*\.(?:tikvseg|json)\.new$/.test(name)) await this.#remove(name);
+    }
+  }
+
+  /** The files of format 1 stay as they are, so their description has to outlive the manifest. */
+  async #upgrade(): Promise<void> {
+    await this.remove(({ type }) => type === "format 1");
+    await replaceFile(
+      join(this.directory, FORMAT_1_MANIFEST),
+      await readFile(join(this.directory, MANIFEST)),
+    );
   }
 
   #remove(name: string): Promise<void> {
     return rm(join(this.directory, name), { force: true });
   }
-}
-
-function namesIn({ snapshots, logs, pendingTs }: Manifest): Set<string> {
-  const pending = pendingTs === undefined ? [] : [snapshotName(pendingTs), `${snapshotName(pendingTs)}.info`];
-  return new Set([...[...snapshots, ...logs].map(({ name }) => name), ...pending]);
 }

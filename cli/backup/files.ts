@@ -1,70 +1,66 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reads the data files of a backup, and checks them against the manifest.
+// Reads the data files of a backup, and checks them against their checksums and the manifest.
 
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { stat } from "node:fs/promises";
+import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { InputError } from "../input.ts";
+import type { Timestamp } from "../../mod.ts";
+import type { Pages } from "../compare.ts";
+import { unpacked } from "../export_form.ts";
 import { megabytes, Status } from "../progress.ts";
-import type { BackupFile, Manifest } from "./manifest.ts";
+import { type Backup, type BackupFile, bytesOf, type LogFile } from "./manifest.ts";
+import { isFormat1, TAIL } from "./names.ts";
+import { checkpointOf, entriesOf, readHeader } from "./payloads.ts";
+import { FileFault, type Frame, SegmentReader } from "./segment.ts";
+import type { Fault } from "./windows.ts";
 
-/** A backup on disk. */
-export interface Backup {
-  readonly directory: string;
-  readonly manifest: Manifest;
+/** Options of reading files. */
+export interface ReadOptions {
+  /** A log is read only as far as this timestamp needs, so that later damage does not matter. */
+  readonly untilTs?: Timestamp | undefined;
+  readonly signal?: AbortSignal | undefined;
 }
 
-/** Reads a file. Throws an {@linkcode InputError} if it is missing, or at its end if it is damaged. */
-export async function* readVerified(
-  { directory, manifest }: Backup,
-  file: BackupFile,
-): AsyncGenerator<Uint8Array, void, undefined> {
-  const path = join(directory, file.name);
-  const { size } = await stat(path).catch((cause: Error & { code?: string }) => {
-    throw new InputError(
-      `"${path}" ${cause.code === "ENOENT" ? "is missing" : `is unreadable: ${cause.message}`}`,
-    );
-  });
-  // The last log has a tail that no checkpoint covers yet.
-  if (size < file.bytes || (size > file.bytes && file.name !== manifest.logs.at(-1)?.name)) {
-    throw new InputError(`"${path}" is damaged: it has ${size} bytes, expected ${file.bytes}`);
-  }
-  const hash = createHash("sha256");
-  if (file.bytes > 0) {
-    try {
-      for await (const chunk of createReadStream(path, { end: file.bytes - 1, highWaterMark: CHUNK_BYTES })) {
-        hash.update(chunk);
-        yield chunk;
-      }
-    } catch (cause) {
-      throw new InputError(`"${path}" is unreadable: ${(cause as Error).message}`);
+/** The entries of files, in their order. Throws a {@linkcode FileFault} if one is missing or damaged. */
+export async function* readEntries(
+  backup: Backup,
+  files: readonly BackupFile[],
+  options: ReadOptions = {},
+): Pages {
+  for (const file of files) {
+    if (isFormat1(file.name)) {
+      yield* unpacked(readFormat1(backup, file, options));
+      continue;
+    }
+    for await (const { kind, payload } of readFrames(backup, file, options)) {
+      if (kind === "entries") yield entriesOf(payload);
     }
   }
-  if (hash.digest("hex") !== file.sha256) throw new InputError(`"${path}" is damaged: SHA-256 mismatch`);
 }
 
 /** Reads the files, and returns what is wrong with each faulty one. */
 export async function faultsOf(
   backup: Backup,
   files: readonly BackupFile[],
-  { signal }: { readonly signal?: AbortSignal } = {},
-): Promise<Map<BackupFile, string>> {
-  const faults = new Map<BackupFile, string>();
+  options: ReadOptions = {},
+): Promise<Map<string, Fault>> {
+  const faults = new Map<string, Fault>();
   const status = new Status();
   const total = megabytes(bytesOf(files));
   let bytes = 0;
   try {
     for (const file of files) {
+      let intactTs: Timestamp | undefined;
       try {
-        for await (const chunk of readVerified(backup, file)) {
-          signal?.throwIfAborted();
-          bytes += chunk.length;
+        for await (const piece of (isFormat1(file.name) ? readFormat1 : readFrames)(backup, file, options)) {
+          if ("kind" in piece && piece.kind === "checkpoint") intactTs = checkpointOf(piece.payload);
+          bytes += ("kind" in piece ? piece.payload : piece).length;
           status.show(() => `verified: ${megabytes(bytes)} of ${total}`);
         }
       } catch (error) {
-        if (!(error instanceof InputError)) throw error;
-        faults.set(file, error.message);
+        if (!(error instanceof FileFault)) throw error;
+        faults.set(file.name, { message: error.message, intactTs });
       }
     }
   } finally {
@@ -73,9 +69,104 @@ export async function faultsOf(
   return faults;
 }
 
-/** The size of files together. */
-export function bytesOf(files: readonly BackupFile[]): number {
-  return files.reduce((sum, { bytes }) => sum + bytes, 0);
+/** The immutable files that are missing or too short. It reads none of them. */
+export async function sizeFaultsOf(
+  { directory }: Backup,
+  files: readonly BackupFile[],
+): Promise<FileFault[]> {
+  const faults: FileFault[] = [];
+  for (const file of files.filter(({ name }) => name !== TAIL)) {
+    const path = join(directory, file.name);
+    await stat(path).then(
+      ({ size }) => size < file.bytes && faults.push(sizeFault(path, size, file)),
+      (cause) => faults.push(FileFault.of(path, cause)),
+    );
+  }
+  return faults;
+}
+
+async function* readFrames(
+  backup: Backup,
+  file: BackupFile | LogFile,
+  { untilTs, signal }: ReadOptions,
+): AsyncGenerator<Frame, void, undefined> {
+  const endTs = !("toTs" in file)
+    ? undefined
+    : untilTs !== undefined && untilTs <= file.toTs
+    ? untilTs
+    : file.name === TAIL
+    ? file.toTs
+    : undefined;
+  if ("fromTs" in file && file.fromTs === file.toTs) return;
+  const reader = await openSegment(backup, file);
+  try {
+    let reachedTs = 0n;
+    for (let frame; (frame = await reader.next()) !== undefined;) {
+      signal?.throwIfAborted();
+      yield frame;
+      if (frame.kind === "checkpoint") reachedTs = checkpointOf(frame.payload);
+      if (endTs !== undefined && reachedTs >= endTs) return;
+    }
+    if (reader.size !== file.bytes) throw sizeFault(reader.path, reader.size, file);
+    if (reader.sha256 !== file.sha256 || ("toTs" in file && reachedTs !== file.toTs)) {
+      throw reader.damage("it is truncated, or is not the file that was written");
+    }
+  } finally {
+    await reader.close();
+  }
+}
+
+/** Returns a reader that is past the header. */
+async function openSegment(backup: Backup, file: BackupFile | LogFile): Promise<SegmentReader> {
+  const fromTs = "fromTs" in file ? file.fromTs : undefined;
+  let reader: SegmentReader | undefined;
+  try {
+    reader = await SegmentReader.open(join(backup.directory, file.name));
+    const header = await readHeader(reader);
+    if (header.barrier !== backup.manifest.barrier) {
+      throw new FileFault(reader.path, "belongs to another backup");
+    }
+    if (fromTs === (header.type === "log" ? header.fromTs : undefined)) return reader;
+    throw reader.damage("its header does not match its name");
+  } catch (error) {
+    await reader?.close();
+    if (file.name !== TAIL) throw error;
+    // A running backup may have sealed it.
+    const name = (await readdir(backup.directory)).find((name) => name.startsWith(`log-${fromTs}-`));
+    if (name === undefined) throw error;
+    return await openSegment(backup, { ...file, name });
+  }
+}
+
+/** Format 1 has one checksum per file, so damage is reported at the end. */
+async function* readFormat1(
+  { directory, manifest }: Backup,
+  file: BackupFile,
+  { signal }: ReadOptions,
+): AsyncGenerator<Uint8Array, void, undefined> {
+  const path = join(directory, file.name);
+  const { size } = await stat(path).catch((cause) => Promise.reject(FileFault.of(path, cause)));
+  // The last log can have changes that no checkpoint covers.
+  const isLast = file.name === manifest.logs.findLast(({ name }) => isFormat1(name))?.name;
+  if (size < file.bytes || (size > file.bytes && !isLast)) throw sizeFault(path, size, file);
+  const hash = createHash("sha256");
+  if (file.bytes > 0) {
+    try {
+      for await (const chunk of createReadStream(path, { end: file.bytes - 1, highWaterMark: CHUNK_BYTES })) {
+        signal?.throwIfAborted();
+        hash.update(chunk);
+        yield chunk;
+      }
+    } catch (cause) {
+      signal?.throwIfAborted();
+      throw FileFault.of(path, cause);
+    }
+  }
+  if (hash.digest("hex") !== file.sha256) throw new FileFault(path, "is damaged: SHA-256 mismatch");
+}
+
+function sizeFault(path: string, size: number, { bytes }: BackupFile): FileFault {
+  return new FileFault(path, `is damaged: it has ${size} bytes, expected ${bytes}`);
 }
 
 const CHUNK_BYTES = 1 << 18;

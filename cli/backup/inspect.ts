@@ -1,68 +1,137 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv backup list` and `tikv backup verify`. Neither connects to a cluster.
+// `tikv backup list`, `backup status` and `backup verify`. None connects to a cluster or writes.
 
-import { showMoment } from "../duration.ts";
+import { physicalMsOf } from "../../mod.ts";
+import { durationOf, showMoment } from "../duration.ts";
 import { printable } from "../encoding.ts";
 import { showPlace } from "../export_info.ts";
 import type { CommandLine } from "../options.ts";
 import { json, type Print, table } from "../output.ts";
 import { megabytes } from "../progress.ts";
 import { showRange } from "../range.ts";
-import { bytesOf, faultsOf } from "./files.ts";
-import { type BackupFile, type Manifest, readManifest } from "./manifest.ts";
-import { gapsOf, showWindows, windowsOf } from "./windows.ts";
+import { type Catalog, directoryOf, readBackup } from "./catalog.ts";
+import { faultsOf, sizeFaultsOf } from "./files.ts";
+import { gapsAfter, showGap } from "./gaps.ts";
+import { type BackupFile, bytesOf, filesOf, type Manifest } from "./manifest.ts";
+import { TAIL } from "./names.ts";
+import { showOmission } from "./omissions.ts";
+import { warn } from "./warn.ts";
+import { chainTo, filesOfChain, holesOf, intactPart, latestTs, showWindows, windowsOf } from "./windows.ts";
 
-/** Prints the restorable windows according to the manifest. */
+/** Prints the restorable windows and the gaps, without reading the files that the manifest lists. */
 export async function listBackup(line: CommandLine, print: Print): Promise<number> {
-  const manifest = await readManifest(line.operands[0] ?? "");
-  const { clusterId, keyspace, range, barrier, pendingTs, snapshots, logs } = manifest;
-  const windows = windowsOf(manifest);
+  const { manifest, faults } = await open(line);
+  const { clusterId, keyspace, range, barrier, pendingTs, snapshots, logs, omitted } = manifest;
+  const windows = windowsOf(intactPart(manifest, faults));
+  for (const { message } of faults.values()) warn(message);
   if (line.isJson) {
-    await print(json({ clusterId, keyspace, barrier, windows, pendingTs, snapshots, logs }));
+    const gaps = gapsIn(manifest);
+    await print(json({ clusterId, keyspace, barrier, windows, gaps, omitted, pendingTs, snapshots, logs }));
     return 0;
   }
   await print(printable(`Backup of ${showRange(range)} in ${showPlace(manifest)}`));
-  const size = (files: readonly BackupFile[]): string => `${files.length} (${megabytes(bytesOf(files))})`;
+  const size = (files: readonly BackupFile[]): string => megabytes(bytesOf(files));
   const pending = pendingTs === undefined ? "" : `; incomplete snapshot: ${showMoment(pendingTs)}`;
-  await print(`Snapshots: ${size(snapshots)}; logs: ${size(logs)}${pending}\n`);
+  await print(
+    `Snapshots: ${snapshots.length} (${size(filesOf({ snapshots, logs: [] }))}); ` +
+      `logs: ${logs.length} (${size(logs)})${pending}`,
+  );
+  const checked = snapshots.findLast(({ isChecked }) => isChecked);
+  await print(
+    `Last snapshot that matched the log: ${checked === undefined ? "none" : showMoment(checked.ts)}\n`,
+  );
   const rows = windows.map(({ fromTs, toTs }) => [showMoment(fromTs), showMoment(toTs), fromTs, toTs]);
   await print(
     rows.length === 0
       ? NOTHING
       : table(["restorable from", "until", "first timestamp", "last timestamp"], rows),
   );
+  for (const note of notesOf(manifest)) await print(printable(note));
   return 0;
 }
 
-/** Reads every file. Exits with 1 if one is missing or damaged, there is a gap, or nothing is restorable. */
-export async function verifyBackup(line: CommandLine, print: Print): Promise<number> {
-  const [directory = ""] = line.operands;
-  const before = await readManifest(directory);
-  const found = await faultsOf({ directory, manifest: before }, filesOf(before));
-  // The retention of a running backup may have deleted files meanwhile.
-  const names = new Set(filesOf(await readManifest(directory)).map(({ name }) => name));
-  const faults = [...found].filter(([{ name }]) => names.has(name)).map(([, fault]) => fault);
-  for (const gap of gapsOf(before)) faults.push(`The log has a gap from ${showWindows([gap])}`);
-  const windows = windowsOf({
-    snapshots: before.snapshots.filter((file) => !found.has(file)),
-    logs: before.logs.filter((file) => !found.has(file)),
-  });
-  const isValid = faults.length === 0 && windows.length > 0;
-  const files = filesOf(before);
+/** Prints the age of the last restorable time. Exits with 1 if there is none, or it exceeds `--max-lag`. */
+export async function backupStatus(line: CommandLine, print: Print): Promise<number> {
+  const maxLagMs = durationOf(line, "max-lag") ?? Infinity;
+  const backup = await open(line);
+  const { manifest } = backup;
+  const chain = chainTo(manifest, latestTs(manifest));
+  const lost = chain === undefined ? [] : await sizeFaultsOf(backup, filesOfChain(chain));
+  const toTs = windowsOf(intactPart(manifest, backup.faults)).at(-1)?.toTs;
+  const lagMs = toTs === undefined ? undefined : Math.max(0, Date.now() - physicalMsOf(toTs));
+  const problems = [
+    ...[...lost, backup.faults.get(TAIL)].flatMap((fault) => fault?.message ?? []),
+    ...lagMs === undefined ? [NOTHING] : lagMs > maxLagMs ? ["The lag exceeds --max-lag"] : [],
+  ];
+  const lagSeconds = lagMs === undefined ? null : Math.round(lagMs / 100) / 10;
+  const gaps = showOpenGaps(manifest);
   if (line.isJson) {
-    await print(json({ isValid, files: files.length, bytes: bytesOf(files), faults, windows }));
-  } else {
-    for (const fault of faults) await print(printable(fault));
+    const time = toTs === undefined ? null : showMoment(toTs);
     await print(
-      `${files.length - found.size} of ${files.length} files verified, ${megabytes(bytesOf(files))}`,
+      json({ isHealthy: problems.length === 0, lagSeconds, time, timestamp: toTs ?? null, problems, gaps }),
     );
+  } else {
+    if (toTs !== undefined) await print(`lag: ${lagSeconds} s; restorable until ${showMoment(toTs)}`);
+    for (const problem of [...problems, ...gaps]) await print(printable(problem));
+  }
+  return problems.length === 0 ? 0 : 1;
+}
+
+/** Reads every file. Exits with 1 if one is missing or damaged, or the end of the backup is not restorable. */
+export async function verifyBackup(line: CommandLine, print: Print): Promise<number> {
+  const before = await open(line);
+  const { manifest } = before;
+  const files = filesOf(manifest);
+  const read = await faultsOf(before, files);
+  // The retention of a running backup may have deleted files meanwhile.
+  const names = new Set(filesOf((await readBackup(before.directory)).manifest).map(({ name }) => name));
+  const found = new Map([...[...read].filter(([name]) => names.has(name)), ...before.faults]);
+  const faults = [...found.values()].map(({ message }) => message);
+  const windows = windowsOf(intactPart(manifest, new Map([...read, ...found])));
+  for (const hole of holesOf(manifest)) {
+    if (manifest.gaps.some(({ fromTs, toTs }) => fromTs <= hole.fromTs && hole.fromTs < toTs)) continue;
+    faults.push(`The log has a gap from ${showWindows([hole])}: files are missing`);
+  }
+  // A recorded gap is history once a later snapshot has closed it.
+  faults.push(...showOpenGaps(manifest));
+  const isValid = faults.length === 0 && windows.length > 0;
+  if (line.isJson) {
+    const [gaps, { omitted }] = [gapsIn(manifest), manifest];
+    await print(
+      json({ isValid, files: files.length, bytes: bytesOf(files), faults, windows, gaps, omitted }),
+    );
+  } else {
+    for (const text of new Set([...faults, ...notesOf(manifest)])) await print(printable(text));
+    const intact = files.filter(({ name }) => !read.has(name) && !found.has(name));
+    await print(`${intact.length} of ${files.length} files verified, ${megabytes(bytesOf(files))}`);
     await print(windows.length === 0 ? NOTHING : `restorable: ${showWindows(windows)}`);
   }
   return isValid ? 0 : 1;
 }
 
-function filesOf({ snapshots, logs }: Manifest): BackupFile[] {
-  return [...snapshots, ...logs];
+async function open(line: CommandLine): Promise<Catalog> {
+  const catalog = await readBackup(directoryOf(line));
+  for (const warning of catalog.warnings) warn(warning);
+  return catalog;
+}
+
+function showOpenGaps(manifest: Manifest): string[] {
+  return gapsAfter(manifest, manifest.snapshots.at(-1)?.ts ?? 0n).map((gap) => showGap(gap, manifest));
+}
+
+function gapsIn(manifest: Manifest): object[] {
+  return manifest.gaps.map((gap) => {
+    const { cause, fromTs, toTs } = gap;
+    return { cause, fromTs, toTs, message: showGap(gap, manifest) };
+  });
+}
+
+function notesOf(manifest: Manifest): string[] {
+  const { gaps, omitted, range } = manifest;
+  return [
+    ...gaps.map((gap) => showGap(gap, manifest)),
+    ...omitted.map((kind) => `Note: ${showOmission(kind, { range, what: "backed up" })}`),
+  ];
 }
 
 const NOTHING = "Nothing is restorable: the backup has no complete, intact snapshot";

@@ -1,28 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
+// Changes are appended to the tail. Renaming seals it as an immutable segment, which needs no disk space.
 
-import { createHash, type Hash } from "node:crypto";
-import { type FileHandle, open } from "node:fs/promises";
+import { truncate } from "node:fs/promises";
 import { join } from "node:path";
 import type { Entry, Timestamp } from "../../mod.ts";
-import { packed } from "../export_form.ts";
 import type { Write } from "../txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { logRecord } from "./log_record.ts";
-import type { LogFile } from "./manifest.ts";
+import type { LogFile, Notes } from "./manifest.ts";
+import { logName, TAIL } from "./names.ts";
+import {
+  BLOCK_BYTES,
+  checkpointPayload,
+  entriesPayload,
+  headerPayload,
+  jsonPayload,
+  recentNotes,
+} from "./payloads.ts";
+import { renameDurably, SegmentWriter } from "./segment.ts";
+import { scanSegment } from "./segment_scan.ts";
 
-interface OpenLog {
-  readonly name: string;
+interface Tail {
+  readonly writer: SegmentWriter;
   readonly fromTs: Timestamp;
-  readonly handle: FileHandle;
-  readonly hash: Hash;
-  bytes: number;
+  readonly openedAt: number;
   entries: number;
+  /** What the file has of them. */
+  notes: Notes;
 }
 
 /** Appends changes to the log of a backup. They become restorable at the next checkpoint. */
 export class LogWriter {
   readonly #backup: BackupDirectory;
-  #file: OpenLog | undefined;
+  #tail: Tail | undefined;
   #buffer: Entry[] = [];
   #bufferedBytes = 0;
 
@@ -36,63 +46,98 @@ export class LogWriter {
       const record = logRecord(commitTs, value);
       this.#buffer.push({ key, value: record });
       this.#bufferedBytes += key.length + record.length;
-      if (this.#bufferedBytes >= BUFFER_BYTES) await this.#flush();
+      if (this.#bufferedBytes >= BLOCK_BYTES) await this.#flush();
     }
   }
 
   /** Records durably that the log is complete up to `toTs`. No later change may have been appended. */
   async checkpoint(toTs: Timestamp): Promise<void> {
-    const { logs, checkpointTs, snapshots, pendingTs } = this.#backup.manifest;
-    // A file ends at each snapshot, so that the snapshot needs no older file and retention can delete it.
-    const snapshotTs = pendingTs ?? snapshots.at(-1)?.ts ?? 0n;
-    const reachesSnapshot = ({ fromTs }: LogFile): boolean => fromTs < snapshotTs && snapshotTs <= toTs;
-    const previous = logs.at(-1);
-    // Without changes the previous file covers the time, so that idle runs create no files.
-    const isIdle = this.#file === undefined && this.#buffer.length === 0 && previous?.toTs === checkpointTs &&
-      !reachesSnapshot(previous);
-    const log = isIdle ? { ...previous, toTs } : await this.#sync(toTs);
-    await this.#backup.update(({ logs }) => ({
-      logs: [...logs.filter(({ name }) => name !== log.name), log],
-      checkpointTs: toTs,
-    }));
-    if (log.bytes >= FILE_BYTES || reachesSnapshot(log)) await this.close();
-  }
-
-  /** Closes the current file. */
-  async close(): Promise<void> {
-    const file = this.#file;
-    this.#file = undefined;
-    await file?.handle.close();
-  }
-
-  async #sync(toTs: Timestamp): Promise<LogFile> {
-    const { name, fromTs, handle, hash, bytes, entries } = await this.#flush();
-    await handle.datasync();
-    return { name, fromTs, toTs, entries, bytes, sha256: hash.copy().digest("hex") };
-  }
-
-  async #flush(): Promise<OpenLog> {
-    await this.#backup.lock.assertHeld();
-    const file = this.#file ??= await this.#open();
-    if (this.#buffer.length === 0) return file;
-    const bytes = packed(this.#buffer);
-    for (let at = 0; at < bytes.length;) {
-      at += (await file.handle.write(bytes, at, bytes.length - at, file.bytes + at)).bytesWritten;
+    const tail = await this.#flush();
+    const { manifest } = this.#backup;
+    // Before the checkpoint, so that no copy has the times of a gap without the gap.
+    if (manifest.gaps !== tail.notes.gaps || manifest.omitted !== tail.notes.omitted) {
+      await tail.writer.append("notes", jsonPayload(recentNotes(manifest)));
+      tail.notes = manifest;
     }
-    file.hash.update(bytes);
-    file.bytes += bytes.length;
-    file.entries += this.#buffer.length;
-    [this.#buffer, this.#bufferedBytes] = [[], 0];
-    return file;
+    await tail.writer.append("checkpoint", checkpointPayload(toTs));
+    await tail.writer.sync();
+    this.#publish(tail, toTs);
+    const isFull = tail.writer.bytes >= SEGMENT_BYTES || performance.now() - tail.openedAt >= SEGMENT_MS;
+    if (isFull || this.#isSnapshot(toTs)) await this.rotate();
   }
 
-  async #open(): Promise<OpenLog> {
-    const { directory, manifest: { checkpointTs: fromTs } } = this.#backup;
-    const name = `log-${fromTs}.tikvlog`;
-    const handle = await open(join(directory, name), "wx");
-    return { name, fromTs, handle, hash: createHash("sha256"), bytes: 0, entries: 0 };
+  /**
+   * Drops what follows the last checkpoint, and starts a new tail there or, after a gap, at `restartTs`. The old one
+   * is sealed if it has changes, so idle times and idle runs create no files.
+   */
+  async rotate(restartTs?: Timestamp): Promise<void> {
+    await this.close();
+    const { directory, lock } = this.#backup;
+    await lock.assertHeld();
+    const sealedTs = await this.#seal({ isForced: restartTs !== undefined });
+    const [fromTs, toTs] = [restartTs ?? sealedTs, restartTs ?? this.#backup.manifest.checkpointTs];
+    const { manifest } = this.#backup;
+    const path = join(directory, TAIL);
+    const writer = await SegmentWriter.create(path, headerPayload(manifest, { type: "log", fromTs }));
+    const tail = this.#tail = { writer, fromTs, openedAt: performance.now(), entries: 0, notes: manifest };
+    if (toTs > fromTs) await writer.append("checkpoint", checkpointPayload(toTs));
+    await writer.publish(path);
+    this.#publish(tail, toTs);
+    await this.#backup.save();
+  }
+
+  async close(): Promise<void> {
+    const tail = this.#tail;
+    [this.#tail, this.#buffer, this.#bufferedBytes] = [undefined, [], 0];
+    await tail?.writer.close();
+  }
+
+  /** Reads the tail back, and returns where the sealed segments end. */
+  async #seal({ isForced }: { readonly isForced: boolean }): Promise<Timestamp> {
+    const { directory, manifest } = this.#backup;
+    const { fromTs, toTs } = manifest.logs.find(({ name }) => name === TAIL) ?? {};
+    if (fromTs === undefined || toTs === undefined || toTs === fromTs) return manifest.checkpointTs;
+    const path = join(directory, TAIL);
+    const { checkpoint, fault } = await scanSegment(path);
+    if (checkpoint === undefined || checkpoint.ts < toTs) {
+      throw new Error(fault?.message ?? `"${path}" was truncated while the backup was writing it`);
+    }
+    const { ts, ...content } = checkpoint;
+    this.#backup.set({ checkpointTs: ts });
+    if (content.entries === 0 && !isForced && !this.#isSnapshot(ts)) return fromTs;
+    const log = { name: logName(fromTs, ts), ...content, fromTs, toTs: ts };
+    await truncate(path, log.bytes);
+    await renameDurably(path, join(directory, log.name));
+    this.#replaceTail(log);
+    return ts;
+  }
+
+  /** A segment ends at each snapshot, so that the snapshot needs no older file. */
+  #isSnapshot(ts: Timestamp): boolean {
+    const { snapshots, pendingTs } = this.#backup.manifest;
+    return ts === pendingTs || snapshots.some((snapshot) => snapshot.ts === ts);
+  }
+
+  #publish({ writer: { bytes }, fromTs, entries }: Tail, toTs: Timestamp): void {
+    this.#replaceTail({ name: TAIL, bytes, sha256: "", entries, fromTs, toTs });
+  }
+
+  #replaceTail(log: LogFile): void {
+    const others = this.#backup.manifest.logs.filter(({ name }) => name !== TAIL && name !== log.name);
+    this.#backup.set({ logs: [...others, log], checkpointTs: log.toTs });
+  }
+
+  async #flush(): Promise<Tail> {
+    const tail = this.#tail;
+    if (tail === undefined) throw new TypeError("The log is closed");
+    await this.#backup.lock.assertHeld();
+    if (this.#buffer.length === 0) return tail;
+    await tail.writer.append("entries", entriesPayload(this.#buffer));
+    tail.entries += this.#buffer.length;
+    [this.#buffer, this.#bufferedBytes] = [[], 0];
+    return tail;
   }
 }
 
-const BUFFER_BYTES = 1 << 18;
-const FILE_BYTES = 256_000_000;
+const SEGMENT_BYTES = 16_000_000;
+const SEGMENT_MS = 300_000;

@@ -6,6 +6,8 @@ import type { Client, Entry } from "../../mod.ts";
 import { equalBytes, startsWith } from "../../src/bytes/compare.ts";
 import { concatBytes, copyBytes, EMPTY } from "../../src/bytes/concat.ts";
 import {
+  ALL_KEYS,
+  contains,
   covers,
   isEmptyRange,
   isPrefixInput,
@@ -17,7 +19,7 @@ import { toBytes } from "../../src/bytes/utf8.ts";
 import { UsageError } from "../arguments.ts";
 import { compareEntries, joinEntries, type Pages, showDifferences } from "../compare.ts";
 import { showMoment } from "../duration.ts";
-import { parseBytes, showBytes } from "../encoding.ts";
+import { parseBytes, printable, showBytes } from "../encoding.ts";
 import { heldScan } from "../held_scan.ts";
 import { InputError } from "../input.ts";
 import { InterruptedError, withShutdown } from "../interrupt.ts";
@@ -28,55 +30,65 @@ import { Status } from "../progress.ts";
 import { rangeOf, showRange } from "../range.ts";
 import { commitPages, type Write } from "../txn_write.ts";
 import type { ClientWork } from "../work.ts";
-import type { Backup } from "./files.ts";
-import { warnOfIndexes } from "./indexes.ts";
-import { intactChain } from "./intact_chain.ts";
-import { type Manifest, readManifest } from "./manifest.ts";
+import { directoryOf, readBackup } from "./catalog.ts";
+import type { Backup, Manifest, Omission } from "./manifest.ts";
+import { companionsOf, findOmissions, showOmission } from "./omissions.ts";
+import { restorePoint, verifiedChain } from "./restore_point.ts";
 import { RestoredState } from "./restored_state.ts";
-import { parseUntil, timestampFor } from "./until.ts";
-import { type Chain, chainTo, gapsOf, showWindows, windowsOf } from "./windows.ts";
+import { parseUntil } from "./until.ts";
+import { warn } from "./warn.ts";
+import type { Chain } from "./windows.ts";
 
 /** Selects the files for `--until`, and returns the work that restores them. */
 export async function restore(line: CommandLine): Promise<ClientWork> {
-  const [directory = ""] = line.operands;
+  const directory = directoryOf(line);
   const until = parseUntil(textOf(line, "until"));
-  if (line.values.resume === true && line.values.replace === true) {
+  const [isReplace, isResume] = [line.values.replace === true, line.values.resume === true];
+  if (isResume && isReplace) {
     throw new UsageError("--resume cannot be combined with --replace, which resumes by itself");
   }
   // As from an unset shell variable.
-  if (line.values["to-prefix"] === "" && line.values.replace === true) {
+  if (isReplace && line.values["to-prefix"] === "") {
     throw new UsageError("--replace with an empty --to-prefix would delete all other keys of the target");
   }
-  const manifest = await readManifest(directory);
-  await assertKeyspaceChosen(line, manifest);
-  const windows = windowsOf(manifest);
-  if (windows.length === 0) {
-    throw new InputError(`"${directory}" has no complete snapshot yet: rerun tikv backup`);
-  }
-  const ts = timestampFor(until, manifest);
-  const chain = chainTo(manifest, ts);
-  if (chain === undefined) {
-    const where = gapsOf(manifest).some(({ fromTs, toTs }) => fromTs < ts && ts <= toTs)
-      ? "in a gap of"
-      : "outside";
-    throw new InputError(`${showMoment(ts)} is ${where} the backup, which covers ${showWindows(windows)}`);
-  }
-  const job = { line, backup: { directory, manifest }, ...mappingOf(line, manifest) };
-  const skipsDamaged = line.values["skip-damaged"] === true;
-  return async (client, print) => {
-    const counts = await withShutdown(async (signal) => {
-      const options = { ...job, client, signal };
-      if (line.values.replace !== true && line.values.resume !== true) await assertEmpty(options);
-      const intact = await intactChain(job.backup, chain, { skipsDamaged, signal });
-      return await new RestoreRun({ ...options, chain: intact }).run();
-    });
-    await print(
-      line.isJson
-        ? json({ timestamp: ts, ...counts })
-        : `${counts.entries} entries restored to ${showMoment(ts)} (${ts}), and compared`,
+  const range = rangeOf(line);
+  if (isReplace && range !== undefined && covers(toRange(range), ALL_KEYS)) {
+    throw new UsageError(
+      "--replace with an empty --prefix, --start or --end would replace all keys: omit it for that",
     );
-    return 0;
-  };
+  }
+  const catalog = await readBackup(directory);
+  await assertKeyspaceChosen(line, catalog.manifest);
+  const point = restorePoint(catalog, until, { ignoresGaps: line.values["ignore-gaps"] === true });
+  const job = { line, backup: point.backup, ...mappingOf(line, catalog.manifest) };
+  const [skipsDamaged, isDryRun] = [line.values["skip-damaged"] === true, line.values["dry-run"] === true];
+  const time = `${showMoment(point.ts)} (${point.ts})`;
+  return (client, print) =>
+    withShutdown(async (signal) => {
+      const options = { ...job, client, signal };
+      if (!isReplace && !isResume && !isDryRun) await assertEmpty(options);
+      const run = new RestoreRun({ ...options, chain: await verifiedChain(point, { skipsDamaged, signal }) });
+      try {
+        const state = { timestamp: point.ts, ...await run.prepare() };
+        if (isDryRun) {
+          const counts = await run.preview();
+          const text = `dry run: ${state.entries} entries at ${time}: ${counts.added} would be added, ` +
+            `${counts.changed} changed and ${counts.deleted} deleted`;
+          await print(line.isJson ? json({ ...state, ...counts }) : text);
+        } else {
+          const writes = await run.write();
+          const text = `${state.entries} entries restored to ${time}, and compared`;
+          await print(
+            line.isJson
+              ? json({ timestamp: point.ts, entries: state.entries, writes, omitted: state.omitted })
+              : text,
+          );
+        }
+        return 0;
+      } finally {
+        run.close();
+      }
+    });
 }
 
 /** A forgotten `--keyspace` must not select DEFAULT, whose data `--replace` would delete. */
@@ -135,25 +147,53 @@ async function assertEmpty({ client, line, target, signal }: Omit<RunOptions, "c
 class RestoreRun {
   readonly #options: RunOptions;
   readonly #state: RestoredState;
+  /** What the backup lacks, and what it has outside the restored range. */
+  readonly #omitted: Set<Omission>;
   #entries: number | undefined;
 
   constructor(options: RunOptions) {
+    const { backup, chain, source: range, signal } = options;
+    const companions = companionsOf(range);
+    const onSkipped = (key: Uint8Array): void => {
+      for (const [kind, companion] of companions) if (contains(companion, key)) this.#omitted.add(kind);
+    };
     this.#options = options;
-    this.#state = new RestoredState(options.backup, { chain: options.chain, range: options.source });
+    this.#omitted = new Set(backup.manifest.omitted);
+    this.#state = new RestoredState(backup, { chain, range, signal, onSkipped });
   }
 
-  /** Returns the number of entries in the restored state, and of the puts and deletes that it took. */
-  async run(): Promise<{ readonly entries: number; readonly writes: number }> {
-    const { client, line, target, signal } = this.#options;
-    try {
-      await this.#state.load(signal);
-      const entries = this.#entries = await this.#checkKeys();
-      if (line.values.resume === true) await this.#assertPartial();
-      await warnOfIndexes(client, target, "are not restored: restore them too, or call reindex()");
-      return { entries, writes: await this.#write() };
-    } finally {
-      this.#state.close();
+  /** Computes and checks the state, without writing. */
+  async prepare(): Promise<{ readonly entries: number; readonly omitted: readonly Omission[] }> {
+    const { client, source, target, signal } = this.#options;
+    await this.#state.load();
+    const entries = this.#entries = await this.#checkKeys();
+    const isMoved = !equalBytes(source.start, target.start);
+    // The target's own indexes would describe other data after the restore.
+    const stale = await findOmissions(client, target, { signal });
+    for (const kind of stale) warn(showOmission(kind, { range: target, what: "restored" }));
+    for (const kind of this.#omitted) {
+      const text = showOmission(kind, { range: source, what: "restored" });
+      // Under another prefix they would not apply anyway.
+      if (isMoved) console.error(`(${printable(text)})`);
+      else if (!stale.includes(kind)) warn(text);
     }
+    return { entries, omitted: [...this.#omitted] };
+  }
+
+  /** Counts what `--replace` would do to the target. */
+  async preview(): Promise<Record<"added" | "changed" | "deleted", number>> {
+    const { values: { replace, resume } } = this.#options.line;
+    const differences = await compareEntries(this.#expected("inspected"), this.#actual());
+    const count = (kind: "missing" | "changed" | "extra"): number => differences.get(kind)?.count ?? 0;
+    const [added, changed, deleted] = [count("missing"), count("changed"), count("extra")];
+    if (replace !== true && (changed + deleted > 0 || (resume !== true && added !== this.#entries))) {
+      console.error("(the target range has data, so this restore needs --replace)");
+    }
+    return { added, changed, deleted };
+  }
+
+  close(): void {
+    this.#state.close();
   }
 
   /** One pass over the entries that the target must have. */
@@ -206,8 +246,10 @@ class RestoreRun {
     );
   }
 
-  async #write(): Promise<number> {
+  /** Returns the number of puts and deletes that it took. */
+  async write(): Promise<number> {
     const { client, line, chain: { toTs }, signal } = this.#options;
+    if (line.values.resume === true) await this.#assertPartial();
     const resume = `resume with --until ${toTs} ${line.values.replace === true ? "--replace" : "--resume"}`;
     console.error(`(restoring ${this.#entries} entries of ${showMoment(toTs)}; if interrupted, ${resume})`);
     let writes = 0;

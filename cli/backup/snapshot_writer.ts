@@ -1,77 +1,182 @@
 // SPDX-License-Identifier: Apache-2.0
-// A snapshot of a backup is an export. While it is incomplete, the export's `.info` file is its checkpoint.
+// A snapshot is written as numbered parts, and resumes after the last complete one. A final file lists them.
 
-import { createHash } from "node:crypto";
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
-import { type Client, TikvError, type Timestamp } from "../../mod.ts";
-import { printable } from "../encoding.ts";
-import { writeExport } from "../export.ts";
-import { ExportFile, type Job, verifiedHash } from "../export_file.ts";
-import { type ExportInfo, readInfo } from "../export_info.ts";
-import type { CommandLine } from "../options.ts";
-import { type BackupDirectory, snapshotName } from "./directory.ts";
+import type { Client, Entry, Timestamp } from "../../mod.ts";
+import { keyAfter } from "../../src/bytes/key_range.ts";
+import { InterruptedError } from "../interrupt.ts";
+import { megabytes, Status } from "../progress.ts";
+import type { BackupDirectory } from "./directory.ts";
+import { type BackupFile, bytesOf, type SnapshotFile } from "./manifest.ts";
+import { partName, snapshotName } from "./names.ts";
+import { BLOCK_BYTES, entriesPayload, headerPayload, jsonPayload } from "./payloads.ts";
+import { retrying } from "./retrying.ts";
+import { SegmentWriter } from "./segment.ts";
+import { scanSegment } from "./segment_scan.ts";
 
 /** What a snapshot is written with. */
 export interface SnapshotContext {
   readonly client: Client;
-  readonly line: CommandLine;
   readonly backup: BackupDirectory;
   readonly signal: AbortSignal;
+  /** The longest time between two parts. */
+  readonly partMs: number;
+  /** Called after each part. */
+  readonly onProgress: () => Promise<void>;
 }
 
-/** Completes the pending snapshot. It outlasts outages of the cluster, as the log does. */
-export async function writeSnapshot(
-  { client, line, backup, signal }: SnapshotContext,
-  ts: Timestamp,
-): Promise<void> {
-  const name = snapshotName(ts);
-  const file = await openSnapshot({ line, path: join(backup.directory, name), info: emptyInfo(backup, ts) });
-  try {
-    if (file.info.next !== undefined) await retrying(() => writeExport(client, file, signal), signal);
-  } catch (error) {
-    // If this fails too, the next run resumes from the previous checkpoint.
-    await backup.lock.assertHeld().then(() => file.save()).catch(() => {});
-    throw error;
-  } finally {
-    await file.close();
+interface OpenPart {
+  readonly writer: SegmentWriter;
+  readonly openedAt: number;
+  entries: number;
+}
+
+/** Writes the pending snapshot. */
+export class SnapshotWriter {
+  readonly parts: BackupFile[] = [];
+  readonly #context: SnapshotContext;
+  readonly #ts: Timestamp;
+  /** The first key that no frame has yet; undefined once the last part is complete. */
+  #start: Uint8Array | undefined;
+  #part: OpenPart | undefined;
+
+  constructor(context: SnapshotContext, ts: Timestamp) {
+    this.#context = context;
+    this.#ts = ts;
+    this.#start = context.backup.manifest.range.start;
   }
-  const { entries, fileBytes: bytes, sha256 = "" } = file.info;
-  await backup.update(({ snapshots }) => ({
-    snapshots: [...snapshots, { name, ts, entries, bytes, sha256 }],
-    pendingTs: undefined,
-  }));
-}
 
-function emptyInfo({ manifest }: BackupDirectory, ts: Timestamp): ExportInfo {
-  const { clusterId, keyspace, range, barrier: holder } = manifest;
-  const progress = { entries: 0, checksum: 0n, sha256: undefined, fileBytes: 0, next: range.start };
-  return { clusterId, keyspace, form: "binary", range, ts, holder, ...progress };
-}
-
-async function openSnapshot(empty: Job): Promise<ExportFile> {
-  try {
-    const job = { ...empty, info: await readInfo(empty.path) ?? empty.info };
-    return await ExportFile.open(job, await verifiedHash(job));
-  } catch {
-    console.error(
-      `(the incomplete snapshot "${printable(empty.path)}" cannot be resumed: starting it again)`,
-    );
-    return await ExportFile.open(empty, createHash("sha256"));
-  }
-}
-
-async function retrying(work: () => Promise<void>, signal: AbortSignal): Promise<void> {
-  for (;;) {
+  /** Writes the parts that are missing. Throws `snapshot-too-old` if GC has passed the snapshot. */
+  async writeParts(): Promise<void> {
+    const { signal } = this.#context;
+    await this.#resume();
     try {
-      return await work();
+      await retrying(() => this.#scan(), { what: "the snapshot", signal });
     } catch (error) {
-      signal.throwIfAborted();
-      if (!TikvError.is(error) || error.retry !== "call") throw error;
-      console.error(`tikv: warning: the snapshot is stalled, retrying: ${printable(error.message)}`);
-      await delay(RETRY_MS);
+      // If this fails too, the next run resumes after the previous part.
+      if (signal.reason instanceof InterruptedError && this.#part) await this.#finishPart().catch(() => {});
+      throw error;
+    } finally {
+      await this.#part?.writer.close();
     }
   }
+
+  /** Makes the snapshot restorable. */
+  async commit({ isChecked }: Pick<SnapshotFile, "isChecked">): Promise<void> {
+    const { backup } = this.#context;
+    const [ts, name, { parts }] = [this.#ts, snapshotName(this.#ts), this];
+    const path = join(backup.directory, name);
+    await backup.lock.assertHeld();
+    const header = headerPayload(backup.manifest, { type: "snapshot", ts, isChecked, parts });
+    const writer = await SegmentWriter.create(path, header);
+    await writer.publish(path).finally(() => writer.close());
+    const snapshot = {
+      name,
+      bytes: writer.bytes,
+      sha256: writer.sha256,
+      entries: this.#entries,
+      ts,
+      parts,
+      isChecked,
+    };
+    await backup.save({ snapshots: [...backup.manifest.snapshots, snapshot], pendingTs: undefined });
+  }
+
+  get #entries(): number {
+    return this.parts.reduce((sum, { entries }) => sum + entries, 0);
+  }
+
+  async #resume(): Promise<void> {
+    while (this.#start !== undefined) {
+      this.#context.signal.throwIfAborted();
+      const { file, header, end } = await scanSegment(this.#path);
+      if (
+        end === undefined || file.sha256 === "" || header?.barrier !== this.#context.backup.manifest.barrier
+      ) return;
+      this.parts.push(file);
+      this.#start = end.start;
+    }
+  }
+
+  /** After a failure, another call continues. */
+  async #scan(): Promise<void> {
+    if (this.#start === undefined) return;
+    const { client, backup, signal } = this.#context;
+    const snapshot = await client.snapshot({ ts: this.#ts, cacheBytes: 0 });
+    const status = new Status();
+    try {
+      const rest = { start: this.#start, end: backup.manifest.range.end };
+      for await (const page of snapshot.scan(rest, { signal }).pages()) {
+        for (const block of blocksOf(page)) await this.#append(block);
+        status.show(() => {
+          const { entries = 0, writer } = this.#part ?? {};
+          return `snapshot: ${this.#entries + entries} entries, ${
+            megabytes(bytesOf(this.parts) + (writer?.bytes ?? 0))
+          }`;
+        });
+        signal.throwIfAborted();
+      }
+    } finally {
+      status.end();
+    }
+    // The barrier may have lapsed, and a read notices GC only with a delay. This asks PD now.
+    await (await client.holdHistory({ ts: this.#ts, ttlMs: 10_000 }))[Symbol.asyncDispose]();
+    this.#start = undefined;
+    await this.#finishPart();
+  }
+
+  async #append(entries: readonly Entry[]): Promise<void> {
+    const last = entries.at(-1);
+    if (last === undefined) return;
+    const part = this.#part ??= await this.#openPart();
+    await part.writer.append("entries", entriesPayload(entries));
+    part.entries += entries.length;
+    this.#start = keyAfter(last.key);
+    const isDue = performance.now() - part.openedAt >= this.#context.partMs;
+    if (isDue || part.writer.bytes >= PART_BYTES) await this.#finishPart();
+  }
+
+  async #openPart(): Promise<OpenPart> {
+    const { manifest, lock } = this.#context.backup;
+    await lock.assertHeld();
+    const header = headerPayload(manifest, { type: "part", ts: this.#ts, index: this.parts.length });
+    return {
+      writer: await SegmentWriter.create(this.#path, header),
+      openedAt: performance.now(),
+      entries: 0,
+    };
+  }
+
+  async #finishPart(): Promise<void> {
+    const { writer, entries } = this.#part ??= await this.#openPart();
+    await writer.append("end", jsonPayload({ start: this.#start }));
+    await this.#context.backup.lock.assertHeld();
+    await writer.publish(this.#path);
+    this.#part = undefined;
+    await writer.close();
+    this.parts.push({
+      name: partName(this.#ts, this.parts.length),
+      bytes: writer.bytes,
+      sha256: writer.sha256,
+      entries,
+    });
+    await this.#context.onProgress();
+  }
+
+  /** Of the next part. */
+  get #path(): string {
+    return join(this.#context.backup.directory, partName(this.#ts, this.parts.length));
+  }
 }
 
-const RETRY_MS = 1_000;
+function* blocksOf(page: readonly Entry[]): Generator<readonly Entry[], void, undefined> {
+  let [start, bytes] = [0, 0];
+  for (const [at, { key, value }] of page.entries()) {
+    bytes += key.length + value.length;
+    if (bytes < BLOCK_BYTES && at < page.length - 1) continue;
+    yield page.slice(start, at + 1);
+    [start, bytes] = [at + 1, 0];
+  }
+}
+
+const PART_BYTES = 64_000_000;

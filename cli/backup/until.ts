@@ -5,7 +5,7 @@ import { physicalMsOf, type Timestamp, timestampOf } from "../../mod.ts";
 import { UsageError } from "../arguments.ts";
 import { parseDuration } from "../duration.ts";
 import type { Manifest } from "./manifest.ts";
-import { windowsOf } from "./windows.ts";
+import { latestTs, windowsOf } from "./windows.ts";
 
 /** An exact timestamp, Unix milliseconds, or the end of the backup. */
 export type Until = Timestamp | number | "latest";
@@ -29,9 +29,9 @@ export function parseUntil(text: string | undefined): Until {
 /** A time includes its whole millisecond, as far as the backup has it. */
 export function timestampFor(until: Until, manifest: Manifest): Timestamp {
   if (typeof until === "bigint") return until;
-  const ends = windowsOf(manifest).map(({ toTs }) => toTs);
   // Not the end of an earlier window: that would hide a gap.
-  if (until === "latest") return ends.findLast((ts) => ts > manifest.checkpointTs) ?? manifest.checkpointTs;
+  if (until === "latest") return latestTs(manifest);
+  const ends = windowsOf(manifest).map(({ toTs }) => toTs);
   return ends.findLast((ts) => physicalMsOf(ts) === until) ??
     timestampOf(BigInt(Math.max(0, until)), MAX_LOGICAL);
 }

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Which timestamps a backup can restore, and which files each needs.
 
-import { physicalMsOf, type Timestamp } from "../../mod.ts";
+import type { Timestamp } from "../../mod.ts";
 import { showMoment } from "../duration.ts";
-import type { LogFile, Manifest, SnapshotFile } from "./manifest.ts";
+import { gapsAfter } from "./gaps.ts";
+import { type BackupFile, dataFilesOf, type LogFile, type Manifest, type SnapshotFile } from "./manifest.ts";
 
 /** Restorable timestamps; both bounds are inclusive. */
 export interface Window {
@@ -17,64 +18,87 @@ export interface Chain extends Window {
   readonly logs: readonly LogFile[];
 }
 
-type Files = Pick<Manifest, "snapshots" | "logs">;
+/** What is wrong with a file. */
+export interface Fault {
+  readonly message: string;
+  /** A log is intact up to this checkpoint. */
+  readonly intactTs?: Timestamp | undefined;
+}
 
-/** The restorable windows, oldest first. There is a gap between any two. */
-export function windowsOf({ snapshots, logs }: Files): Window[] {
+/** Faults by file name. */
+export type Faults = ReadonlyMap<string, Fault>;
+
+type Files = Pick<Manifest, "snapshots" | "logs" | "gaps">;
+
+/** The restorable windows, oldest first. */
+export function windowsOf(files: Files): Window[] {
   const windows: Window[] = [];
-  for (const snapshot of snapshots) {
+  for (const snapshot of files.snapshots) {
     if (snapshot.ts <= (windows.at(-1)?.toTs ?? 0n)) continue;
-    const { fromTs, toTs } = chainOf(snapshot, logs);
-    windows.push({ fromTs, toTs });
+    const { fromTs, toTs } = chainOf(snapshot, files);
+    if (toTs >= fromTs) windows.push({ fromTs, toTs });
   }
   return windows;
 }
 
-/** The gaps of the log: no timestamp between the bounds of one is restorable, although later ones were logged. */
-export function gapsOf(manifest: Manifest): Window[] {
-  const windows = windowsOf(manifest);
+/** The times after the first snapshot that no file covers, although later ones were logged. */
+export function holesOf(
+  { snapshots, logs, checkpointTs }: Omit<Files, "gaps"> & Pick<Manifest, "checkpointTs">,
+): Window[] {
+  const windows = windowsOf({ snapshots, logs, gaps: [] });
   // A new snapshot is ahead of the log until the log catches up.
   return windows.flatMap(({ toTs: fromTs }, at) =>
-    fromTs >= manifest.checkpointTs
-      ? []
-      : [{ fromTs, toTs: windows[at + 1]?.fromTs ?? manifest.checkpointTs }]
+    fromTs >= checkpointTs ? [] : [{ fromTs, toTs: windows[at + 1]?.fromTs ?? checkpointTs }]
   );
+}
+
+/** The end of the backup, whether or not it is restorable. */
+export function latestTs({ snapshots, checkpointTs }: Manifest): Timestamp {
+  const snapshotTs = snapshots.at(-1)?.ts ?? checkpointTs;
+  return snapshotTs > checkpointTs ? snapshotTs : checkpointTs;
 }
 
 /** The files that restore a timestamp; undefined if it is in no window. */
-export function chainTo({ snapshots, logs }: Files, ts: Timestamp): Chain | undefined {
-  const snapshot = snapshots.findLast((file) => file.ts <= ts);
-  const chain = snapshot &&
-    chainOf(snapshot, snapshot.ts === ts ? [] : logs.filter(({ fromTs }) => fromTs < ts));
+export function chainTo(files: Files, ts: Timestamp): Chain | undefined {
+  const snapshot = files.snapshots.findLast((file) => file.ts <= ts);
+  const logs = snapshot?.ts === ts ? [] : files.logs.filter(({ fromTs }) => fromTs < ts);
+  const chain = snapshot && chainOf(snapshot, { ...files, logs });
   return chain !== undefined && chain.toTs >= ts ? { ...chain, toTs: ts } : undefined;
 }
 
-/** The files that keep the last `retainMs` before the checkpoint restorable. */
-export function retained({ snapshots, logs, checkpointTs }: Manifest, retainMs: number): Files {
-  const oldest = snapshots.findLast(({ ts }) =>
-    ts <= checkpointTs && physicalMsOf(checkpointTs) - physicalMsOf(ts) >= retainMs
-  );
-  if (oldest === undefined) return { snapshots, logs };
+/** The files that a restore of the chain reads. */
+export function filesOfChain({ snapshot, logs }: Chain): BackupFile[] {
+  return [...dataFilesOf(snapshot), ...logs];
+}
+
+/** What remains without the faulty snapshots, and with each faulty log cut at its last intact checkpoint. */
+export function intactPart<T extends Files>(files: T, faults: Faults): T {
   return {
-    snapshots: snapshots.filter(({ ts }) => ts >= oldest.ts),
-    // The last log may still be open.
-    logs: logs.filter((log) => log.toTs > oldest.ts || log === logs.at(-1)),
+    ...files,
+    snapshots: files.snapshots.filter((file) => dataFilesOf(file).every(({ name }) => !faults.has(name))),
+    logs: files.logs.flatMap((log) => {
+      const toTs = faults.has(log.name) ? faults.get(log.name)?.intactTs : log.toTs;
+      return toTs === undefined ? [] : [{ ...log, toTs }];
+    }),
   };
 }
 
 /** For example `2026-01-01T00:00:00.000Z to 2026-01-02T00:00:00.000Z`. */
 export function showWindows(windows: readonly Window[]): string {
-  return windows.map(({ fromTs, toTs }) => `${showMoment(fromTs)} to ${showMoment(toTs)}`).join(", and ");
+  const texts = windows.map(({ fromTs, toTs }) => `${showMoment(fromTs)} to ${showMoment(toTs)}`);
+  return texts.join(", and ") || "nothing";
 }
 
-function chainOf(snapshot: SnapshotFile, all: readonly LogFile[]): Chain {
+/** Its `toTs` is before its `fromTs` if the snapshot itself is in a gap. */
+function chainOf(snapshot: SnapshotFile, files: Files): Chain {
   const logs: LogFile[] = [];
   let toTs = snapshot.ts;
-  for (const log of all) {
+  for (const log of files.logs) {
     if (log.fromTs > toTs) break;
     if (log.toTs <= toTs) continue;
     logs.push(log);
     toTs = log.toTs;
   }
+  for (const { fromTs } of gapsAfter(files, snapshot.ts)) if (fromTs < toTs) toTs = fromTs;
   return { snapshot, logs, fromTs: snapshot.ts, toTs };
 }

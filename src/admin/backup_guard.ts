@@ -105,6 +105,8 @@ class BackupGuard {
   async #safeTs(backup: Registration, nowTs: Timestamp): Promise<Timestamp> {
     const { operation: { deadline }, ignoreBackups } = this.#removal;
     const quietTs = await this.#quietUntil(backup, nowTs);
+    // After GC has passed the checkpoint, the backup cannot catch up anyway.
+    if (quietTs === undefined) return backup.checkpointTs;
     if (quietTs >= nowTs) return nowTs;
     let { checkpointTs } = backup;
     for (let idleMs = 0; idleMs < IDLE_MS; idleMs += POLL_MS) {
@@ -123,8 +125,8 @@ class BackupGuard {
     );
   }
 
-  /** How long after the backup's checkpoint the range is known to have had no commit. */
-  async #quietUntil(backup: Registration, nowTs: Timestamp): Promise<Timestamp> {
+  /** How long after the backup's checkpoint the range is known to have had no commit; undefined after GC. */
+  async #quietUntil(backup: Registration, nowTs: Timestamp): Promise<Timestamp | undefined> {
     const { backups, range, operation: { deadline } } = this.#removal;
     let quietTs = backup.checkpointTs;
     const over = new AbortController();
@@ -138,8 +140,7 @@ class BackupGuard {
     } catch (error) {
       deadline.throwIfOver(WHAT);
       if (!TikvError.is(error)) throw error;
-      // After GC has passed the checkpoint, the backup can log nothing anyway, and records that gap itself.
-      if (error.kind === "snapshot-too-old") return nowTs;
+      if (error.kind === "snapshot-too-old") return undefined;
     } finally {
       stop();
     }

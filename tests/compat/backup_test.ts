@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A backup directory in format version 1; see README.md.
+// A backup directory in each format version; see README.md.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -10,33 +10,38 @@ import { hex } from "../../src/bytes/hex.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { tikvOk } from "../helpers/command_line.ts";
 
-const FIXTURE = fileURLToPath(new URL("backup_1/", import.meta.url));
+for (const [version, files] of [[1, 5], [2, 11]]) {
+  const FIXTURE = fileURLToPath(new URL(`backup_${version}/`, import.meta.url));
 
-test(
-  "a backup of format version 1 verifies, and restores each recorded state",
-  { timeout: 120_000 },
-  async () => {
-    const states = Object.entries(JSON.parse(readFileSync(`${FIXTURE}states.json`, "utf8")));
-    assert.equal(states.length, 5);
-    assert.match(await tikvOk("backup", "verify", `${FIXTURE}backup`), /^5 of 5 files verified/);
-    await using cluster = await Playground.start({ stores: 1, mode: "txn", ports: {} });
-    await using client = await connect(cluster, { timeoutMs: 60_000 });
-    for (const [ts, state] of states) {
-      await tikvOk(
-        "--pd",
-        cluster.pdAddresses.join(),
-        "restore",
-        `${FIXTURE}backup`,
-        "--until",
-        ts,
-        "--replace",
+  test(
+    `a backup of format version ${version} verifies, and restores each recorded state`,
+    { timeout: 120_000 },
+    async () => {
+      const states = Object.entries(JSON.parse(readFileSync(`${FIXTURE}states.json`, "utf8")));
+      assert.equal(states.length, 5);
+      assert.match(
+        await tikvOk("backup", "verify", `${FIXTURE}backup`),
+        RegExp(`^${files} of ${files} files verified`, "m"),
       );
-      const entries = await (await client.snapshot()).scan({}).toArray();
-      assert.deepEqual(
-        Object.fromEntries(entries.map(({ key, value }) => [hex(key), hex(value)])),
-        state,
-        ts,
-      );
-    }
-  },
-);
+      await using cluster = await Playground.start({ stores: 1, mode: "txn", ports: {} });
+      await using client = await connect(cluster, { timeoutMs: 60_000 });
+      for (const [ts, state] of states) {
+        await tikvOk(
+          "--pd",
+          cluster.pdAddresses.join(),
+          "restore",
+          `${FIXTURE}backup`,
+          "--until",
+          ts,
+          "--replace",
+        );
+        const entries = await (await client.snapshot()).scan({}).toArray();
+        assert.deepEqual(
+          Object.fromEntries(entries.map(({ key, value }) => [hex(key), hex(value)])),
+          state,
+          ts,
+        );
+      }
+    },
+  );
+}

@@ -1,14 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 // Backups under test: the CLI as a process that can be killed, and what `backup list` reports.
 
+import assert from "node:assert/strict";
 import { fileURLToPath } from "node:url";
-import { findManifest } from "../../cli/backup/manifest.ts";
+import { findBackup, readBackup } from "../../cli/backup/catalog.ts";
+import type { Manifest } from "../../cli/backup/manifest.ts";
 import { windowsOf } from "../../cli/backup/windows.ts";
-import type { Client, Timestamp } from "../../mod.ts";
+import { type Client, connect, type Timestamp } from "../../mod.ts";
 import { hex } from "../../src/bytes/hex.ts";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
+import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
 import { poll } from "../../tools/cluster/poll.ts";
+import { type Ran, temporaryFiles, tikv } from "./command_line.ts";
 
 /** A running CLI. Disposing of it kills it. */
 export interface CliProcess extends AsyncDisposable {
@@ -25,16 +29,27 @@ interface CliOptions {
   /** Options of the runtime. */
   readonly flags?: readonly string[];
   readonly env?: Record<string, string>;
+  /** A write beyond this many 512-byte blocks of a file is cut short and then fails, as on a full disk. */
+  readonly maxFileBlocks?: number;
 }
 
 /** Starts the CLI in a child process. */
 export async function startCli(
   args: readonly string[],
-  { runtime = "deno", flags = [], env = {} }: CliOptions = {},
+  { runtime = "deno", flags = [], env = {}, maxFileBlocks }: CliOptions = {},
 ): Promise<CliProcess> {
   const program = fileURLToPath(new URL("../../tools/tikv.ts", import.meta.url));
-  const child = new Deno.Command(await runtimeBinary(runtime), {
-    args: [...SCRIPT_ARGUMENTS[runtime], ...flags, program, ...args],
+  const limit = maxFileBlocks === undefined
+    ? []
+    : ["sh", "-c", `trap "" XFSZ; ulimit -f ${maxFileBlocks}; exec "$@"`, "sh"];
+  const [binary = "", ...rest] = [
+    ...limit,
+    await runtimeBinary(runtime),
+    ...SCRIPT_ARGUMENTS[runtime],
+    ...flags,
+  ];
+  const child = new Deno.Command(binary, {
+    args: [...rest, program, ...args],
     env,
     stdin: "null",
     stdout: "piped",
@@ -60,6 +75,11 @@ export async function startCli(
   return cli;
 }
 
+/** What a backup directory contains. */
+export async function readManifest(directory: string): Promise<Manifest> {
+  return (await readBackup(directory)).manifest;
+}
+
 /** Waits until a running backup can restore a timestamp. */
 export async function untilRestorable(
   directory: string,
@@ -69,7 +89,7 @@ export async function untilRestorable(
 ): Promise<void> {
   await poll(`the backup reaches ${ts}`, async () => {
     if (!cli.isRunning) throw new Error(`The backup exited with ${await cli.exited}: ${cli.output}`);
-    const manifest = await findManifest(directory);
+    const manifest = (await findBackup(directory))?.manifest;
     return manifest !== undefined && windowsOf(manifest).some(({ toTs }) => toTs >= ts);
   }, limitMs);
 }
@@ -78,4 +98,49 @@ export async function untilRestorable(
 export async function stateOf(client: Client, prefix: string, ts?: Timestamp): Promise<string[]> {
   const entries = await (await client.snapshot({ ts })).sub(prefix).scan({}).toArray();
   return entries.map(({ key, value }) => `${utf8Decode(key)}=${hex(value)}`);
+}
+
+/** A playground, a client, and a backup of its prefix "a/". */
+export interface World extends AsyncDisposable {
+  readonly cluster: Playground;
+  readonly client: Client;
+  readonly at: readonly string[];
+  readonly directory: string;
+  /** Commits puts and deletes, and returns the commit timestamp. */
+  write(entries: Record<string, string | undefined>): Promise<Timestamp>;
+  backup(...args: string[]): Promise<Ran>;
+  restore(until: unknown, ...args: string[]): Promise<Ran>;
+}
+
+/** Starts a {@linkcode World}. */
+export async function world(options: PlaygroundOptions = {}): Promise<World> {
+  const stack = new AsyncDisposableStack();
+  const directory = stack.use(await temporaryFiles())("backup");
+  const cluster = stack.use(await Playground.start({ mode: "txn", ports: {}, ...options }));
+  const client = stack.use(await connect(cluster, { timeoutMs: 120_000 }));
+  const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000"];
+  return {
+    cluster,
+    client,
+    at,
+    directory,
+    async write(entries): Promise<Timestamp> {
+      const txn = await client.begin({ commit: "2pc" });
+      for (const [key, value] of Object.entries(entries)) {
+        if (value === undefined) txn.delete(key);
+        else txn.put(key, value);
+      }
+      await txn.commit();
+      return txn.commitTs ?? assert.fail();
+    },
+    backup: (...args) => tikv(...at, "backup", directory, "--prefix", "a/", "--once", ...args),
+    restore: (until, ...args) => tikv(...at, "restore", directory, "--until", String(until), ...args),
+    [Symbol.asyncDispose]: () => stack.disposeAsync(),
+  };
+}
+
+/** Asserts the exit code, and a pattern of the output. */
+export function assertRan({ code, out, err }: Ran, expected: number, message: RegExp = /(?:)/): void {
+  assert.equal(code, expected, `${out}\n${err}`);
+  assert.match(`${out}\n${err}`, message);
 }

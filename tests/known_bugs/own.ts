@@ -356,6 +356,36 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
+    name: "backup-misses-reverted-source",
+    effect: "After the cluster is put back from a disk copy, a restore returns a state that never existed",
+    from: "f15b5da",
+    changes: [{
+      file: "cli/backup/source_watch.ts",
+      text: "if ((found?.seenTs ?? 0n) >= this.#seenTs) return [];",
+      by: "if (true) return [];",
+    }],
+    caughtBy: {
+      file: "tests/tools/backup_gaps_test.ts",
+      filter: "put back from a disk copy",
+      failure: "lost=31",
+    },
+  },
+  {
+    name: "range-deletion-erases-unread-history",
+    effect: "A range deletion erases commits that a stopped backup has not logged",
+    from: "f15b5da",
+    changes: [{
+      file: "src/admin/backup_guard.ts",
+      text: "if (quietTs >= nowTs) return nowTs;",
+      by: "if (true) return nowTs;",
+    }],
+    caughtBy: {
+      file: "tests/tools/backup_gaps_test.ts",
+      filter: "lacks its commits on PD 9",
+      failure: "Missing expected rejection",
+    },
+  },
+  {
     name: "cut-request-is-served",
     effect: "Of a KV write whose connection breaks in the middle, the part that has arrived happens",
     from: "9317774",

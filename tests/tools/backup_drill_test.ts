@@ -6,7 +6,6 @@ import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
-import { readManifest } from "../../cli/backup/manifest.ts";
 import { type Client, codec, connect, TikvError, type Timestamp } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
@@ -15,7 +14,13 @@ import { poll } from "../../tools/cluster/poll.ts";
 import type { ClusterControl } from "../contract/backend.ts";
 import { clusterControl } from "../contract/cluster_control.ts";
 import { processControl } from "../contract/process_control.ts";
-import { type CliProcess, startCli, stateOf, untilRestorable } from "../helpers/backup_world.ts";
+import {
+  type CliProcess,
+  readManifest,
+  startCli,
+  stateOf,
+  untilRestorable,
+} from "../helpers/backup_world.ts";
 import { temporaryFiles, tikvOk } from "../helpers/command_line.ts";
 
 const { TIKV_CLUSTER_DIR: FOLDER, TIKV_SEED: SEED = String(Date.now() % 1e6) } = process.env;

@@ -7,11 +7,10 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import process from "node:process";
 import { test } from "node:test";
-import { readManifest } from "../../cli/backup/manifest.ts";
 import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
-import { type CliProcess, startCli, untilRestorable } from "../helpers/backup_world.ts";
+import { type CliProcess, readManifest, startCli, untilRestorable } from "../helpers/backup_world.ts";
 import { temporaryFiles } from "../helpers/command_line.ts";
 
 const FOLDER = process.env["TIKV_CLUSTER_DIR"];

@@ -2,66 +2,31 @@
 // `tikv backup` and `tikv restore` on the playground. backup_drill_test.ts has the crashes under load.
 
 import assert from "node:assert/strict";
-import { Buffer } from "node:buffer";
-import { appendFile, cp, mkdir, readdir, readFile, rm, stat, truncate, writeFile } from "node:fs/promises";
+import { mkdir, readdir, rm, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ChangeSorter } from "../../cli/backup/change_sorter.ts";
-import { readManifest, writeManifest } from "../../cli/backup/manifest.ts";
+import { filesOf } from "../../cli/backup/manifest.ts";
+import { partName } from "../../cli/backup/names.ts";
+import { scanSegment } from "../../cli/backup/segment_scan.ts";
 import { parseUntil } from "../../cli/backup/until.ts";
 import { showMoment } from "../../cli/duration.ts";
-import { readInfo } from "../../cli/export_info.ts";
-import { type Client, codec, connect, type Timestamp } from "../../mod.ts";
+import { codec, connect } from "../../mod.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
 import { defineCollection } from "../../src/collection/mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
-import { startCli, stateOf, untilRestorable } from "../helpers/backup_world.ts";
+import {
+  assertRan,
+  readManifest,
+  startCli,
+  stateOf,
+  untilRestorable,
+  world,
+} from "../helpers/backup_world.ts";
 import { type Ran, temporaryFiles, tikv, tikvOk } from "../helpers/command_line.ts";
 import { until } from "../helpers/until.ts";
-
-interface World extends AsyncDisposable {
-  readonly cluster: Playground;
-  readonly client: Client;
-  readonly at: readonly string[];
-  readonly directory: string;
-  /** Commits puts and deletes, and returns the commit timestamp. */
-  write(entries: Record<string, string | undefined>): Promise<Timestamp>;
-  backup(...args: string[]): Promise<Ran>;
-  restore(until: unknown, ...args: string[]): Promise<Ran>;
-}
-
-async function world(): Promise<World> {
-  const stack = new AsyncDisposableStack();
-  const directory = stack.use(await temporaryFiles())("backup");
-  const cluster = stack.use(await Playground.start({ mode: "txn", ports: {} }));
-  const client = stack.use(await connect(cluster, { timeoutMs: 120_000 }));
-  const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000"];
-  return {
-    cluster,
-    client,
-    at,
-    directory,
-    async write(entries): Promise<Timestamp> {
-      const txn = await client.begin({ commit: "2pc" });
-      for (const [key, value] of Object.entries(entries)) {
-        if (value === undefined) txn.delete(key);
-        else txn.put(key, value);
-      }
-      await txn.commit();
-      return txn.commitTs ?? assert.fail();
-    },
-    backup: (...args) => tikv(...at, "backup", directory, "--prefix", "a/", "--once", ...args),
-    restore: (until, ...args) => tikv(...at, "restore", directory, "--until", String(until), ...args),
-    [Symbol.asyncDispose]: () => stack.disposeAsync(),
-  };
-}
-
-function assertRan({ code, out, err }: Ran, expected: number, message: RegExp = /(?:)/): void {
-  assert.equal(code, expected, `${out}\n${err}`);
-  assert.match(`${out}\n${err}`, message);
-}
 
 function numbered(prefix: string, count: number): Record<string, string> {
   return Object.fromEntries(Array.from({ length: count }, (_, at) => [`${prefix}${1e5 + at}`, `v${at}`]));
@@ -105,71 +70,6 @@ test("restore writes only to an empty target, unless told", async () => {
   ]);
 });
 
-test("a gap, or a missing or damaged file, is reported before anything is written", async () => {
-  await using w = await world();
-  const { directory } = w;
-  for (const key of ["a/1", "a/2", "a/3"]) {
-    await w.write({ [key]: "value" });
-    assertRan(await w.backup(), 0);
-  }
-  const manifest = await readManifest(directory);
-  const [snapshot = "", log = "", last = ""] = [manifest.snapshots[0], ...manifest.logs.slice(-2)].map((
-    file,
-  ) => join(directory, file?.name ?? ""));
-  const edit = async (path: string, from: string, to: string): Promise<void> =>
-    writeFile(path, (await readFile(path, "latin1")).replaceAll(from, to), "latin1");
-  const manifestPath = join(directory, "manifest.json");
-  const cases: [damage: () => Promise<void>, message: RegExp][] = [
-    [() => rm(snapshot), /snapshot-.* is missing/],
-    [() => rm(log), /log-.* is missing/],
-    [() => edit(snapshot, "value", "VALUE"), /snapshot-.* SHA-256 mismatch/],
-    [() => edit(last, "value", "VALUE"), /log-.* SHA-256 mismatch/],
-    [() => truncate(last, 3), /it has 3 bytes/],
-    [() => appendFile(log, "x"), /is damaged: it has/],
-    [() => edit(manifestPath, '"entries": 1', '"entries": 2'), /manifest.json" is damaged/],
-    [() => writeFile(manifestPath, "null"), /manifest.json" is damaged/],
-    [() => edit(manifestPath, '"tikvBackup": 1', '"tikvBackup": 2'), /format version 2/],
-    [() => rm(manifestPath), /manifest.json/],
-  ];
-  await cp(directory, `${directory}.intact`, { recursive: true });
-  const repair = (): Promise<void> => cp(`${directory}.intact`, directory, { recursive: true });
-  for (const [damage, message] of cases) {
-    await damage();
-    const verified = await tikv("backup", "verify", directory);
-    assertRan(verified, verified.out === "" ? 2 : 1, message);
-    assertRan(await w.restore("latest", "--to-prefix", "b/"), 2, message);
-    assertRan(await w.backup(), 2, message);
-    await repair();
-  }
-  await writeManifest(directory, {
-    ...manifest,
-    logs: manifest.logs.filter(({ name }) => !log.endsWith(name)),
-  });
-  assertRan(await tikv("backup", "verify", directory), 1, /gap/);
-  assertRan(await w.restore("latest", "--to-prefix", "b/"), 2, /gap/);
-  assertRan(await w.backup(), 2, /gap/);
-  assert.deepEqual(await stateOf(w.client, "b/"), []);
-
-  // Neither a torn tail nor the line endings and encodings of Windows are damage.
-  await repair();
-  const utf16 = Buffer.from(`\ufeff${await readFile(manifestPath, "utf8")}`, "utf16le");
-  for (const bytes of [utf16.toString("utf16le"), utf16, Buffer.from(utf16).swap16()]) {
-    await writeFile(manifestPath, bytes);
-    assertRan(await tikv("backup", "verify", directory), 0);
-  }
-  await repair();
-  await appendFile(last, "torn");
-  await edit(manifestPath, "\n", "\r\n");
-  assertRan(await w.restore("latest", "--to-prefix", "b/"), 0, /^3 entries/);
-  await w.write({ "a/4": "value" });
-  assertRan(await w.backup(), 0);
-  assertRan(await tikv("backup", "verify", directory), 0);
-
-  for (const { name } of (await readManifest(directory)).logs) await rm(join(directory, name));
-  assertRan(await w.backup("--snapshot"), 0);
-  assertRan(await w.restore("latest", "--to-prefix", "c/"), 0, /^4 entries/);
-});
-
 test("--skip-damaged restores from an older snapshot what verify calls restorable", async () => {
   await using w = await world();
   const { client, directory } = w;
@@ -178,13 +78,19 @@ test("--skip-damaged restores from an older snapshot what verify calls restorabl
     assertRan(await w.backup("--snapshot"), 0);
   }
   const { snapshots, logs } = await readManifest(directory);
-  for (const { name } of snapshots.slice(1)) await truncate(join(directory, name), 1);
+  for (const { name } of snapshots.slice(1).flatMap(({ parts }) => parts)) {
+    await truncate(join(directory, name), 1);
+  }
   const restore = (...args: string[]): Promise<Ran> => w.restore("latest", "--to-prefix", "b/", ...args);
   assertRan(await restore(), 2, /is damaged[^]*Nothing is written; pass --skip-damaged/);
   assertRan(await restore("--skip-damaged"), 0, /^3 entries[^]*is damaged[^]*is damaged[^]*older snapshot/);
   assert.deepEqual(await stateOf(client, "b/"), await stateOf(client, "a/"));
-  for (const { name } of logs) await rm(join(directory, name));
-  assertRan(await restore("--skip-damaged", "--replace"), 2, /is missing[^]*Nothing is written$/);
+  for (const { name } of logs.slice(0, -1)) await rm(join(directory, name));
+  assertRan(
+    await restore("--skip-damaged", "--replace"),
+    2,
+    /is missing[^]*Nothing is written; pass --until/,
+  );
 });
 
 test("the backup of a keyspace is not restored to DEFAULT unless that is named", async () => {
@@ -237,7 +143,7 @@ test("the barrier outlasts a stopped backup; without it the log has a gap, which
   await collect();
   assertRan(await w.backup(), 2, /GC has passed the end of the log/);
   assertRan(await w.backup("--snapshot"), 0, /restorable: .*, and /);
-  assertRan(await tikv("backup", "verify", w.directory), 1, /The log has a gap/);
+  assertRan(await tikv("backup", "verify", w.directory), 0, /The log has a gap .*: GC had passed/);
   assertRan(await w.restore(lost, "--to-prefix", "b/"), 2, /in a gap of the backup/);
   assertRan(await w.restore(held, "--to-prefix", "b/"), 0);
   assertRan(await w.restore("latest", "--to-prefix", "c/"), 0);
@@ -270,7 +176,7 @@ test("a directory belongs to one range and one process, and retention deletes on
   const { snapshots, logs, checkpointTs } = await readManifest(directory);
   assert.deepEqual(
     (await readdir(directory)).sort(),
-    [...[...snapshots, ...logs].map(({ name }) => name), "manifest.json", "notes"].sort(),
+    [...filesOf({ snapshots, logs }).map(({ name }) => name), "manifest.json", "notes"].sort(),
   );
   assert.ok(logs.every(({ toTs }) => toTs > ts));
   assertRan(await w.restore(ts, "--to-prefix", "b/"), 2, /outside the backup/);
@@ -291,19 +197,21 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
   await using stopped = await startCli(command);
   await until(() => rule.hits > 0, "the snapshot hangs", 120_000);
   const { pendingTs = assert.fail() } = await readManifest(directory);
-  const snapshot = join(directory, `snapshot-${pendingTs}.tikv`);
-  await until(async () => (await stat(snapshot)).size > 0, "a page is written", 120_000);
+  const part = partName(pendingTs, 0);
+  const unfinished = join(directory, `.${part}.new`);
+  await until(async () => (await scanSegment(unfinished)).file.entries > 0, "a page is written", 120_000);
   await stopped.kill("SIGTERM");
-  assert.ok(((await readInfo(snapshot))?.entries ?? 0) > 0);
+  const { file: saved } = await scanSegment(join(directory, part));
+  assert.ok(saved.entries > 0);
   const { hits } = rule;
   await using killed = await startCli(command);
   await until(() => rule.hits > hits, "the snapshot hangs again", 120_000);
   await killed.kill();
-  await appendFile(snapshot, "torn");
   rule.remove();
   assertRan(await w.restore("latest"), 2, /no complete snapshot/);
   await w.write({ "a/100000": undefined });
-  assertRan(await w.backup(), 0, /^(?![^]*starting it again)/);
+  assertRan(await w.backup(), 0);
+  assert.deepEqual((await readManifest(directory)).snapshots[0]?.parts[0], saved);
 
   rule = cluster.faults.add({ method: "KvPrewrite", skip: 1 }, fault.dropRequest());
   await using restore = await startCli([
@@ -329,15 +237,58 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
   assert.deepEqual(await stateOf(client, "b/"), await stateOf(client, "a/", pendingTs));
 });
 
-test("the log misses a range deletion, until the next snapshot", async () => {
+test("--dry-run counts the differences and writes nothing", async () => {
   await using w = await world();
-  await w.write({ "a/1": "1", "a/2": "2" });
+  await w.write({ "a/1": "1", "a/2": "2", "a/3": "3", "a/4": "4" });
   assertRan(await w.backup(), 0);
-  await w.client.ranges.delete({ prefix: "a/1" });
-  assertRan(await w.backup(), 0);
-  assertRan(await w.restore("latest", "--to-prefix", "b/"), 0, /^2 entries/);
-  assertRan(await w.backup("--snapshot"), 0);
-  assertRan(await w.restore("latest", "--to-prefix", "c/"), 0, /^1 entries/);
+  await w.write({ "a/1": undefined, "a/2": "other", "a/3": "other", "a/5": "5", "a/6": "6", "a/7": "7" });
+  const before = await stateOf(w.client, "");
+  assertRan(
+    await w.restore("latest", "--dry-run", "--replace"),
+    0,
+    /1 would be added, 2 changed and 3 deleted\n$/,
+  );
+  assertRan(await w.restore("latest", "--dry-run"), 0, /needs --replace/);
+  const { out } = await w.restore("latest", "--dry-run", "--to-prefix", "b/", "--json");
+  assert.match(out, /"entries":4,"omitted":\[\],"added":4,"changed":0,"deleted":0/);
+  assert.deepEqual(await stateOf(w.client, ""), before);
+});
+
+test("a URL as the directory, and --replace with an empty range option, are refused", async () => {
+  const at = ["--pd", "127.0.0.1:1"];
+  for (const command of [[...at, "backup"], ["backup", "list"], [...at, "restore", "--until", "latest"]]) {
+    assertRan(await tikv(...command, "s3://bucket/x"), 2, /is a URL.*rclone.*Off-site copies/);
+  }
+  for (const option of ["--prefix", "--start", "--end"]) {
+    const ran = await tikv(...at, "restore", "x", "--until", "latest", option, "", "--replace");
+    assertRan(ran, 2, /would replace all keys/);
+  }
+});
+
+test("indexes, expiry entries and queues that appear after the first run are reported on a new cluster", async () => {
+  await using w = await world();
+  await using target = await world();
+  assertRan(await w.backup(), 0, /^(?![^]*warning)/);
+  await w.write({ "a/1": "1", "index/a/1": "1", "expiry/a/1": "1", "queue/a/1": "1" });
+  const all = /warning: .*"expiry\/a\/"[^]*warning: .*"index\/a\/"[^]*warning: .*"queue\/a\/"/;
+  assertRan(await w.backup(), 0, /"index\/a\/" are not backed up/);
+  await rm(join(w.directory, "manifest.json"));
+  assertRan(await tikv(...target.at, "restore", w.directory, "--until", "latest"), 0, all);
+
+  // The backup has them, but the restored range does not.
+  await tikvOk(...w.at, "backup", target.directory, "--end", "r", "--once");
+  const restore = [...target.at, "restore", target.directory, "--until", "latest", "--replace"];
+  assertRan(await tikv(...restore, "--prefix", "a/"), 0, all);
+  assertRan(await tikv(...restore), 0, /^(?![^]*warning)/);
+});
+
+test("a backup of a range with only raw data is refused on API V2", async () => {
+  await using file = await temporaryFiles();
+  await using cluster = await Playground.start({ apiVersion: 2, ports: {} });
+  const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000", "--api-version", "v2"];
+  await tikvOk(...at, "put", "a/1", "raw");
+  assertRan(await tikv(...at, "backup", file("backup"), "--prefix", "a/", "--once"), 2, /only raw data/);
+  assert.deepEqual(await readdir(file("backup")), []);
 });
 
 test("--until needs a time zone and a real date", () => {

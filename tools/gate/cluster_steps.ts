@@ -116,7 +116,12 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
     // The guide is written for a new cluster with the default API version.
     const first = apiVersion === "v1" ? "production_guide" : "backup_memory";
     const files = testFiles(`tools/${first}_test.ts`, "tools/backup_drill_test.ts");
-    const suites: Suite[] = [{ name: "restore drill", runtime: "deno", files }];
+    const suites: Suite[] = [{ name: "restore drill", runtime: "deno", files }, {
+      // Last, because it restarts the cluster from a copy of its disks.
+      name: "backup accidents",
+      runtime: "deno",
+      files: testFiles("tools/backup_accidents_test.ts"),
+    }];
     return {
       name,
       load: 2,

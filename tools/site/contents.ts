@@ -60,6 +60,7 @@ export const CONTENTS: readonly Chapter[] = [
       "observability",
       "tracing",
       "backup",
+      "backup-format",
     ),
   },
   {

@@ -1,0 +1,411 @@
+// SPDX-License-Identifier: Apache-2.0
+// One run of `tikv backup`: follows the change feed into the log, and schedules snapshots and retention beside it.
+
+import { setTimeout as delay } from "node:timers/promises";
+import { type Client, physicalMsOf, TikvError, type Timestamp } from "../../mod.ts";
+import type { KeyRange } from "../../src/bytes/key_range.ts";
+import { OutOfOrderError } from "../../src/changes/out_of_order_error.ts";
+import type { ChangeReader, ReaderOptions } from "../../src/changes/reader.ts";
+import { internalsOf } from "../../src/client/internals.ts";
+import { showDuration, showMoment } from "../duration.ts";
+import { InputError } from "../input.ts";
+import { InterruptedError } from "../interrupt.ts";
+import { Status } from "../progress.ts";
+import { spillDirectory } from "../spill_directory.ts";
+import { BackupBarrier } from "./barrier.ts";
+import type { BackupDirectory } from "./directory.ts";
+import { faultsOf, sizeFaultsOf } from "./files.ts";
+import { gapsAfter, mergeNotes } from "./gaps.ts";
+import { LogWriter } from "./log_writer.ts";
+import type { Gap } from "./manifest.ts";
+import { findOmissions, showOmission } from "./omissions.ts";
+import { Retention } from "./retention.ts";
+import { retrying } from "./retrying.ts";
+import { checkSnapshot } from "./snapshot_check.ts";
+import { SnapshotWriter } from "./snapshot_writer.ts";
+import { SourceWatch } from "./source_watch.ts";
+import { warn } from "./warn.ts";
+import { chainTo, filesOfChain, latestTs } from "./windows.ts";
+
+/** The options of a run. */
+export interface RunSettings {
+  readonly isOnce: boolean;
+  readonly wantsSnapshot: boolean;
+  readonly retainMs: number;
+  readonly snapshotEveryMs: number;
+  /** The TTL of the GC barrier; below a second, the barrier is released on exit. */
+  readonly holdMs: number;
+}
+
+/** Opens the change feed of a range. Throws if the range cannot be followed. */
+export async function openFeed(
+  client: Client,
+  range: KeyRange,
+  options: ReaderOptions & { readonly signal: AbortSignal },
+): Promise<ChangeReader> {
+  const feeds = await internalsOf(client).feeds?.();
+  if (feeds === undefined) throw new TypeError("The client has no change feed");
+  return await feeds.startReader([range], options, options.signal);
+}
+
+/** Runs until its signal is aborted or, with `isOnce`, until it has caught up. */
+export class BackupRun {
+  readonly #client: Client;
+  readonly #backup: BackupDirectory;
+  readonly #settings: RunSettings;
+  readonly #log: LogWriter;
+  readonly #barrier: BackupBarrier;
+  readonly #source: SourceWatch;
+  readonly #retention: Retention;
+  readonly #status = new Status();
+  /** Aborted by the failure of either the log or the task. */
+  readonly #failed = new AbortController();
+  readonly #signal: AbortSignal;
+  /** A snapshot or retention. */
+  #task: Promise<void> | undefined;
+  #wantsSnapshot: boolean;
+  /** The pending snapshot has read all that it needs. */
+  #isScanned = false;
+  /** Once the log and a snapshot are past it, a single run is complete. */
+  #goalTs: Timestamp | undefined;
+  #neededTs = 0n;
+  #stall: ReturnType<typeof setTimeout> | undefined;
+  #changes = 0;
+  #omissionCheck = { changes: 0, at: -Infinity };
+  #filesCheckedAt = performance.now();
+
+  constructor(
+    client: Client,
+    { backup, signal, ...settings }: RunSettings & {
+      readonly backup: BackupDirectory;
+      readonly signal: AbortSignal;
+    },
+  ) {
+    this.#client = client;
+    this.#backup = backup;
+    this.#settings = settings;
+    this.#signal = AbortSignal.any([signal, this.#failed.signal]);
+    this.#wantsSnapshot = settings.wantsSnapshot;
+    this.#log = new LogWriter(backup);
+    this.#barrier = new BackupBarrier(client, { name: backup.manifest.barrier, holdMs: settings.holdMs });
+    this.#source = new SourceWatch(client, { backup, heldMs: this.#barrier.ttlMs });
+    this.#retention = new Retention(backup, settings.retainMs);
+  }
+
+  async run(): Promise<void> {
+    let hasLog = false;
+    try {
+      this.#resetStall();
+      await this.#prepare();
+      await this.#openLog();
+      hasLog = true;
+      await this.#follow();
+      await this.#checkOmissions();
+      await this.#log.rotate();
+      await this.#retention.apply(this.#signal);
+    } catch (error) {
+      this.#failed.abort(error);
+      await this.#task;
+      // The next run seals the tail if this fails. The manifest shows that its end is lost.
+      if (hasLog) await this.#log.rotate().catch(() => this.#backup.save()).catch(() => {});
+      const how = await this.#leave(hasLog);
+      const { reason } = this.#signal;
+      if (reason instanceof InterruptedError) throw new InterruptedError(`stopped: ${how}`, reason.exitCode);
+      if (hasLog) console.error(`tikv: the backup failed: ${how}`);
+      throw reason;
+    }
+    console.error(`(${await this.#leave(true)})`);
+  }
+
+  /** Frees disk space, and checks the files that new changes depend on. Neither renews the barrier. */
+  async #prepare(): Promise<void> {
+    const [backup, signal] = [this.#backup, this.#signal];
+    // An interrupted snapshot may predate the reason for --snapshot.
+    if (this.#wantsSnapshot) backup.set({ pendingTs: undefined });
+    await backup.recover();
+    await this.#retention.apply(signal);
+    if (this.#needsSnapshot) return;
+    const chain = chainTo(backup.manifest, latestTs(backup.manifest));
+    const faults = chain === undefined
+      ? [{ message: "The log has a gap after the latest snapshot" }]
+      : [...(await faultsOf(backup, filesOfChain(chain), { untilTs: chain.toTs, signal })).values()];
+    if (faults.length === 0) return;
+    const advice = "Pass --snapshot to continue from a new snapshot";
+    throw new InputError([...faults.map(({ message }) => message), advice].join("\n"));
+  }
+
+  /** Continues at the checkpoint, or starts the log now if there is none or GC has passed it. */
+  async #openLog(): Promise<void> {
+    const [backup, signal] = [this.#backup, this.#signal];
+    const { checkpointTs: fromTs, snapshots } = backup.manifest;
+    await this.#source.sync(fromTs, signal);
+    if (fromTs > 0n && await this.#isReadable(fromTs)) {
+      await this.#log.rotate();
+      this.#neededTs = this.#oldestNeededTs;
+      return;
+    }
+    if (snapshots.length > 0 && !this.#settings.wantsSnapshot) {
+      throw new InputError(
+        `GC has passed the end of the log at ${showMoment(fromTs)}, so later changes cannot be backed up: ` +
+          "pass --snapshot to continue after a gap",
+      );
+    }
+    const ts = await this.#now();
+    await this.#barrier.advance(this.#neededTs = ts);
+    await this.#source.sync(ts, signal);
+    if (snapshots.length > 0) await this.#source.record({ cause: "gc", fromTs, toTs: ts }, signal);
+    backup.set({ pendingTs: ts });
+    await this.#log.rotate(ts);
+    await this.#source.sync(ts, signal);
+  }
+
+  async #isReadable(ts: Timestamp): Promise<boolean> {
+    try {
+      await (await this.#client.holdHistory({ ts, ttlMs: 10_000 }))[Symbol.asyncDispose]();
+      return true;
+    } catch (error) {
+      if (!TikvError.is(error) || error.kind !== "snapshot-too-old") throw error;
+      return false;
+    }
+  }
+
+  async #follow(): Promise<void> {
+    const { omitted, range } = this.#backup.manifest;
+    for (const kind of omitted) warn(showOmission(kind, { range, what: "backed up" }));
+    if (this.#settings.isOnce) this.#goalTs = await this.#now();
+    for (;;) {
+      await this.#schedule();
+      const reader = await openFeed(this.#client, range, {
+        since: this.#backup.manifest.checkpointTs,
+        signal: this.#signal,
+        splitsTransactions: true,
+        hasOwnBarrier: true,
+        maxBufferedBytes: BUFFERED_BYTES,
+        spillDirectory: spillDirectory() ?? this.#backup.directory,
+      });
+      try {
+        return await this.#read(reader);
+      } catch (error) {
+        if (!(error instanceof OutOfOrderError)) throw error;
+        const detail = `commit timestamp ${error.commitTs}`;
+        await this.#record({ cause: "late-commit", fromTs: error.commitTs - 1n as Timestamp, detail });
+        await this.#log.rotate();
+      } finally {
+        await reader.close();
+      }
+    }
+  }
+
+  async #read(reader: ChangeReader): Promise<void> {
+    const backup = this.#backup;
+    let [appendedTs, savedAt] = [0n, -Infinity];
+    for (;;) {
+      const { kind, ts, rows } = await reader.next();
+      // More rows of this commit timestamp may follow.
+      const completeTs = (kind === "resolved" ? ts : ts - 1n) as Timestamp;
+      for (
+        let cutTs;
+        (cutTs = this.#nextCutTs) !== undefined && cutTs <= completeTs && cutTs >= appendedTs;
+      ) {
+        await this.#checkpoint(cutTs);
+      }
+      const isDue = performance.now() - savedAt >= CHECKPOINT_MS;
+      if (isDue && completeTs >= appendedTs && completeTs > backup.manifest.checkpointTs) {
+        await this.#checkpoint(completeTs);
+        savedAt = performance.now();
+        await this.#checkFiles();
+        await this.#schedule();
+        if (await this.#isComplete()) return;
+      }
+      await this.#log.append(ts, rows);
+      appendedTs = ts;
+      this.#changes += rows.length;
+      // The task shows its own progress.
+      if (this.#task !== undefined) continue;
+      this.#status.show(() =>
+        `logged: ${this.#changes} changes, up to ${showMoment(backup.manifest.checkpointTs)}`
+      );
+    }
+  }
+
+  /** The next snapshot that the log has to end a segment at. */
+  get #nextCutTs(): Timestamp | undefined {
+    const { snapshots, pendingTs, checkpointTs } = this.#backup.manifest;
+    return [snapshots.at(-1)?.ts, pendingTs].find((ts) => ts !== undefined && ts > checkpointTs);
+  }
+
+  async #checkpoint(ts: Timestamp): Promise<void> {
+    const { changes, at } = this.#omissionCheck;
+    if (this.#changes > changes && performance.now() - at >= CHECK_MS) {
+      this.#omissionCheck = { changes: this.#changes, at: performance.now() };
+      await this.#checkOmissions();
+    }
+    await this.#source.sync(ts, this.#signal);
+    await this.#log.checkpoint(ts);
+    if (this.#oldestNeededTs > this.#neededTs) await this.#noteProgress();
+  }
+
+  get #oldestNeededTs(): Timestamp {
+    const { checkpointTs, pendingTs = checkpointTs } = this.#backup.manifest;
+    return pendingTs < checkpointTs && !this.#isScanned ? pendingTs : checkpointTs;
+  }
+
+  #noteProgress(): Promise<void> {
+    this.#resetStall();
+    return this.#barrier.advance(this.#neededTs = this.#oldestNeededTs);
+  }
+
+  #resetStall(): void {
+    if (!this.#settings.isOnce) return;
+    clearTimeout(this.#stall);
+    const message = `The backup has made no progress for ${showDuration(STALL_MS)}`;
+    this.#stall = setTimeout(() => this.#failed.abort(new Error(message)), STALL_MS);
+  }
+
+  async #checkOmissions(): Promise<void> {
+    const { range } = this.#backup.manifest;
+    const options = { signal: this.#signal, timeoutMs: OMISSIONS_MS };
+    const found = await findOmissions(this.#client, range, options).catch((error) => {
+      if (!TikvError.is(error)) throw error;
+      warn(`could not check for indexes outside the range: ${error.message}`);
+      return [];
+    });
+    const { manifest } = this.#backup;
+    const added = found.filter((kind) => !manifest.omitted.includes(kind));
+    if (added.length === 0) return;
+    for (const kind of added) warn(showOmission(kind, { range, what: "backed up" }));
+    await this.#backup.save({ omitted: mergeNotes([manifest, { gaps: [], omitted: added }]).omitted });
+  }
+
+  /** The log writer notices the loss of the tail. After the loss of another file, a new snapshot is needed. */
+  async #checkFiles(): Promise<void> {
+    if (this.#task !== undefined || performance.now() - this.#filesCheckedAt < CHECK_MS) return;
+    const chain = chainTo(this.#backup.manifest, latestTs(this.#backup.manifest));
+    for (
+      const { message } of await sizeFaultsOf(this.#backup, chain === undefined ? [] : filesOfChain(chain))
+    ) {
+      warn(`${message}: taking a new snapshot`);
+      this.#wantsSnapshot = true;
+    }
+    this.#filesCheckedAt = performance.now();
+  }
+
+  /** Without a new snapshot, the changes that are logged now would not be restorable. */
+  get #needsSnapshot(): boolean {
+    const { manifest } = this.#backup;
+    const ts = manifest.snapshots.at(-1)?.ts;
+    return this.#wantsSnapshot || manifest.pendingTs !== undefined || ts === undefined ||
+      this.#retention.damaged.has(ts) || gapsAfter(manifest, ts).length > 0;
+  }
+
+  get #isSnapshotDue(): boolean {
+    const { snapshots, checkpointTs } = this.#backup.manifest;
+    const ts = snapshots.at(-1)?.ts ?? checkpointTs;
+    // A single run takes at most one for this reason.
+    if (this.#goalTs !== undefined && ts >= this.#goalTs) return false;
+    return physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#settings.snapshotEveryMs;
+  }
+
+  /** Starts the next task. The log must not advance meanwhile, so that it can be cut at a new snapshot. */
+  async #schedule(): Promise<void> {
+    if (this.#task !== undefined) return;
+    if (this.#retention.isDue) return this.#start(this.#retention.apply(this.#signal));
+    if (this.#source.isDeleting || !(this.#needsSnapshot || this.#isSnapshotDue)) return;
+    // Never in the past: a range deletion may have erased that history.
+    const ts = this.#backup.manifest.pendingTs ?? await this.#now();
+    this.#isScanned = false;
+    await this.#backup.save({ pendingTs: ts });
+    this.#start(this.#snapshot(ts));
+  }
+
+  #start(task: Promise<void>): void {
+    this.#task = task.then(() => void (this.#task = undefined), (error) => this.#failed.abort(error));
+  }
+
+  async #isComplete(): Promise<boolean> {
+    const hasCaughtUp = (): boolean => {
+      const { manifest } = this.#backup;
+      return this.#goalTs !== undefined && manifest.checkpointTs >= this.#goalTs &&
+        manifest.checkpointTs >= (manifest.pendingTs ?? latestTs(manifest));
+    };
+    // A short task need not wait for the next resolved timestamp.
+    for (
+      let waitedMs = 0;
+      hasCaughtUp() && this.#task !== undefined && waitedMs < CHECKPOINT_MS;
+      waitedMs += POLL_MS
+    ) {
+      await delay(POLL_MS);
+    }
+    return hasCaughtUp() && this.#task === undefined && !this.#needsSnapshot && !this.#isSnapshotDue;
+  }
+
+  /** Completes the pending snapshot, or discards it if it may be wrong; the next checkpoint then starts another. */
+  async #snapshot(ts: Timestamp): Promise<void> {
+    const [backup, signal] = [this.#backup, this.#signal];
+    const isInGap = (): boolean => this.#source.isDeleting || gapsAfter(backup.manifest, ts).length > 0;
+    const partMs = Math.min(this.#barrier.ttlMs / 3, PART_MS);
+    const context = { client: this.#client, backup, signal, partMs, onProgress: () => this.#noteProgress() };
+    const writer = new SnapshotWriter(context, ts);
+    if (isInGap()) return await this.#discardSnapshot();
+    try {
+      await writer.writeParts();
+    } catch (error) {
+      if (!TikvError.is(error) || error.kind !== "snapshot-too-old") throw error;
+      warn(`GC has passed the snapshot of ${showMoment(ts)}: starting it again`);
+      return await this.#discardSnapshot();
+    }
+    this.#isScanned = true;
+    await this.#checkOmissions();
+    await this.#source.sync(ts, signal);
+    if (isInGap()) return await this.#discardSnapshot();
+    const { isChecked, mismatch } = await checkSnapshot(backup, { ts, parts: writer.parts }, {
+      signal,
+      onProgress: () => this.#resetStall(),
+    });
+    if (mismatch !== undefined) {
+      // What bypassed the log may have happened during the scan, so the snapshot is suspect too.
+      await this.#record({ cause: "mismatch", ...mismatch });
+      return await this.#discardSnapshot();
+    }
+    await writer.commit({ isChecked });
+    this.#wantsSnapshot = false;
+  }
+
+  async #discardSnapshot(): Promise<void> {
+    this.#wantsSnapshot = true;
+    await this.#backup.save({ pendingTs: undefined });
+    await this.#backup.removeOrphans();
+  }
+
+  /** Records a gap that lasts until now, even if the run is being stopped. */
+  async #record(gap: Omit<Gap, "toTs">): Promise<void> {
+    const { pendingTs = 0n } = this.#backup.manifest;
+    const endTs = latestTs(this.#backup.manifest);
+    const toTs = await this.#client.pd.timestamp().catch(() =>
+      (pendingTs > endTs ? pendingTs : endTs) + 1n as Timestamp
+    );
+    await this.#source.record({ ...gap, toTs }, this.#signal);
+  }
+
+  #now(): Promise<Timestamp> {
+    const signal = this.#signal;
+    return retrying(() => this.#client.pd.timestamp({ signal }), { what: "the backup", signal });
+  }
+
+  async #leave(hasLog: boolean): Promise<string> {
+    clearTimeout(this.#stall);
+    this.#status.end();
+    await this.#log.close();
+    if (hasLog) await this.#source.leave({ isReleased: this.#barrier.isReleased });
+    return await this.#barrier.leave();
+  }
+}
+
+/** Less than the interval of resolved timestamps, so that each of them is saved. */
+const CHECKPOINT_MS = 500;
+const POLL_MS = 20;
+const CHECK_MS = 10_000;
+const OMISSIONS_MS = 5_000;
+const PART_MS = 300_000;
+const STALL_MS = 3_600_000;
+const BUFFERED_BYTES = 16 * 1024 * 1024;

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { type Client, TikvError, type Timestamp } from "../../mod.ts";
+import { showDuration } from "../duration.ts";
+import { warn } from "./warn.ts";
+
+/** The GC barrier of a backup. Only progress renews it, so a backup that fails or stalls lets it lapse. */
+export class BackupBarrier {
+  /** How long it outlives the last progress. */
+  readonly ttlMs: number;
+  readonly #client: Client;
+  readonly #name: string;
+  readonly isReleased: boolean;
+  #progress: { readonly ts: Timestamp; readonly at: number } | undefined;
+  #isSaved = false;
+  #dueAt = 0;
+  #writing: Promise<void> = Promise.resolve();
+
+  /** With a `holdMs` below a second, the barrier is released on exit. */
+  constructor(client: Client, { name, holdMs }: { readonly name: string; readonly holdMs: number }) {
+    this.#client = client;
+    this.#name = name;
+    this.isReleased = holdMs < MIN_TTL_MS;
+    this.ttlMs = this.isReleased ? LAST_RUN_TTL_MS : holdMs;
+  }
+
+  /** Notes progress, and the oldest timestamp that the backup still needs. */
+  async advance(ts: Timestamp): Promise<void> {
+    const at = performance.now();
+    [this.#progress, this.#isSaved] = [{ ts, at }, false];
+    if (at < this.#dueAt) return;
+    const intervalMs = Math.min(this.ttlMs / 3, RENEW_MS);
+    this.#dueAt = at + intervalMs;
+    await this.#write().catch((error) => {
+      if (!TikvError.is(error)) throw error;
+      this.#dueAt = at + intervalMs / 10;
+      warn(`the GC barrier could not be renewed: ${error.message}`);
+    });
+  }
+
+  /** Leaves the barrier for the next run, and says how long that may wait. */
+  async leave(): Promise<string> {
+    const unprotected = "rerun the command to resume before GC passes the end of the log";
+    try {
+      if (this.isReleased) {
+        await (await this.#client.holdHistory({ name: this.#name, ttlMs: MIN_TTL_MS })).release();
+        return unprotected;
+      }
+      if (this.#remainingMs < MIN_TTL_MS / 2) {
+        return `${unprotected}: without progress, the GC barrier is not renewed`;
+      }
+      if (!this.#isSaved) await this.#write();
+    } catch (error) {
+      if (!TikvError.is(error)) throw error;
+      return `${unprotected}: the GC barrier could not be updated`;
+    }
+    return `rerun the command to resume within ${showDuration(this.ttlMs)} of the last checkpoint; ` +
+      "GC is held back until then, or until a run with --hold-gc 0s";
+  }
+
+  get #remainingMs(): number {
+    return (this.#progress?.at ?? -Infinity) + this.ttlMs - performance.now();
+  }
+
+  /** Detaching at once leaves the barrier in PD without the client's periodic renewal. */
+  #write(): Promise<void> {
+    const write = async (): Promise<void> => {
+      const progress = this.#progress;
+      const ttlMs = Math.max(Math.ceil(this.#remainingMs), MIN_TTL_MS);
+      await (await this.#client.holdHistory({ name: this.#name, ts: progress?.ts, ttlMs })).detach();
+      this.#isSaved = progress === this.#progress;
+    };
+    return this.#writing = this.#writing.then(write, write);
+  }
+}
+
+const MIN_TTL_MS = 1_000;
+const LAST_RUN_TTL_MS = 300_000;
+const RENEW_MS = 60_000;

@@ -1,0 +1,233 @@
+// SPDX-License-Identifier: Apache-2.0
+// Finds out what a directory contains. The files are the authority; the manifest saves reading them, and shows
+// which are missing. In a copy, it may be older or newer than the files.
+
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+import type { Timestamp } from "../../mod.ts";
+import { UsageError } from "../arguments.ts";
+import { showMoment } from "../duration.ts";
+import { InputError } from "../input.ts";
+import type { CommandLine } from "../options.ts";
+import { gapsAfter, mergeNotes } from "./gaps.ts";
+import {
+  type Backup,
+  filesOf,
+  type LogFile,
+  type Manifest,
+  type SnapshotFile,
+  type Source,
+} from "./manifest.ts";
+import { directoryIdOf, readManifestFile, type StoredManifest } from "./manifest_file.ts";
+import { FORMAT_1_MANIFEST, MANIFEST, parseName, TAIL } from "./names.ts";
+import { FileFault } from "./segment.ts";
+import { type Scan, scanSegment } from "./segment_scan.ts";
+import type { Fault, Faults } from "./windows.ts";
+
+/** A backup with what was noticed while its directory was listed. */
+export interface Catalog extends Backup {
+  /** Of the manifest on disk; undefined if it is missing or damaged. */
+  readonly version: number | undefined;
+  /** Missing files, and damage to the manifest or to files that it does not list, such as the tail. */
+  readonly faults: Faults;
+  /** Signs of a copy that was made while the backup ran. */
+  readonly warnings: readonly string[];
+}
+
+/** The DIR operand. */
+export function directoryOf({ command, operands: [directory = ""] }: CommandLine): string {
+  if (directory === "") throw new UsageError(`${command} needs DIR`);
+  if (!/^[a-z][a-z\d+.-]+:\/\//i.test(directory)) return directory;
+  throw new UsageError(
+    'DIR is a URL, but a backup is a local directory: copy it with rclone, as in "Off-site copies" of docs/backup.md',
+  );
+}
+
+/** Reads an existing backup. With `trustsFiles`, what only the manifest lists is forgotten. */
+export async function readBackup(directory: string, options: FindOptions = {}): Promise<Catalog> {
+  const catalog = await findBackup(directory, options);
+  if (catalog === undefined) throw new InputError(`"${directory}" is not a backup: ${MANIFEST} is missing`);
+  return catalog;
+}
+
+interface FindOptions {
+  readonly trustsFiles?: boolean | undefined;
+}
+
+/** Undefined if the directory has no backup. */
+export async function findBackup(directory: string, options: FindOptions = {}): Promise<Catalog | undefined> {
+  for (let attempt = 1; attempt < ATTEMPTS; attempt++) {
+    // A running backup may create, rename or delete a file between two of the reads.
+    const catalog = await load(directory, options).catch((error) => {
+      if (!(error instanceof FileFault)) throw error;
+      return false as const;
+    });
+    if (catalog === undefined || (catalog && catalog.faults.size === 0)) return catalog;
+  }
+  return await load(directory, options);
+}
+
+async function load(directory: string, { trustsFiles = false }: FindOptions): Promise<Catalog | undefined> {
+  // In this order, every segment that the manifest or the tail follows is in the listing.
+  const [stored, fault] = await manifestIn(join(directory, MANIFEST));
+  const tail = await scanSegment(join(directory, TAIL));
+  const names = await namesIn(directory);
+  const index = stored ?? (await manifestIn(join(directory, FORMAT_1_MANIFEST)))[0];
+  const listed = new Set(index && filesOf(index).map(({ name }) => name));
+  const scans: Scan[] = [];
+  for (const name of names) {
+    const type = listed.has(name) ? undefined : parseName(name)?.type;
+    if (type === "log" || type === "snapshot") scans.push(await scanSegment(join(directory, name)));
+  }
+  if (names.has(TAIL)) scans.push(tail);
+  const source = index ?? scans.findLast(({ header }) => header !== undefined)?.header;
+  if (source === undefined) {
+    if (names.has(MANIFEST)) throw fault;
+    return undefined;
+  }
+  // Format 1 prescribed an order for copying, so its manifest is never ahead of the files.
+  const isOriginal = stored !== undefined &&
+    (stored.tikvBackup === 1 || (!trustsFiles && stored.directoryId === await directoryIdOf(directory)));
+  const listing = new Listing(directory, { names, source, isOriginal });
+  if (fault !== undefined) {
+    const message = `${fault.message}; it is not needed, and tikv backup rebuild rewrites it`;
+    if (names.has(MANIFEST)) listing.faults.set(MANIFEST, { message });
+    else listing.warnings.push(message);
+  }
+  const manifest = listing.manifestOf({ index, stored, scans });
+  const { faults, warnings } = listing;
+  return { directory, manifest, version: stored?.tikvBackup, faults, warnings };
+}
+
+async function manifestIn(path: string): Promise<[StoredManifest, undefined] | [undefined, FileFault]> {
+  try {
+    return [await readManifestFile(path), undefined];
+  } catch (error) {
+    if (!(error instanceof FileFault)) throw error;
+    return [undefined, error];
+  }
+}
+
+async function namesIn(directory: string): Promise<ReadonlySet<string>> {
+  try {
+    return new Set((await readdir(directory)).sort());
+  } catch (cause) {
+    const { code } = cause as { code?: string };
+    if (code === "ENOTDIR") throw new InputError(`"${directory}" is not a directory`);
+    if (code === "ENOENT") return new Set();
+    throw cause;
+  }
+}
+
+interface ListingOptions {
+  readonly names: ReadonlySet<string>;
+  readonly source: Source;
+  /** The manifest was written in this directory, so a file that only it lists was lost. */
+  readonly isOriginal: boolean;
+}
+
+/** Reconciles a manifest with the files. */
+class Listing {
+  readonly faults = new Map<string, Fault>();
+  readonly warnings: string[] = [];
+  readonly #directory: string;
+  readonly #options: ListingOptions;
+
+  constructor(directory: string, options: ListingOptions) {
+    this.#directory = directory;
+    this.#options = options;
+  }
+
+  manifestOf(
+    { index, stored, scans }: Record<"index" | "stored", StoredManifest | undefined> & {
+      readonly scans: Scan[];
+    },
+  ): Manifest {
+    const { clusterId, keyspace, range, prefix, barrier } = this.#options.source;
+    const own = scans.filter((scan) => this.#isOwn(scan));
+    const found = own.flatMap(logOf);
+    const { snapshots, logs } = this.#present({
+      snapshots: [...index?.snapshots ?? [], ...own.flatMap(snapshotOf)].sort((a, b) => Number(a.ts - b.ts)),
+      logs: [...index?.logs ?? [], ...found.filter(({ name }) => name !== TAIL)].sort((a, b) =>
+        Number(a.fromTs - b.fromTs)
+      ),
+    });
+    const sealedTs = logs.reduce(
+      (ts, { toTs }) => toTs > ts ? toTs : ts,
+      snapshots[0]?.ts ?? 0n as Timestamp,
+    );
+    const snapshotTs = snapshots.at(-1)?.ts;
+    // In a copy, the tail may be older than the segments, or follow one that was sealed too late to be copied.
+    const tail = found.find(({ name, fromTs, toTs }) =>
+      name === TAIL && toTs >= sealedTs &&
+      (this.#options.isOriginal || fromTs <= sealedTs || fromTs <= (snapshotTs ?? fromTs))
+    );
+    const endTs = tail?.toTs ?? sealedTs;
+    const reachedTs = stored !== undefined && stored.checkpointTs > endTs ? stored.checkpointTs : endTs;
+    // Format 1 has no tail, and its checkpoint can be past the logs.
+    const checkpointTs = stored?.tikvBackup === 1 ? reachedTs : endTs;
+    if (checkpointTs < reachedTs && snapshotTs !== undefined) this.#noteShortLog({ endTs, reachedTs });
+    const notes = mergeNotes([...index === undefined ? [] : [index], ...own.flatMap((scan) => scan.notes)]);
+    const pendingTs = stored?.pendingTs;
+    return {
+      ...{ clusterId, keyspace, range, prefix, barrier, checkpointTs, snapshots },
+      pendingTs: pendingTs !== undefined && pendingTs > (snapshotTs ?? 0n) ? pendingTs : undefined,
+      logs: tail === undefined ? logs : [...logs, tail],
+      gaps: gapsAfter(notes, snapshots[0]?.ts ?? 0n),
+      omitted: notes.omitted,
+    };
+  }
+
+  #isOwn({ header, file: { name }, fault, checkpoint }: Scan): boolean {
+    const isOwn = header?.barrier === this.#options.source.barrier;
+    const path = join(this.#directory, name);
+    const { message } = fault ?? new FileFault(path, "belongs to another backup");
+    if (fault !== undefined || !isOwn) this.faults.set(name, { message, intactTs: checkpoint?.ts });
+    return isOwn;
+  }
+
+  /** A missing file is a fault of the original. A copy is just older or shorter without it. */
+  #present(all: Pick<Manifest, "snapshots" | "logs">): Pick<Manifest, "snapshots" | "logs"> {
+    const { names, isOriginal } = this.#options;
+    const missing = filesOf(all).map(({ name }) => name).filter((name) => !names.has(name));
+    if (isOriginal) {
+      for (const name of missing) {
+        this.faults.set(name, new FileFault(join(this.#directory, name), "is missing"));
+      }
+      return all;
+    }
+    if (missing.length > 0) {
+      this.warnings.push(`${missing.length} listed files are missing, such as ${missing.at(-1)}: ${COPIED}`);
+    }
+    return {
+      snapshots: all.snapshots.filter((file) => [file, ...file.parts].every(({ name }) => names.has(name))),
+      logs: all.logs.filter(({ name }) => names.has(name)),
+    };
+  }
+
+  #noteShortLog({ endTs, reachedTs }: Record<"endTs" | "reachedTs", Timestamp>): void {
+    const short = `the log ends at ${showMoment(endTs)}, but had reached ${showMoment(reachedTs)}`;
+    if (!this.#options.isOriginal) return void this.warnings.push(`${short}: ${COPIED}`);
+    if (this.faults.has(TAIL)) return;
+    const { message } = new FileFault(join(this.#directory, TAIL), `is missing or truncated: ${short}`);
+    this.faults.set(TAIL, { message, intactTs: endTs });
+  }
+}
+
+function snapshotOf({ file, header }: Scan): SnapshotFile[] {
+  if (header?.type !== "snapshot") return [];
+  const { ts, parts, isChecked } = header;
+  return [{ ...file, entries: parts.reduce((sum, { entries }) => sum + entries, 0), ts, parts, isChecked }];
+}
+
+/** A sealed segment covers what its name says, even if it is damaged. The tail covers what is intact. */
+function logOf({ file, header, checkpoint }: Scan): LogFile[] {
+  if (header?.type !== "log") return [];
+  const { fromTs } = header;
+  if (file.name !== TAIL) return [{ ...file, fromTs, toTs: parseName(file.name)?.toTs ?? fromTs }];
+  const { ts: toTs = fromTs, entries = 0 } = checkpoint ?? {};
+  return [{ ...file, sha256: "", entries, fromTs, toTs }];
+}
+
+const ATTEMPTS = 3;
+const COPIED = "this copy was made while the backup ran, or is incomplete";

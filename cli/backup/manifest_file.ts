@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+// `manifest.json` in both format versions. It is specified in docs/backup-format.md.
+
+import { createHash } from "node:crypto";
+import { readFile, rm, stat, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { parseHex } from "../../src/bytes/hex.ts";
+import { type Backup, filesOf, type Gap, type Manifest } from "./manifest.ts";
+import { MANIFEST, parseName, TAIL } from "./names.ts";
+import { tooNew } from "./payloads.ts";
+import { FileFault, renameDurably, temporaryPath } from "./segment.ts";
+import { parseStored, storedText, VERSION } from "./stored_json.ts";
+import { holesOf } from "./windows.ts";
+
+/** A manifest as it was read. */
+export interface StoredManifest extends Manifest {
+  readonly tikvBackup: number;
+  /** The {@linkcode directoryIdOf} of the directory that it was written in. */
+  readonly directoryId?: string | undefined;
+}
+
+/** Reads a manifest. Throws a {@linkcode FileFault} if it is missing or damaged. */
+export async function readManifestFile(path: string): Promise<StoredManifest> {
+  const bytes = await readFile(path).catch((cause) => Promise.reject(FileFault.of(path, cause)));
+  // Windows tools save UTF-16 with a byte order mark. The decoder strips the mark.
+  const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8";
+  try {
+    const { sha256, ...stored } = JSON.parse(new TextDecoder(encoding).decode(bytes));
+    const text = JSON.stringify(stored);
+    if (sha256 !== digestOf(text)) {
+      throw new TypeError("SHA-256 mismatch");
+    }
+    if (stored.tikvBackup > VERSION) throw tooNew(path, stored.tikvBackup);
+    const manifest = stored.tikvBackup === 1 ? fromFormat1(stored) : parseStored<StoredManifest>(text);
+    for (const { name } of filesOf(manifest)) {
+      if (parseName(name) === undefined) throw new TypeError(`invalid file name "${name}"`);
+    }
+    return manifest;
+  } catch (cause) {
+    if (!(cause instanceof TypeError) && !(cause instanceof SyntaxError)) throw cause;
+    throw new FileFault(path, `is damaged, or is not a backup manifest: ${cause.message}`);
+  }
+}
+
+/** Replaces the manifest. */
+export async function writeManifestFile({ directory, manifest }: Backup): Promise<void> {
+  const { clusterId, keyspace, range, prefix, barrier, checkpointTs, pendingTs, gaps, omitted } = manifest;
+  const text = storedText({
+    tikvBackup: VERSION,
+    directoryId: await directoryIdOf(directory),
+    ...{ clusterId, keyspace, range, prefix, barrier, checkpointTs, pendingTs, gaps, omitted },
+    snapshots: manifest.snapshots,
+    logs: manifest.logs.filter(({ name }) => name !== TAIL),
+  });
+  const signed = JSON.stringify({ ...JSON.parse(text), sha256: digestOf(text) }, undefined, 2);
+  await replaceFile(join(directory, MANIFEST), `${signed}\n`);
+}
+
+/** Writes a file atomically and durably. */
+export async function replaceFile(path: string, content: string | Uint8Array): Promise<void> {
+  const temporary = temporaryPath(path);
+  try {
+    await writeFile(temporary, content, { flush: true });
+    await renameDurably(temporary, path);
+  } finally {
+    await rm(temporary, { force: true });
+  }
+}
+
+/** Distinguishes a directory from its copies. The creation time is needed because inodes are reused. */
+export async function directoryIdOf(directory: string): Promise<string> {
+  const { ino, birthtimeMs } = await stat(directory);
+  return `${ino}-${Math.floor(birthtimeMs)}`;
+}
+
+/** Of the compact JSON, so that line endings and indentation do not matter. */
+function digestOf(text: string): string {
+  return createHash("sha256").update(text).digest("hex");
+}
+
+interface Format1 {
+  readonly cluster: string;
+  readonly keyspace: string | null;
+  readonly startHex: string;
+  readonly endHex: string;
+  readonly prefixHex: string;
+  readonly pendingTs: string | null;
+}
+
+function fromFormat1(
+  { cluster, keyspace, startHex, endHex, prefixHex, pendingTs, ...rest }: Format1,
+): StoredManifest {
+  const stored = parseStored<StoredManifest>(JSON.stringify({ ...rest, pendingTs: pendingTs ?? undefined }));
+  const files = {
+    snapshots: stored.snapshots.map((file) => ({ ...file, parts: [], isChecked: false })),
+    logs: stored.logs,
+  };
+  return {
+    ...stored,
+    ...files,
+    clusterId: BigInt(cluster),
+    keyspace: keyspace ?? undefined,
+    range: { start: parseHex(startHex), end: parseHex(endHex) },
+    prefix: parseHex(prefixHex),
+    // Format 1 lists every file, and only GC made it skip a time.
+    gaps: holesOf({ ...stored, ...files }).map((hole): Gap => ({ ...hole, cause: "gc" })),
+    omitted: [],
+  };
+}

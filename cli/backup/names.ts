@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+// The file names of a backup directory. No other file is read or deleted.
+
+import type { Timestamp } from "../../mod.ts";
+
+/** An index of the other files. */
+export const MANIFEST = "manifest.json";
+/** The last manifest of a directory that began in format 1, whose files do not describe themselves. */
+export const FORMAT_1_MANIFEST = "manifest-1.json";
+/** The open end of the log: the only data file that changes. */
+export const TAIL = "tail.tikvseg";
+
+/** What the name of an immutable data file says. */
+export interface DataName {
+  readonly type: "log" | "snapshot" | "part" | "format 1";
+  /** Of the snapshot, or the exclusive start of the log. */
+  readonly ts: Timestamp;
+  /** The end of a log segment; otherwise `ts`. */
+  readonly toTs: Timestamp;
+}
+
+/** The name of a sealed log segment. */
+export function logName(fromTs: Timestamp, toTs: Timestamp): string {
+  return `log-${fromTs}-${toTs}.tikvseg`;
+}
+
+/** The name of the file that completes a snapshot. */
+export function snapshotName(ts: Timestamp): string {
+  return `snapshot-${ts}.tikvseg`;
+}
+
+/** The name of a file with entries of a snapshot. */
+export function partName(ts: Timestamp, index: number): string {
+  return `snapshot-${ts}-${String(index).padStart(6, "0")}.tikvseg`;
+}
+
+/** Undefined for the tail, the manifests and foreign files. */
+export function parseName(name: string): DataName | undefined {
+  for (const [type, pattern] of PATTERNS) {
+    const [, ts, toTs = ts] = pattern.exec(name) ?? [];
+    if (ts === undefined || toTs === undefined) continue;
+    return { type, ts: BigInt(ts) as Timestamp, toTs: BigInt(toTs) as Timestamp };
+  }
+  return undefined;
+}
+
+/** Whether a data file has format 1. */
+export function isFormat1(name: string): boolean {
+  return !name.endsWith(".tikvseg");
+}
+
+const PATTERNS: readonly (readonly [DataName["type"], RegExp])[] = [
+  ["log", /^log-(\d+)-(\d+)\.tikvseg$/],
+  ["snapshot", /^snapshot-(\d+)\.tikvseg$/],
+  ["part", /^snapshot-(\d+)-\d+\.tikvseg$/],
+  ["format 1", /^snapshot-(\d+)\.tikv(?:\.info(?:\.new)?)?$/],
+  ["format 1", /^log-(\d+)\.tikvlog$/],
+];

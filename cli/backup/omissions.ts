@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+// Collections, expiring entries and Deno KV keep keys outside their prefix, which a backup or restore of that prefix
+// omits.
+
+import type { CallOptions, Client } from "../../mod.ts";
+import { covers, type KeyRange, underPrefix } from "../../src/bytes/key_range.ts";
+import { toBytes } from "../../src/bytes/utf8.ts";
+import { showRange } from "../range.ts";
+import type { Omission } from "./manifest.ts";
+
+/** Where the default layouts keep such keys for the data of a range, unless the range contains them. */
+export function companionsOf(range: KeyRange): (readonly [Omission, KeyRange])[] {
+  return (Object.keys(KINDS) as Omission[])
+    .map((kind) => [kind, companionOf(kind, range)] as const)
+    .filter(([, companion]) => !covers(range, companion));
+}
+
+/** The companions of a range that have keys in the cluster. */
+export async function findOmissions(
+  client: Client,
+  range: KeyRange,
+  options: CallOptions,
+): Promise<Omission[]> {
+  const found: Omission[] = [];
+  for (const [kind, companion] of companionsOf(range)) {
+    const snapshot = await client.snapshot(options);
+    for await (const _ of snapshot.scanKeys(companion, { ...options, limit: 1 })) found.push(kind);
+  }
+  return found;
+}
+
+/** For example `the collection indexes under prefix "index/a/" are not backed up: …`. */
+export function showOmission(
+  kind: Omission,
+  { range, what }: { readonly range: KeyRange; readonly what: "backed up" | "restored" },
+): string {
+  const { name, effect } = KINDS[kind];
+  return `the ${name} under ${showRange(companionOf(kind, range))} are not ${what}: ${effect}`;
+}
+
+function companionOf(kind: Omission, range: KeyRange): KeyRange {
+  return underPrefix(toBytes(`${kind}/`), range);
+}
+
+const KINDS = {
+  index: {
+    name: "collection indexes",
+    effect: "after a restore, lookups and unique constraints are wrong until you call reindex()",
+  },
+  expiry: { name: "expiry entries", effect: "after a restore, the sweeper does not delete expired entries" },
+  queue: { name: "Deno KV queue messages", effect: "after a restore, they are not delivered" },
+} satisfies Record<Omission, { readonly name: string; readonly effect: string }>;

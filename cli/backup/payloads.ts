@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+// The payloads of the frames of a segment.
+
+import { deflateRawSync, inflateRawSync } from "node:zlib";
+import type { Entry, Timestamp } from "../../mod.ts";
+import { concatBytes, EMPTY } from "../../src/bytes/concat.ts";
+import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
+import { packed } from "../export_form.ts";
+import { InputError } from "../input.ts";
+import type { BackupFile, Manifest, Notes, Source } from "./manifest.ts";
+import type { SegmentReader } from "./segment.ts";
+import { parseStored, storedText, VERSION } from "./stored_json.ts";
+
+/** What a segment is. */
+export type Content =
+  | { readonly type: "log"; readonly fromTs: Timestamp }
+  | { readonly type: "part"; readonly ts: Timestamp; readonly index: number }
+  | {
+    readonly type: "snapshot";
+    readonly ts: Timestamp;
+    readonly isChecked: boolean;
+    readonly parts: readonly BackupFile[];
+  };
+
+/** The first frame of a segment. */
+export type Header = Source & Notes & Content;
+
+/** Encodes a header. */
+export function headerPayload(manifest: Manifest, content: Content): Uint8Array {
+  const { clusterId, keyspace, range, prefix, barrier } = manifest;
+  const source = { clusterId, keyspace, range, prefix, barrier };
+  return jsonPayload({ tikvBackup: VERSION, ...content, ...source, ...recentNotes(manifest) });
+}
+
+/** Reads the first frame. */
+export async function readHeader(reader: SegmentReader): Promise<Header> {
+  const frame = await reader.next();
+  if (frame?.kind !== "header") throw reader.damage("it has no header");
+  const header = parseJson<Header & { readonly tikvBackup: number }>(frame.payload);
+  if (header.tikvBackup > VERSION) throw tooNew(reader.path, header.tikvBackup);
+  return header;
+}
+
+/** The error for a file of a later release. */
+export function tooNew(path: string, version: number): InputError {
+  return new InputError(
+    `"${path}" has format version ${version}, and this release reads up to version ${VERSION}: upgrade it`,
+  );
+}
+
+/** Every file repeats the gaps of the last two snapshot intervals, so that losing a file does not lose one. */
+export function recentNotes({ gaps, omitted, snapshots }: Manifest): Notes {
+  const sinceTs = snapshots.at(-2)?.ts ?? 0n;
+  return { gaps: gaps.filter(({ toTs }) => toTs > sinceTs), omitted };
+}
+
+/** Encodes a header, notes or the end of a part. */
+export function jsonPayload(value: object): Uint8Array {
+  return utf8Encode(storedText(value));
+}
+
+/** The inverse of {@linkcode jsonPayload}. */
+export function parseJson<T>(payload: Uint8Array): T {
+  return parseStored<T>(utf8Decode(payload));
+}
+
+/** Encodes a checkpoint. */
+export function checkpointPayload(ts: Timestamp): Uint8Array {
+  const payload = new Uint8Array(8);
+  new DataView(payload.buffer).setBigUint64(0, ts);
+  return payload;
+}
+
+/** The timestamp of a checkpoint. */
+export function checkpointOf(payload: Uint8Array): Timestamp {
+  return viewOf(payload).getBigUint64(0) as Timestamp;
+}
+
+/** Encodes and compresses entries. */
+export function entriesPayload(entries: readonly Entry[]): Uint8Array {
+  const block = packed(entries);
+  const head = new Uint8Array(8);
+  viewOf(head).setUint32(0, entries.length);
+  viewOf(head).setUint32(4, block.length);
+  return concatBytes(head, deflateRawSync(block, { level: LEVEL }));
+}
+
+/** The number of entries, without decompressing them. */
+export function countOf(payload: Uint8Array): number {
+  return viewOf(payload).getUint32(0);
+}
+
+/** Decodes entries that have passed their checksum. Keys and values are views of shared buffers. */
+export function entriesOf(payload: Uint8Array): Entry[] {
+  const size = viewOf(payload).getUint32(4);
+  const inflated = inflateRawSync(payload.subarray(8), { chunkSize: size + 64, maxOutputLength: size + 64 });
+  // Views of a `Buffer` are much slower to create.
+  const block = new Uint8Array(inflated.buffer, inflated.byteOffset, inflated.length);
+  const entries: Entry[] = [];
+  let [at, used] = [0, 0];
+  let [key, keys] = [EMPTY, EMPTY];
+  const varint = (): number => {
+    for (let number = 0, scale = 1;; scale *= 0x80) {
+      const byte = block[at++] ?? 0;
+      number += (byte & 0x7f) * scale;
+      if (byte < 0x80) return number;
+    }
+  };
+  while (at < block.length) {
+    const shared = varint();
+    const length = shared + varint();
+    if (used + length > keys.length) [keys, used] = [new Uint8Array(Math.max(length, KEY_SLAB_BYTES)), 0];
+    for (let index = 0; index < length; index++) {
+      keys[used + index] = (index < shared ? key[index] : block[at++]) ?? 0;
+    }
+    key = keys.subarray(used, used += length);
+    const valueBytes = varint();
+    entries.push({ key, value: block.subarray(at, at += valueBytes) });
+  }
+  return entries;
+}
+
+function viewOf(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
+/** The uncompressed size at which a frame of entries is written. */
+export const BLOCK_BYTES: number = 1 << 18;
+const LEVEL = 4;
+const KEY_SLAB_BYTES = 1 << 15;

@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { physicalMsOf } from "../../mod.ts";
+import type { BackupDirectory } from "./directory.ts";
+import { faultsOf } from "./files.ts";
+import { gapsAfter } from "./gaps.ts";
+import { dataFilesOf, type SnapshotFile } from "./manifest.ts";
+import { TAIL } from "./names.ts";
+import { warn } from "./warn.ts";
+
+/** Deletes the files that precede a snapshot, but only after reading that snapshot and finding it intact. */
+export class Retention {
+  readonly #backup: BackupDirectory;
+  readonly #retainMs: number;
+  /** Timestamps of the snapshots that were found damaged. */
+  readonly damaged: Set<bigint> = new Set();
+
+  constructor(backup: BackupDirectory, retainMs: number) {
+    this.#backup = backup;
+    this.#retainMs = retainMs;
+  }
+
+  get isDue(): boolean {
+    return this.#oldestKept() !== undefined;
+  }
+
+  /** Needs neither the cluster nor free disk space. */
+  async apply(signal: AbortSignal): Promise<void> {
+    for (let oldest; (oldest = this.#oldestKept()) !== undefined;) {
+      const faults = await faultsOf(this.#backup, dataFilesOf(oldest), { signal });
+      if (faults.size === 0) return await this.#deleteBefore(oldest);
+      for (const { message } of faults.values()) warn(`${message}; the previous snapshot is kept`);
+      this.damaged.add(oldest.ts);
+    }
+  }
+
+  /** The newest snapshot that keeps the retained time restorable, if anything is older than it. */
+  #oldestKept(): SnapshotFile | undefined {
+    const { manifest } = this.#backup;
+    const { snapshots, logs: [log], checkpointTs } = manifest;
+    const oldest = snapshots.findLast(({ ts }) =>
+      ts <= checkpointTs && physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#retainMs &&
+      !this.damaged.has(ts) && gapsAfter(manifest, ts).every(({ fromTs }) => fromTs >= ts)
+    );
+    if (oldest === undefined) return undefined;
+    const hasOlderLog = log !== undefined && log.name !== TAIL && log.toTs <= oldest.ts;
+    return oldest !== snapshots[0] || hasOlderLog ? oldest : undefined;
+  }
+
+  async #deleteBefore({ ts }: SnapshotFile): Promise<void> {
+    const backup = this.#backup;
+    const { snapshots, logs } = backup.manifest;
+    const kept = {
+      snapshots: snapshots.filter((snapshot) => snapshot.ts >= ts),
+      logs: logs.filter(({ name, toTs }) => toTs > ts || name === TAIL),
+    };
+    // On a full disk the manifest can be written only after the deletion.
+    const isSaved = await backup.save(kept).then(() => true, () => false);
+    await backup.remove((file) => file.type === "log" ? file.toTs <= ts : file.ts < ts);
+    if (!isSaved) await backup.save();
+  }
+}

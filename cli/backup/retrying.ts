@@ -1,0 +1,24 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { setTimeout as delay } from "node:timers/promises";
+import { TikvError } from "../../mod.ts";
+import { warn } from "./warn.ts";
+
+/** Repeats idempotent work through outages of the cluster, as the change feed does. */
+export async function retrying<T>(
+  work: () => Promise<T>,
+  { what, signal }: { readonly what: string; readonly signal: AbortSignal },
+): Promise<T> {
+  for (;;) {
+    try {
+      return await work();
+    } catch (error) {
+      signal.throwIfAborted();
+      if (!TikvError.is(error) || (error.retry !== "call" && error.kind !== "undetermined")) throw error;
+      warn(`${what} is stalled, retrying: ${error.message}`);
+      await delay(RETRY_MS);
+    }
+  }
+}
+
+const RETRY_MS = 1_000;

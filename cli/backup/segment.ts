@@ -1,0 +1,212 @@
+// SPDX-License-Identifier: Apache-2.0
+// The container of every format 2 file: a header and checksummed frames. It is specified in docs/backup-format.md.
+
+import { createHash } from "node:crypto";
+import { type FileHandle, open, rename, rm, stat } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
+import process from "node:process";
+import { equalBytes } from "../../src/bytes/compare.ts";
+import { concatBytes } from "../../src/bytes/concat.ts";
+import { utf8Encode } from "../../src/bytes/utf8.ts";
+import { InputError } from "../input.ts";
+
+/** One verified frame. */
+export interface Frame {
+  readonly kind: keyof typeof KINDS;
+  readonly payload: Uint8Array;
+}
+
+/** A file is missing, unreadable or damaged. */
+export class FileFault extends InputError {
+  constructor(path: string, problem: string) {
+    super(`"${path}" ${problem}`);
+  }
+
+  /** For a failed system call. */
+  static of(path: string, cause: unknown): FileFault {
+    const { code, message } = cause as Error & { code?: string };
+    return new FileFault(path, code === "ENOENT" ? "is missing" : `is unreadable: ${message}`);
+  }
+}
+
+/** Writes a file under a temporary name, until it is published. */
+export class SegmentWriter {
+  readonly #handle: FileHandle;
+  readonly #hash = createHash("sha256");
+  #path: string;
+  #isPublished = false;
+  bytes = 0;
+
+  private constructor(path: string, handle: FileHandle) {
+    this.#path = path;
+    this.#handle = handle;
+  }
+
+  static async create(path: string, header: Uint8Array): Promise<SegmentWriter> {
+    const temporary = temporaryPath(path);
+    const writer = new SegmentWriter(temporary, await open(temporary, "w"));
+    try {
+      writer.#hash.update(MAGIC);
+      await writer.#write(MAGIC);
+      await writer.append("header", header);
+      return writer;
+    } catch (error) {
+      await writer.close();
+      throw error;
+    }
+  }
+
+  /** The SHA-256 of the file so far. */
+  get sha256(): string {
+    return this.#hash.copy().digest("hex");
+  }
+
+  async append(kind: Frame["kind"], payload: Uint8Array): Promise<void> {
+    const head = new Uint8Array(HEAD_BYTES);
+    const view = new DataView(head.buffer);
+    view.setUint32(0, payload.length);
+    view.setUint32(4, ~payload.length >>> 0);
+    head[8] = KINDS[kind];
+    const checksum = this.#hash.update(head).update(payload).copy().digest().subarray(0, CHECKSUM_BYTES);
+    this.#hash.update(checksum);
+    await this.#write(concatBytes(head, payload, checksum));
+  }
+
+  /** Makes the frames durable, and throws if the path no longer names them. */
+  async sync(): Promise<void> {
+    await this.#handle.datasync();
+    const [own, found] = await Promise.all([this.#handle.stat(), stat(this.#path).catch(() => undefined)]);
+    if (found?.ino === own.ino && found.size === this.bytes) return;
+    throw new Error(`"${this.#path}" was deleted or modified while the backup was writing it`);
+  }
+
+  /** Gives the file its name, atomically and durably. */
+  async publish(path: string): Promise<void> {
+    await this.sync();
+    await renameDurably(this.#path, path);
+    [this.#path, this.#isPublished] = [path, true];
+  }
+
+  /** Deletes the file unless it was published. */
+  async close(): Promise<void> {
+    await this.#handle.close();
+    if (!this.#isPublished) await rm(this.#path, { force: true });
+  }
+
+  async #write(bytes: Uint8Array): Promise<void> {
+    for (let at = 0; at < bytes.length;) {
+      at += (await this.#handle.write(bytes, at, bytes.length - at, this.bytes + at)).bytesWritten;
+    }
+    this.bytes += bytes.length;
+  }
+}
+
+/** Reads the frames that a file had when it was opened. Every failure is a {@linkcode FileFault}. */
+export class SegmentReader {
+  readonly path: string;
+  readonly size: number;
+  readonly #handle: FileHandle;
+  readonly #hash = createHash("sha256");
+  #chunk = new Uint8Array(0);
+  #chunkOffset = 0;
+  /** The end of the last frame that was returned. */
+  offset = 0;
+
+  private constructor(path: string, handle: FileHandle, size: number) {
+    this.path = path;
+    this.#handle = handle;
+    this.size = size;
+  }
+
+  static async open(path: string): Promise<SegmentReader> {
+    let handle: FileHandle | undefined;
+    try {
+      handle = await open(path);
+      return new SegmentReader(path, handle, (await handle.stat()).size);
+    } catch (cause) {
+      await handle?.close();
+      throw FileFault.of(path, cause);
+    }
+  }
+
+  /** The SHA-256 of the file up to {@linkcode offset}. */
+  get sha256(): string {
+    return this.#hash.copy().digest("hex");
+  }
+
+  /** The next frame; undefined at the end of the file, or at a frame that was not written completely. */
+  async next(): Promise<Frame | undefined> {
+    if (this.offset === 0) {
+      const magic = await this.#read(0, MAGIC.length);
+      if (!equalBytes(magic, MAGIC)) throw this.damage("it is not a backup segment");
+      this.#hash.update(magic);
+      this.offset = magic.length;
+    }
+    const head = await this.#read(this.offset, HEAD_BYTES);
+    if (head.length < HEAD_BYTES) return undefined;
+    const view = new DataView(head.buffer, head.byteOffset);
+    const length = view.getUint32(0);
+    if (view.getUint32(4) !== ~length >>> 0) throw this.damage(`invalid frame length at byte ${this.offset}`);
+    const end = HEAD_BYTES + length;
+    const frame = await this.#read(this.offset, end + CHECKSUM_BYTES);
+    if (frame.length < end + CHECKSUM_BYTES) return undefined;
+    const checksum = this.#hash.update(frame.subarray(0, end)).copy().digest().subarray(0, CHECKSUM_BYTES);
+    if (!equalBytes(checksum, frame.subarray(end))) {
+      throw this.damage(`SHA-256 mismatch at byte ${this.offset}`);
+    }
+    const kind = NAMES.get(head[8]);
+    if (kind === undefined) throw this.damage(`unknown frame type at byte ${this.offset}`);
+    this.#hash.update(checksum);
+    this.offset += frame.length;
+    return { kind, payload: frame.subarray(HEAD_BYTES, end) };
+  }
+
+  damage(problem: string): FileFault {
+    return new FileFault(this.path, `is damaged: ${problem}`);
+  }
+
+  close(): Promise<void> {
+    return this.#handle.close();
+  }
+
+  /** Fewer bytes at the end of the file. Offsets must not decrease. */
+  async #read(offset: number, length: number): Promise<Uint8Array> {
+    if (offset + length > this.#chunkOffset + this.#chunk.length) {
+      const chunk = new Uint8Array(Math.min(Math.max(length, CHUNK_BYTES), this.size - offset));
+      let done = 0;
+      try {
+        for (let count = -1; done < chunk.length && count !== 0; done += count) {
+          count = (await this.#handle.read(chunk, done, chunk.length - done, offset + done)).bytesRead;
+        }
+      } catch (cause) {
+        throw FileFault.of(this.path, cause);
+      }
+      [this.#chunk, this.#chunkOffset] = [chunk.subarray(0, done), offset];
+    }
+    return this.#chunk.subarray(offset - this.#chunkOffset, offset - this.#chunkOffset + length);
+  }
+}
+
+/** Where a file is written before it gets its name. The dot lets a copy exclude it. */
+export function temporaryPath(path: string): string {
+  return join(dirname(path), `.${basename(path)}.new`);
+}
+
+/** Renames a file within its directory, so that the new name survives a power loss. */
+export async function renameDurably(from: string, to: string): Promise<void> {
+  await rename(from, to);
+  // Windows cannot open a directory.
+  if (process.platform === "win32") return;
+  const handle = await open(dirname(to));
+  await handle.sync().finally(() => handle.close());
+}
+
+const MAGIC = utf8Encode("TIKVBKUP");
+/** The letters H, E, N, C and Z. */
+const KINDS = { header: 0x48, entries: 0x45, notes: 0x4e, checkpoint: 0x43, end: 0x5a } as const;
+const NAMES: ReadonlyMap<number | undefined, Frame["kind"]> = new Map(
+  (Object.keys(KINDS) as Frame["kind"][]).map((kind) => [KINDS[kind], kind]),
+);
+const HEAD_BYTES = 9;
+const CHECKSUM_BYTES = 16;
+const CHUNK_BYTES = 1 << 19;

@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { basename } from "node:path";
+import type { Timestamp } from "../../mod.ts";
+import type { BackupFile, Notes } from "./manifest.ts";
+import { checkpointOf, countOf, type Header, parseJson, readHeader } from "./payloads.ts";
+import { FileFault, SegmentReader } from "./segment.ts";
+
+/** What a segment says about itself, as far as it is intact. */
+export interface Scan {
+  readonly file: BackupFile;
+  readonly header: Header | undefined;
+  readonly notes: readonly Notes[];
+  /** The last checkpoint of a log, and the file up to it. */
+  readonly checkpoint: (Omit<BackupFile, "name"> & { readonly ts: Timestamp }) | undefined;
+  /** The end frame of a part: the key at which the next part starts, unless it is the last. */
+  readonly end: { readonly start?: Uint8Array | undefined } | undefined;
+  readonly fault: FileFault | undefined;
+}
+
+/** Reads a segment without a manifest. A frame that was not written completely ends it without a fault. */
+export async function scanSegment(path: string): Promise<Scan> {
+  const notes: Notes[] = [];
+  let reader: SegmentReader | undefined;
+  let header: Scan["header"], checkpoint: Scan["checkpoint"], end: Scan["end"], fault: Scan["fault"];
+  let entries = 0;
+  try {
+    reader = await SegmentReader.open(path);
+    notes.push(header = await readHeader(reader));
+    for (let frame; (frame = await reader.next()) !== undefined;) {
+      const { kind, payload } = frame;
+      if (kind === "entries") entries += countOf(payload);
+      else if (kind === "notes") notes.push(parseJson(payload));
+      else if (kind === "end") end = parseJson(payload);
+      else if (kind === "checkpoint") {
+        checkpoint = { ts: checkpointOf(payload), bytes: reader.offset, sha256: reader.sha256, entries };
+      }
+    }
+  } catch (error) {
+    if (!(error instanceof FileFault)) throw error;
+    fault = error;
+  } finally {
+    await reader?.close();
+  }
+  const sha256 = fault === undefined && reader?.offset === reader?.size ? reader?.sha256 ?? "" : "";
+  const file = { name: basename(path), bytes: reader?.size ?? 0, sha256, entries };
+  return { file, header, notes, checkpoint, end, fault };
+}

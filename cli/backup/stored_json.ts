@@ -1,0 +1,24 @@
+// SPDX-License-Identifier: Apache-2.0
+// The JSON of format 2. Timestamps and the cluster ID are decimal strings, and keys are hexadecimal.
+
+import { hex, parseHex } from "../../src/bytes/hex.ts";
+
+/** The format version that is written. */
+export const VERSION = 2;
+
+/** Compact JSON. */
+export function storedText(value: object): string {
+  return JSON.stringify(value, function (this: Record<string, unknown>, name, converted: unknown): unknown {
+    // The original: a `Buffer` has already converted itself.
+    const field = this[name];
+    return field instanceof Uint8Array ? hex(field) : typeof field === "bigint" ? String(field) : converted;
+  });
+}
+
+/** Parses text whose checksum has been verified. */
+export function parseStored<T>(text: string): T {
+  return JSON.parse(text, (name, value) => {
+    if (/^(?:ts|.*Ts|clusterId)$/.test(name)) return BigInt(value);
+    return name === "start" || name === "end" || name === "prefix" ? parseHex(value) : value;
+  });
+}

@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+// What can go wrong with the source of a backup, and with its files.
+
+import assert from "node:assert/strict";
+import { readFile, writeFile } from "node:fs/promises";
+import { Op } from "../../gen/kvrpcpb_pb.ts";
+import { type Client, Kv, type Timestamp } from "../../mod.ts";
+import { utf8Encode } from "../../src/bytes/utf8.ts";
+
+/** Takes the timestamps of a transaction now, and returns a function that commits `key=late` at them. */
+export async function delayedCommit(
+  client: Client,
+  name: string,
+): Promise<{ ts: Timestamp; commit(): Promise<void> }> {
+  const key = utf8Encode(name);
+  const [startVersion, ts] = [await client.pd.timestamp(), await client.pd.timestamp()];
+  const commit = async (): Promise<void> => {
+    const mutations = [{ op: Op.Put, key, value: utf8Encode("late") }];
+    await client.plan(Kv.kvPrewrite, { mutations, primaryLock: key, startVersion, lockTtl: 600_000n })
+      .toKeys([key], () => ({})).retryRegionErrors().run();
+    await client.plan(Kv.kvCommit, { startVersion, commitVersion: ts, keys: [key] })
+      .toKeys([key], () => ({})).retryRegionErrors().run();
+    assert.notEqual(await (await client.snapshot({ ts })).get(key), undefined);
+  };
+  return { ts, commit };
+}
+
+/** Deletes a prefix as another client does: without a word to the backups. */
+export async function deleteUnannounced(client: Client, prefix: string): Promise<void> {
+  await client.plan(Kv.kvDeleteRange, {})
+    .toRegionsOf({ prefix }, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors()
+    .run();
+}
+
+/** Flips one bit of a file, at a fraction of its length. */
+export async function flipBit(path: string, fraction: number): Promise<void> {
+  const bytes = await readFile(path);
+  const bit = Math.min(Math.floor(fraction * bytes.length * 8), bytes.length * 8 - 1);
+  bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ 1 << (bit & 7);
+  await writeFile(path, bytes);
+}
