@@ -107,6 +107,7 @@ function buildGo(): Step {
       await goProgram("tests/interop/go");
       await goProgram("tests/judges/go");
       await goProgram("bench/go");
+      await goProgram("tests/offsite/go");
       if (await CC.isPresent()) await goProgram("tests/judges/elle");
       return PASSED;
     },
@@ -163,6 +164,7 @@ const OWNERSHIP = testFiles("protocol/buffer_ownership_test.ts");
 const MEMORY = testFiles("protocol/memory_cost_test.ts");
 const SIMULATOR = testFiles("model/simulator_test.ts");
 const CLUSTER_TOOL = testFiles("tools/cluster_test.ts");
+const BACKUP = testFiles(...["accidents", "files", "gaps"].map((what) => `tools/backup_${what}_test.ts`));
 const CHECKERS = testFiles("tools/gate_test.ts", "tools/known_bugs_test.ts");
 const HTTP2 = ["calls", "connections", "peers", "tls"].map((what) => `runtime/http2_${what}_test.ts`);
 const CONNECT = ["connect", "guard", "dashboard"].map((what) => `contract/${what}_test.ts`);
@@ -243,7 +245,12 @@ export const ALL_STEPS: readonly Step[] = [
     prerequisites: [GIT],
   }),
   suite("cluster tool", "deno", { files: CLUSTER_TOOL, load: MIXED }),
-  suite("tools", "deno", { files: except(testFiles("tools"), [...CHECKERS, ...CLUSTER_TOOL]), load: MIXED }),
+  suite("tools", "deno", {
+    files: except(testFiles("tools"), [...CHECKERS, ...CLUSTER_TOOL, ...BACKUP]),
+    load: MIXED,
+  }),
+  suite("backup", "deno", { files: BACKUP, load: WAITING }),
+  suite("off-site backup", "deno", { files: testFiles("offsite"), ...WITH_GO, load: WAITING }),
   suite("interfaces", "deno", { files: testFiles("interfaces"), load: MIXED }),
   ...RUNTIMES.map((runtime, index) =>
     suite("interop with client-go", runtime, {

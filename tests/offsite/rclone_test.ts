@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+// Runs the off-site recipe of docs/backup.md against an S3 server on loopback. Both sides are rclone, built from its Go
+// module; TIKV_RCLONE names another binary.
+
+import assert from "node:assert/strict";
+import { mkdir, readdir, readFile, rm, stat, symlink, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import process from "node:process";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import type { Timestamp } from "../../mod.ts";
+import { freeAddress } from "../../tools/cluster/ports.ts";
+import { poll } from "../../tools/cluster/poll.ts";
+import { goProgram } from "../../tools/go_program.ts";
+import { assertRan, startCli, stateOf, untilRestorable, world } from "../helpers/backup_world.ts";
+import { tikv } from "../helpers/command_line.ts";
+
+const ROOT = fileURLToPath(new URL("../..", import.meta.url));
+
+async function rcloneBinary(): Promise<string> {
+  const { TIKV_RCLONE: given } = process.env;
+  if (given !== undefined) return given;
+  const program = await goProgram("tests/offsite/go");
+  return program.state === "built" ? program.path : assert.fail(program.reason);
+}
+
+async function blocksOf(language: string): Promise<string[]> {
+  const text = await readFile(join(ROOT, "docs/backup.md"), "utf8");
+  return Array.from(
+    text.matchAll(RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\``, "gm")),
+    ([, block = ""]) => block,
+  );
+}
+
+test("an encrypted copy in S3 of a running backup restores after the directory is lost", {
+  timeout: 1_800_000,
+}, async () => {
+  await using w = await world();
+  await using target = await world();
+  const home = dirname(w.directory);
+  const [directory, bin, storage] = [join(home, "orders.backup"), join(home, "bin"), join(home, "storage")];
+  await Promise.all([mkdir(bin), mkdir(join(storage, "backups"), { recursive: true })]);
+  await symlink(await rcloneBinary(), join(bin, "rclone"));
+  const cli = `'${Deno.execPath()}' run -A --quiet '${join(ROOT, "tools/tikv.ts")}' ${target.at.join(" ")}`;
+  await writeFile(join(bin, "tikv"), `#!/bin/sh\nexec ${cli} "$@"\n`, { mode: 0o755 });
+  // Without the caller's cloud credentials, proxies and rclone settings.
+  const inherited = Object.entries(Deno.env.toObject()).filter(([name]) =>
+    !/^(?:AWS|RCLONE)_|_PROXY$/i.test(name)
+  );
+  const env = {
+    ...Object.fromEntries(inherited),
+    PATH: `${bin}:${process.env["PATH"]}`,
+    RCLONE_CONFIG: join(home, "rclone.conf"),
+    RCLONE_CACHE_DIR: join(home, "cache"),
+    AWS_EC2_METADATA_DISABLED: "true",
+  };
+  const options = { cwd: home, env, clearEnv: true, stdin: "null" } as const;
+  const shell = async (script: string): Promise<string> => {
+    const { code, stdout, stderr } = await new Deno.Command("bash", { ...options, args: ["-ec", script] })
+      .output();
+    const [out = "", err] = [stdout, stderr].map((bytes) => new TextDecoder().decode(bytes));
+    assert.equal(code, 0, `${script}\n${out}\n${err}`);
+    return out;
+  };
+
+  const address = await freeAddress();
+  const [[config = ""], [upload = "", recover = ""]] = [await blocksOf("ini"), await blocksOf("bash")];
+  const local = config.replace(/^endpoint = .*/m, `endpoint = http://${address}`);
+  assert.notEqual(local, config);
+  await writeFile(
+    env.RCLONE_CONFIG,
+    local.replace("OBSCURED_PASSWORD", (await shell("rclone obscure secret")).trim()),
+  );
+  await using _server = new Deno.Command(join(bin, "rclone"), {
+    ...options,
+    args: ["serve", "s3", storage, "--addr", address, "--auth-key", "ACCESS_KEY,SECRET_KEY"],
+    stdout: "null",
+    stderr: "null",
+  }).spawn();
+  await poll(
+    "the S3 server listens",
+    () => fetch(`http://${address}`).then((response) => response.text().then(() => true), () => false),
+  );
+
+  for (const key of ["a/first", "a/second"]) {
+    await w.write({ [key]: "1" });
+    assertRan(await tikv(...w.at, "backup", directory, "--prefix", "a/", "--once", "--snapshot"), 0);
+  }
+  await using backup = await startCli([...w.at, "backup", directory]);
+  await untilRestorable(directory, await w.write({ "a/0": "0" }), backup);
+  let isWriting = true;
+  const writer = (async (): Promise<void> => {
+    for (let at = 0; isWriting; at++) {
+      await untilRestorable(
+        directory,
+        await w.write({ [`a/${at}`]: "put", [`a/${at - 2}`]: undefined }),
+        backup,
+      );
+    }
+  })();
+  let copiedTs = 0n;
+  try {
+    for (let round = 0; round < 4; round++) {
+      await untilRestorable(directory, await w.client.pd.timestamp(), backup);
+      if (round === 1) copiedTs = await w.write({ "a/copied": "1" });
+      await shell(upload);
+    }
+  } finally {
+    isWriting = false;
+    await writer;
+  }
+  await backup.kill();
+  await rm(directory, { recursive: true });
+  // The next cron run must not erase the copy.
+  await mkdir(directory);
+  await shell(upload);
+
+  for (const name of await readdir(storage, { recursive: true })) {
+    assert.doesNotMatch(name, /tikvseg|manifest|orders/);
+    if (!(await stat(join(storage, name))).isFile()) continue;
+    assert.doesNotMatch(await readFile(join(storage, name), "latin1"), /TIKVBKUP|tikvBackup/);
+  }
+  const [, ts = ""] = /entries restored to \S+ \((\d+)\)/.exec(await shell(recover)) ?? assert.fail();
+  assert.ok(BigInt(ts) >= copiedTs);
+  assert.deepEqual(
+    await stateOf(target.client, "a/"),
+    await stateOf(w.client, "a/", BigInt(ts) as Timestamp),
+  );
+  assertRan(await tikv(...w.at, "backup", directory, "--once"), 0);
+  assertRan(await tikv("backup", "verify", directory), 0);
+});
