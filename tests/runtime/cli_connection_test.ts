@@ -12,6 +12,7 @@ import { streamTransport, webSocketDialer } from "../../src/rpc/edge/mod.ts";
 import { createAuthority, type Identity } from "../helpers/certificates.ts";
 import { temporaryFiles } from "../helpers/command_line.ts";
 import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
+import { startTcpProxy } from "../helpers/tcp_proxy.ts";
 import { until } from "../helpers/until.ts";
 
 function captureErrors(): { readonly lines: string[] } & Disposable {
@@ -100,6 +101,24 @@ test("a long-running command logs each cause of a connection failure once, and t
     `tikv: warning: the connection to ${address} failed: connection refused (ECONNREFUSED)`,
   ]);
   assert.match(errors.lines.join("\n"), new RegExp(`^tikv: connected to ${address} again after`, "m"));
+});
+
+test("a long-running command that reaches PD through a load balancer follows a failover", async () => {
+  await using cluster = await Playground.start({ pdMembers: 3, mode: "txn", ports: {} });
+  using _errors = captureErrors();
+  const former = cluster.pdLeader ?? assert.fail();
+  const balancer = await startTcpProxy(cluster.pdAddresses.at(-1) ?? "");
+  try {
+    const options = await connectOptionsOf(parseCommandLine(["serve-kv"]));
+    await using client = await connect(balancer.address, { ...options, mode: "txn" });
+    const before = await client.pd.timestamp();
+    await cluster.movePdLeader();
+    await cluster.stopPd(former);
+    assert.ok(await client.pd.timestamp() > before);
+    await client.transaction((txn) => txn.put("k", "v"));
+  } finally {
+    await balancer.close();
+  }
 });
 
 test("only commands that run until they are stopped log connection failures", async () => {
