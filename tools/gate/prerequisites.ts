@@ -28,6 +28,12 @@ export const CHROMIUM: Prerequisite = {
   isPresent: () => prints(["chromium", "--version"], /^Chromium/m),
 };
 
+export const NGINX: Prerequisite = {
+  name: "nginx",
+  remedy: "install nginx and put it on the PATH",
+  isPresent: () => prints(["nginx", "-v"], /^nginx version/),
+};
+
 export const JSR: Prerequisite = {
   name: "jsr",
   remedy: "run it where the JSR registry is reachable",
@@ -36,7 +42,7 @@ export const JSR: Prerequisite = {
 };
 
 /** Everything that `--require` accepts. */
-export const PREREQUISITES: readonly Prerequisite[] = [GO, CC, GIT, CHROMIUM, JSR];
+export const PREREQUISITES: readonly Prerequisite[] = [GO, CC, GIT, CHROMIUM, NGINX, JSR];
 
 function prints([program = "", ...args]: readonly string[], expected: RegExp): Promise<boolean> {
   return execute(program, args).then(({ success, text }) => success && expected.test(text), () => false);
