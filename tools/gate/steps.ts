@@ -10,7 +10,7 @@ import { goProgram } from "../go_program.ts";
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../runtimes.ts";
 import { adapterSuite, CONFIGURATIONS, contractSuite, runOnCluster } from "./cluster_steps.ts";
 import { execute } from "./execute.ts";
-import { CC, CHROMIUM, GIT, GO, JSR } from "./prerequisites.ts";
+import { CC, CHROMIUM, GIT, GO, JSR, NGINX } from "./prerequisites.ts";
 import { FAILED, PASSED, type Step } from "./step.ts";
 import { passedTests, REPORTS, runSuite, RUNTIMES, type Suite, testFiles } from "./suite.ts";
 
@@ -237,6 +237,7 @@ export const ALL_STEPS: readonly Step[] = [
     load: MIXED,
   }),
   suite("workerd", "deno", { files: testFiles("edge") }),
+  suite("nginx", "deno", { files: testFiles("proxy"), prerequisites: [NGINX], load: MIXED }),
   suite("browser", "deno", { files: testFiles("browser"), prerequisites: [CHROMIUM], load: MIXED }),
   command("known bugs", ["task", "known-bugs", "--jobs", "1"]),
   suite("package", "deno", {
