@@ -23,7 +23,7 @@ export interface ChangesOptions {
   /** Ends the feed: the next read rejects with the signal's reason, and buffered events are discarded. */
   readonly signal?: AbortSignal | undefined;
   /** Skips transactions with this `txnSource`, such as the reader's own. Use 16 to 255; TiCDC reserves the rest. */
-  readonly exceptSource?: bigint | undefined;
+  readonly exceptSource?: number | bigint | undefined;
   /**
    * TTL of the GC barrier in milliseconds: how long a crashed reader has to resume from its cursor. A client's
    * readers share one barrier, with the longest of their TTLs.
@@ -59,7 +59,7 @@ const CHANGES = schema.object<ChangesOptions, ChangesOptions>({
   }),
   mode: schema.oneOf("raw", "txn"),
   signal: schema.signal,
-  exceptSource: schema.bigint(),
+  exceptSource: schema.uint64,
   historyTtlMs: schema.number(1_000, 2 ** 31 - 1),
   maxBufferedBytes: schema.number(1, Number.MAX_SAFE_INTEGER),
   spillDirectory: schema.text.map((path, name) => {

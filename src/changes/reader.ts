@@ -152,7 +152,7 @@ export class ChangeReader implements Source<ReaderEvent> {
     const { exceptSource, maxBufferedBytes: maxBytes = BUFFERED_BYTES, canPoll = false, onCommit } = options;
     this.#context = context;
     this.#format = format;
-    this.#exceptSource = exceptSource;
+    this.#exceptSource = exceptSource === undefined ? undefined : BigInt(exceptSource);
     this.#signal = signal;
     this.#given = seen;
     this.startTs = held.ts;

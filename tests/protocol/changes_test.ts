@@ -318,8 +318,10 @@ test("own writes can be left out", async () => {
     const { ts } = await client.snapshot();
     await client.transaction((txn) => write(txn, { a: "own" }), { txnSource: 17n });
     await put(client, { a: "other" });
-    const [event] = await take(client.changes({ prefix: "a" }, { since: ts, exceptSource: 17n }), 1);
-    assert.equal(event === undefined ? "" : told(event), "a:own>other");
+    for (const exceptSource of [17n, 17]) {
+      const [event] = await take(client.changes({ prefix: "a" }, { since: ts, exceptSource }), 1);
+      assert.equal(event === undefined ? "" : told(event), "a:own>other");
+    }
   });
 });
 
