@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { COLLECTIONS } from "./collections.ts";
+import { COMMAND_LINE } from "./command_line.ts";
 import type { KnownBug } from "./known_bug.ts";
 import { OTHER_CLIENTS } from "./other_clients.ts";
 import { OWN } from "./own.ts";
 
 /** Every bug that is kept; the suites have to notice each. */
-export const KNOWN_BUGS: readonly KnownBug[] = [...OTHER_CLIENTS, ...OWN, ...COLLECTIONS];
+export const KNOWN_BUGS: readonly KnownBug[] = [...OTHER_CLIENTS, ...OWN, ...COLLECTIONS, ...COMMAND_LINE];
