@@ -249,14 +249,14 @@ test("[TXN-038] what a rollback sends does not say how data is written", async (
   assert.deepEqual(contexts, [[0, 0n], [0, 0n]]);
 });
 
-test("[TXN-038] a full disk takes the commit of a transaction that may write to it, and no other", async () => {
+test("[TXN-038] a full disk rejects commits whatever onFullDisk says", async () => {
   await using world = await CommitWorld.start({ client: { timeoutMs: 3_000 } });
   for (const { id } of world.cluster.stores()) world.cluster.fillDisk(id);
   const refused = await world.writing(["a"], { commit: "2pc" });
   await assert.rejects(world.run(refused.commit()), { kind: "server-busy" });
   const allowed = await world.writing(["b"], { commit: "2pc", onFullDisk: "write-full" });
-  await world.run(allowed.commit());
-  assert.deepEqual(await world.read("a", "b"), [undefined, "b"]);
+  await assert.rejects(world.run(allowed.commit()), { kind: "server-busy" });
+  assert.deepEqual(await world.read("a", "b"), [undefined, undefined]);
 });
 
 test("[TXN-075] locks live as long as the transaction took so far, and longer the larger it is", async () => {

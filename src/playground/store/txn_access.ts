@@ -10,7 +10,7 @@ import type {
 } from "@bufbuild/protobuf";
 import { isPromise } from "../../async/is_promise.ts";
 import type { Context, ExecDetailsV2Schema } from "../../../gen/kvrpcpb_pb.ts";
-import { DiskFullOpt, IsolationLevel, RequestOrigin } from "../../../gen/kvrpcpb_pb.ts";
+import { IsolationLevel, RequestOrigin } from "../../../gen/kvrpcpb_pb.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { StorageError } from "../state/api_version.ts";
 import type { Isolation, ReadView } from "../mvcc/lock_check.ts";
@@ -150,10 +150,8 @@ export function finish(scope: RegionScope, txn: MvccTxn, options: FinishOptions 
   if (txn.changes.length === 0) return;
   // Pessimistic locks that exceed the leader's memory quota are proposed like any other write.
   if (options.isSplit !== true) checkEntrySize(cluster, region, txn.sizeBytes() + ENTRY_OVERHEAD_BYTES);
-  if (options.isInMemory !== true) {
-    const isForced = context?.diskFullOpt === DiskFullOpt.AllowedOnAlreadyFull;
-    if (!isForced) checkRegion(cluster, storeId, context, { isWrite: true });
-  }
+  // No `disk_full_opt` admits a write to a disk that is already full (`check_normal_proposal_with_disk_full_opt`).
+  if (options.isInMemory !== true) checkRegion(cluster, storeId, context, { isWrite: true });
   cluster.mvcc.apply(storeId, txn);
   for (const observer of cluster.observers) {
     if (options.isFlashback === true) {

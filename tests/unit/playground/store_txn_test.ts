@@ -87,9 +87,11 @@ test("a write that is too large, or goes to a full disk, is refused as a whole",
   bench.cluster.fillDisk(storeId);
   assert.ok((await bench.prewrite({ k: "1" }, at(2))).regionError?.diskFull !== undefined);
   assert.ok((await bench.commit(["j"], at(1), at(3))).regionError?.diskFull !== undefined);
-  // What changes nothing is not refused, and neither is who says that it must be.
+  // What changes nothing is not refused.
   assert.equal(faults(await bench.prewrite({ j: "1" }, at(2))), "locked");
-  assert.equal(faults(await bench.prewrite({ k: "1" }, at(2), {}, { diskFullOpt: 2 })), "ok");
+  assert.ok(
+    (await bench.prewrite({ k: "1" }, at(2), {}, { diskFullOpt: 2 })).regionError?.diskFull !== undefined,
+  );
 });
 
 test("a key that is too long is refused where it would be written", async () => {
