@@ -33,6 +33,7 @@ export interface ChangesOptions {
   readonly historyTtlMs?: number | undefined;
   /**
    * Approximate memory limit for undelivered changes. The excess goes to `spillDirectory`, or is fetched again.
+   * In Cloudflare Workers the default is 16 MiB.
    *
    * @default {67_108_864} 64 MiB
    */
