@@ -47,9 +47,9 @@ async function runOnCluster(folder: string, { isControl }: { isControl: boolean 
   });
   await using reader = await connect(cluster.pdAddresses, { ...options, timeoutMs: 60_000 });
   const prefix = `live/${(await reader.snapshot()).ts}/`;
-  const log = new LogWorkload(random, { prefix: `${prefix}log/`, isNaive: isControl });
+  const log = new LogWorkload(random, { prefix: `${prefix}x/`, isNaive: isControl });
   const queries = new LiveWorkload(random, prefix);
-  for (const key of ["h", "log/m"]) await split(prefix + key);
+  for (const key of ["h", "x/m"]) await split(prefix + key);
   const stop = new AbortController();
   const reading = Promise.all([
     log.follow(reader, stop.signal),
@@ -60,7 +60,7 @@ async function runOnCluster(folder: string, { isControl }: { isControl: boolean 
 
   const disturb = async (round: number): Promise<void> => {
     if (round % 4 === 1) {
-      const region = await reader.pd.region(prefix + (round % 8 === 1 ? "log/i/" : "a"));
+      const region = await reader.pd.region(prefix + (round % 8 === 1 ? "x/i/" : "a"));
       const leader = (await reader.pd.stores()).find(({ id }) => id === region?.leader?.storeId);
       await (cluster.stores.find(({ launch }) => launch.address === leader?.address) ?? assert.fail()).stop();
       counts.kills++;
@@ -69,7 +69,7 @@ async function runOnCluster(folder: string, { isControl }: { isControl: boolean 
     }
     if (round % 4 === 2) await split(`${prefix}e`).then(() => counts.splits++);
     if (round % 4 === 3) await merge(`${prefix}e`).then(() => counts.merges++);
-    for (const key of ["a", "log/i/"]) await moveLeader(prefix + key).then(() => counts.transfers++);
+    for (const key of ["a", "x/i/"]) await moveLeader(prefix + key).then(() => counts.transfers++);
   };
   const runRounds = async (): Promise<void> => {
     const isStale = (): boolean => anomalies.length > 0;
