@@ -334,7 +334,8 @@ export class GcCalls {
     assertPdSupports(this.#link.members.current, { ...GC_STATES, name });
     throw new TikvError(
       "unsupported",
-      `Cannot run ${name}: PD keeps no GC state for it, which needs "gc_management_type": "keyspace_level"`,
+      `Cannot run ${name}: PD keeps no GC state for it, which needs PD 9.0 or later and ` +
+        '"gc_management_type": "keyspace_level"',
     );
   }
 }

@@ -2,13 +2,21 @@
 // GC guarantees that PD 9 provides itself, and that the client has to build on an older PD.
 
 import assert from "node:assert/strict";
-import type { Timestamp } from "../../mod.ts";
+import type { Client, Timestamp } from "../../mod.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 import { type Backend, contract } from "./backend.ts";
 import { text, write } from "./txn_scene.ts";
 
 const NOW = { waitMs: 0 };
 const HOUR_MS = 3_600_000;
+
+/** The error names the required version, and the actual one if the members report it. */
+async function assertNeedsPd9(call: Promise<unknown>, { pd }: Client): Promise<void> {
+  const { message } = await rejectsKind(call, "unsupported");
+  assert.match(message, /PD 9\.0/);
+  const version = (await pd.members()).find(({ isLeader }) => isLeader)?.version ?? "";
+  if (/^v?\d/.test(version)) assert.ok(message.includes(version), message);
+}
 
 /** Registers the tests. */
 export function gcVersionsSuite(backend: Backend): void {
@@ -120,8 +128,6 @@ export function gcVersionsSuite(backend: Backend): void {
     }
   });
 
-  const NEEDS_PD_9 = /PD 9\.0.*v?8\.\d/;
-
   contract(
     backend,
     "gc: global barriers are unsupported before PD 9",
@@ -135,7 +141,7 @@ export function gcVersionsSuite(backend: Backend): void {
           () => pd.gc.deleteBarrier("backup", { isGlobal: true }),
           () => pd.gc.states(),
         ]
-      ) assert.match((await rejectsKind(call(), "unsupported")).message, NEEDS_PD_9);
+      ) await assertNeedsPd9(call(), scene.client);
     },
   );
 
@@ -154,7 +160,7 @@ export function gcVersionsSuite(backend: Backend): void {
           () => own.pd.gc.advanceTxnSafePoint(ts),
           () => own.pd.gc.advanceGcSafePoint(ts),
         ]
-      ) assert.match((await rejectsKind(call(), "unsupported")).message, NEEDS_PD_9);
+      ) await assertNeedsPd9(call(), client);
       assert.deepEqual(await client.pd.gc.state(), before);
       await using _history = await own.holdHistory({ ts });
       assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, ts);
