@@ -13,6 +13,7 @@ import type { StoreTargets } from "../plan/plan.ts";
 import type { Settings } from "../config/settings.ts";
 import type { GcBarriers } from "./gc/barriers.ts";
 import type { SafePointQuery } from "./gc/safe_point_query.ts";
+import { KeyQueue } from "../txn/contention/key_queue.ts";
 import { Latches } from "../txn/latches.ts";
 import { LockClock } from "../txn/locks/lock_clock.ts";
 import { LockResolver } from "../txn/locks/lock_resolver.ts";
@@ -90,6 +91,7 @@ export function createTxnLayers(
       oracle: clock,
       background,
       targets,
+      keyQueue: new KeyQueue(environment.clock),
       latches: settings.localLatches === 0 ? undefined : new Latches(settings.localLatches),
       limits: {
         batchBytes: settings.commitBatchBytes,

@@ -6,8 +6,8 @@ import { noteCallers } from "../async/caller_frames.ts";
 import type { Operation } from "../async/operation.ts";
 import { KeySet } from "../bytes/key_map.ts";
 import { YOUNG } from "../bytes/young_array.ts";
-import { type AnyTikvError, type ErrorKind, TikvError, TimeoutError, withContext } from "../errors.ts";
-import { hasYielded, queueKeyOf } from "./serializable/range_queue.ts";
+import { type AnyTikvError, TikvError, TimeoutError, withContext } from "../errors.ts";
+import { queueKeyOf } from "./serializable/range_queue.ts";
 
 /** One attempt. */
 export interface Attempt<H> {
@@ -47,6 +47,10 @@ export interface RunOptions<H> {
   readonly begin: (plan: AttemptPlan, operation: Operation) => Promise<Attempt<H>>;
   /** Aborted when the client is closed. */
   readonly closing: AbortSignal;
+  /** Whether the next attempt can begin at once after an error. */
+  readonly skipsBackoff?: ((error: TikvError) => boolean) | undefined;
+  /** Called when an attempt has ended, also if it failed to begin. */
+  readonly onEnd?: (() => void) | undefined;
   readonly onRetry: (error: TikvError, attempt: number, waitMs: number) => void;
 }
 
@@ -77,12 +81,11 @@ export async function runTransaction<H, T>(
     const reason = result.isUndone ? retryReasonOf(error) : undefined;
     if (reason === undefined) throw withContext(error, { transactionAttempts: number });
     if (number >= options.maxAttempts) throw withContext(error, { transactionAttempts: number });
-    if (CONFLICTS.has(reason.kind)) {
-      noteKeys(reason, contested);
-      if (reason.kind === "write-conflict" && hasYielded(reason)) conflicts = Infinity;
-      if (++conflicts >= options.pessimisticAfter) isPessimistic = true;
-    }
-    await waitBeforeRetry({ ...options, number, reason }, operation);
+    const keys = conflictKeysOf(reason);
+    for (const key of keys ?? []) contested.add(key);
+    if (keys !== undefined && ++conflicts >= options.pessimisticAfter) isPessimistic = true;
+    if (options.skipsBackoff?.(reason) === true) options.onRetry(reason, number, 0);
+    else await waitBeforeRetry({ ...options, number, reason }, operation);
   }
 }
 
@@ -110,6 +113,7 @@ async function tryOnce<H, T>(
       return { error, isUndone: attempt.isUndone() };
     }
   } finally {
+    options.onEnd?.();
     operation.join(part);
   }
 }
@@ -180,20 +184,15 @@ export function retryReasonOf(error: unknown): AnyTikvError | undefined {
   return undefined;
 }
 
-function noteKeys(reason: AnyTikvError, contested: KeySet): void {
-  if (reason.kind === "write-conflict" && reason.range !== undefined) {
-    addKey(contested, queueKeyOf(reason.range));
-  } else if (reason.kind === "write-conflict" || reason.kind === "deadlock") addKey(contested, reason.key);
-  if (reason.kind === "deadlock") addKey(contested, reason.deadlockKey);
+/** Returns the keys that a transaction has lost to others; undefined if the error is no conflict. */
+export function conflictKeysOf(reason: AnyTikvError): Uint8Array[] | undefined {
+  if (reason.kind !== "write-conflict" && reason.kind !== "deadlock") return undefined;
+  const keys = reason.kind === "deadlock"
+    ? [reason.key, reason.deadlockKey]
+    : [reason.range === undefined ? reason.key : queueKeyOf(reason.range)];
+  // A response need not name the key, and a caller's own error of the kind has none.
+  return keys.filter((key): key is Uint8Array => key !== undefined && key.length > 0);
 }
-
-/** An answer need not name the key, and a caller's own error of the kind has none. */
-function addKey(contested: KeySet, key: Uint8Array | undefined): void {
-  if (key !== undefined && key.length > 0) contested.add(key);
-}
-
-// Somebody else was faster; waiting for locks lets them come to an end.
-const CONFLICTS: ReadonlySet<ErrorKind> = new Set<ErrorKind>(["write-conflict", "deadlock"]);
 
 // Chance keeps those apart that met before; whoever lost often waits longer.
 const BETWEEN_ATTEMPTS = { baseMs: 10, capMs: 1_000, jitter: "full", exhausted: "timeout" } as const;

@@ -5,6 +5,7 @@ import type { Operation } from "../async/operation.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { Session } from "../plan/session.ts";
 import type { Timestamp } from "../types.ts";
+import type { KeyQueue } from "./contention/key_queue.ts";
 import type { Latches } from "./latches.ts";
 import type { CommitLimits } from "./limits.ts";
 
@@ -31,6 +32,8 @@ export interface TxnSession extends Session {
   readonly splitter?: RegionSplitter | undefined;
   /** Every store, to be told of large transactions. */
   readonly targets?: StoreTargets | undefined;
+  /** Schedules the transactions of this client that have conflicted. */
+  readonly keyQueue?: KeyQueue | undefined;
   /** Finds conflicts between commits of this client. */
   readonly latches?: Latches | undefined;
   /** Sizes that differ from `COMMIT_LIMITS`: the client's options, or a test's. */

@@ -13,6 +13,9 @@ import {
   type TransactionOptions,
   type TxnSettings,
 } from "./transaction/options.ts";
+import { Contender } from "./contention/contender.ts";
+import { KeyQueue } from "./contention/key_queue.ts";
+import type { AttemptHooks } from "./transaction/data.ts";
 import { type TxnIdentity } from "./identity.ts";
 import { MinCommitTs } from "./min_commit_ts.ts";
 import { measured, measuredLocks, measuredSession } from "./transaction/measured.ts";
@@ -42,11 +45,13 @@ export class Transactions {
   readonly #defaults: CallOptions;
   /** What the calls of transactions go through. */
   readonly #begun: TxnSession;
+  readonly #queue: KeyQueue;
 
   constructor(parts: TransactionsParts, defaults: CallOptions) {
     this.#parts = parts;
     this.#begun = sessionOfBegun(parts.session);
     this.#defaults = defaults;
+    this.#queue = parts.session.keyQueue ?? new KeyQueue(parts.session.settings.environment.clock);
   }
 
   /** Begins one transaction, which the caller ends. */
@@ -79,6 +84,8 @@ export class Transactions {
           "pipelined transactions take no pessimistic locks",
       );
     }
+    const canQueue = pessimisticAfter < maxAttempts;
+    const contender = canQueue ? new Contender(this.#queue, maxAttempts) : undefined;
     const call = { timeoutMs: options.timeoutMs, signal: options.signal };
     const start = { name: "transaction", options: call, defaults: this.#defaults };
     return await runOperation(
@@ -91,15 +98,26 @@ export class Transactions {
           pessimisticAfter,
           isPessimistic: settings.isPessimistic,
           closing: session.closing,
-          begin: async ({ number, isPessimistic, contested }, ofAttempt) => {
+          skipsBackoff: (error) => contender?.hasSkipped(error) === true,
+          onEnd: () => contender?.end(),
+          begin: async (plan, ofAttempt) => {
+            const { number, isPessimistic } = plan;
+            if (number > 1 && contender !== undefined) {
+              await measured(
+                { details: settings.details, session },
+                { step: "lock" },
+                () => contender.reserve(plan, ofAttempt.deadline.withSignal(session.closing)),
+              );
+            }
             // Whose lock it would wait for may wait for those of its own, and no store finds that out. Where the
             // locks come first they do.
-            const yieldsToLocks = !isPessimistic && pessimisticAfter < maxAttempts;
-            const canQueue = number < maxAttempts && pessimisticAfter < maxAttempts;
-            const queueRole = contested.length > 0 ? "holds" : canQueue ? "yields" : undefined;
+            const yieldsToLocks = !isPessimistic && canQueue;
+            const canYield = number < maxAttempts && canQueue;
+            const queueRole = contender?.locksAhead === true ? "holds" : canYield ? "yields" : undefined;
             const core = await this.#open(
               { ...settings, isPessimistic, yieldsToLocks, queueRole },
               ofAttempt,
+              contender,
             );
             return {
               ...YOUNG,
@@ -113,7 +131,7 @@ export class Transactions {
                   revealKeys: session.settings.revealKeys,
                 }),
               prepare: async (ofPart) => {
-                if (contested.length > 0) await core.lockAhead(contested, ofPart);
+                if (number > 1) await contender?.prepare(core, ofPart);
               },
               finish: (ofPart) => core.finish(ofPart),
               abandon: (reason, ofPart) => core.abandon(reason, ofPart),
@@ -131,7 +149,7 @@ export class Transactions {
     );
   }
 
-  async #open(settings: TxnSettings, operation: Operation): Promise<TransactionCore> {
+  async #open(settings: TxnSettings, operation: Operation, hooks?: AttemptHooks): Promise<TransactionCore> {
     const { pipelining } = this.#parts;
     if (settings.pipelined !== undefined && pipelining === undefined) {
       throw new TypeError('Cannot use "pipelined" with connectTxn(): use connect()');
@@ -175,7 +193,10 @@ export class Transactions {
       writeContext: settings.writeContext,
       minCommitTs: new MinCommitTs(),
       isSerializable: settings.isSerializable,
-      onBackground: settings.onBackground,
+      onBackground: hooks === undefined ? settings.onBackground : (task) => {
+        hooks.onBackground(task);
+        settings.onBackground?.(task);
+      },
       checkCollected: (ofCommit) => {
         const ageMs = begun.ageMs + physicalMsOf(startTs) - physicalMsOf(readTs);
         return safePoint.checkCommit(readTs, ageMs, ofCommit);
@@ -187,6 +208,7 @@ export class Transactions {
     return new TransactionCore({
       txn,
       settings,
+      hooks,
       readTs,
       pipelining,
       defaults: this.#defaults,

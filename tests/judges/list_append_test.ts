@@ -25,7 +25,7 @@ test("transactions that read and append have snapshot isolation, by Elle", optio
     let transactions: readonly ListTransaction[] = [];
     await simulate(seed, {}, async (sim) => {
       const history = new History();
-      const looks = await runAppends(sim, { history, tally });
+      const looks = await runAppends(sim, { history, tally, isHot: seed % 4 === 0 });
       return async () => {
         await settleFates(sim, history);
         transactions = listTransactions(looks);

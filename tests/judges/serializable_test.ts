@@ -22,18 +22,19 @@ const options = program.state === "absent" ? { skip: program.reason } : {};
 const path = program.state === "absent" ? "" : program.path;
 const { TIKV_CLUSTER_DIR: folder, TIKV_TRANSACTIONS: transactions = "5000" } = env;
 const ROUND = 250;
-const WORKERS = 5;
 
 /** Adds up what both checkers find. */
 class Verdicts {
   attempts = 0;
   committed = 0;
+  lockedAhead = 0;
   readonly byReplay: string[] = [];
   readonly byElle: string[] = [];
 
-  async add(elle: Elle, { anomalies, lists, attempts, committed }: Findings): Promise<void> {
+  async add(elle: Elle, { anomalies, lists, attempts, committed, lockedAhead }: Findings): Promise<void> {
     this.attempts += attempts;
     this.committed += committed;
+    this.lockedAhead += lockedAhead;
     this.byReplay.push(...anomalies);
     this.byElle.push(...(await elle.judge("mixed workload", lists, "serializable")).anomalies);
   }
@@ -48,8 +49,10 @@ class Verdicts {
   }
 
   toString(): string {
-    return `${this.attempts} attempts, ${this.committed} committed, ${this.byReplay.length} anomalies by replay, ` +
-      `by Elle: ${[...new Set(this.byElle)].join(", ") || "none"}`;
+    return `${this.attempts} attempts, ${this.lockedAhead} locked ahead, ${this.committed} committed, ` +
+      `${this.byReplay.length} anomalies by replay, by Elle: ${
+        [...new Set(this.byElle)].join(", ") || "none"
+      }`;
   }
 }
 
@@ -93,7 +96,10 @@ if (folder) {
   });
 }
 
-/** Runs rounds on new keys. Leaders move in each, and every fourth also kills a store and merges regions. */
+/**
+ * Runs rounds on new keys. Leaders move in each, and every fourth also kills a store and merges regions. Every
+ * second round has many workers on two clients.
+ */
 async function runOnCluster(
   cluster: LocalCluster,
   isolation: TransactionIsolation,
@@ -103,6 +109,7 @@ async function runOnCluster(
   const { split, merge, moveLeader } = clusterControl(cluster.pdAddresses, connectOptions);
   assert.ok(split && merge && moveLeader);
   await using client = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
+  await using other = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
   await using elle = new Elle(path);
   const random = new SeededRandom(Number(env.TIKV_SEED ?? 1));
   const verdicts = new Verdicts();
@@ -110,10 +117,11 @@ async function runOnCluster(
   for (let round = 0; round * ROUND < count; round++) {
     const prefix = `serializable/${(await client.snapshot()).ts}/`;
     for (const key of ["h", "m"]) await split(prefix + key);
-    const workload = new MixedWorkload(random, { prefix, isolation });
+    const isHot = round % 2 === 1;
+    const workload = new MixedWorkload(random, { prefix, isolation, isHot });
     let started = 0;
-    const work = async (): Promise<void> => {
-      while (started++ < ROUND) await workload.step(client);
+    const work = async (_: unknown, worker: number): Promise<void> => {
+      while (started++ < ROUND) await workload.step(worker < 8 ? client : other);
     };
     const progress = async (): Promise<void> => {
       const next = Math.min(started + 20, ROUND);
@@ -139,7 +147,7 @@ async function runOnCluster(
       }
     };
     try {
-      await Promise.all([disturb(), ...Array.from({ length: WORKERS }, work)]);
+      await Promise.all([disturb(), ...Array.from({ length: isHot ? 16 : 5 }, work)]);
     } finally {
       await restartStores(cluster);
     }

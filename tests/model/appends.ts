@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Transactions that read lists and append to them, noted down.
 
+import { SeededRandom } from "../../src/testing/mod.ts";
 import type { History, TxnRecord } from "./history.ts";
 import { runCall, runSnapshot, runTxn } from "./recorded.ts";
 import type { Simulation } from "./simulation.ts";
@@ -16,15 +17,23 @@ export interface Look {
   readonly appends: boolean;
 }
 
-/** Lets workers read and append, and returns what each has seen. */
+/**
+ * Lets workers read and append, and returns what each has seen.
+ *
+ * @param isHot many calls with default options, each of which repeats its choices in every attempt
+ */
 export async function runAppends(
   sim: Simulation,
-  { history, tally }: { readonly history: History; readonly tally: Tally },
+  { history, tally, isHot = false }: {
+    readonly history: History;
+    readonly tally: Tally;
+    readonly isHot?: boolean;
+  },
 ): Promise<Look[]> {
   const looks: Look[] = [];
   await runWorkers(sim, {
-    workers: 6,
-    steps: 10,
+    workers: isHot ? 15 : 6,
+    steps: isHot ? 5 : 10,
     tally,
     step: (client) => {
       const { random } = sim;
@@ -42,12 +51,14 @@ export async function runAppends(
         });
       }
       const options = anyOptions(sim, tally);
-      const run = random.int(3) === 0 ? runCall : runTxn;
+      const run = isHot || random.int(3) === 0 ? runCall : runTxn;
+      const seed = isHot ? random.int(2 ** 32) : undefined;
       return run(sim, history, {
         client,
-        options,
-        givesUpOneIn: 6,
+        options: isHot ? { ...options, mode: undefined } : options,
+        givesUpOneIn: isHot ? 20 : 6,
         body: async (txn) => {
+          const random = seed === undefined ? sim.random : new SeededRandom(seed);
           const values = random.int(3) === 0
             ? await txn.batchGetForUpdate(lists)
             : await txn.read(lists, random.int(4));

@@ -30,6 +30,26 @@ test("list-append: what transactions have read and appended fits into one order"
   if (isGate) assert.ok(tally.share > 0.15 && edges > 300);
 });
 
+test("list-append: calls that queue and lock ahead have snapshot isolation", async () => {
+  const tally = new Tally();
+  let lockedAhead = 0;
+  const isGate = await forEachSeed(2, (seed) =>
+    simulate(seed, {}, async (sim) => {
+      const history = new History();
+      const looks = await runAppends(sim, { history, tally, isHot: true });
+      return async () => {
+        await settleFates(sim, history);
+        assertNoCircle(looks, ({ fate, what }) => fate === "committed" || what === "snapshot");
+        history.check();
+        lockedAhead += history.txns.filter(({ fate, what }) =>
+          fate === "committed" && /^optimistic.*ahead/.test(what)
+        ).length;
+      };
+    }));
+  console.log(`list-append on hot keys: ${tally}, ${lockedAhead} locked ahead`);
+  if (isGate) assert.ok(lockedAhead > 10);
+});
+
 /**
  * Puts the transactions in an order: who appended after whom, who saw whom, and who missed whom. There
  * must be no circle of edges in which each miss is right behind an edge of another kind (Cerone and

@@ -8,17 +8,18 @@ import { simulate } from "./simulation.ts";
 
 /** The calls of `client.transaction()` for each seed. */
 export const TRANSACTIONS_PER_SEED = 100;
-const WORKERS = 5;
 
-/** Runs the workload with the faults of a seed, and replays it. */
+/** Runs the workload with the faults of a seed, and replays it. Even seeds have many workers per client. */
 export async function simulateMixed(seed: number, isolation: TransactionIsolation): Promise<Findings> {
   let findings: Findings | undefined;
   const options = { cluster: { apiVersion: seed % 3 === 0 ? 2 : 1 }, limitMs: 3_600_000 } as const;
   await simulate(seed, options, async (sim) => {
-    const workload = new MixedWorkload(sim.random, { prefix: "", isolation });
+    const isHot = seed % 2 === 0;
+    const workers = isHot ? 20 : 5;
+    const workload = new MixedWorkload(sim.random, { prefix: "", isolation, isHot });
     const pauseMs = sim.random.pick([5, 20, 100]);
-    await Promise.all(Array.from({ length: WORKERS }, async (_, worker) => {
-      for (let i = 0; i < TRANSACTIONS_PER_SEED / WORKERS; i++) {
+    await Promise.all(Array.from({ length: workers }, async (_, worker) => {
+      for (let i = 0; i < TRANSACTIONS_PER_SEED / workers; i++) {
         const simClient = sim.clientOf(worker);
         await workload.step(simClient.client, (work) => simClient.race(work));
         await sim.sleep(pauseMs * sim.random.next());

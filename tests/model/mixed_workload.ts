@@ -11,7 +11,7 @@ import {
   type TransactionIsolation,
   UndeterminedError,
 } from "../../mod.ts";
-import type { SeededRandom } from "../../src/testing/mod.ts";
+import { SeededRandom } from "../../src/testing/mod.ts";
 import type { ListStep, ListTransaction } from "../judges/elle.ts";
 import { type Attempt, replay, type State } from "./replay.ts";
 import { Vanished } from "./simulation.ts";
@@ -31,6 +31,8 @@ export interface Findings {
   readonly lists: readonly ListTransaction[];
   readonly attempts: number;
   readonly committed: number;
+  /** The optimistic attempts that locked keys before their callback. */
+  readonly lockedAhead: number;
 }
 
 /** Runs transactions on the keys under a prefix, which must be empty at first. */
@@ -39,12 +41,20 @@ export class MixedWorkload {
   readonly #prefix: string;
   readonly #isolation: TransactionIsolation;
   readonly #attempts: RecordedAttempt[] = [];
+  readonly #isHot: boolean;
   #lastId = 0;
+  #lockedAhead = 0;
 
+  /** @param isHot calls have the default retry options, and most repeat their choices in every attempt */
   constructor(
     random: SeededRandom,
-    { prefix, isolation }: { prefix: string; isolation: TransactionIsolation },
+    { prefix, isolation, isHot = false }: {
+      prefix: string;
+      isolation: TransactionIsolation;
+      isHot?: boolean;
+    },
   ) {
+    this.#isHot = isHot;
     this.#random = random;
     this.#prefix = prefix;
     this.#isolation = isolation;
@@ -54,9 +64,12 @@ export class MixedWorkload {
   async step(client: Client, race: <T>(work: Promise<T>) => Promise<T> = (work) => work): Promise<void> {
     const random = this.#random;
     const isBlind = random.int(8) === 0;
+    const seed = this.#isHot && random.int(8) > 0 ? random.int(2 ** 32) : undefined;
     let last: RecordedAttempt | undefined;
     const body = async (txn: Transaction): Promise<void> => {
       if (last !== undefined) last.outcome = "failed";
+      if (txn.mode === "optimistic" && txn.readTs > txn.startTs) this.#lockedAhead++;
+      const random = seed === undefined ? this.#random : new SeededRandom(seed);
       const view = txn.sub(this.#prefix, TEXT);
       const attempt = last = new RecordedAttempt(view, { random, nextId: () => ++this.#lastId });
       this.#attempts.push(attempt);
@@ -69,8 +82,7 @@ export class MixedWorkload {
         commit: random.pick(["auto", "auto", "async", "2pc"] as const),
         causalConsistency: random.int(4) === 0,
         replicaRead: random.pick(["leader", "leader", "follower", "mixed"] as const),
-        pessimisticAfter: 2,
-        maxAttempts: 4,
+        ...(this.#isHot ? {} : { pessimisticAfter: 2, maxAttempts: 4 }),
       }));
       if (last !== undefined) last.outcome = "committed";
     } catch (error) {
@@ -100,6 +112,7 @@ export class MixedWorkload {
       anomalies: replay(attempts, { commits, final }),
       lists: lists.filter(({ looks }) => looks.length > 0),
       attempts: attempts.length,
+      lockedAhead: this.#lockedAhead,
       committed: lists.filter(({ fate }) => fate === "ok").length,
     };
   }

@@ -293,10 +293,11 @@ export async function runCall(
   let beganAt = sim.tick();
   let info: CommitInfo | undefined;
   const running = client.client.transaction(async (txn) => {
-    const what = `${txn.mode} ${commit} in a call`;
+    const what = `${txn.mode} ${commit} in a call${txn.readTs > txn.startTs ? ", locked ahead" : ""}`;
     // After a conflict a pessimistic one locks first what it has lost, and reads at that moment.
     const readsLater = txn.mode === "pessimistic" && attempts.length > 0;
-    const record = history.add({ what, beganAt, startTs: txn.startTs, readsLater, isPipelined });
+    const startTs = readsLater ? txn.startTs : txn.readTs;
+    const record = history.add({ what, beganAt, startTs, readsLater, isPipelined });
     for (const before of attempts) before.fate = "failed";
     record.fate = "unknown";
     attempts.push(record);

@@ -7,11 +7,14 @@ import { simulateMixed } from "./mixed_simulation.ts";
 import { forEachSeed } from "./seeds.ts";
 
 test("serializable transactions can be replayed in the order of their commit timestamps", async () => {
-  let committed = 0;
+  let [committed, lockedAhead] = [0, 0];
   const isGate = await forEachSeed(2, async (seed) => {
     const findings = await simulateMixed(seed, "serializable");
     committed += findings.committed;
+    lockedAhead += findings.lockedAhead;
     assert.deepEqual(findings.anomalies, []);
   }, { differByRuntime: true });
-  if (isGate) assert.ok(committed > 60, `${committed} committed`);
+  if (isGate) {
+    assert.ok(committed > 60 && lockedAhead > 0, `${committed} committed, ${lockedAhead} locked ahead`);
+  }
 });

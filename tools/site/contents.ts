@@ -45,6 +45,7 @@ export const CONTENTS: readonly Chapter[] = [
       "recipes/tenants",
       "recipes/large-values",
       "recipes/rate-limiter",
+      "recipes/counter",
       "recipes/lease",
       "recipes/following-changes",
       "recipes/guest-book",

@@ -165,6 +165,7 @@ async function prewritePart(
   const { txn: { locks, startTs, context }, lockInserts } = run.options;
   if (part.doubt !== undefined) operation.noteDoubt(part.doubt);
   let watch: LockWatch | undefined;
+  let holderTs: bigint | undefined;
   try {
     for (;;) {
       operation.deadline.throwIfOver("prewrite");
@@ -201,7 +202,12 @@ async function prewritePart(
       if (waitMs > 0) {
         // Without keys elsewhere it has none locked, and keeps nobody waiting.
         const hasOthers = part.mutations.length < run.options.mutations.length;
-        if (run.options.yieldsToLocks === true && hasOthers) throw conflictWithLock(run.options.txn, blocker);
+        // A lock that changes hands has a queue, which a prewrite cannot join.
+        const isQueued = run.options.isContended === true ||
+          (holderTs ??= blocker.lockVersion) !== blocker.lockVersion;
+        if (run.options.yieldsToLocks === true && (hasOthers || isQueued)) {
+          throw conflictWithLock(run.options.txn, blocker);
+        }
         const cause = lockWaitError(run.options.txn, blocker, "the prewrite is blocked");
         await operation.backoffs.wait("txnLock", cause, { regionId: part.region.id, maxMs: waitMs });
       }

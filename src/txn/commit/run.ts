@@ -65,6 +65,8 @@ export interface CommitterOptions {
   readonly failsOnLock: boolean;
   /** Does not wait for transactions that live while it has keys locked: that is a write conflict. */
   readonly yieldsToLocks?: boolean | undefined;
+  /** With `yieldsToLocks`, it never waits: transactions are known to queue for its keys. */
+  readonly isContended?: boolean | undefined;
   /** Refuses a commit timestamp; with it neither async commit nor 1PC are used. */
   readonly acceptsCommitTs?: ((commitTs: Timestamp) => boolean) | undefined;
   readonly stamp?: CommitStamp | undefined;

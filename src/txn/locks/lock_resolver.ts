@@ -106,7 +106,8 @@ export class LockResolver {
     operation: Operation,
   ): Promise<number> {
     const { startTs: callerTs, ...rest } = caller;
-    return (await this.resolve(locks, { callerTs, mode: "write", ...rest }, operation)).waitMs;
+    return (await this.resolve(locks, { callerTs, mode: "write", isRepeated: true, ...rest }, operation))
+      .waitMs;
   }
 
   /**

@@ -35,6 +35,8 @@ export interface ResolveOptions {
   readonly releasesRegion?: boolean | undefined;
   /** What the caller's requests say of themselves. */
   readonly context?: ContextFields | undefined;
+  /** The caller repeats its request after a wait, so a missing primary is polled for only briefly. */
+  readonly isRepeated?: boolean | undefined;
   /** Limits how long a read waits. With it, a missing primary is reported as a wait and not polled for. */
   readonly limitWait?: LockWaitLimit | undefined;
 }
@@ -132,6 +134,7 @@ export class LockSettlement {
     }
     let rollsBackIfMissing = false;
     let forcesSyncCommit = false;
+    let polls = 0;
     for (;;) {
       operation.deadline.throwIfOver("resolve a lock");
       const now = await clock.now(operation, startTs);
@@ -168,7 +171,10 @@ export class LockSettlement {
         case "release":
           return { step, status, waitMs: 0, isFresh: true, allKeys: [] };
         case "ask-again":
-          if (this.#options.limitWait !== undefined) {
+          if (
+            this.#options.limitWait !== undefined ||
+            (this.#options.isRepeated === true && ++polls > MAX_POLLS)
+          ) {
             return { step: "wait", status, waitMs: Math.max(1, ownMs), isFresh: true, allKeys: [] };
           }
           await operation.backoffs.wait("txnNotFound", unfound(lock, found), { maxMs: Math.max(1, ownMs) });
@@ -329,3 +335,10 @@ function unfound(lock: LockInfo, found: string): TikvError {
   const message = `Cannot determine the status of transaction ${lock.lockVersion}: its primary is "${found}"`;
   return new TikvError("protocol", message);
 }
+
+/**
+ * Polls of a missing primary before the caller repeats its own request, which shows whether the lock still exists.
+ * On a hot key the next rollback removes the primary's rollback record (`collapse_prev_rollback` in TiKV), so a
+ * transaction that has long cleaned up would look pending for its whole TTL.
+ */
+const MAX_POLLS = 3;

@@ -7,12 +7,14 @@ import { equalBytes } from "../../bytes/compare.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
+import { contains } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { FairStage } from "./fair_locking.ts";
 import type { Heartbeat } from "../heartbeat.ts";
 import { type HeldLock, HeldLocks, needsLock } from "./held_locks.ts";
 import { LateLocks, type LocksEnd } from "./late_locks.ts";
+import { lockInOrder, MAX_ORDERED_KEYS } from "./ordered_locks.ts";
 import {
   type LockCall,
   type LockedKey,
@@ -51,6 +53,7 @@ export class PessimisticLocks {
   #fair: FairStage | undefined;
   #primary: Uint8Array | undefined;
   #forUpdateTs = 0n;
+  #isContended = false;
 
   constructor({ txn, heartbeat, onHeld }: PessimisticLocksParts) {
     this.#txn = txn;
@@ -78,6 +81,11 @@ export class PessimisticLocks {
   /** The largest for-update timestamp of all locks. */
   get forUpdateTs(): bigint {
     return this.#forUpdateTs;
+  }
+
+  /** Whether a fair lock call has met another transaction. */
+  get isContended(): boolean {
+    return this.#isContended;
   }
 
   /** How many keys are locked. */
@@ -243,7 +251,7 @@ export class PessimisticLocks {
           left = left.slice(1);
         }
       }
-      if (left.length > 0) locked = [...locked, ...await this.#lockSome(left, wishes, operation)];
+      if (left.length > 0) locked = [...locked, ...await this.#lockAll(left, wishes, operation)];
     } catch (error) {
       await this.#undo(targets, error, operation);
       if (!hadPrimary) this.#forgetPrimary();
@@ -252,6 +260,46 @@ export class PessimisticLocks {
     for (const { key } of targets) this.#doubtful.delete(key);
     this.#note(locked, wishes);
     return [...locked];
+  }
+
+  async #lockAll(
+    targets: readonly LockTarget[],
+    wishes: LockWishes,
+    operation: Operation,
+  ): Promise<LockedKey[]> {
+    const [first, second] = targets as [LockTarget, ...LockTarget[]];
+    // A fixed timestamp fails after any wait for a writer, and a rerun reuses the locks of its previous run.
+    const isOrdered = wishes.isFair && !wishes.isShared && wishes.waitMs > 0 &&
+      wishes.forUpdateTs === undefined &&
+      (this.#fair?.size ?? 0) === 0 && targets.length <= MAX_ORDERED_KEYS;
+    if (second === undefined || !isOrdered) return await this.#lockSome(targets, wishes, operation);
+    const waitUntil = this.#now() + wishes.waitMs;
+    const { routing: { regions }, oracle } = this.#txn.session;
+    // Locks that nobody releases cost a store's whole wait each, and only a waiting batch resolves many at once.
+    const owners = { startTs: new Set<bigint>(), hasResolved: false };
+    let recentTs: bigint | undefined = await oracle.timestamp(operation);
+    const step = async (
+      some: readonly LockTarget[],
+      onBlocked?: LockWishes["onBlocked"],
+    ): Promise<LockedKey[]> => {
+      const waitMs = onBlocked === undefined ? Math.max(1, waitUntil - this.#now()) : 0;
+      const locked = await this.#lockSome(
+        some,
+        { ...wishes, waitMs, onBlocked, owners, recentTs },
+        operation,
+      );
+      if (locked.length < some.length || locked.some(({ conflictTs }) => conflictTs > 0n)) {
+        recentTs = undefined;
+      }
+      return locked;
+    };
+    return await lockInOrder(targets, {
+      isFirstAlone: this.#primary === undefined &&
+        !contains(await regions.locate(first.key, operation), second.key),
+      wait: (target) => step([target]),
+      probe: (some, onBlocked) => step(some, owners.hasResolved ? undefined : onBlocked),
+      release: (keys) => operation.deadline.race(this.#giveBack(keys), "release locks"),
+    });
   }
 
   async #lockSome(
@@ -286,9 +334,13 @@ export class PessimisticLocks {
     const locked = new KeyMap<LockedKey>();
     const isFirstLock = targets.length === 1 && this.size === 0 && this.#doubtful.size === 0 &&
       wishes.isInCommit !== true;
-    const [first, ...rest] = targets as [LockTarget];
-    // A store that has answered each request for the only key has said that it is not locked.
-    let isSettled = rest.length === 0 && !this.#doubtful.has(first.key);
+    const [first] = targets as [LockTarget];
+    // A store that has answered each request for the only key has said that it is not locked. So has one that
+    // has refused a probe.
+    const settled = targets.length === 1 || wishes.onBlocked !== undefined
+      ? targets.filter(({ key }) => !this.#doubtful.has(key))
+      : [];
+    let isSettled = settled.length > 0;
     // From here on a request may be on its way, also when the call has ended.
     for (const { key } of targets) this.#doubtful.add(key);
     const call: LockCall = {
@@ -300,6 +352,7 @@ export class PessimisticLocks {
       take: (key) => {
         locked.set(key.target.key, key);
         this.#raise(key.forUpdateTs);
+        if (key.conflictTs > 0n) this.#isContended = true;
         const isMissing = wishes.locksOnlyIfExists && key.exists !== true;
         // From here on others wait for it: it has to be kept alive also while the rest is locked.
         if (!isMissing && equalBytes(key.target.key, primary)) this.#heartbeat.start(primary);
@@ -314,10 +367,14 @@ export class PessimisticLocks {
     try {
       await sendLocks(call, targets, whole);
     } catch (error) {
-      if (isSettled) this.#doubtful.delete(first.key);
+      if (isSettled && this.#asked.size === 1) this.#doubtful.delete(first.key);
       throw error;
     } finally {
       operation.join(whole);
+    }
+    if (locked.size < targets.length) {
+      this.#isContended = true;
+      for (const { key } of isSettled ? settled : []) if (!locked.has(key)) this.#doubtful.delete(key);
     }
     return targets.flatMap(({ key }) => locked.get(key) ?? []);
   }

@@ -43,6 +43,19 @@ export interface LockWishes {
   readonly isFair: boolean;
   /** The transaction is being committed: others may wait for what that has written. */
   readonly isInCommit?: boolean | undefined;
+  /** If set, a batch that meets a lock or a newer version is skipped, and the key is reported here. */
+  readonly onBlocked?: ((key: Uint8Array) => void) | undefined;
+  /** Without `forUpdateTs`, the timestamp to try first: one that an earlier step of the call has used. */
+  readonly recentTs?: bigint | undefined;
+  /** Shared by the steps of an ordered call. */
+  readonly owners?: MetOwners | undefined;
+}
+
+/** The transactions whose locks a call has met. */
+export interface MetOwners {
+  readonly startTs: Set<bigint>;
+  /** Whether one of them had finished or crashed, so that its locks had to be resolved. */
+  hasResolved: boolean;
 }
 
 /** The same at a moment. */
@@ -73,7 +86,7 @@ export interface LockedKey {
 }
 
 /** What all requests of one lock call have in common. */
-export interface LockCall {
+export interface LockCall extends Pick<LockWishes, "onBlocked" | "owners"> {
   readonly txn: TxnIdentity;
   readonly primary: Uint8Array;
   readonly forUpdateTs: bigint;
@@ -111,8 +124,8 @@ export async function untilCurrent<T>(
 ): Promise<T> {
   const { clock } = session.settings.environment;
   const waitUntil = wishes.waitMs === 0 ? undefined : clock.now() + wishes.waitMs;
-  for (;;) {
-    const forUpdateTs = wishes.forUpdateTs ?? await session.oracle.timestamp(operation);
+  for (let { recentTs } = wishes;; recentTs = undefined) {
+    const forUpdateTs = wishes.forUpdateTs ?? recentTs ?? await session.oracle.timestamp(operation);
     try {
       return await send({ ...wishes, forUpdateTs, waitUntil });
     } catch (error) {
@@ -135,8 +148,15 @@ export async function sendLocks(
   const at = parts.findIndex((part) => part.targets.some(({ key }) => equalBytes(key, call.primary)));
   // A lock whose primary does not exist would be taken for one that is over.
   const [first] = at < 0 ? [] : parts.splice(at, 1);
+  let isBlocked = false;
+  const onBlocked = call.onBlocked && ((key: Uint8Array): void => {
+    isBlocked = true;
+    call.onBlocked?.(key);
+  });
+  const watched = onBlocked === undefined ? call : { ...call, onBlocked };
   for (const some of first === undefined ? [parts] : [[first], parts]) {
-    await runParts(some, (part, ofPart) => lockPart(call, part, ofPart), { operation, concurrency });
+    await runParts(some, (part, ofPart) => lockPart(watched, part, ofPart), { operation, concurrency });
+    if (isBlocked) return;
   }
 }
 
@@ -174,7 +194,7 @@ async function lockPart(
   operation: Operation,
 ): Promise<LockPart[] | undefined> {
   const met: MetLocks = {
-    startTs: new Set(),
+    startTs: call.owners?.startTs ?? new Set(),
     blocker: undefined,
     watch: call.txn.locks.waits.watch(call.txn.startTs),
   };
@@ -229,6 +249,11 @@ async function lockUntilDone(
     if (reply.errors.length === 0 && !hasFailed(reply)) {
       takeReply(call, part, reply);
       return undefined;
+    }
+    const blocker = reply.errors[0]?.locked ?? reply.errors[0]?.conflict;
+    if (call.onBlocked !== undefined && blocker !== undefined) {
+      if ("lockVersion" in blocker) met.startTs.add(blocker.lockVersion);
+      return void call.onBlocked(blocker.key);
     }
     await getPast(call, { part, met, errors: reply.errors }, operation);
   }
@@ -319,6 +344,7 @@ async function getPast(
     { startTs: 0n, context: txn.context, releasesRegion: true, resolvesRegion },
     operation,
   );
+  if (aliveMs === 0 && call.owners !== undefined) call.owners.hasResolved = true;
   if (aliveMs === 0) return;
   const [blocker] = locks;
   if (blocker === undefined) {

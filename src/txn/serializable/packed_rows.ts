@@ -20,6 +20,11 @@ export class PackedRows {
     });
   }
 
+  /** The number of entries. */
+  get count(): number {
+    return this.#ends.length / 2;
+  }
+
   /** The memory in use. */
   get sizeBytes(): number {
     return this.#bytes.length + this.#ends.byteLength;
@@ -30,7 +35,7 @@ export class PackedRows {
     const field = (index: number): Uint8Array =>
       this.#bytes.subarray(this.#ends[index - 1] ?? 0, this.#ends[index]);
     return Array.from(
-      { length: this.#ends.length / 2 },
+      { length: this.count },
       (_, index) => ({ key: field(2 * index), value: field(2 * index + 1) }),
     );
   }

@@ -116,6 +116,13 @@ export class ReadSet {
     };
   }
 
+  /** Returns all reads, unless there are more than `limit` or they were dropped. */
+  readsUpTo(limit: number): Reads | undefined {
+    let count = 0;
+    for (const log of this.#logs) count += log.length;
+    return this.#isDropped || count > limit ? undefined : this.reads();
+  }
+
   /** Frees the memory. */
   drop(): void {
     this.#isDropped = true;
@@ -144,6 +151,11 @@ export class ReadLog {
   /** @param admit accounts for a read, and returns whether to keep it */
   constructor(admit: (ts: bigint, bytes: number) => boolean) {
     this.#admit = admit;
+  }
+
+  /** The number of keys, pages and counts. */
+  get length(): number {
+    return this.#keys.size + this.ranges.length + this.counts.length;
   }
 
   keys(): KeyRead[] {

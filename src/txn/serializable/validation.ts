@@ -187,5 +187,5 @@ class Validator {
 }
 
 /** Readers of the written keys are blocked meanwhile, so a retry is better than a long wait. */
-const MAX_LOCK_WAIT_MS = 1_000;
+export const MAX_LOCK_WAIT_MS = 1_000;
 const YIELD_WAIT_MS = 250;

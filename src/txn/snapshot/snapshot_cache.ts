@@ -85,6 +85,12 @@ export class SnapshotCache {
     }
   }
 
+  /** Copies of the keys; none if there are more than `limit`. */
+  keys(limit: number): Uint8Array[] {
+    this.#unpack();
+    return this.#entries.size > limit ? [] : Array.from(this.#entries.keys(), copyBytes);
+  }
+
   clear(): void {
     this.#entries.clear();
     this.#packed = undefined;

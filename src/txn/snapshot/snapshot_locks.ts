@@ -44,6 +44,7 @@ export class LockedRead {
     const { waitMs, ignored, readThrough } = await moment.parts.locks.resolve(locks, {
       callerTs: moment.ts,
       mode: "read",
+      isRepeated: true,
       context: moment.settings.context,
       isLite,
       needsCleanUp,

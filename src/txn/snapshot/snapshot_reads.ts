@@ -52,6 +52,11 @@ export class SnapshotReads extends Moment {
     return scanSnapshot(this, scan, calls);
   }
 
+  /** The keys in the cache; none if there are more than `limit`. */
+  cachedKeys(limit: number): Uint8Array[] {
+    return this.cache?.keys(limit) ?? [];
+  }
+
   /** The number of keys in a range. */
   async count(range: KeyRange, operation: Operation): Promise<number> {
     this.assertOneMoment("count");

@@ -133,8 +133,8 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    */
   readonly startTs: Timestamp;
   /**
-   * The read timestamp: the start timestamp, or the `startTs` option. An attempt that pre-locks keys because
-   * of `pessimisticAfter` reads at a later one.
+   * The read timestamp: the start timestamp, or the `startTs` option. A retry that locks contended keys before
+   * its callback reads at a later one.
    */
   readonly readTs: Timestamp;
   /** The commit timestamp; undefined before commit, or if there were no writes. */

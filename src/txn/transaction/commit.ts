@@ -36,7 +36,8 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
   if (pipeline !== undefined && (pipeline.hasFlushed || pipeline.isDue)) {
     return await commitFlushed(source, pipeline, operation);
   }
-  const plan = await planOf(data, operation);
+  const isContended = data.hooks?.beforeCommit(data);
+  const plan = await planOf(data, operation, { isContended });
   if (plan === undefined) {
     // Locking reads and `current` statements read at different timestamps, also without writes.
     await validatorOf(data, [])?.(await txn.session.oracle.timestamp(operation), operation);
@@ -45,7 +46,7 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
   }
   const { mutations } = plan;
   return await commitLatched(data, { ...YOUNG, mutations, operation }, async () => {
-    const run = new CommitRun(committerOptionsOf(source, plan));
+    const run = new CommitRun(committerOptionsOf(source, plan, isContended));
     onRun(run);
     // Whatever it has read comes before it, also where no store is asked for a timestamp.
     run.raiseMinCommitTs(reads.newestTs + 1n);
@@ -159,6 +160,7 @@ function flushInfoOf(
 function committerOptionsOf(
   { data, commitWait, keepAlive }: CommitSource,
   plan: CommitPlan,
+  isContended?: boolean,
 ): CommitterOptions {
   const { txn, settings, locks, reads, commitsLocked } = data;
   const { isCausal, acceptsCommitTs, checkSchema, failsOnLock, yieldsToLocks, assertionLevel } = settings;
@@ -177,6 +179,7 @@ function committerOptionsOf(
     checkSchema,
     failsOnLock,
     yieldsToLocks,
+    isContended,
     keepAlive: (options) => keepAlive(plan.primary, options),
   };
 }

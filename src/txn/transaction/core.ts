@@ -28,9 +28,9 @@ import * as states from "./state.ts";
 import { overError, type TransactionState } from "./state.ts";
 import { type NotedCall, TransactionCalls } from "./calls.ts";
 import { type CommitSource, commitWrites } from "./commit.ts";
-import type { CommitResult, TransactionData } from "./data.ts";
+import type { AttemptHooks, CommitResult, TransactionData } from "./data.ts";
 import type { TransactionStep } from "./details.ts";
-import { lockKeys } from "./locks.ts";
+import { lockAhead } from "../contention/lock_ahead.ts";
 import { TransactionReads } from "./reads.ts";
 import type { SnapshotSource } from "./source.ts";
 
@@ -44,6 +44,7 @@ export interface TransactionParts {
   readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
   readonly validationSource: ValidationSource;
   readonly pipelining: Pipelining | undefined;
+  readonly hooks?: AttemptHooks | undefined;
 }
 
 /** The life of one transaction. */
@@ -55,6 +56,7 @@ export class TransactionCore implements TransactionData {
   readonly reads: TransactionReads;
   readonly validationSource: ValidationSource;
   readonly pipeline: Pipeline | undefined;
+  readonly hooks: AttemptHooks | undefined;
   readonly #heartbeat: Heartbeat;
   readonly #defaults: CallOptions;
   /** Aborted when the transaction is over; made when somebody begins to wait for something. */
@@ -72,10 +74,11 @@ export class TransactionCore implements TransactionData {
   #rollback: Promise<void> | undefined;
 
   constructor(
-    { txn, settings, readTs, defaults, snapshotAt, validationSource, pipelining }: TransactionParts,
+    { txn, settings, readTs, defaults, snapshotAt, validationSource, pipelining, hooks }: TransactionParts,
   ) {
     this.txn = txn;
     this.settings = settings;
+    this.hooks = hooks;
     this.validationSource = validationSource;
     const { limits, onMemoryChange } = settings;
     this.buffer = new WriteBuffer({
@@ -113,7 +116,7 @@ export class TransactionCore implements TransactionData {
 
   /** Whether its writes have pessimistic locks when it is committed. */
   get commitsLocked(): boolean {
-    return this.settings.isPessimistic || this.reads.isPast;
+    return this.settings.isPessimistic || this.reads.ts !== this.txn.startTs;
   }
 
   /** Whether there is nothing of it that could be committed, now or later. */
@@ -123,7 +126,7 @@ export class TransactionCore implements TransactionData {
 
   /** Whether nothing was written nor locked. */
   get isReadOnly(): boolean {
-    return this.keyCount === 0 && this.locks.size === 0;
+    return this.keyCount === 0 && (!this.settings.isPessimistic || this.locks.size === 0);
   }
 
   /** Keys that it has written or locked. */
@@ -206,17 +209,8 @@ export class TransactionCore implements TransactionData {
 
   /** Locks keys before anything is read, and reads from then on at the moment of the locks. */
   async lockAhead(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
-    this.#watchClosing();
-    const request = {
-      keys,
-      waitMs: Infinity,
-      isShared: false,
-      wants: "nothing",
-      onlyIfExists: false,
-    } as const;
-    await this.measured("lock", operation, () => lockKeys(this, request, operation));
-    // A new one: what the locks have met may be ahead of what the cluster has reached.
-    this.reads.moveTo(await this.txn.session.oracle.timestamp(operation));
+    this.#watchClosing({ holdsLocks: true });
+    await this.measured("lock", operation, () => lockAhead(this, keys, operation));
   }
 
   /** Adds to what the commit has to wait for; `timeoutMs` is what the caller gave for it. */
@@ -395,6 +389,10 @@ export class TransactionCore implements TransactionData {
 
   /** Ends what runs and lets nothing begin any more. */
   #end(): void {
+    const state = this.#state;
+    if (state.name === "rolling-back" || state.name === "rolled-back") {
+      this.hooks?.onRollback(this, state.cause);
+    }
     this.#idleness?.release();
     this.#idleness = undefined;
     this.#afterLife?.cancel();
@@ -427,10 +425,8 @@ export class TransactionCore implements TransactionData {
   }
 
   /** A client that is closed takes the locks of what is still going on away. */
-  #watchClosing(): void {
-    if (
-      this.#stopWatching !== undefined || (!this.settings.isPessimistic && this.pipeline?.hasFlushed !== true)
-    ) return;
+  #watchClosing({ holdsLocks = this.settings.isPessimistic } = {}): void {
+    if (this.#stopWatching !== undefined || (!holdsLocks && this.pipeline?.hasFlushed !== true)) return;
     const { closing } = this.txn.session;
     this.#stopWatching = onAborted(closing, () => this.fail(closing.reason));
   }

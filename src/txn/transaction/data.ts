@@ -3,7 +3,7 @@
 import type { Timestamp } from "../../types.ts";
 import type { WriteBuffer } from "../buffer/buffer.ts";
 import type { CommitPath } from "../commit/run.ts";
-import type { TxnIdentity } from "../identity.ts";
+import type { BackgroundTask, TxnIdentity } from "../identity.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { PessimisticLocks } from "../pessimistic/pessimistic.ts";
 import type { ValidationSource } from "../serializable/validation.ts";
@@ -21,10 +21,21 @@ export interface TransactionData {
   readonly validationSource: ValidationSource;
   /** What has left the buffer before the commit; undefined where nothing does. */
   readonly pipeline: Pipeline | undefined;
+  /** Undefined unless it is an attempt of a call that can queue for its keys. */
+  readonly hooks: AttemptHooks | undefined;
   /** Whether its writes have pessimistic locks when it is committed. */
   readonly commitsLocked: boolean;
   /** Throws when the transaction is over, or about to be. */
   assertActive(what: string): void;
+}
+
+/** What a retried call observes of its attempts. */
+export interface AttemptHooks {
+  /** Throws a conflict if the commit has no chance. Returns whether it must fail rather than wait for a lock. */
+  beforeCommit(data: TransactionData): boolean;
+  /** Called while the writes and the read set still exist. */
+  onRollback(data: TransactionData, cause: unknown): void;
+  onBackground(task: BackgroundTask): void;
 }
 
 /** The result of a commit. */

@@ -226,9 +226,10 @@ export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
    */
   readonly maxAttempts?: number | undefined;
   /**
-   * Number of conflicts after which the transaction retries pessimistically: it locks the conflicting keys
-   * before running the callback, and reads at that timestamp. Until then, another transaction's lock also
-   * counts as a conflict if waiting for it would mean holding other locks.
+   * Number of conflicts after which the transaction retries in pessimistic mode. Earlier retries keep their mode, but
+   * already queue for their keys, and lock them before the callback if other clients compete. Another transaction's
+   * lock also counts as a conflict if waiting for it would mean holding other locks, or if others queue for it.
+   * With `maxAttempts` or more, retries only back off.
    *
    * @default {3} never with `mode: "optimistic"` or the client's `localLatches`
    */

@@ -25,7 +25,9 @@ import {
   sizeOfMutation,
 } from "../commit/mutation.ts";
 import type { CommitterOptions } from "../commit/run.ts";
+import { adoptLocks } from "../contention/lock_ahead.ts";
 import type { LockTarget, LockWishes } from "../pessimistic/pessimistic_request.ts";
+import { MAX_LOCK_WAIT_MS } from "../serializable/validation.ts";
 import { validatorOf } from "../serializable/validator_of.ts";
 import type { TransactionData } from "./data.ts";
 import { stampWrites } from "./stamp.ts";
@@ -55,7 +57,11 @@ export interface CommitPlan {
  * lost with its leader, and a prewrite takes its place when there is nothing newer than the start, which is
  * not enough here: so that looks at the moment as well, as for a lazy insert.
  */
-export async function planOf(data: TransactionData, operation: Operation): Promise<CommitPlan | undefined> {
+export async function planOf(
+  data: TransactionData,
+  operation: Operation,
+  { isContended }: Pick<CommitterOptions, "isContended"> = {},
+): Promise<CommitPlan | undefined> {
   const { isPessimistic } = data.settings;
   if (isPessimistic && !hasWrites(data)) {
     // What is written shows whether the locks are still there; here it is all there is to know.
@@ -63,7 +69,9 @@ export async function planOf(data: TransactionData, operation: Operation): Promi
     return undefined;
   }
   const filtered = filteredKeys(data);
-  const late = data.commitsLocked ? await lockMissing(data, { filtered, operation }) : undefined;
+  if (!isPessimistic && data.buffer.keyCount === 0) return undefined;
+  adoptLocks(data);
+  const late = data.commitsLocked ? await lockMissing(data, { filtered, operation, isContended }) : undefined;
   const mutations: CommitMutation[] = [];
   let stashedError: TikvError | undefined;
   const pace = new Pace(operation.deadline.clock);
@@ -89,6 +97,8 @@ export async function planOf(data: TransactionData, operation: Operation): Promi
     validate === undefined;
   // A failed check leaves no trace, so recovery would find all locks of an async commit and commit it.
   const isRecoverable = mutations.every(({ op }) => op !== "check-not-exists");
+  // Readers wait for the prewrites of a validated commit, unseen by the deadlock detector. The holder may be one.
+  const waitMs = validate === undefined ? Infinity : MAX_LOCK_WAIT_MS;
   const primary = primaryOf(data, mutations);
   if (data.commitsLocked) data.locks.usePrimary(primary);
   return {
@@ -101,7 +111,9 @@ export async function planOf(data: TransactionData, operation: Operation): Promi
     stashedError,
     validate,
     stamp: stamped?.stamp,
-    lockInserts: data.commitsLocked ? (keys, ofPart) => lockUnlocked(data, keys, ofPart) : undefined,
+    lockInserts: data.commitsLocked
+      ? (keys, ofPart) => lockUnlocked(data, { keys, waitMs }, ofPart)
+      : undefined,
   };
 }
 
@@ -132,21 +144,29 @@ function filteredKeys(data: TransactionData): KeySet | undefined {
  * to take such locks away, whoever has them: it is made for keys that have no locks of their own.
  */
 async function lockUnlocked(
-  { buffer, locks, reads }: TransactionData,
-  keys: readonly Uint8Array[],
+  { buffer, locks, reads, txn }: TransactionData,
+  { keys, waitMs }: { readonly keys: readonly Uint8Array[]; readonly waitMs: number },
   operation: Operation,
 ): Promise<void> {
   const targets = keys.map((key) => ({ key, shouldNotExist: isInsert(buffer.flags(key) ?? 0) }));
-  await locks.lock(targets, { ...AS_OF_READS, forUpdateTs: reads.ts, isInCommit: true }, operation);
+  try {
+    await locks.lock(targets, { ...AS_OF_READS, forUpdateTs: reads.ts, isInCommit: true, waitMs }, operation);
+  } catch (error) {
+    if (!(error instanceof LockWaitTimeoutError)) throw error;
+    throw conflictWithLock(txn, { key: error.key, lockVersion: error.lockTs });
+  }
 }
 
-interface MissingLocks {
+interface MissingLocks extends Pick<CommitterOptions, "isContended"> {
   readonly filtered: KeySet | undefined;
   readonly operation: Operation;
 }
 
 /** Returns the keys that it has locked. */
-async function lockMissing(data: TransactionData, { filtered, operation }: MissingLocks): Promise<KeySet> {
+async function lockMissing(
+  data: TransactionData,
+  { filtered, operation, isContended }: MissingLocks,
+): Promise<KeySet> {
   const { buffer, locks, reads, settings, txn } = data;
   const targets: LockTarget[] = [];
   const pace = new Pace(operation.deadline.clock);
@@ -160,9 +180,18 @@ async function lockMissing(data: TransactionData, { filtered, operation }: Missi
     // deleted again still has to find out that it was allowed to be one.
     const isOwed = opOf(facts) !== undefined || (shouldNotExist && !facts.isFiltered);
     const isLazy = !reads.isPast && hasFlag(flags, KEY_FLAG.needConstraintCheckInPrewrite);
-    if (locks.heldLock(key) === undefined && isOwed && !isLazy) targets.push({ key, shouldNotExist });
+    const held = locks.heldLock(key);
+    if (held === undefined && isOwed && !isLazy) targets.push({ key, shouldNotExist });
+    // An optimistic insert is checked at commit, also if its key was locked ahead.
+    if (!settings.isPessimistic && shouldNotExist && !facts.isFiltered && held?.exists === true) {
+      const value = entry.write.kind === "value" ? entry.write.value : undefined;
+      throw new KeyExistsError(`Key ${shortKey(key, txn.session.settings.revealKeys)} already exists`, {
+        key,
+        value,
+      });
+    }
   }
-  const failsOnLock = !settings.isPessimistic && settings.failsOnLock;
+  const failsOnLock = isContended === true || (!settings.isPessimistic && settings.failsOnLock);
   const wishes = { ...AS_OF_READS, forUpdateTs: data.reads.ts, waitMs: failsOnLock ? 0 : Infinity };
   try {
     let from = 0;

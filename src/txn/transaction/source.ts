@@ -16,6 +16,8 @@ export interface SnapshotSource {
   batchGet(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>>;
   /** The pages of a range, read one ahead. */
   scanPages(scan: SnapshotScan, calls: PageCalls): Pages;
+  /** The keys that were read one by one or in batches; none if there are more than `limit`. */
+  cachedKeys?(limit: number): Uint8Array[];
   /** The number of committed keys in a range. */
   count(range: KeyRange, operation: Operation): Promise<number>;
 }

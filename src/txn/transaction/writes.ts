@@ -49,7 +49,7 @@ function insertInto(data: TransactionData, { key, value, isLazy }: Insert): void
   const isOverDelete = pending?.kind === "tombstone" && !hasFlag(flags, KEY_FLAG.presumeNotExists);
   if (isOverDelete) return buffer.put(key, value);
   if (hasFlag(flags, KEY_FLAG.assertExist)) throw contradiction(data, "insert", key, "exists");
-  const held = data.locks.heldLock(key);
+  const held = data.settings.isPessimistic ? data.locks.heldLock(key) : undefined;
   // Whether this throws shows the caller whether the key exists.
   if (held?.exists !== undefined) {
     data.reads.log?.addKey({ key, exists: held.exists, value: undefined, ts: held.forUpdateTs });

@@ -231,7 +231,7 @@ class Run {
         return this.tally.add(await run(sim, this.history, { client, options, givesUpOneIn, body }));
       }
       case "calls": {
-        const options = { ...this.#options(), pessimisticAfter: random.pick([1, 2, 10]) };
+        const options = { ...this.#options(), pessimisticAfter: random.pick([1, 2, 5, 10]) };
         const body = repeated(sim, 5, (txn) => actOnce(sim, txn, scope));
         return this.tally.add(await runCall(sim, this.history, { client, options, givesUpOneIn, body }));
       }

@@ -67,7 +67,8 @@ test("[TXN-111] a lock request says who locks what, as of when, for how long", a
     lockTtl: 21_000n,
     // Two keys at once may close a circle.
     isFirstLock: false,
-    waitTimeout: 1_000n,
+    // A batch does not wait: a key that blocks it is then requested alone.
+    waitTimeout: -1n,
     returnValues: false,
     checkExistence: true,
     lockOnlyIfExists: false,

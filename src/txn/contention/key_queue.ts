@@ -1,0 +1,206 @@
+// SPDX-License-Identifier: Apache-2.0
+// Schedules the transactions of one client that have conflicted, so that their next attempts do not overlap.
+// Correctness never depends on it: the stores still detect every conflict.
+
+import type { Clock } from "../../async/clock.ts";
+import type { Deadline } from "../../async/deadline.ts";
+import { KeyMap } from "../../bytes/key_map.ts";
+
+/** A key that an attempt expects to access. */
+export interface KeyClaim {
+  readonly key: Uint8Array;
+  /** Writers exclude everyone; readers exclude only writers. */
+  readonly isWrite: boolean;
+}
+
+/** Permission to run one attempt. */
+export interface Turn {
+  /** Whether one of its keys was hot when it began. */
+  readonly isHot: boolean;
+  /** Lets the next transactions run. Idempotent. */
+  release(): void;
+}
+
+/**
+ * How long a turn, or the locks of an optimistic callback, may hold up other transactions. The holder may be
+ * awaiting one of them, and no deadlock detector would see that.
+ */
+export const LEASE_MS = 1_000;
+
+/**
+ * Grants a transaction all its keys at once, so that none holds a key while it waits for another. A transaction
+ * whose keys are free overtakes blocked ones, but at most `WINDOW` places.
+ */
+export class KeyQueue {
+  readonly #clock: Clock;
+  readonly #lines = new KeyMap<Line>();
+  /** For each key that other clients compete for: the number of turns that still lock it, and until when. */
+  readonly #remote = new KeyMap<{ readonly turns: number; readonly until: number }>();
+  #remoteUntil = 0;
+  #sequence = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Whether no key is claimed or remembered. */
+  get isIdle(): boolean {
+    if (this.#remote.size > 0 && this.#clock.now() >= this.#remoteUntil) this.#remote.clear();
+    return this.#lines.size === 0 && this.#remote.size === 0;
+  }
+
+  /** Whether a commit with this claim would conflict with transactions that queue for a hot key. */
+  isQueued({ key, isWrite }: KeyClaim): boolean {
+    const line = this.#lines.get(key);
+    if (line === undefined || (!line.isHot && !this.isRemote(key))) return false;
+    if (isWrite && line.waiting.size > 0) return true;
+    for (const holder of line.running) {
+      if (!isWrite && !holder.isWrite) break;
+      if (holder.entry.isActive()) return true;
+    }
+    return false;
+  }
+
+  /** Whether other clients have recently competed for a key, so that only a lock in the store protects it. */
+  isRemote(key: Uint8Array): boolean {
+    return (this.#remote.get(key)?.until ?? 0) > this.#clock.now();
+  }
+
+  /** Records that another client has competed for a key. */
+  markRemote(key: Uint8Array): void {
+    if (this.#remote.size >= MAX_REMOTE_KEYS) this.#remote.clear();
+    this.#remoteUntil = this.#clock.now() + REMOTE_MS;
+    this.#remote.set(key, { turns: REMOTE_TURNS, until: this.#remoteUntil });
+  }
+
+  /** Records that a key was locked without competition. */
+  markFree(key: Uint8Array): void {
+    const known = this.#remote.get(key);
+    if (known !== undefined && known.turns > 1) this.#remote.set(key, { ...known, turns: known.turns - 1 });
+    else this.#remote.delete(key);
+  }
+
+  /**
+   * Waits until the keys, which are distinct, are free.
+   *
+   * @param isActive whether the attempt can still commit; its turn also covers its background cleanup
+   */
+  enter(
+    claims: readonly KeyClaim[],
+    { deadline, isActive }: { readonly deadline: Deadline; readonly isActive: () => boolean },
+  ): Promise<Turn> {
+    return new Promise((resolve, reject) => {
+      let stopWaiting = (): void => {};
+      const entry: Entry = {
+        sequence: this.#sequence++,
+        places: [],
+        isActive,
+        start: () => {
+          stopWaiting();
+          const lease = this.#clock.timer(LEASE_MS, () => this.#leave(entry), { background: true });
+          const release = (): void => {
+            lease.cancel();
+            this.#leave(entry);
+          };
+          resolve({ isHot: entry.places.some(({ line }) => line.isHot), release });
+        },
+      };
+      entry.places = claims.map((claim) => this.#join(entry, claim));
+      if (tryStart(entry)) return;
+      stopWaiting = deadline.onOver("wait for conflicting transactions of this client", (reason) => {
+        this.#leave(entry);
+        reject(reason);
+      });
+    });
+  }
+
+  #join(entry: Entry, { key, isWrite }: KeyClaim): Place {
+    let line = this.#lines.get(key);
+    if (line === undefined) {
+      line = { key, tickets: 0, waiting: new Set(), writers: new Set(), running: new Set(), isHot: false };
+      this.#lines.set(key, line);
+    }
+    const place = { entry, line, isWrite, ticket: line.tickets++ };
+    line.isHot ||= isTaken(place) || rivalsOf(place).size > 0;
+    line.waiting.add(place);
+    if (isWrite) line.writers.add(place);
+    return place;
+  }
+
+  #leave(entry: Entry): void {
+    const candidates = new Set<Entry>();
+    for (const place of entry.places.splice(0)) {
+      const { line } = place;
+      for (const set of [line.waiting, line.writers, line.running]) set.delete(place);
+      if (line.waiting.size + line.running.size === 0) this.#lines.delete(line.key);
+      for (const next of rivalsOf(place)) {
+        if (isInWindow(next)) candidates.add(next.entry);
+        else break;
+      }
+    }
+    for (const next of [...candidates].sort((a, b) => a.sequence - b.sequence)) tryStart(next);
+  }
+}
+
+/** A transaction that waits or runs. */
+interface Entry {
+  readonly sequence: number;
+  places: Place[];
+  readonly isActive: () => boolean;
+  readonly start: () => void;
+}
+
+/** An entry's place in the line of one key. */
+interface Place {
+  readonly entry: Entry;
+  readonly line: Line;
+  readonly isWrite: boolean;
+  readonly ticket: number;
+}
+
+/** The entries that claim one key. */
+interface Line {
+  readonly key: Uint8Array;
+  tickets: number;
+  /** In order of arrival. */
+  readonly waiting: Set<Place>;
+  /** Those of `waiting` that write. */
+  readonly writers: Set<Place>;
+  /** One writer, or any number of readers. */
+  readonly running: Set<Place>;
+  /** Whether two entries have conflicted since the line was last empty. */
+  isHot: boolean;
+}
+
+function tryStart(entry: Entry): boolean {
+  if (entry.places.some((place) => isTaken(place) || !isInWindow(place))) return false;
+  for (const place of entry.places) {
+    place.line.waiting.delete(place);
+    place.line.writers.delete(place);
+    place.line.running.add(place);
+  }
+  entry.start();
+  return true;
+}
+
+function isTaken({ line, isWrite }: Place): boolean {
+  const [holder] = line.running;
+  return holder !== undefined && (isWrite || holder.isWrite);
+}
+
+/** The waiters that conflict with a place. */
+function rivalsOf({ line, isWrite }: Place): ReadonlySet<Place> {
+  return isWrite ? line.waiting : line.writers;
+}
+
+function isInWindow(place: Place): boolean {
+  const [oldest = place] = rivalsOf(place);
+  return place.ticket - oldest.ticket <= WINDOW;
+}
+
+/** Bounds both starvation and the work of a release. */
+const WINDOW = 16;
+/** After this many uncontended locks, or this long without a contended one, a key needs no lock any more. */
+const REMOTE_TURNS = 3;
+const REMOTE_MS = 2_000;
+const MAX_REMOTE_KEYS = 4_096;

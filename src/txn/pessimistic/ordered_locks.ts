@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+// Locks several keys so that every wait is fair and in key order.
+//
+// TiKV hands a released lock to the oldest waiter only if its request has one key. It wakes any other request with a
+// write conflict, and the rest of the queue 20 ms later (`src/storage/lock_manager/lock_waiting_queue.rs`). So
+// batches are sent without waiting, and a key that blocks one is waited for alone, with no later key held.
+
+import { compareBytes, countBefore } from "../../bytes/compare.ts";
+import { KeySet } from "../../bytes/key_map.ts";
+import type { LockedKey, LockTarget } from "./pessimistic_request.ts";
+
+/** The requests that {@linkcode lockInOrder} is made of. */
+export interface LockSteps {
+  /** Locks one key, and waits for it. */
+  readonly wait: (target: LockTarget) => Promise<LockedKey[]>;
+  /** Locks the batches that are free, and reports a key of each other one. */
+  readonly probe: (
+    targets: readonly LockTarget[],
+    onBlocked: (key: Uint8Array) => void,
+  ) => Promise<LockedKey[]>;
+  readonly release: (keys: readonly Uint8Array[]) => Promise<void>;
+  /** Whether the first key would be sent in a request of its own, before all others. */
+  readonly isFirstAlone: boolean;
+}
+
+/** Each contended key costs round trips for all later ones, so larger calls wait in batches. */
+export const MAX_ORDERED_KEYS = 256;
+
+/** Locks `targets`, which are in key order. Without contention it sends the same batches as an unordered call. */
+export async function lockInOrder(targets: readonly LockTarget[], steps: LockSteps): Promise<LockedKey[]> {
+  const locked: LockedKey[] = [];
+  // A stack, with the lowest keys on top.
+  const runs = steps.isFirstAlone ? [targets.slice(1), targets.slice(0, 1)] : [targets];
+  for (let run = runs.pop(); run !== undefined; run = runs.pop()) {
+    const [first] = run;
+    if (first === undefined) continue;
+    if (run.length === 1) {
+      locked.push(...await steps.wait(first));
+      continue;
+    }
+    const blockers: Uint8Array[] = [];
+    const taken = await steps.probe(run, (key) => void blockers.push(key));
+    const [blocker] = blockers.sort(compareBytes);
+    if (blocker === undefined) {
+      locked.push(...taken);
+      continue;
+    }
+    const keys = new KeySet(taken.map(({ target }) => target.key));
+    const gap = run.findIndex(({ key }) => !keys.has(key));
+    locked.push(...taken.slice(0, gap));
+    await steps.release(taken.slice(gap).map(({ target }) => target.key));
+    const at = Math.min(Math.max(gap, countBefore(run, blocker)), run.length - 1);
+    if (run.length - gap <= FEW_KEYS) runs.push(...run.slice(gap).reverse().map((target) => [target]));
+    else runs.push(run.slice(at + 1), run.slice(at, at + 1), run.slice(gap, at));
+  }
+  return locked;
+}
+
+/** Under contention, further probes of so few keys cost more round trips than they save. */
+const FEW_KEYS = 5;

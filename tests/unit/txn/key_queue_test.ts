@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Deadline } from "../../../src/async/deadline.ts";
+import { utf8Encode } from "../../../src/bytes/utf8.ts";
+import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
+import { KeyQueue, LEASE_MS } from "../../../src/txn/contention/key_queue.ts";
+
+/** Upper-case letters are writes, and lower-case letters reads of the same keys. */
+function setUp() {
+  const clock = new ManualClock();
+  const queue = new KeyQueue(clock);
+  const enter = (letters: string, timeoutMs = Infinity) =>
+    queue.enter(
+      Array.from(letters, (letter) => ({ key: utf8Encode(letter.toLowerCase()), isWrite: letter < "a" })),
+      { deadline: Deadline.after(clock, timeoutMs), isActive: () => true },
+    );
+  const sleep = (ms: number) => new Promise<void>((resolve) => clock.timer(ms, resolve));
+  return { clock, queue, enter, sleep };
+}
+
+test("random claims with timeouts never overlap in conflict, and all finish", async () => {
+  const { clock, queue, enter, sleep } = setUp();
+  const random = new SeededRandom(1);
+  const running = new Set<{ letters: string }>();
+  let [most, timeouts] = [0, 0];
+  await clock.run(Promise.all(Array.from({ length: 400 }, async () => {
+    const letters = [..."abcdef"].map((key) => random.pick(["", "", "", "", key, key.toUpperCase()])).join(
+      "",
+    );
+    await sleep(random.int(100));
+    const turn = await enter(letters, random.pick([5, Infinity])).catch(() => void timeouts++);
+    if (turn === undefined) return;
+    for (const other of running) {
+      const held = [...letters].filter((key) =>
+        other.letters.includes(key.toUpperCase()) || key < "a" && other.letters.includes(key.toLowerCase())
+      );
+      assert.deepEqual(held, []);
+    }
+    const own = { letters };
+    most = Math.max(most, running.add(own).size);
+    await sleep(1 + random.int(5));
+    running.delete(own);
+    turn.release();
+  })));
+  assert.ok(most > 2 && timeouts > 0);
+  assert.deepEqual([queue.isIdle, clock.pendingTimers], [true, 0]);
+});
+
+test("a claim of several keys is overtaken a bounded number of times", async () => {
+  const { clock, enter, sleep } = setUp();
+  let [isDone, turns] = [false, 0];
+  const stream = async (letters: string, offsetMs: number): Promise<void> => {
+    for (await sleep(offsetMs); !isDone && turns < 1_000; turns++) {
+      const turn = await enter(letters);
+      await sleep(10);
+      turn.release();
+    }
+  };
+  const wide = sleep(20).then(() => enter("AB")).then((turn) => (isDone = true, turn.release()));
+  await clock.run(Promise.all([stream("a", 0), stream("a", 3), stream("B", 5), wide]));
+  assert.ok(turns > 10 && turns < 60, `${turns} turns`);
+});
+
+test("a turn that is not released expires", async () => {
+  const { clock, enter } = setUp();
+  const startedAt = clock.now();
+  const stuck = await enter("A");
+  const next = await clock.run(enter("A", 60_000));
+  assert.equal(clock.now() - startedAt, LEASE_MS);
+  stuck.release();
+  await assert.rejects(clock.run(enter("a", 10)), { kind: "timeout" });
+  next.release();
+});
+
+test("a remote key is forgotten after a few free locks, or after some time", async () => {
+  const { clock, queue } = setUp();
+  const [a, b] = [utf8Encode("a"), utf8Encode("b")];
+  for (const key of [a, b]) queue.markRemote(key);
+  assert.deepEqual([1, 2, 3].map(() => (queue.markFree(a), queue.isRemote(a))), [true, true, false]);
+  assert.equal(queue.isRemote(b), true);
+  await clock.advance(2_000);
+  assert.deepEqual([queue.isRemote(b), queue.isIdle], [false, true]);
+});
