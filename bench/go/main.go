@@ -3,7 +3,7 @@
 // The Go half of the benchmark: `serve` is a cluster of one region that answers constant data, so
 // that the client's cost is what remains; `load` puts client-go under the same loads that
 // `bench/raw_bench.ts` puts the TypeScript client under, and `buffer` its write buffer under that of
-// `bench/txn_buffer_bench.ts`.
+// `bench/txn_buffer_bench.ts`. `contention` runs the plans of `bench/contention_bench.ts`.
 package main
 
 import (
@@ -22,13 +22,15 @@ func main() {
 		load(os.Args[2:])
 	case "buffer":
 		buffer(os.Args[2:])
+	case "contention":
+		contention()
 	default:
 		usage()
 	}
 }
 
 func usage() {
-	fmt.Fprintln(os.Stderr, "usage: bench serve [--address host:port]\n       bench load --pd host:port [--operation get] [--callers 256] [--seconds 2]\n       bench buffer --pd host:port [--keys 1000000] [--rounds 3]")
+	fmt.Fprintln(os.Stderr, "usage: bench serve [--address host:port]\n       bench load --pd host:port [--operation get] [--callers 256] [--seconds 2]\n       bench buffer --pd host:port [--keys 1000000] [--rounds 3]\n       bench contention < job.json")
 	os.Exit(2)
 }
 

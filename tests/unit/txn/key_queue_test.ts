@@ -5,10 +5,15 @@ import { test } from "node:test";
 import { Deadline } from "../../../src/async/deadline.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
-import { KeyQueue, LEASE_MS } from "../../../src/txn/contention/key_queue.ts";
+import { KeyQueue, LEASE_MS, type Turn } from "../../../src/txn/contention/key_queue.ts";
 
 /** Upper-case letters are writes, and lower-case letters reads of the same keys. */
-function setUp() {
+function setUp(): {
+  clock: ManualClock;
+  queue: KeyQueue;
+  enter: (letters: string, timeoutMs?: number) => Promise<Turn>;
+  sleep: (ms: number) => Promise<void>;
+} {
   const clock = new ManualClock();
   const queue = new KeyQueue(clock);
   const enter = (letters: string, timeoutMs = Infinity) =>
