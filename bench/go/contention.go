@@ -115,11 +115,11 @@ func (job *contentionJob) attempt(ctx context.Context, client *txnkv.Client, cou
 	for index, name := range keys {
 		key := []byte(job.Prefix + name)
 		if index < len(one.Reads) || !txn.IsPessimistic() {
-			entry, err := txn.Get(ctx, key)
+			value, err := txn.Get(ctx, key)
 			if err != nil && !tikverr.IsErrNotFound(err) {
 				return err
 			}
-			values[name] = entry.Value
+			values[name] = value
 			continue
 		}
 		ts, err := client.GetTimestamp(ctx)
