@@ -317,6 +317,7 @@ test("own writes can be left out", async () => {
   await withScene(async ({ client }) => {
     const { ts } = await client.snapshot();
     await client.transaction((txn) => write(txn, { a: "own" }), { txnSource: 17n });
+    await client.transaction((txn) => write(txn, { a: "own" }), { txnSource: 17 });
     await put(client, { a: "other" });
     for (const exceptSource of [17n, 17]) {
       const [event] = await take(client.changes({ prefix: "a" }, { since: ts, exceptSource }), 1);

@@ -174,6 +174,20 @@ const ROWS:
       [/^lock_resolver_async_running_tasks\{type="read_resolve"\} 1$/m],
     ],
     [
+      "[OBS-042] a lock that a rerun statement reuses",
+      ({ clock, client, other }) => {
+        let runs = 0;
+        return clock.run(client.transaction((txn) =>
+          txn.statement(async () => {
+            await txn.getForUpdate("a");
+            await txn.get("b");
+            if (runs++ === 0) await other.transaction((rival) => rival.put("b", "1"));
+            txn.put("b", "2");
+          }, { current: true }), { mode: "pessimistic" }));
+      },
+      [/^aggressive_locking_count\{type="derived"\} [12]$/m],
+    ],
+    [
       "[OBS-042] parts of a pipelined transaction",
       ({ clock, client }) =>
         clock.run(client.transaction(async (txn) => {

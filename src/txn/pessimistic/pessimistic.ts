@@ -316,6 +316,9 @@ export class PessimisticLocks {
       if (last !== undefined) reused.set(target.key, last);
       return last === undefined;
     });
+    if (reused.size > 0) {
+      this.#txn.session.settings.observe({ type: "fair-lock", keys: 0, conflicts: 0, reused: reused.size });
+    }
     if (rest.length === 0) return [...reused.values()];
     const send = (timed: TimedWishes): Promise<LockedKey[]> => this.#send(rest, timed, operation);
     const locked = await untilCurrent(this.#txn, wishes, { operation, send });

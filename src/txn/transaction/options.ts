@@ -184,7 +184,7 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
    * A source tag visible in change feeds; see `exceptSource` of `client.changes()`. Use 16 to 255: TiCDC
    * reserves lower values, and feeds omit writes with higher ones.
    */
-  readonly txnSource?: bigint | undefined;
+  readonly txnSource?: number | bigint | undefined;
   /**
    * Maximum size of a key plus its value. A larger write is rejected with `too-large`.
    *
@@ -245,6 +245,7 @@ interface Converted extends schema.Call, CheckedRoute, CheckedContext {
   commitWait: CommitWait | undefined;
   assertions: AssertionLevel;
   onFullDisk: number;
+  txnSource: bigint | undefined;
   maxEntryBytes: number | undefined;
 }
 
@@ -375,10 +376,7 @@ const SHARED: schema.Fields<Omit<BeginOptions, "startTs">, CheckedBegin> = {
   assertions: schema.lookup(ASSERTION_LEVELS).default(AssertionLevel.Fast).orNull(),
   onFullDisk: schema.lookup(DISK_FULL).default(DISK_FULL.refuse).orNull(),
   syncLog: schema.boolean.default(false).orNull(),
-  txnSource: schema.bigint().map((source, name) => {
-    if (source >= 0n && source < 1n << 64n) return source;
-    throw new RangeError(`Cannot use ${source} as "${name}": expected at most 64 bits`);
-  }),
+  txnSource: schema.uint64,
   maxEntryBytes: schema.number(1).orNull(),
   maxTotalBytes: schema.number(1).default(100 * 1024 * 1024).orNull(),
   maxKeys: schema.number(1).default(1_000_000).orNull(),

@@ -6,7 +6,7 @@ import type { Operation } from "../../async/operation.ts";
 import { Pace } from "../../async/pace.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
-import { shortKey } from "../../bytes/redact.ts";
+import { keyExistsMessage, shortKey } from "../../bytes/redact.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { ALL_KEYS } from "../../bytes/key_range.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
@@ -185,10 +185,7 @@ async function lockMissing(
     // An optimistic insert is checked at commit, also if its key was locked ahead.
     if (!settings.isPessimistic && shouldNotExist && !facts.isFiltered && held?.exists === true) {
       const value = entry.write.kind === "value" ? entry.write.value : undefined;
-      throw new KeyExistsError(`Key ${shortKey(key, txn.session.settings.revealKeys)} already exists`, {
-        key,
-        value,
-      });
+      throw new KeyExistsError(keyExistsMessage(key, txn.session.settings.revealKeys), { key, value });
     }
   }
   const failsOnLock = isContended === true || (!settings.isPessimistic && settings.failsOnLock);
@@ -270,8 +267,7 @@ function mutationOf(
 function assertAllowed({ locks, txn }: TransactionData, { op, key }: CommitMutation): void {
   if (op !== "shared-lock") locks.assertExclusive(key);
   if (op !== "insert" || locks.heldLock(key)?.exists !== true) return;
-  const shown = shortKey(key, txn.session.settings.revealKeys);
-  throw new KeyExistsError(`Key ${shown} already exists`, { key });
+  throw new KeyExistsError(keyExistsMessage(key, txn.session.settings.revealKeys), { key });
 }
 
 /** Whether what a lock told of its key is not what is asserted of it. */
