@@ -11,9 +11,10 @@ import { GRPC, RpcError } from "../rpc/grpc_status.ts";
 import type { Timestamp } from "../types.ts";
 import { announceSafePoint, loadSafePoints } from "./announced_safe_point.ts";
 import { KeyspaceCalls } from "./keyspace_calls.ts";
+import { withLeaderVersion } from "./leader_version.ts";
 import { isUnimplemented, PdError } from "./pd_error.ts";
 import type { PdCall, PdLink } from "./pd_link.ts";
-import { assertPdSupports } from "./rpc_versions.ts";
+import { assertPdSupports, withRequiredVersion } from "./rpc_versions.ts";
 import {
   deleteServiceSafePoint,
   FOREVER_SECONDS,
@@ -144,7 +145,11 @@ export class GcCalls {
   }
 
   /** The states of all keyspaces that have one. */
-  async states(call: PdCall): Promise<PdGcStates> {
+  states(call: PdCall): Promise<PdGcStates> {
+    return this.#loadStates(call).catch(this.#withVersions("GetAllKeyspacesGCStates", call));
+  }
+
+  async #loadStates(call: PdCall): Promise<PdGcStates> {
     const { header } = this.#link;
     const reply = await this.#link.call(compact.PD_GetAllKeyspacesGCStates, { header }, call);
     return {
@@ -157,7 +162,7 @@ export class GcCalls {
 
   /** As {@linkcode GcCalls.states}, but empty on a PD that has no GC states. */
   statesIfAny(call: PdCall): Promise<PdGcStates> {
-    return newOrOld(() => this.states(call), () => Promise.resolve({ states: [], barriers: [] }));
+    return newOrOld(() => this.#loadStates(call), () => Promise.resolve({ states: [], barriers: [] }));
   }
 
   /** Sets a barrier, or changes the one of its name. One behind the safe point is a {@linkcode SnapshotTooOldError}. */
@@ -174,7 +179,9 @@ export class GcCalls {
     const request = { header, barrierId: name, barrierTs: ts, ttlSeconds };
     if (isGlobal) {
       try {
-        const { newBarrierInfo } = await this.#link.call(compact.PD_SetGlobalGCBarrier, request, write);
+        const { newBarrierInfo } = await this.#link.call(compact.PD_SetGlobalGCBarrier, request, write).catch(
+          this.#withVersions("SetGlobalGCBarrier", call),
+        );
         return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
       } catch (error) {
         if (!isRefusal(error)) throw error;
@@ -217,7 +224,9 @@ export class GcCalls {
     const write = { ...call, isWrite: true };
     const request = { header, barrierId: name };
     if (isGlobal) {
-      const reply = await this.#link.call(compact.PD_DeleteGlobalGCBarrier, request, write);
+      const reply = await this.#link.call(compact.PD_DeleteGlobalGCBarrier, request, write).catch(
+        this.#withVersions("DeleteGlobalGCBarrier", call),
+      );
       return reply.deletedBarrierInfo === undefined ? undefined : readBarrier(reply.deletedBarrierInfo);
     }
     return await newOrOld(async () => {
@@ -325,13 +334,21 @@ export class GcCalls {
     return scopeOf(owner ?? NULL_KEYSPACE_ID);
   }
 
+  /** For an RPC without a fallback: rethrows, with the actual version of PD if it lacks the RPC. */
+  #withVersions(method: string, call: PdCall): (error: unknown) => Promise<never> {
+    return async (error) => {
+      if (!isUnimplemented(error)) throw error;
+      throw withRequiredVersion(error, method, await withLeaderVersion(this.#link, call));
+    };
+  }
+
   /** A keyspace that is configured for its own GC must not advance the safe point of all others. */
   async #assertShared(keyspaceId: number, call: PdCall): Promise<void> {
     if (keyspaceId === NULL_KEYSPACE_ID) return;
     const keyspace = await new KeyspaceCalls(this.#link).byId(keyspaceId, call);
     if (keyspace?.hasOwnGc !== true) return;
     const name = `GC of keyspace "${keyspace.name}" alone (keyspace-level GC)`;
-    assertPdSupports(this.#link.members.current, { ...GC_STATES, name });
+    assertPdSupports(await withLeaderVersion(this.#link, call), { ...GC_STATES, name });
     throw new TikvError(
       "unsupported",
       `Cannot run ${name}: PD keeps no GC state for it, which needs PD 9.0 or later and ` +

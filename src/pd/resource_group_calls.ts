@@ -19,6 +19,7 @@ import { isPdText } from "./pd_error.ts";
 import type { PdCall, PdLink, PdOperationCall } from "./pd_link.ts";
 import { acquireTokens } from "./resource_control/acquire_tokens.ts";
 import { CONTROLLER_KEY, unitVersionOf } from "./resource_control/request_units.ts";
+import { withLeaderVersion } from "./leader_version.ts";
 import { assertPdSupports } from "./rpc_versions.ts";
 import type { ServiceNodes } from "./services/service_nodes.ts";
 import type { StorageCalls } from "./storage_calls.ts";
@@ -115,7 +116,7 @@ export class ResourceGroupCalls {
   /** All groups, by name. */
   async list(scope: GroupScope, call: PdOperationCall): Promise<PdResourceGroup[]> {
     const { withRuStats = false } = scope;
-    if (withRuStats) assertPdSupports(this.#link.members.current, GROUP_CONSUMPTION);
+    if (withRuStats) assertPdSupports(await withLeaderVersion(this.#link, call), GROUP_CONSUMPTION);
     const request = { keyspaceId: keyspaceOf(scope), withRuStats };
     const { groups } = await this.#link.call(compact.ResourceManager_ListResourceGroups, request, call);
     return groups.map((group) => readGroup(group, withRuStats));
@@ -133,7 +134,9 @@ export class ResourceGroupCalls {
     { settings, scope }: { readonly settings: PdResourceGroupSettings; readonly scope: GroupScope },
     call: PdOperationCall,
   ): Promise<void> {
-    if (settings.burst === "moderated") assertPdSupports(this.#link.members.current, MODERATED_BURST);
+    if (settings.burst === "moderated") {
+      assertPdSupports(await withLeaderVersion(this.#link, call), MODERATED_BURST);
+    }
     // PD would put it in the place of the one that is there, with all that this one has used.
     if (await this.#load(name, scope, call) !== undefined) {
       throw new TikvError("misuse", `Cannot add resource group "${name}": it exists`);
@@ -154,7 +157,9 @@ export class ResourceGroupCalls {
     { settings, scope }: { readonly settings: Partial<PdResourceGroupSettings>; readonly scope: GroupScope },
     call: PdOperationCall,
   ): Promise<void> {
-    if (settings.burst === "moderated") assertPdSupports(this.#link.members.current, MODERATED_BURST);
+    if (settings.burst === "moderated") {
+      assertPdSupports(await withLeaderVersion(this.#link, call), MODERATED_BURST);
+    }
     const group = await this.#load(name, scope, call);
     if (group === undefined) {
       throw new TikvError("misuse", `Resource group "${name}" does not exist`);
@@ -224,7 +229,7 @@ export class ResourceGroupCalls {
     call: PdOperationCall,
   ): Promise<ResourceGroup | undefined> {
     const { withRuStats = false } = scope;
-    if (withRuStats) assertPdSupports(this.#link.members.current, GROUP_CONSUMPTION);
+    if (withRuStats) assertPdSupports(await withLeaderVersion(this.#link, call), GROUP_CONSUMPTION);
     const request = { resourceGroupName: name, keyspaceId: keyspaceOf(scope), withRuStats };
     try {
       const { group } = await this.#link.call(compact.ResourceManager_GetResourceGroup, request, call);

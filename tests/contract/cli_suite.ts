@@ -200,7 +200,7 @@ export function txnCliSuite(backend: Backend): void {
 }
 
 function exportTests(backend: Backend): void {
-  cliContract(backend, "export and import preserve every entry", [], async (scene) => {
+  cliContract(backend, "export and import preserve every entry", ["txn-checksum"], async (scene) => {
     const { at, prefix, file } = scene;
     await write(scene, DATA);
     await writeEmpty(scene, ["empty"]);
@@ -215,7 +215,7 @@ function exportTests(backend: Backend): void {
   cliContract(
     backend,
     "import detects changes that cancel out in the checksum",
-    [],
+    ["txn-checksum"],
     async (scene) => {
       const { at, prefix } = scene;
       const path = scene.file("a.jsonl");

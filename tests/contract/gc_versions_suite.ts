@@ -10,12 +10,12 @@ import { text, write } from "./txn_scene.ts";
 const NOW = { waitMs: 0 };
 const HOUR_MS = 3_600_000;
 
-/** The error names the required version, and the actual one if the members report it. */
+/** The error names the required version and the actual one. */
 async function assertNeedsPd9(call: Promise<unknown>, { pd }: Client): Promise<void> {
   const { message } = await rejectsKind(call, "unsupported");
   assert.match(message, /PD 9\.0/);
-  const version = (await pd.members()).find(({ isLeader }) => isLeader)?.version ?? "";
-  if (/^v?\d/.test(version)) assert.ok(message.includes(version), message);
+  const { version } = await pd.http("GET", "/pd/api/v1/version") as { version: string };
+  assert.ok(message.includes(version), message);
 }
 
 /** Registers the tests. */
@@ -142,6 +142,16 @@ export function gcVersionsSuite(backend: Backend): void {
           () => pd.gc.states(),
         ]
       ) await assertNeedsPd9(call(), scene.client);
+    },
+  );
+
+  contract(
+    backend,
+    "moderated burst is unsupported before PD 9",
+    { needs: ["old-pd"] },
+    async ({ client }) => {
+      const settings = { unitsPerSecond: 1, burst: "moderated" } as const;
+      await assertNeedsPd9(client.pd.resourceGroups.add("moderated", settings), client);
     },
   );
 

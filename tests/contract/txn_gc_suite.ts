@@ -28,8 +28,9 @@ async function connectWithOwnGc({ control, connect }: Scene): Promise<Client> {
 /** Registers the GC tests. */
 export function txnGcSuite(backend: Backend): void {
   const needs = ["gc"] as const;
+  const withFlush = { needs: ["gc", "flushed-keys"] } as const;
 
-  contract(backend, "gc: a transaction that starts at the safe point commits", { needs }, async (scene) => {
+  contract(backend, "gc: a transaction that starts at the safe point commits", withFlush, async (scene) => {
     const { client } = scene;
     const txn = await flushed(scene);
     await using _history = await client.holdHistory({ ts: txn.startTs });
@@ -44,7 +45,7 @@ export function txnGcSuite(backend: Backend): void {
   contract(
     backend,
     "gc: a transaction rolled back at the safe point stays aborted",
-    { needs },
+    withFlush,
     async (scene) => {
       const { client, prefix } = scene;
       const txn = await flushed(scene);
@@ -118,7 +119,7 @@ export function txnGcSuite(backend: Backend): void {
   contract(
     backend,
     "gc: a hold in a keyspace with its own GC stops shared GC",
-    ofKeyspaces,
+    { needs: [...withFlush.needs, "keyspaces"] },
     async (scene) => {
       const { client, prefix } = scene;
       const own = { prefix, client: await connectWithOwnGc(scene) };

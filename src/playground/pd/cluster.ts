@@ -47,7 +47,9 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
     role: "any",
     handler: () => {
       const leader = cluster.leader;
-      const message = (member: MemberState) => memberMessage(member, cluster.pdVersion);
+      // A real PD reports its version only over HTTP.
+      const version = cluster.version === "8.5" ? "" : `v${cluster.pdVersion}`;
+      const message = (member: MemberState) => memberMessage(member, version);
       return create(GetMembersResponseSchema, {
         header: okHeader(cluster),
         members: cluster.members.map(message),
@@ -207,7 +209,7 @@ function memberMessage(member: MemberState, version: string): MessageInitShape<t
     memberId: member.id,
     peerUrls: [`${member.url}0`],
     clientUrls: [member.url],
-    binaryVersion: `v${version}`,
+    binaryVersion: version,
   };
 }
 

@@ -29,7 +29,8 @@ const callsOf = (cluster: Playground) => {
 test("version 8.5 reports 8.5.7, and has neither GC states nor routers", async () => {
   await using cluster = await Playground.start({ version: "8.5", services: {} });
   await using client = await connect(cluster);
-  assert.deepEqual((await client.pd.members()).map(({ version }) => version), ["v8.5.7"]);
+  assert.deepEqual((await client.pd.members()).map(({ version }) => version), [""]);
+  assert.deepEqual(await client.pd.http("GET", "/pd/api/v1/version"), { version: "v8.5.7" });
   assert.deepEqual((await client.pd.stores()).map(({ version }) => version), ["8.5.7"]);
   await assert.rejects(callsOf(cluster).state(), { code: GRPC.UNIMPLEMENTED });
   assert.ok(cluster.services.servers().every(({ kind }) => kind !== "router"));
