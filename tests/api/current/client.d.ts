@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Written by `deno task api`. Do not edit.
 
+import type { StandardSchema } from "./codec.d.ts";
 import type {
   Deadline,
   Endpoint,
@@ -124,7 +125,7 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
   readonly assertions?: "off" | "fast" | "strict" | undefined;
   readonly onFullDisk?: "refuse" | "write-almost-full" | "write-full" | undefined;
   readonly syncLog?: boolean | undefined;
-  readonly txnSource?: bigint | undefined;
+  readonly txnSource?: number | bigint | undefined;
   readonly maxEntryBytes?: number | undefined;
   readonly maxTotalBytes?: number | undefined;
   readonly maxKeys?: number | undefined;
@@ -173,7 +174,7 @@ export interface ChangesOptions {
   readonly since?: Timestamp | string | undefined;
   readonly mode?: "raw" | "txn" | undefined;
   readonly signal?: AbortSignal | undefined;
-  readonly exceptSource?: bigint | undefined;
+  readonly exceptSource?: number | bigint | undefined;
   readonly historyTtlMs?: number | undefined;
   readonly maxBufferedBytes?: number | undefined;
   readonly spillDirectory?: string | undefined;
@@ -251,6 +252,14 @@ export type ClientEvent = {
   readonly commands: number;
   readonly waiting: number;
 } | {
+  readonly type: "batch-blocked";
+  readonly address: string;
+  readonly waiting: number;
+} | {
+  readonly type: "idle-close";
+  readonly stores: number;
+  readonly durationMs: number;
+} | {
   readonly type: "late-answer";
   readonly address: string;
 } | {
@@ -303,6 +312,10 @@ export type ClientEvent = {
   readonly type: "fair-lock";
   readonly keys: number;
   readonly conflicts: number;
+  readonly reused?: number | undefined;
+} | {
+  readonly type: "lock-resolution";
+  readonly state: "started" | "finished";
 } | {
   readonly type: "heartbeat-end";
   readonly durationMs: number;
@@ -449,7 +462,7 @@ export interface ClientOptions {
   readonly resolveAddress?: ResolveAddress | undefined;
   readonly connectionsPerStore?: number | undefined;
   readonly maxBatchSize?: number | undefined;
-  readonly batchPolicy?: "none" | "overload" | "adaptive" | "always" | undefined;
+  readonly batchPolicy?: "none" | "overload" | "adaptive" | "always" | CustomBatchPolicy | undefined;
   readonly maxBatchWaitMs?: number | undefined;
   readonly batchWaitSize?: number | undefined;
   readonly overloadThreshold?: number | undefined;
@@ -564,6 +577,13 @@ export interface CoprocessorRequest<K extends KeyCodec<unknown> = ByteKeys> {
   readonly data: Uint8Array | ((ranges: readonly CoprocessorRange[]) => Uint8Array);
 }
 export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
+export interface CustomBatchPolicy {
+  readonly strategy: "interval" | "probability";
+  readonly threshold?: number | undefined;
+  readonly weight?: number | undefined;
+  readonly maxInterval?: number | undefined;
+  readonly roundSizeUpAt?: number | undefined;
+}
 export declare class DeadlockError extends TikvError<"deadlock"> {
   readonly key: Uint8Array;
   readonly lockTs: Timestamp;
@@ -594,6 +614,7 @@ export interface DeletedRange {
 export interface DestroyRangeOptions extends CallOptions {
   readonly timeoutMs?: number | undefined;
   readonly concurrency?: number | undefined;
+  readonly ignoreBackups?: boolean | undefined;
 }
 export interface DestroyedRange extends DeletedRange {
   readonly stores: number;
@@ -1100,6 +1121,14 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
     codecs?: ViewCodecs<K2, V2>,
   ): Reader<K2, V2>;
 }
+export interface ReaderLike<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
+  extends Pick<Reader<K, V>, "get" | "has" | "batchGet" | "scan" | "scanKeys"> {
+  count?(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
+    prefix: KeyInput,
+    codecs?: ViewCodecs<K2, V2>,
+  ): ReaderLike<K2, V2>;
+}
 export interface ReadonlyKeyMap<V, K = Uint8Array, A = KeyArgument<K>> extends Iterable<[K, V]> {
   readonly size: number;
   get(key: A): V | undefined;
@@ -1485,6 +1514,8 @@ export interface Transport {
   connect(endpoint: Endpoint, deadline: Deadline): Promise<void>;
   closeAddress(address: string, version?: number): void;
   mayStall?(address: string): boolean;
+  drain?(): void;
+  keepsProcessAlive?(): boolean;
   close(): Promise<void>;
   readonly waitsForEnds?: boolean | undefined;
 }
@@ -1524,7 +1555,12 @@ export interface UpdateOptions extends CallOptions {
   readonly waitMs?: number | undefined;
 }
 export declare const VERSION: string;
-export type ValueIn<V> = KeyArgument<ValueOf<V>>;
+export type ValueIn<V> =
+  | KeyArgument<ValueOf<V>>
+  | (V extends {
+    readonly schema: StandardSchema<infer I, unknown>;
+  } ? I
+    : never);
 export type ValueOf<C> = C extends Codec<infer T> ? T : never;
 export type ValueOut<V> = ValueOf<V>;
 export interface VersionedValue<V = Uint8Array> {
@@ -1625,4 +1661,4 @@ export declare function keyAfter(key: Uint8Array): Uint8Array;
 export declare function logicalOf(timestamp: Timestamp): number;
 export declare function physicalMsOf(timestamp: Timestamp): number;
 export declare function prefixEnd(prefix: Uint8Array): Uint8Array;
-export declare function timestampOf(physicalMs: bigint, logical: bigint): Timestamp;
+export declare function timestampOf(physicalMs: number | bigint, logical?: number | bigint): Timestamp;

@@ -17,6 +17,7 @@ import type {
   Raw,
   RawRange,
   Reader,
+  ReaderLike,
   ScanOptions,
   ScanResult,
   Transaction,
@@ -29,11 +30,17 @@ import type {
 import type { TupleItem, TuplePrefix } from "./codec.d.ts";
 
 export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> {
+  readonly prefix: Uint8Array;
+  readonly codecs: {
+    readonly key: K;
+    readonly value: V;
+  };
   in(txn: ViewsOf<Transaction>): CollectionWriter<K, V, I, U>;
   in(raw: WithoutIndexes<I, U, ViewsOf<AtomicRaw>>): AtomicRaw<K, V>;
   in(raw: WithoutIndexes<I, U, ViewsOf<Raw>>): Raw<K, V>;
   in(reader: ReaderViews): CollectionReader<K, V, I, U>;
   reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexResult<KeyOut<K>>>;
+  migrate(client: TransactionRunner, options?: MigrateOptions<KeyOut<K>>): Promise<MigrateResult<KeyOut<K>>>;
 }
 export interface CollectionOptions<K, V, I, U> {
   readonly prefix: KeyInput;
@@ -85,9 +92,24 @@ export type IndexReaders<K extends KeyCodec<unknown>, V extends Codec<unknown>, 
 export type IndexValue = TupleItem | readonly [TupleItem, ...TupleItem[]] | undefined;
 export type IndexedBy<F> = F extends (value: never) => infer R ? Exclude<R, undefined> : never;
 export type Indexes<T> = Readonly<Record<string, (value: T) => IndexValue>>;
+export interface MigrateOptions<K = unknown> extends CallOptions {
+  readonly within?: KeyInput | undefined;
+  readonly dryRun?: boolean | undefined;
+  readonly cursor?: string | undefined;
+  readonly onProgress?: ((progress: MigrateProgress<K>) => unknown) | undefined;
+}
+export interface MigrateProgress<K = unknown> extends MigrateResult<K> {
+  readonly skipped: readonly SkippedRecord<K>[];
+  readonly cursor: string;
+}
+export interface MigrateResult<K = unknown> extends ReindexProgress {
+  readonly rewritten: number;
+  readonly failed: number;
+  readonly skipped: readonly SkippedRecord<K>[];
+}
 export type NoIndexes = Readonly<Record<never, never>>;
 export type PartsOf<F> = IndexedBy<F> extends readonly TupleItem[] ? IndexedBy<F> : [IndexedBy<F>];
-export interface ReaderViews extends ViewsOf<Reader> {
+export interface ReaderViews extends ViewsOf<ReaderLike> {
   readonly checksum?: undefined;
 }
 export interface ReindexOptions extends CallOptions {
@@ -113,9 +135,10 @@ export interface TransactionRunner {
     options?: CallOptions & {
       readonly maxAttempts?: number;
       readonly isolation?: "snapshot";
+      readonly mode?: "optimistic" | "pessimistic";
     },
   ): Promise<T>;
-  snapshot(options?: CallOptions): Promise<Reader>;
+  snapshot(options?: CallOptions): Promise<ReaderLike>;
 }
 export declare class UniqueIndexError extends KeyExistsError {
   readonly index: string;

@@ -12,6 +12,7 @@ import type {
   KeyOut,
   RawRange,
   Reader,
+  ReaderLike,
   ReadonlyKeyMap,
   ScanOptions,
   ScanResult,
@@ -23,7 +24,11 @@ import type {
 
 export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   in(txn: Transaction): ExpiringWriter<K, V>;
-  in(snapshot: ExpiringViews): ExpiringReader<K, V>;
+  in(
+    snapshot: ReaderLike & {
+      readonly ts: Timestamp;
+    },
+  ): ExpiringReader<K, V>;
   get(client: NewestClient, key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
   sweep(client: SweepClient, options?: SweepOptions): Promise<SweepResult>;
   startSweeper(client: SweepClient, options?: SweeperOptions): Sweeper;
@@ -65,7 +70,11 @@ export interface NewestClient {
     options?: CallOptions & {
       readonly ts?: "latest" | undefined;
     },
-  ): Promise<ExpiringViews>;
+  ): Promise<
+    ReaderLike & {
+      readonly ts: Timestamp;
+    }
+  >;
 }
 export interface SweepClient {
   transaction<T>(

@@ -404,6 +404,7 @@ export interface Descriptor<I, O> extends CommandFacts<I, O>, Policies<I> {
   encodeKeys(body: I, keys: ApiKeyCodec): I;
   decodeKeys(reply: O, keys: ApiKeyCodec): O;
   readonly quirks: Quirks<I, O>;
+  readonly needs: Callback2<[body: I], Capability | undefined> | undefined;
 }
 export interface GetBody {
   readonly key: Uint8Array;
@@ -572,6 +573,7 @@ export interface Quirks<I, O> {
   readonly returnsRegions?: boolean;
   readonly returnsBucketsVersion?: boolean;
   readonly hasOpaqueErrors?: boolean;
+  fieldNeeds?(body: I): Capability | undefined;
   encodeInChunks?(body: I): Chunks | undefined;
   collapseKey?(body: I): string | undefined;
   entrySizes?(body: I): {
@@ -579,6 +581,15 @@ export interface Quirks<I, O> {
     readonly valueBytes: number;
   };
   keysRead?(reply: O): number;
+}
+export type Callback2<A extends unknown[], R> = {
+  call(...parameters: A): R;
+}["call"];
+export interface Capability {
+  readonly server: "TiKV" | "PD";
+  readonly name: string;
+  readonly since: readonly [string, ...string[]];
+  readonly scope?: "replicas" | "verified" | undefined;
 }
 export interface KvPairReply {
   error: KeyError | undefined;
@@ -608,7 +619,4 @@ export interface KvPairBody {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
-export type Callback2<A extends unknown[], R> = {
-  call(...parameters: A): R;
-}["call"];
 export declare class Chunks {}

@@ -101,6 +101,7 @@ export type PdConnectionOptions = Pick<
   | "idleCloseMs"
   | "maxResponseBytes"
   | "observe"
+  | "slowCallMs"
   | "logger"
   | "tracer"
   | "expectClusterId"
@@ -387,6 +388,9 @@ export interface PdStoreReport {
   readonly queries: number;
   readonly isBusy: boolean;
   readonly slowScore: number;
+  readonly damagedRegionIds?: readonly bigint[];
+  readonly isPaused?: true;
+  readonly isStopping?: true;
 }
 export interface PdStoresOptions extends CallOptions {
   readonly includeRemoved?: boolean | undefined;

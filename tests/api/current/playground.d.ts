@@ -204,6 +204,7 @@ export declare class Playground implements AsyncDisposable {
   setSlowScore(id: bigint, score: number): void;
   setBusy(id: bigint, estimatedWaitMs: number): void;
   lagStore(id: bigint, ms: number): void;
+  setStoreVersion(id: bigint, version: string): void;
   labelStore(id: bigint, labels: Readonly<Record<string, string>>): void;
   movePdLeader(name?: string, options?: {
     readonly electionMs?: number;
@@ -251,6 +252,7 @@ export interface PlaygroundOptions {
   readonly onCrash?: ((crash: StoreCrash) => void) | undefined;
   readonly maxTsAction?: MaxTsAction | undefined;
   readonly feedIntervalMs?: number | undefined;
+  readonly version?: PlaygroundVersion | undefined;
   readonly storeVersion?: string | undefined;
 }
 export interface PlaygroundPorts {
@@ -270,6 +272,7 @@ export interface PlaygroundTls {
   readonly key: string | Uint8Array;
   readonly ca?: string | Uint8Array | undefined;
 }
+export type PlaygroundVersion = "8.5" | "latest";
 export interface Region {
   readonly id: bigint;
   readonly start: Uint8Array;
@@ -322,6 +325,7 @@ export interface StoreState {
   estimatedWaitMs: number;
   lag: Lag | undefined;
   labels: ReadonlyMap<string, string>;
+  version?: string | undefined;
 }
 export declare const fault: {
   readonly delay: (ms: number) => FaultEffect;

@@ -54,6 +54,7 @@ export {
   RawRange,
   ReadDetails,
   Reader,
+  ReaderLike,
   ReadLockOptions,
   ReadScanOptions,
   ReplicaRead,
