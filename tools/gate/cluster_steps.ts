@@ -92,6 +92,10 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
       runtime: "deno",
       files: testFiles("judges/serializable_test.ts"),
     }];
+    // The Go program uses API V1.
+    if (apiVersion === "v1") {
+      suites.push({ name: "hot keys", runtime: "deno", files: testFiles("judges/contention_test.ts") });
+    }
     return {
       name,
       run: async (print) =>

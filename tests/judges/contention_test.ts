@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+// Several clients and client-go increment pairs of hot keys, and the MVCC history shows that no update was lost or
+// applied in part. It runs on a playground, or on the cluster in TIKV_CLUSTER_DIR while stores are killed.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { env } from "node:process";
+import { test } from "node:test";
+import { promisify } from "node:util";
+import { pickOf, type Result } from "../../bench/contention_run.ts";
+import { CODECS, type Plan, SPLIT_KEY, VARIANTS } from "../../bench/contention_workloads.ts";
+import { type Client, connect, TikvError } from "../../mod.ts";
+import { Playground } from "../../src/playground/mod.ts";
+import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
+import { goProgram } from "../../tools/go_program.ts";
+import { restartStores } from "../contract/process_control.ts";
+import { until } from "../helpers/until.ts";
+
+const go = await goProgram("bench/go");
+const options = go.state === "absent" ? { skip: go.reason } : {};
+const cluster = env.TIKV_CLUSTER_DIR ? new LocalCluster(env.TIKV_CLUSTER_DIR) : undefined;
+const KEYS = ["a", "b", "c", "d", "w", "x", "y", "z"];
+const CALLS = cluster === undefined ? 60 : Number(env.TIKV_TRANSACTIONS ?? 600);
+
+test("hot keys shared with client-go writers lose no update", options, async () => {
+  await using playground = cluster ? undefined : await Playground.start({ mode: "txn", ports: {} });
+  const addresses = cluster?.pdAddresses ?? playground?.pdAddresses ?? [];
+  const open = (): Promise<Client> => connect(addresses, { mode: "txn", timeoutMs: 120_000 });
+  await using first = await open();
+  await using second = await open();
+  const prefix = `contention/${(await first.snapshot()).ts}/`;
+  await first.pd.split([prefix + SPLIT_KEY]);
+  const pick = pickOf(1);
+  const nextPlan = (): Plan => {
+    const from = pick(8);
+    return {
+      reads: [],
+      updates: [from, (from + 1 + pick(7)) % 8].map((at) => ({ key: KEYS[at] ?? "", by: 1 })),
+    };
+  };
+  const counts = { started: 0, committed: 0, unknown: 0, lockedAhead: 0, byGo: 0, kills: 0 };
+
+  const work = async (_: unknown, worker: number): Promise<void> => {
+    while (counts.started++ < CALLS) {
+      const variant = (["default", "default", "serializable", "batchGetForUpdate"] as const)[pick(4)] ??
+        "default";
+      const { body, options } = VARIANTS[variant](nextPlan());
+      try {
+        await (worker % 2 === 0 ? first : second).transaction((txn) => {
+          if (txn.mode === "optimistic" && txn.readTs > txn.startTs) counts.lockedAhead++;
+          return body(txn.sub(prefix, CODECS));
+        }, options);
+        counts.committed++;
+      } catch (error) {
+        if (!TikvError.is(error) || error.kind !== "undetermined") throw error;
+        counts.unknown++;
+      }
+    }
+  };
+  const workInGo = async (mode: string): Promise<void> => {
+    assert.ok(go.state === "built");
+    const running = promisify(execFile)(go.path, ["contention"]);
+    const plans = Array.from({ length: CALLS / 6 }, nextPlan);
+    running.child.stdin?.end(JSON.stringify({ pd: addresses[0], prefix, mode, callers: 3, plans }));
+    const { commits, failures }: Result = JSON.parse((await running).stdout);
+    counts.byGo += commits;
+    counts.unknown += failures;
+  };
+  const kill = async (cluster: LocalCluster): Promise<void> => {
+    const reach = (calls: number): Promise<void> =>
+      until(() => counts.started >= calls, "calls proceed", 300_000);
+    for (const [round, key] of ["a", "z"].entries()) {
+      await reach((1 + 3 * round) * CALLS / 6);
+      const region = await first.pd.region(prefix + key);
+      const leader = (await first.pd.stores()).find(({ id }) => id === region?.leader?.storeId);
+      await (cluster.stores.find(({ launch }) => launch.address === leader?.address) ?? assert.fail()).stop();
+      counts.kills++;
+      await reach((2 + 3 * round) * CALLS / 6).finally(() => restartStores(cluster));
+    }
+  };
+  await Promise.all([
+    ...Array.from({ length: 24 }, work),
+    ...["optimistic", "pessimistic"].map(workInGo),
+    cluster && kill(cluster),
+  ]);
+
+  // A lock call resolves the remaining locks, where a read may leave them.
+  await using txn = await first.begin({ mode: "pessimistic" });
+  const values = await txn.sub(prefix, CODECS).batchGetForUpdate(KEYS);
+  const commits = new Map<bigint, (bigint | undefined)[]>();
+  for (const key of KEYS) {
+    const puts = (await first.keyHistory(prefix + key)).versions.filter(({ kind }) => kind === "put");
+    assert.equal(values.get(key) ?? 0n, BigInt(puts.length), `an update of ${key} was lost`);
+    for (const { startTs, commitTs } of puts) commits.set(startTs, [...commits.get(startTs) ?? [], commitTs]);
+  }
+  for (const [one, other, ...rest] of commits.values()) assert.deepEqual([other, rest], [one, []]);
+  console.log(`hot keys: ${commits.size} commits, ${JSON.stringify(counts)}`);
+  const known = counts.committed + counts.byGo;
+  assert.ok(commits.size >= known && commits.size <= known + counts.unknown);
+  assert.ok(counts.lockedAhead > 0 && counts.byGo > 0);
+});
