@@ -6,7 +6,7 @@ import { type Client, type PutOptions, type RangeInput, TikvError } from "../mod
 import { joinBytes } from "../src/bytes/concat.ts";
 import { keyAfter } from "../src/bytes/key_range.ts";
 import { UsageError } from "./arguments.ts";
-import { checkDataMode, writeOf } from "./data_mode.ts";
+import { assertSafeValue, checkDataMode, writeOf } from "./data_mode.ts";
 import { type Encoding, parseBytes, printable, showBytes, showInLine, textIn } from "./encoding.ts";
 import { limitsOf } from "./load_check.ts";
 import { type CommandLine, numberOf, textOf } from "./options.ts";
@@ -94,6 +94,7 @@ export async function put(client: Client, line: CommandLine): Promise<ExitCode> 
   const [keyText, valueText = ""] = line.operands;
   const value = valueText === "-" ? await stdin(line) : parseBytes(valueText, line.valuesAs);
   const [store, key] = [storeOf(client, line), keyOf(line, keyText)];
+  assertSafeValue(line, value);
   await checkDataMode(line, writeOf(line, "raw-put", [key]));
   await store.batchPut([[key, value]], ttlOf(line));
   return 0;
@@ -194,6 +195,7 @@ export async function cas(client: Client, line: CommandLine, print: Print): Prom
   const swap = { expect, value: parseBytes(valueText, line.valuesAs), ...ttlOf(line) };
   refuseTxn(line);
   const key = keyOf(line, keyText);
+  assertSafeValue(line, swap.value);
   await checkDataMode(line, { action: "raw-put", keys: [key] });
   const { swapped, previous } = await rawOf(client, line).atomic().compareAndSwap(key, swap);
   if (line.isJson) {

@@ -60,9 +60,30 @@ export function writeOf(
   return line.values.txn === true ? { action: "txn-write", range: { start: keys[0] } } : { action, keys };
 }
 
-/** Whether a raw put of this key crashes a store whose region has a change feed. */
-export function isTooShortForFeeds(key: Uint8Array): boolean {
-  return key.length < TIMESTAMP_BYTES;
+/** Whether a raw put of this key can crash a store that serves a change feed, or damage a transaction's value. */
+export function isHazardousKey(key: Uint8Array): boolean {
+  return key.length < TIMESTAMP_BYTES || isMvccKey(key);
+}
+
+/**
+ * Why a raw put of this value is refused whatever the cluster holds; undefined if it is not. Even without a change
+ * feed, a store parses each write to these column families, and panics on some malformed records (`decode_write`
+ * and `decode_lock` in TiKV's `components/resolved_ts/src/cmd.rs`, v8.5.7).
+ */
+export function valueHazardOf(line: CommandLine, value: Uint8Array): string | undefined {
+  const columnFamily = textOf(line, "cf") ?? "default";
+  const first = String.fromCharCode(value[0] ?? 0);
+  if (line.values["allow-mixed"] === true || RECORD_TYPES.get(columnFamily)?.includes(first) !== true) {
+    return undefined;
+  }
+  return `in the ${columnFamily} column family, a value that starts with "${first}" is parsed as a transaction's ` +
+    "record and can crash the store: omit --cf, or pass --allow-mixed to accept the risk";
+}
+
+/** Throws if a raw put of this value can crash a store. */
+export function assertSafeValue(line: CommandLine, value: Uint8Array): void {
+  const hazard = valueHazardOf(line, value);
+  if (hazard !== undefined) throw new InputError(`${line.command} is refused: ${hazard}`);
 }
 
 /** Throws if a range has raw data only: on any API version, a copy or backup of it would be empty. */
@@ -158,7 +179,7 @@ function hazardOf(
     return `a raw write to the ${columnFamily} column family can corrupt transactions or crash a store`;
   }
   if (keys.some((key) => isMvccKey(key))) return "the raw key may hold the value of a transaction";
-  const short = isPut ? keys.find(isTooShortForFeeds) : undefined;
+  const short = isPut ? keys.find(isHazardousKey) : undefined;
   return short &&
     `a raw key shorter than ${TIMESTAMP_BYTES} bytes, such as ${quoted(showBytes(short, "typed"))}, ` +
       "crashes a store that serves a change feed";
@@ -169,5 +190,7 @@ function warn(message: string): void {
 }
 
 const APART = "the modes can corrupt each other (--allow-mixed skips this check)";
+/** The first bytes of the records that transactions store in each column family. */
+const RECORD_TYPES: ReadonlyMap<string, string> = new Map([["write", "PDLR"], ["lock", "PDLSH"]]);
 const PROBE_MS = 5_000;
 const FEED = /^(?:tikv-backup-|tikv-copy-|ticdc)/;

@@ -25,7 +25,9 @@ export const THOROUGH: Omit<Sample, "start"> = { regions: 256, pages: 64 };
 
 /** Whether a key of this column family has the form that transactions write. */
 export function isMvccKey(key: Uint8Array, columnFamily: string = "default"): boolean {
-  return isEncodedBoundary(columnFamily === "lock" ? key : key.subarray(0, -TIMESTAMP_BYTES));
+  const encoded = columnFamily === "lock" ? key : key.subarray(0, -TIMESTAMP_BYTES);
+  // `load` tests every key, and a failed decoding is slow. The last byte of an encoded key is a padding marker.
+  return (encoded.at(-1) ?? 0) >= 0xf7 && isEncodedBoundary(encoded);
 }
 
 /** Reads samples through a client in raw mode, which can address regions with boundaries of either mode. */

@@ -6,7 +6,7 @@
 import process from "node:process";
 import type { Client } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
-import { checkDataMode, isTooShortForFeeds, writeOf } from "./data_mode.ts";
+import { checkDataMode, writeOf } from "./data_mode.ts";
 import { quoted } from "./encoding.ts";
 import { EntryMaker, type EntryPlan } from "./entries.ts";
 import { EscapeClues } from "./escape_clues.ts";
@@ -91,7 +91,7 @@ class Load {
     const onNote = isAllData ? undefined : this.#notes.add.bind(this.#notes);
     this.#hints = { ...hintsOf(line, plan), columns: this.#maker.columns, onNote };
     this.#clues = new EscapeClues(plan);
-    this.#check = new LoadCheck(this.#maker, this.#clues, limits);
+    this.#check = new LoadCheck(this.#maker, this.#clues, { line, limits });
     this.#restoresTtl = this.#maker.isPlain && line.values["no-ttl"] !== true &&
       line.values.ttl === undefined;
     this.#stream = source.bytes === undefined ? new Rewindable(source) : undefined;
@@ -140,13 +140,13 @@ class Load {
     const line = this.#line;
     const writer = this.writer = new LoadWriter(storeOf(client, line), numberOf(line, "skip-rows") ?? 0);
     const ttlSeconds = numberOf(line, "ttl");
-    const isRaw = line.values.txn !== true;
     let hasTtl: boolean | undefined;
     let checkedKey: Uint8Array | undefined;
     await this.#eachEntry({ verb: "loaded", isEnough: () => signal.aborted }, async ([key, value], row) => {
-      // A stream can have its first short key after the part that was validated.
-      if (checkedKey === undefined || (isRaw && isTooShortForFeeds(key) && !isTooShortForFeeds(checkedKey))) {
-        checkedKey = this.#check.shortestKey ?? key;
+      // A stream can have its first hazardous key after the part that was validated.
+      const keyToCheck = this.#check.hazardousKey ?? checkedKey ?? key;
+      if (keyToCheck !== checkedKey) {
+        checkedKey = keyToCheck;
         await checkDataMode(line, writeOf(line, "raw-put", [checkedKey]));
       }
       if (this.#check.firstTtl !== undefined) this.#assertTtl(hasTtl ??= await supportsTtl(client, line));

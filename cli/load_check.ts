@@ -3,6 +3,7 @@
 import { mostValueBytes } from "../src/plan/entry_size.ts";
 import { mostKeyBytes } from "../src/plan/key_size.ts";
 import { resolveSettings } from "../src/config/settings.ts";
+import { isHazardousKey, valueHazardOf } from "./data_mode.ts";
 import { showInLine } from "./encoding.ts";
 import type { EntryMaker } from "./entries.ts";
 import type { EscapeClues } from "./escape_clues.ts";
@@ -62,6 +63,7 @@ export function faultOf(
 export class LoadCheck {
   readonly #maker: EntryMaker;
   readonly #clues: EscapeClues;
+  readonly #line: CommandLine;
   readonly #limits: SizeLimits;
   #seen: SeenKeys | undefined;
   #allowsDuplicates = false;
@@ -70,10 +72,15 @@ export class LoadCheck {
   rows = 0;
   /** The first row with a TTL. */
   firstTtl: Place | undefined;
-  /** The shortest key so far. */
-  shortestKey: Uint8Array | undefined;
+  /** The first key that is dangerous next to transactional data, in a raw load. */
+  hazardousKey: Uint8Array | undefined;
 
-  constructor(maker: EntryMaker, clues: EscapeClues, limits: SizeLimits) {
+  constructor(
+    maker: EntryMaker,
+    clues: EscapeClues,
+    { line, limits }: { readonly line: CommandLine; readonly limits: SizeLimits },
+  ) {
+    this.#line = line;
     this.#maker = maker;
     this.#clues = clues;
     this.#limits = limits;
@@ -83,10 +90,10 @@ export class LoadCheck {
   add(row: FileRow): void {
     this.#maker.look(row, this.#clues);
     const entry = this.#entryOf(row);
-    const fault = faultOf(entry, this.#limits);
+    const fault = faultOf(entry, this.#limits) ?? valueHazardOf(this.#line, entry[1]);
     if (fault !== undefined) throw new InputError(fault, row.place);
     if (this.#maker.isPlain && row.expiresAtMs() !== undefined) this.firstTtl ??= row.place;
-    if (entry[0].length < (this.shortestKey?.length ?? Infinity)) this.shortestKey = entry[0];
+    if (this.#line.values.txn !== true && isHazardousKey(entry[0])) this.hazardousKey ??= entry[0];
     this.rows++;
     this.#allowsDuplicates = row.isObject && this.#maker.isPlain;
     this.#seen ??= new SeenKeys(this.#allowsDuplicates ? KNOWN_DUMP_KEYS : KNOWN_KEYS);

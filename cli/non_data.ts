@@ -44,7 +44,7 @@ export class NonDataFilter {
     // Long rows are data, and are not copied.
     const isShort = cells.every((cell) => cell.length <= MAX_CELL);
     const plain = isShort ? normalized(cells) : undefined;
-    const skipped = plain && this.#certain(plain, place);
+    const skipped = plain && this.#certain(plain, cells, place);
     if (skipped !== undefined || isAfterGap) this.end();
     this.#pending = undefined;
     const note = (what: string): LineNote => (
@@ -73,9 +73,12 @@ export class NonDataFilter {
     this.#pending = undefined;
   }
 
-  #certain(cells: readonly string[], place: Place): string | undefined {
+  #certain(cells: readonly string[], original: readonly string[], place: Place): string | undefined {
     const names = this.#names;
-    if (names.length > 1 && cells.length === names.length && names.includes(cells[0] ?? "")) {
+    // Two words in another case can be an entry of a dictionary.
+    const isDistinct = names.length > 2 || (this.#rows > 0 && this.#isNumeric) ||
+      original.every((cell) => cell === "" || this.#form.names.includes(cell.trim()));
+    if (isDistinct && names.length > 1 && cells.length === names.length && names.includes(cells[0] ?? "")) {
       if (cells.every((cell, at) => cell === names[at])) return "a repeated header";
       if (cells.toSorted().join("\n") === names.toSorted().join("\n")) {
         throw new InputError(
@@ -88,8 +91,9 @@ export class NonDataFilter {
     const text = cells.join(this.#form.separator);
     if (text === "") return "blank";
     if (this.#titles.size > 0 && this.#titles.has(cells.join("\n"))) return "a repeated title";
-    const isFirst = this.#rows === 0 && names.length > 1;
-    if (isRule(cells) && (LONG_RULE.test(text) || (isFirst && cells.length >= names.length))) {
+    // A line with too few cells cannot be a row, so weaker evidence is enough.
+    const isTooNarrow = original.length < this.#form.names.length;
+    if (isRule(cells) && (isTooNarrow ? LONG_RULE.test(text) : this.#isFullRule(cells))) {
       if (this.#rows > 0 || this.#form.isPadded !== true) return "a separator line";
       throw new InputError(
         "the table is aligned for display, so its cells are padded: export it as CSV or TSV, as with " +
@@ -97,7 +101,19 @@ export class NonDataFilter {
         place,
       );
     }
+    if (isTooNarrow && STATUS.test(text)) return "a status line";
     return TOOL_LINES.find(({ pattern }) => pattern.test(text))?.what;
+  }
+
+  /** Whether a row of punctuation underlines the header, or is one line drawn across all columns. */
+  #isFullRule(cells: readonly string[]): boolean {
+    const names = this.#names;
+    const drawn = cells.filter((cell, at) => cell !== "" || names[at] !== "");
+    if (cells.length < normalized(this.#form.names).length) return false;
+    const underlines = (cell: string, at: number): boolean =>
+      /^(?::-+:?|-+:|[-=]{3,}|)$/.test(cell) || cell === "-".repeat(names[at]?.length ?? 0);
+    if (this.#rows === 0 && names.length > 0 && cells.every(underlines)) return true;
+    return drawn.length > 1 && drawn.every((cell) => LONG_RULE.test(cell) && cell[0] === drawn[0]?.[0]);
   }
 
   #suspect(
@@ -108,9 +124,11 @@ export class NonDataFilter {
     const [first = ""] = cells;
     const isTextInNumbers = this.#rows > 0 && this.#isNumeric && /\p{L}/u.test(first);
     const matches = cells.reduce((sum, cell, at) => sum + (cell !== "" && cell === names[at] ? 1 : 0), 0);
-    if (matches > 0 && (2 * matches > names.length || (isTextInNumbers && first === names[0]))) {
-      return { what: "a header" };
-    }
+    const isRenamed = first === names[0] &&
+      (isTextInNumbers || (names.length > 2 && cells.every((cell) => /^\D+$/.test(cell))));
+    const isReordered = names.length > 1 && names.every((name) => cells.includes(name));
+    if (2 * matches > names.length || isRenamed || isReordered) return { what: "a header" };
+    if (cells.length === 1 && STATUS.test(first)) return { what: "a status line" };
     if (isRule(cells)) return { what: "a separator line" };
     if (/^(?:#+|\/\/|--) /.test(first)) return { what: "a comment" };
     const label = cells.find((cell) => cell !== "") ?? "";
@@ -170,19 +188,22 @@ const LONG_RULE = /([-=_*~─━═])\1\1/;
 const TOTAL =
   /^(?:(?:grand |sub-?)?totals?|total (?:general|général|geral|rows|records|count)|sum|average|count|(?:gesamt|zwischen)?summe|gesamt(?:ergebnis)?|ergebnis|totale|totaal|somme|suma|итого|合计|总计|合計|総計)\s*:?$/;
 
+/** Footers of SQL*Plus, Db2 and psql that are also ordinary text. */
+const STATUS = /^(?:(?:\d+|no) (?:rows?|record\(s\)) (?:in set|selected|returned)(?:$|[.,]| \()|copy \d+$)/;
+
 const TOOL_LINES: readonly { readonly pattern: RegExp; readonly what: string }[] = [
   { pattern: /^sep=.?$/, what: "a separator directive" },
   {
-    // psql and sqlcmd; then mysql, SQL*Plus, Db2 and ClickHouse.
+    // psql and sqlcmd.
     pattern:
       /^\(\d+ ?(?:rows?|row\(s\)|zeilen?|lignes?|filas?|righe|riga|linhas?|registros?|rad(?:er)?|строк[аи]?|行记录|行)(?: affected| betroffen)?\)$/,
     what: "a row count",
   },
   {
-    pattern: /^(?:\d+|no) (?:rows?|record\(s\)) (?:in set|selected|returned)(?:$|[.,]| \()/,
+    // mysql and ClickHouse.
+    pattern: /^(?:\d+ rows? in set|empty set|query ok,).*(?:\(|elapsed: )[\d.]+ sec(?:\)$|\.)/,
     what: "a row count",
   },
-  { pattern: /^(?:empty set \(\d|query ok, ?\d+ rows? affected|copy \d+$)/, what: "a status line" },
   {
     pattern: /^(?:time: [\d.,]+ ms(?: \(.*\))?|elapsed: [\d:.]+|completion time: \d{4}-\S+)$/,
     what: "a timing",

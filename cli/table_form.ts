@@ -87,7 +87,8 @@ export function tableFormOf(start: string, isWhole: boolean, hints: TableHints):
     columns.every((name) => cells.includes(name)) && cells.every(isNameLike)
   );
   // A line such as "Sorted by,id" starts with its label, and is directly above the table or set apart from it.
-  const mayBeLabel = !columns.includes(names[0] ?? "");
+  const mayBeLabel = !columns.includes(names[0] ?? "") &&
+    (names.length <= 2 || /(?::| by)$/i.test(names[0] ?? ""));
   const rival = header.above.find(({ cells }) => withoutEmptyEnd(cells).length >= names.length) ??
     lower.find(({ form, cells }) =>
       (form === header.form || names.length === 1) && withoutEmptyEnd(cells).length > names.length

@@ -75,7 +75,7 @@ export class PdGc {
 
   /**
    * Advances the transaction safe point as far as barriers allow. For custom GC workers; `client.gc()`
-   * performs all steps.
+   * performs all steps. Unlike `gc()`, it accepts a future timestamp, and **all snapshots fail** until then.
    */
   advanceTxnSafePoint(target: Timestamp, options: CallOptions = {}): Promise<PdSafePointAdvance> {
     return this.#run(

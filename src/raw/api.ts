@@ -226,7 +226,10 @@ export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unk
   /** Returns this view with different call defaults. */
   with(options: ViewOptions): Raw<K, V>;
 
-  /** The same view of another column family: `"default"`, `"write"` or `"lock"`, not in version 2. */
+  /**
+   * The same view of another column family: `"default"`, `"write"` or `"lock"`, not in version 2. Stores parse
+   * values in the last two as transaction records, so writing other data there **can crash a store**.
+   */
   columnFamily(name: string): Raw<K, V>;
 
   /**

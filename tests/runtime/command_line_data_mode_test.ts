@@ -52,6 +52,39 @@ test("a raw write that can crash a store is refused on a cluster with transactio
   });
 });
 
+test("load refuses an MVCC key that is not the shortest, and a short key late in a file", async () => {
+  await using world = await clusterWith({ txn: "counter/visits" });
+  await using file = await temporaryFiles();
+  for (const key of [`6100000000000000f8${"ff".repeat(8)}`, "61"]) {
+    await writeFile(file("a.csv"), `key,value\n${"62".repeat(8)},1\n${key},1\n`);
+    const { code, err } = await tikv(...world.at, "load", file("a.csv"), "--keys", "hex");
+    assert.equal(code, 2, err);
+    assert.match(err, /refused: this API V1 cluster has transactional data/);
+  }
+  assert.equal(await world.client.raw.count({}), 0);
+});
+
+test("a raw value that a store would parse as a lock or write record is refused on any cluster", async () => {
+  await using world = await clusterWith({});
+  await using file = await temporaryFiles();
+  await writeFile(file("a.csv"), "key,value\nsettings/font,serif\nsettings/theme,Live value\n");
+  for (
+    const command of [
+      ["put", "settings/theme", "Live value", "--cf", "write"],
+      ["cas", "settings/theme", "Saved", "--absent", "--cf", "lock"],
+      ["load", file("a.csv"), "--cf", "write"],
+    ]
+  ) {
+    const { code, err } = await tikv(...world.at, ...command);
+    assert.equal(code, 2, command.join(" "));
+    assert.match(err, /can crash.*--allow-mixed/);
+  }
+  assert.deepEqual(await world.client.raw.columnFamily("write").scanKeys({}).toArray(), []);
+  await tikvOk(...world.at, "put", "settings/font", "serif", "--cf", "write");
+  await tikvOk(...world.at, "put", "settings/theme", "Live value");
+  await tikvOk(...world.at, "put", "settings/theme", "Light", "--cf", "write", "--allow-mixed");
+});
+
 test("other writes to a cluster with data of the other mode succeed with a warning", async () => {
   await using txn = await clusterWith({ txn: "counter/visits" });
   await using raw = await clusterWith({ raw: "hits/home" });

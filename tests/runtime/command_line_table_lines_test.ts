@@ -76,6 +76,14 @@ const SUSPECT: Readonly<Record<string, readonly [content: string, line: number, 
   "a header with a renamed column": [between("id,title"), 3],
   "the repeated header of a single column": ["email\na@x\nemail\nb@x\n", 3, "--key-column email"],
   "a row of placeholders": [between("-,-"), 3],
+  "a first row of wildcards": ["key,value\n*,*\na,1\n", 2, ""],
+  "a first row of placeholders": ["key,value\n-,-\na,1\n", 2, ""],
+  "a key of dashes with an empty value": ["key,value\na,1\n---,\n", 3, ""],
+  "a row of different markup": ["key,value\na,1\n***,___\n", 3, ""],
+  "a name that is also a status line": ["name\nreport\nCopy 2\n", 3, "--key-column name"],
+  "a message that is also a footer": ["key,value\nok,OK\nNo rows selected,\n", 3, ""],
+  "a translation of the column names": ["key,value\nok,OK\nKey,Value\n", 3, ""],
+  "a header with two renamed columns": ["sku,name,price\nA1,a,1\nsku,title,cost\n", 3, "--key-column sku"],
 };
 
 for (const [name, [content, line, options = BY_ID]] of Object.entries(SUSPECT)) {
@@ -114,6 +122,16 @@ const HARMLESS: Readonly<Record<string, readonly [content: string, options: stri
     "name,email,contact_by\nAda,a@x,email\n",
     "--key-column email",
     { "a@x": '{"name":"Ada","email":"a@x","contact_by":"email"}' },
+  ],
+  "a first row of words, one of which is the key column's name": [
+    "name,login,contact_by\nAda,ada,login\n",
+    "--key-column login",
+    { ada: '{"name":"Ada","login":"ada","contact_by":"login"}' },
+  ],
+  "translations of the messages of database shells": [
+    "key,value\nNo rows selected,Keine Zeilen\n1 row selected.,Eine Zeile\n",
+    "",
+    { "No rows selected": "Keine Zeilen", "1 row selected.": "Eine Zeile" },
   ],
   "a cell that equals the only wanted column's name": [
     "contact_by,email\nemail,a@x\n",
