@@ -200,6 +200,9 @@ export function txnCountSuite(backend: Backend): void {
       const closed = { kind: "region-unavailable", message: /flashbackInProgress/ };
       await assert.rejects(during.scanKeys({ prefix }).toArray(), closed);
       await assert.rejects(during.count({ prefix }), closed);
+      for (const options of [{ ts: during.ts, staleRead: true }, { replicaRead: "follower" }] as const) {
+        await assert.rejects((await client.snapshot(options)).count({ prefix }), closed);
+      }
       // This part of the closed region does not contain the flashback's lock.
       await assert.rejects(during.sub(prefix).count({ start: "g" }), closed);
       await assert.rejects(client.transaction((txn) => txn.count({ prefix })), closed);

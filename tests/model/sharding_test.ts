@@ -115,6 +115,23 @@ const TXN: Checks = {
     await client.ranges.flashback(range, { to });
     assertKeys(await (await other.snapshot()).scanKeys(range).toArray(), keys);
   },
+  "ranges.split()": async ({ client, range, keys, int }) => {
+    const regions = Math.min(2 + int(3), keys.length);
+    if (regions < 2) return;
+    const { borders } = await client.ranges.split(range, { regions }, { scatter: false });
+    const starts = borders.slice(0, -1).map((key) => keys.indexOf(utf8Decode(key)));
+    const sizes = starts.map((start, at) => (starts[at + 1] ?? keys.length) - start);
+    assert.ok(sizes.length === regions && Math.max(...sizes) - Math.min(...sizes) <= 1, `${sizes}`);
+  },
+  "gc()": async ({ client, other, range, keys, sleep }) => {
+    const txn = await other.begin({ mode: "pessimistic" });
+    await txn.lock(keys);
+    await sleep(2);
+    const { locks } = await client.gc(await client.pd.timestamp(), { waitMs: 0 });
+    assert.ok(locks > 0);
+    assert.deepEqual(await Array.fromAsync(other.locks.scan(range)), []);
+    await txn.rollback();
+  },
   "locks and locks.scan()": async (step) => {
     const { client, range, keys } = step;
     await using txn = await client.begin({ mode: "pessimistic" });
