@@ -49,7 +49,7 @@ async function measureDelay(
     const startedAt = performance.now();
     await Promise.all([
       iterator.next().then(() => delaysMs.push(performance.now() - startedAt)),
-      write(String(i)).then(() => writesMs.push(performance.now() - startedAt)),
+      write(`${name} ${i}`).then(() => writesMs.push(performance.now() - startedAt)),
     ]);
     await sleep(60 + 100 * Math.random());
   }
