@@ -16,7 +16,7 @@ interface MaintenanceTimer {
 export class Idleness {
   /**
    * For maintenance, such as refreshing a cache. Its background timers stop while the client is idle. Those that
-   * became due run when it wakes, before the call that woke it uses the cache.
+   * became due fire when it wakes; the call that woke it does not wait for the requests that they start.
    */
   readonly environment: Environment;
   readonly #clock: Clock;

@@ -28,15 +28,6 @@ export async function startFeeds(
     clusterId,
     defaults,
     safePoint,
-    hold: async (options) => {
-      // A feed holds history for as long as it is open, also while it has no stream.
-      const held = await holdHistory(context, options);
-      const { idleness } = parts.running;
-      if (idleness !== undefined && !held.signal.aborted) {
-        idleness.hold();
-        held.signal.addEventListener("abort", () => idleness.release());
-      }
-      return held;
-    },
+    hold: (options) => holdHistory(context, options),
   });
 }

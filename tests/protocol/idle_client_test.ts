@@ -253,3 +253,17 @@ test("scheduled work keeps the client awake", async () => {
     assert.ok(world.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
   }
 });
+
+test("held history keeps the client awake, so that renewals follow changes of the PD members", async () => {
+  await using world = await start();
+  const { clock, client } = world;
+  for (const end of ["release", "detach"] as const) {
+    const held = await clock.run(client.holdHistory({ name: end }));
+    await clock.advance(3 * IDLE_MS);
+    world.events.length = 0;
+    await clock.advance(61_000);
+    assert.ok(world.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
+    await clock.run(held[end]());
+    await world.rest();
+  }
+});

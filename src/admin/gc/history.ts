@@ -84,6 +84,12 @@ export async function holdHistory(
     const ts = given ?? await session.oracle.timestamp(operation);
     if (given !== undefined) await clock.assertPast(given, operation, "hold history at");
     const hold = await barriers.acquire({ name, ts, ttlMs }, operation);
+    // An idle client stops refreshing the PD members, so its renewals could lose track of PD.
+    const idleness = session.running?.idleness;
+    if (idleness !== undefined && !hold.ended.signal.aborted) {
+      idleness.hold();
+      hold.ended.signal.addEventListener("abort", () => idleness.release());
+    }
     return new Held(context, hold, { isNamed: name !== undefined });
   });
 }
