@@ -82,7 +82,9 @@ export function errorOfStatus(status: WireStatus, path: string, address: string)
   // That of a plain HTTP request has its method in front, and a query that may hold keys.
   const method = path.startsWith("/") ? path.slice(path.lastIndexOf("/") + 1) : path.replace(/\?.*/, "");
   const seen = status.message === "" ? `status ${status.code}` : status.message;
-  return new RpcError(kindOfStatus(status), `RPC error (${method} to ${address}): ${seen}`, {
+  const kind = kindOfStatus(status);
+  const advice = kind === "too-large" && status.origin === "transport" ? '; raise "maxResponseBytes"' : "";
+  return new RpcError(kind, `RPC error (${method} to ${address}): ${seen}${advice}`, {
     code: status.code,
     origin: status.origin,
     isMaybeExecuted: status.isMaybeExecuted && !isRefusedUnread(status),

@@ -127,7 +127,7 @@ export class Entry implements BatchItem, AbortListener {
 
   /** Ends it because its answer is larger than this client takes. The command was executed. */
   refuse(size: number, limit: number): void {
-    const seen = `the response has ${size} bytes, the limit is ${limit}`;
+    const seen = `the response has ${size} bytes, the limit is ${limit}; raise "maxResponseBytes"`;
     this.reject(this.error("too-large", seen, GRPC.RESOURCE_EXHAUSTED));
   }
 
