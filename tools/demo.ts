@@ -12,7 +12,7 @@ import { Playground } from "../src/playground/mod.ts";
 import { SeededRandom } from "../src/testing/mod.ts";
 import { LoadError, type Row, rowsOf } from "./demo_rows.ts";
 import { Progress, Report } from "./demo_report.ts";
-import { transfers } from "./demo_transfers.ts";
+import { TIMEOUTS, transfers } from "./demo_transfers.ts";
 
 const ROOT = join(dirname(fileURLToPath(import.meta.url)), "..");
 const CHUNK = 256;
@@ -20,6 +20,7 @@ const LOADERS = 8;
 const WRITERS = 16;
 const INCREMENTS = 25;
 const TTL_SECONDS = 1;
+const LONG_TTL_SECONDS = 86_400;
 const TTL_LIMIT_MS = 10_000;
 
 const HELP = `Loads files into an embedded TiKV cluster and checks everything it reads back, then moves money
@@ -167,21 +168,18 @@ async function count(client: Client, report: Report): Promise<void> {
 
 async function expire(client: Client, report: Report): Promise<void> {
   const started = performance.now();
+  // Expiry times are whole seconds, so the short-lived key can be gone before its TTL is read.
+  await client.raw.put("session/0", "here", { ttlSeconds: LONG_TTL_SECONDS });
+  const left = await client.raw.ttl("session/0") ?? 0;
+  check(left > 0 && left <= LONG_TTL_SECONDS, `the TTL is ${left}, want 1 to ${LONG_TTL_SECONDS}`);
   await client.raw.put("session/1", "here", { ttlSeconds: TTL_SECONDS });
-  const left = await client.raw.ttl("session/1");
-  check(
-    left !== undefined && left <= TTL_SECONDS,
-    `the TTL is ${left}, want at most ${TTL_SECONDS}`,
-  );
-  while (await client.raw.has("session/1")) {
-    check(performance.now() - started < TTL_LIMIT_MS, `the key is there after ${TTL_LIMIT_MS} ms`);
+  const limit = performance.now() + TTL_LIMIT_MS;
+  for (let askedAt = 0; await client.raw.has("session/1"); askedAt = performance.now()) {
+    check(askedAt < limit, `the key is there after ${TTL_LIMIT_MS} ms`);
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
   report.phase(`a key that lives ${TTL_SECONDS} s`, 1, performance.now() - started);
 }
-
-/** Those of a client of a real cluster: the calls are large. */
-const LIMITS = { timeoutMs: 20_000, attemptTimeoutMs: 5_000 };
 
 async function demo(path: string): Promise<void> {
   const rows = await rowsOf(path);
@@ -191,7 +189,7 @@ async function demo(path: string): Promise<void> {
     if (event.type === "retry") retries.set(event.reason, (retries.get(event.reason) ?? 0) + 1);
   };
   try {
-    const client = await connect(cluster, { ...LIMITS, apiVersion: 2, observe });
+    const client = await connect(cluster, { ...TIMEOUTS, apiVersion: 2, observe });
     try {
       const report = new Report();
       report.fact("rows", rows.length);

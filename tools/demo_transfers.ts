@@ -14,6 +14,14 @@ const WORKERS = 16;
 const TRANSFERS = 40;
 const CODECS = { key: codec.utf8, value: codec.uint64 };
 
+/** The client and the cluster share one thread, so the default timeouts would fail the demo on a slow machine. */
+export const TIMEOUTS = {
+  timeoutMs: 1_800_000,
+  attemptTimeoutMs: 600_000,
+  connectTimeoutMs: 600_000,
+  pdTimeoutMs: 600_000,
+} as const;
+
 /** What is counted while money moves. */
 interface Counts {
   readonly paths: Map<CommitPath, number>;
@@ -29,8 +37,7 @@ export async function transfers(
   const cluster = await Playground.start({ stores: 3, mode: "txn", splitKeys: [nameOf(ACCOUNTS / 2)] });
   const counts: Counts = { paths: new Map(), again: 0, undetermined: 0 };
   const client = await connect(cluster, {
-    timeoutMs: 20_000,
-    attemptTimeoutMs: 5_000,
+    ...TIMEOUTS,
     observe: (event) => {
       if (event.type === "retry" && event.operation === "transaction") counts.again++;
     },
