@@ -36,6 +36,7 @@ import {
 } from "./codec.ts";
 import { DecodeError } from "./decode_error.ts";
 import { bytes } from "./scalars.ts";
+import { newerVersionError } from "./schema_codec.ts";
 import type { StandardSchema } from "./standard_schema.ts";
 import { TikvError } from "../errors.ts";
 import type { Entry } from "../types.ts";
@@ -169,6 +170,12 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     } catch (error) {
       throw this.decodeError(error, { key: this.encodeKey(key), value: encoded });
     }
+  }
+
+  /** Throws the decoding error of a value that a later release wrote, whose fields are unknown. */
+  assertNotNewer(encoded: Uint8Array, key: Uint8Array): void {
+    const error = newerVersionError(this.values, encoded);
+    if (error !== undefined) throw this.decodeError(error, { key, value: encoded });
   }
 
   /** Adds the entry to a codec's error. The message of a foreign error may quote data, so it is not repeated. */

@@ -3,7 +3,7 @@
 // version in decimal and ":", as neither JSON nor a structured value can, so a plain codec never misreads them.
 
 import { equalBytes } from "../bytes/compare.ts";
-import { concatBytes } from "../bytes/concat.ts";
+import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import { nameOf, utf8Encode } from "../bytes/utf8.ts";
 import { checkNames } from "../config/checks.ts";
 import { TikvError } from "../errors.ts";
@@ -53,7 +53,8 @@ export function schemaCodec<I, O>(
   function* formsOf(encoded: Uint8Array): Iterable<unknown> {
     const stored = versionOf(encoded);
     if (stored > version) {
-      throw new TikvError("codec", `Cannot decode version ${stored}: this release reads up to ${version}`);
+      const message = `Cannot decode version ${stored}: this release reads up to ${version}`;
+      throw Object.defineProperty(new TikvError("codec", message), NEWER, { value: true });
     }
     let value = format.decode(stored === 1 ? encoded : encoded.subarray(`v${stored}:`.length));
     yield value;
@@ -114,8 +115,22 @@ export function versioningOf({ decode }: Codec<unknown>): Versioning | undefined
   return (decode as { readonly [VERSIONING]?: Versioning })[VERSIONING];
 }
 
+/** Returns the decoding error of a value that a later release wrote. The codec may wrap a schema codec. */
+export function newerVersionError(codec: Codec<unknown>, encoded: Uint8Array): unknown {
+  const versioning = versioningOf(codec);
+  const hasHeader = versionOf(encoded) > (versioning?.version ?? 1);
+  if (versioning !== undefined && !hasHeader) return undefined;
+  try {
+    codec.decode(copyBytes(encoded));
+  } catch (error) {
+    const isWrapped = error instanceof Error && [error, error.cause].some((one) => NEWER in Object(one));
+    if (hasHeader || isWrapped) return error;
+  }
+  return undefined;
+}
+
 /** Returns the version of a stored value. */
-export function versionOf(encoded: Uint8Array): number {
+function versionOf(encoded: Uint8Array): number {
   if (encoded[0] !== 0x76) return 1;
   return Number(/^v([1-9]\d*):/.exec(String.fromCharCode(...encoded.subarray(0, 12)))?.[1] ?? 1);
 }
@@ -146,3 +161,4 @@ function checkArguments<O>(
 
 // Registered globally, because the codec and the collection may come from different copies of the package.
 const VERSIONING: unique symbol = Symbol.for("@tikv/client/versioning");
+const NEWER: unique symbol = Symbol.for("@tikv/client/newerVersion");

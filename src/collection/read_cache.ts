@@ -14,7 +14,8 @@ export class ReadCache {
   readonly base: WriteBase;
   readonly #txn: Transaction;
   readonly #options: UpdateOptions | undefined;
-  readonly #values = new KeyMap<Uint8Array | null>();
+  #cache = new KeyMap<Uint8Array | null>();
+  #generation: bigint | undefined;
   #missed = new KeySet();
 
   constructor(txn: Transaction, options?: UpdateOptions) {
@@ -50,12 +51,19 @@ export class ReadCache {
   async load(others: readonly Uint8Array[] = []): Promise<void> {
     for (const key of others) this.get(key);
     if (this.isComplete) return;
-    const keys = [...this.#missed];
+    const [keys, values] = [[...this.#missed], this.#values];
     const { waitMs: _, ...call } = this.#options ?? {};
     const found = this.#txn.mode === "pessimistic"
       ? await this.#txn.batchGetForUpdate(keys, this.#options)
       : await this.#txn.batchGet(keys, call);
-    for (const key of keys) this.#values.set(key, found.get(key) ?? null);
+    for (const key of keys) values.set(key, found.get(key) ?? null);
     this.#missed = new KeySet();
+  }
+
+  /** A flush of a pipelined transaction takes writes out of the buffer, so it invalidates what was read before. */
+  get #values(): KeyMap<Uint8Array | null> {
+    const generation = this.base.generation();
+    if (generation !== this.#generation) [this.#generation, this.#cache] = [generation, new KeyMap()];
+    return this.#cache;
   }
 }

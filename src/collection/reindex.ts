@@ -12,8 +12,9 @@ import { bytes } from "../codec/scalars.ts";
 import { kindOf, TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
 import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
+import { Claims } from "./claims.ts";
 import type { IndexEntry, Layout } from "./layout.ts";
-import { Claims, PageRepair, removeStale, repairRecords } from "./repair.ts";
+import { PageRepair, removeStale, repairRecords } from "./repair.ts";
 import type { AnyLayout } from "./stored_record.ts";
 import type {
   MigrateOptions,
@@ -87,7 +88,11 @@ async function* repair(
 ): AsyncGenerator<{ readonly page: PageRepair; readonly totals: Totals; readonly cursor: string }> {
   const { within = "", signal, timeoutMs, dryRun = false, rewrites = false } = job;
   const call = { signal, timeoutMs };
-  const claimed = dryRun ? new Claims() : undefined;
+  const onFull = (): void =>
+    internalsOf(client).warn(
+      `The dry run of "${layout.name}" has too many new unique values to find all duplicates among them`,
+    );
+  const claimed = dryRun ? new Claims(onFull) : undefined;
   // The cursor of a dry run must not make a real run skip records.
   const scope = {
     range: toRange({ prefix: concatBytes(toBytes(within), layout.prefix) }),

@@ -4,9 +4,10 @@
 
 import { equalBytes } from "../bytes/compare.ts";
 import { copyBytes } from "../bytes/concat.ts";
-import { crc64 } from "../bytes/crc64.ts";
+import { writeCbor } from "../codec/cbor_write.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { maxKeyBytesOf } from "../txn/transaction/composed_call.ts";
+import type { Claims } from "./claims.ts";
 import { hasEntry, type IndexEntry, type Indexing } from "./layout.ts";
 import { ReadCache } from "./read_cache.ts";
 import { type AnyLayout, StoredRecord } from "./stored_record.ts";
@@ -19,21 +20,6 @@ export interface RepairContext {
   readonly rewrites: boolean;
   /** Only in a dry run. */
   readonly claimed: Claims | undefined;
-}
-
-/** The unique entries that earlier pages of a dry run would have written, as checksums to save memory. */
-export class Claims {
-  readonly #owners = new Map<bigint, number>();
-
-  add({ rule, key, value }: IndexEntry): void {
-    if (rule.isUnique) this.#owners.set(crc64(key), ownerHashOf(value));
-  }
-
-  /** Whether the entry's record has claimed it; undefined if no record has. */
-  isOwn({ key, value }: IndexEntry): boolean | undefined {
-    const owner = this.#owners.get(crc64(key));
-    return owner === undefined ? undefined : owner === ownerHashOf(value);
-  }
 }
 
 /** Why a record is left out of an index, or is left as it is. */
@@ -168,14 +154,17 @@ function reencode(
   { coding, isPlain }: AnyLayout,
   encoded: Uint8Array,
 ): { next?: Uint8Array; error?: string } {
-  const again = (bytes: Uint8Array): Uint8Array => coding.encodeValue(coding.values.decode(copyBytes(bytes)));
+  const decode = (bytes: Uint8Array): unknown => coding.values.decode(copyBytes(bytes));
   try {
-    const next = again(encoded);
+    const value = decode(encoded);
+    const next = coding.encodeValue(value);
     // Re-encoding with a plain codec changes no value, and could round numbers that another language wrote.
     if (isPlain || equalBytes(next, encoded)) return {};
-    return equalBytes(again(next), next)
-      ? { next }
-      : { error: "The codec changes the value on each rewrite" };
+    const restored = decode(next);
+    // A randomized encoding, such as encryption, never reproduces its bytes, so the values are compared.
+    const isStable = equalBytes(coding.encodeValue(restored), next) ||
+      equalBytes(writeCbor(restored), writeCbor(value));
+    return isStable ? { next } : { error: "The codec changes the value on each rewrite" };
   } catch (error) {
     return { error: reasonOf(error) };
   }
@@ -189,10 +178,6 @@ function stableOf(first: Indexing, second: Indexing): Indexing {
     entries: first.entries.filter((entry) => !unstable.includes(entry)),
     failures: [...first.failures, ...unstable.map(({ rule }) => ({ rule, error }))],
   };
-}
-
-function ownerHashOf(value: Uint8Array): number {
-  return Number(BigInt.asUintN(30, crc64(value)));
 }
 
 function reasonOf(error: unknown): string {

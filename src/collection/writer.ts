@@ -3,9 +3,8 @@
 import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import type { KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
+import type { Coding, KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import type { Changed } from "../codec/counter.ts";
-import { versionOf } from "../codec/schema_codec.ts";
 import { KeyExistsError, TikvError } from "../errors.ts";
 import { prefixOfView } from "../plan/typed_reader.ts";
 import { checkCallOptions, namesOf } from "../config/checks.ts";
@@ -122,7 +121,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       // All of it in one go: nobody else of this transaction comes in between.
       await txn.update(key, (current) => {
         if (accepts?.(current) === false) return undefined;
-        if (current !== undefined) this.#assertNotNewer(own, current);
+        if (current !== undefined) this.#coding.assertNotNewer(current, own);
         const changes = indexes.plan(current);
         isDone = changes !== undefined;
         if (changes === undefined) return undefined;
@@ -142,14 +141,14 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     }
   }
 
-  /** Throws the decoding error of a record that a later release wrote, whose fields and entries are unknown. */
-  #assertNotNewer(own: Uint8Array, current: Uint8Array): void {
-    if (versionOf(current) > (this.#layout.versioning?.version ?? 1)) this.#decode(own, copyBytes(current));
+  #decode(own: Uint8Array, encoded: Uint8Array): ValueOut<V> {
+    return this.#coding.decodeValue(encoded, own);
   }
 
-  #decode(own: Uint8Array, encoded: Uint8Array): ValueOut<V> {
+  /** Its errors have whole keys. */
+  get #coding(): Coding<K, V> {
     const { coding, prefix } = this.#layout;
-    return coding.under(concatBytes(prefixOfView(this.#txn), prefix)).decodeValue(encoded, own);
+    return coding.under(concatBytes(prefixOfView(this.#txn), prefix));
   }
 }
 

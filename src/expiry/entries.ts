@@ -6,10 +6,13 @@ import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { Coding, KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
+import { versioningOf } from "../codec/schema_codec.ts";
 import { CALL_NAMES, checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import { prefixOfView, TypedReader } from "../plan/typed_reader.ts";
 import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
+import { CORE } from "../txn/transaction/composed_call.ts";
+import type { ViewInternals } from "../txn/transaction/view.ts";
 import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
 import {
   decodeLasting,
@@ -112,7 +115,9 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
     checkNames("the options of the entry", options, EXPIRY_NAMES);
     const { coding } = this.layout;
     const expiresAtMs = this.#endOf(options);
-    this.#write(coding.encodeKey(key), { value: coding.encodeValue(value), expiresAtMs });
+    const own = coding.encodeKey(key);
+    this.#write(own, { value: coding.encodeValue(value), expiresAtMs });
+    this.#guardVersion(own);
   }
 
   async touch(key: KeyIn<K>, options: ExpiryOptions & CallOptions): Promise<boolean> {
@@ -133,11 +138,31 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
     const own = coding.encodeKey(key);
     const entry = { value: coding.encodeValue(value), expiresAtMs: this.#endOf(options) };
     this.#write(own, entry, (await this.read(own))?.expiresAtMs);
+    this.#guardVersion(own);
   }
 
   delete(key: KeyIn<K>): void {
     // Its key in the index stays until its time: to find it would cost a read.
-    this.#entries.delete(this.layout.coding.encodeKey(key));
+    const own = this.layout.coding.encodeKey(key);
+    this.#entries.delete(own);
+    this.#guardVersion(own);
+  }
+
+  /** With a schema codec, a blind write must not replace a live entry of a later version. */
+  #guardVersion(own: Uint8Array): void {
+    const { layout: { coding }, nowMs } = this;
+    if (versioningOf(coding.values) === undefined) return;
+    const { core, prefix } = (this.#entries as Transaction & { [CORE](): ViewInternals })[CORE]();
+    core.guard(concatBytes(prefix, own), (stored, key) => {
+      let entry: LastingValue;
+      try {
+        entry = decodeLasting(stored);
+      } catch {
+        // No release wrote it as an expiring entry.
+        return;
+      }
+      if (entry.expiresAtMs > nowMs) coding.assertNotNewer(entry.value, key);
+    });
   }
 
   /** `previousMs` is the expiry time of the live entry that is replaced, if it is known. */

@@ -30,9 +30,24 @@ export const COLLECTIONS: readonly KnownBug[] = [
     from: "f15b5da",
     changes: [{
       file: "src/collection/writer.ts",
-      text: "if (current !== undefined) this.#assertNotNewer(own, current);",
+      text: "if (current !== undefined) this.#coding.assertNotNewer(current, own);",
       by: "",
     }],
     caughtBy: { file, filter: "never overwrites", failure: "overwritten" },
+  },
+  {
+    name: "newer-version-overwritten-blindly",
+    effect: "An old release's put() on a view overwrites a value of a later version",
+    from: "f15b5da",
+    changes: [{
+      file: "src/txn/transaction/write_guards.ts",
+      text: "guards.get(key)?.(value, key);",
+      by: "",
+    }],
+    caughtBy: {
+      file: "tests/unit/codec/newer_version_test.ts",
+      filter: "a view or an expiring entry",
+      failure: "overwritten",
+    },
   },
 ];

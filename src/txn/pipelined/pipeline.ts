@@ -31,6 +31,8 @@ export interface PipelineParts {
   readonly buffer: WriteBuffer;
   readonly failsOnLock: boolean;
   readonly assertionLevel: AssertionLevel;
+  /** Called as writes leave the buffer. A rejection fails the transaction. */
+  readonly beforeFlush?: (writes: BufferView, operation: Operation) => Promise<void> | undefined;
   /** Called after the first flush has begun: from then on there is something to look after. */
   readonly onStart: () => void;
   /** The memory of the writes has changed by the end of a flush. */
@@ -221,6 +223,8 @@ export class Pipeline {
       const deadline = Deadline.never(clock).withSignal(this.#over.signal);
       const budgetMs = WAITS_MS;
       const operation = new Operation("txn.flush", { deadline, environment, observer, budgetMs });
+      const checked = this.#parts.beforeFlush?.(writes, operation);
+      if (checked !== undefined) await checked;
       const dueAt = clock.now();
       await this.#pause(operation);
       const beganAt = clock.now();

@@ -18,6 +18,7 @@ import type { CommitResult, TransactionData } from "./data.ts";
 import { commitLatched } from "./latched.ts";
 import type { CommitInfo } from "./options.ts";
 import { type CommitPlan, planOf } from "./plan.ts";
+import type { SnapshotSource } from "./source.ts";
 
 /** What a commit needs of its transaction. */
 export interface CommitSource {
@@ -36,6 +37,7 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
   if (pipeline !== undefined && (pipeline.hasFlushed || pipeline.isDue)) {
     return await commitFlushed(source, pipeline, operation);
   }
+  if (data.guards !== undefined) await data.guards.check(data.buffer, storedOf(data), operation);
   const isContended = data.hooks?.beforeCommit(data);
   const plan = await planOf(data, operation, { isContended });
   if (plan === undefined) {
@@ -65,6 +67,12 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
       throw error;
     }
   });
+}
+
+/** Reads the values that the buffered writes replace. */
+function storedOf({ reads }: TransactionData): Pick<SnapshotSource, "batchGet"> {
+  const writes = { get: () => undefined, entries: () => [] };
+  return { batchGet: (keys, operation) => reads.many(keys, { operation, writes, validates: "nothing" }) };
 }
 
 /** Commits what has mostly left the buffer before. */

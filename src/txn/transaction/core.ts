@@ -33,6 +33,7 @@ import type { TransactionStep } from "./details.ts";
 import { lockAhead } from "../contention/lock_ahead.ts";
 import { TransactionReads } from "./reads.ts";
 import type { SnapshotSource } from "./source.ts";
+import { type WriteGuard, WriteGuards } from "./write_guards.ts";
 
 /** What a transaction is made of. */
 export interface TransactionParts {
@@ -64,6 +65,7 @@ export class TransactionCore implements TransactionData {
   readonly #calls = new TransactionCalls();
   #state: TransactionState = states.active();
   #run: CommitRun | undefined;
+  #guards: WriteGuards | undefined;
   /** Set while it would be told that the client is closed. */
   #stopWatching: (() => void) | undefined;
   /** Held until it ends. */
@@ -87,7 +89,7 @@ export class TransactionCore implements TransactionData {
       onMemoryChange: onMemoryChange &&
         (() => tellCaller(txn, { name: "onMemoryChange", callback: onMemoryChange }, this.memoryBytes)),
     });
-    const pipeline = this.pipeline = this.#newPipeline(pipelining);
+    const pipeline = this.pipeline = this.#newPipeline(pipelining, () => snapshotAt(readTs));
     this.#heartbeat = new Heartbeat(txn);
     this.locks = new PessimisticLocks({
       txn,
@@ -211,6 +213,15 @@ export class TransactionCore implements TransactionData {
   async lockAhead(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
     this.#watchClosing({ holdsLocks: true });
     await this.measured("lock", operation, () => lockAhead(this, keys, operation));
+  }
+
+  get guards(): WriteGuards | undefined {
+    return this.#guards;
+  }
+
+  /** Has the value that a buffered write replaces checked before the write is sent. */
+  guard(key: Uint8Array, guard: WriteGuard): void {
+    (this.#guards ??= new WriteGuards()).add(key, guard);
   }
 
   /** Adds to what the commit has to wait for; `timeoutMs` is what the caller gave for it. */
@@ -403,11 +414,12 @@ export class TransactionCore implements TransactionData {
     this.#over?.abort(this.#calls.isIdle ? OVER : overError("go on", this.#state));
     // Whoever keeps a handle that is over does not keep what it has written.
     this.buffer.discardValues();
+    this.#guards = undefined;
     this.reads.readSet?.drop();
     this.#stopWatching?.();
   }
 
-  #newPipeline(pipelining: Pipelining | undefined): Pipeline | undefined {
+  #newPipeline(pipelining: Pipelining | undefined, snapshot: () => SnapshotSource): Pipeline | undefined {
     const { pipelined, failsOnLock, assertionLevel, onMemoryChange } = this.settings;
     if (pipelined === undefined) return undefined;
     return pipelining?.create({
@@ -416,6 +428,7 @@ export class TransactionCore implements TransactionData {
       buffer: this.buffer,
       failsOnLock,
       assertionLevel,
+      beforeFlush: (writes, operation) => this.#guards?.check(writes, snapshot(), operation),
       onStart: () => this.#watchClosing(),
       onMemoryChange: () => {
         if (onMemoryChange === undefined) return;

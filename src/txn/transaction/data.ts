@@ -9,6 +9,7 @@ import type { PessimisticLocks } from "../pessimistic/pessimistic.ts";
 import type { ValidationSource } from "../serializable/validation.ts";
 import type { TxnSettings } from "./options.ts";
 import type { TransactionReads } from "./reads.ts";
+import type { WriteGuards } from "./write_guards.ts";
 
 /** What a transaction has, for whatever works on it. Its life is not among it: only the core ends it. */
 export interface TransactionData {
@@ -21,6 +22,8 @@ export interface TransactionData {
   readonly validationSource: ValidationSource;
   /** What has left the buffer before the commit; undefined where nothing does. */
   readonly pipeline: Pipeline | undefined;
+  /** Undefined unless a write has a guard. */
+  readonly guards: WriteGuards | undefined;
   /** Undefined unless it is an attempt of a call that can queue for its keys. */
   readonly hooks: AttemptHooks | undefined;
   /** Whether its writes have pessimistic locks when it is committed. */

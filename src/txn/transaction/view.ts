@@ -21,6 +21,7 @@ import {
 } from "../../codec/coding.ts";
 import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../../config/checks.ts";
 import { type Changed, type CountOf, countUp, stepOf } from "../../codec/counter.ts";
+import { versioningOf } from "../../codec/schema_codec.ts";
 import { checkScanOptions } from "../../plan/scan_options.ts";
 import { remainingRange } from "../../plan/scan_request.ts";
 import { TypedReader } from "../../plan/typed_reader.ts";
@@ -153,6 +154,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     // Without types an option of raw data would be lost without a word.
     if (options !== undefined) throw optionsError(options);
     putKey(this.#core, this.#briefKeyOf(key), this.#coding.borrowValue(value));
+    this.#guardVersion(key);
   }
 
   insert(key: KeyIn<K>, value: ValueIn<V>, options: InsertOptions = {}): void {
@@ -163,6 +165,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   delete(key: KeyIn<K>): void {
     deleteKey(this.#core, this.#briefKeyOf(key));
+    this.#guardVersion(key);
   }
 
   assertExists(key: KeyIn<K>): void {
@@ -468,6 +471,13 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
           () => (isSkipping ? lockFreeKeys : lockKeys)(core, request, operation),
         ),
     );
+  }
+
+  /** With a schema codec, a blind write must not replace a value of a later version. */
+  #guardVersion(key: KeyIn<K>): void {
+    const coding = this.#coding;
+    if (versioningOf(coding.values) === undefined) return;
+    this.#core.guard(coding.encodeKey(key), (stored, whole) => coding.assertNotNewer(stored, whole));
   }
 
   #checkSkipping(skipLocked: boolean | undefined): boolean {

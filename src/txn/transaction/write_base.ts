@@ -12,6 +12,8 @@ import type { TransactionCore } from "./core.ts";
 export interface WriteBase {
   /** Returns the buffered write of a key, synchronously. The value of a delete is undefined. */
   buffered(key: Uint8Array): { readonly value: Uint8Array | undefined } | undefined;
+  /** Counts the flushes of a pipelined transaction. */
+  generation(): bigint | undefined;
   /** Scans stored entries as of the newest pessimistic lock, or else the snapshot. Not added to the read set. */
   scan(prefix: Uint8Array, options: CallOptions & { readonly limit: number }): AsyncIterable<Entry>;
 }
@@ -28,6 +30,7 @@ export function createWriteBase(core: TransactionCore, within: Uint8Array): Writ
       if (pending === undefined || pending.kind === "lock-only") return undefined;
       return { value: pending.kind === "value" ? copyBytes(pending.value) : undefined };
     },
+    generation: () => core.pipeline?.generation,
     async *scan(prefix, { limit, ...options }): AsyncIterable<Entry> {
       const { reads, locks, txn, defaults } = core;
       const name = "txn.scan";

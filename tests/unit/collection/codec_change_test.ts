@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { type Client, type Codec, codec } from "../../../mod.ts";
 import { defineCollection, type TransactionRunner, UniqueIndexError } from "../../../src/collection/mod.ts";
 import { inWorld } from "../../helpers/adapter_world.ts";
+import { schemaOf } from "../../helpers/function_schema.ts";
 import {
   entriesOf,
   FIRST_SCHEMA,
@@ -185,6 +186,47 @@ test("a release does not take over a value that another release derives from a l
     );
   }));
 
+test("a release does not take over a value that only another release finds in a live record", () =>
+  inWorld(async ({ client }) => {
+    const defaulting = mapped(JSON_CODEC, (user) => ({ email: `${user.name}@x`, ...user }));
+    await client.transaction((txn) => usersWith(defaulting).in(txn).put("ada", { name: "ada" }));
+    const take = (): Promise<void> =>
+      client.transaction((txn) => usersWith(JSON_CODEC).in(txn).put("eve", { name: "Eve", email: "ada@x" }));
+    await assert.rejects(take, UniqueIndexError);
+    await usersWith(JSON_CODEC).reindex(client);
+    await take();
+  }));
+
+test("two writes of a pipelined transaction do not both take over a value when a flush is between them", async () => {
+  let hold: Promise<void> | undefined;
+  const held = Promise.withResolvers<void>();
+  await inWorld(async ({ client }) => {
+    const users = usersWith(JSON_CODEC);
+    await client.transaction((txn) => users.in(txn).put("ada", ADA));
+    await client.transaction((txn) => txn.delete("user/ada"));
+    await client.transaction(async (txn) => {
+      const release = Promise.withResolvers<void>();
+      hold = release.promise;
+      const slow = users.in(txn).put("b", ADA);
+      await held.promise;
+      await users.in(txn).put("c", ADA);
+      await txn.ready();
+      release.resolve();
+      await assert.rejects(slow, UniqueIndexError);
+    }, { pipelined: { flushBytes: 1 } });
+    assert.deepEqual(await storedEntries(await client.snapshot()).then((all) => all[0]), "byEmail Ada@x c");
+  }, {
+    interceptors: [async (call, next) => {
+      const response = await next(call);
+      const wait = hold;
+      hold = undefined;
+      if (wait !== undefined) held.resolve();
+      await wait;
+      return response;
+    }],
+  });
+});
+
 test("a record whose normalized value is taken keeps its old one, and its write is rejected", () =>
   inWorld(async ({ client }) => {
     const after = usersWith(codec.json(SECOND_SCHEMA));
@@ -228,6 +270,53 @@ test("a release never overwrites or deletes a record of a later version", () =>
     });
     assert.match((await usersWith(first).migrate(client)).skipped[0]?.reason ?? "", /version 2.*up to 1/);
     assert.deepEqual(await (await client.snapshot()).scan({}).toArray(), stored);
+  }));
+
+test("a release whose codec wraps a schema codec does not overwrite a record of a later version", () =>
+  inWorld(async ({ client }) => {
+    const second = usersWith(scrambled(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES })));
+    await client.transaction((txn) => second.in(txn).put("ada", ADA));
+    await client.transaction(async (txn) => {
+      const first = usersWith(scrambled(codec.json(FIRST_SCHEMA))).in(txn);
+      await assert.rejects(first.put("ada", ADA), codec.DecodeError);
+      await assert.rejects(first.delete("ada"), codec.DecodeError);
+    });
+  }));
+
+test("values that resemble a version header are replaced and deleted", () =>
+  inWorld(async ({ client }) => {
+    for (const value of [codec.utf8, codec.json<string>(), codec.json(schemaOf((text: string) => text))]) {
+      const texts = defineCollection({
+        prefix: "t/",
+        key: codec.utf8,
+        value,
+        unique: { once: (text) => text },
+      });
+      for (const text of ['v2:"a"', "v9:{}"]) await client.transaction((txn) => texts.in(txn).put("a", text));
+      assert.equal(await texts.in(await client.snapshot()).get("a"), "v9:{}");
+      await client.transaction((txn) => texts.in(txn).delete("a"));
+      assert.equal(await (await client.snapshot()).count({}), 0);
+    }
+  }));
+
+test("with opaque codecs and a large index, a write frees the unique value or is rejected", () =>
+  inWorld(async ({ client }) => {
+    await fillEmailIndex(client);
+    const before = usersWith(salted(JSON_CODEC));
+    const after = usersWith(salted(mapped(JSON_CODEC, reversed, reversed)));
+    await client.transaction(async (txn) => {
+      for (const key of ["a", "b", "c"]) await before.in(txn).put(key, { name: "N", email: `${key}@x` });
+    });
+    await client.transaction(async (txn) => {
+      const all = after.in(txn);
+      await all.delete("a");
+      await all.put("b", { name: "N", email: "other@x" });
+      for (const key of ["a", "b"]) await all.put(`new-${key}`, { name: "N", email: `${key}@x` });
+      await assert.rejects(all.put("c", { name: "N" }), {
+        kind: "misuse",
+        message: /"byEmail".*migrate\(\)/,
+      });
+    });
   }));
 
 test("a write that cannot find its entry in a large index is rejected, unless the value does not decode", () =>

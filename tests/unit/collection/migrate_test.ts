@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, codec } from "../../../mod.ts";
+import { Claims } from "../../../src/collection/claims.ts";
 import { defineCollection, type TransactionRunner } from "../../../src/collection/mod.ts";
 import { inWorld } from "../../helpers/adapter_world.ts";
 import { schemaOf } from "../../helpers/function_schema.ts";
@@ -156,3 +157,37 @@ test("migrate() splits a page that outgrows a transaction, and reports a record 
       assert.deepEqual([rewritten, skipped.map(({ key }) => key)], [3, ["c"]]);
     }
   }));
+
+test("migrate() rewrites with a randomized codec, as in a rotation of encryption keys", () =>
+  inWorld(async ({ client }) => {
+    let nonce = 0;
+    const notesWith = (keyId: number) =>
+      defineCollection({
+        prefix: "n/",
+        key: codec.utf8,
+        value: {
+          encode: (text: string) => Uint8Array.of(keyId, nonce++, ...codec.utf8.encode(text)),
+          decode: (bytes: Uint8Array) => codec.utf8.decode(bytes.subarray(2)),
+        },
+      });
+    await client.transaction((txn) => notesWith(1).in(txn).put("a", "text"));
+    const { rewritten, skipped } = await notesWith(2).migrate(client);
+    const now = await client.snapshot();
+    assert.deepEqual([rewritten, skipped], [1, []]);
+    assert.deepEqual([(await now.get("n/a"))?.[0], await notesWith(2).in(now).get("a")], [2, "text"]);
+  }));
+
+test("a dry run's table of unique values reports once that it is full, and keeps what it has", () => {
+  const rule = { name: "byEmail", isUnique: true, of: () => undefined };
+  const entry = (key: number, owner = key) => ({
+    rule,
+    key: Uint8Array.of(key),
+    value: Uint8Array.of(owner),
+  });
+  let reports = 0;
+  const claims = new Claims(() => reports++, 8);
+  const keys = Array.from({ length: 10 }, (_, i) => i);
+  assert.deepEqual(keys.map((key) => (claims.add(entry(key)), reports)), [0, 0, 0, 0, 0, 0, 1, 1, 1, 1]);
+  assert.deepEqual(keys.map((key) => claims.isOwn(entry(key))), keys.map((key) => key < 6 || undefined));
+  assert.equal(claims.isOwn(entry(1, 2)), false);
+});

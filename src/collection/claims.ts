@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { crc64 } from "../bytes/crc64.ts";
+import type { IndexEntry } from "./layout.ts";
+
+/** The unique entries that earlier pages of a dry run would have written, in a fixed-size table of checksums. */
+export class Claims {
+  readonly #keys: BigUint64Array;
+  /** Zero marks a free slot. */
+  readonly #owners: Uint32Array;
+  readonly #onFull: () => void;
+  #size = 0;
+
+  /** `onFull` is called once, for the first entry that does not fit. */
+  constructor(onFull: () => void, slots: number = SLOTS) {
+    [this.#keys, this.#owners, this.#onFull] = [new BigUint64Array(slots), new Uint32Array(slots), onFull];
+  }
+
+  add({ rule, key, value }: IndexEntry): void {
+    if (!rule.isUnique) return;
+    const capacity = this.#keys.length * 0.75;
+    if (this.#size++ === capacity) this.#onFull();
+    if (this.#size > capacity) return;
+    const hash = crc64(key);
+    const slot = this.#slotOf(hash);
+    [this.#keys[slot], this.#owners[slot]] = [hash, ownerHashOf(value)];
+  }
+
+  /** Whether the entry's record has claimed it; undefined if no record has. */
+  isOwn({ key, value }: IndexEntry): boolean | undefined {
+    const owner = this.#owners[this.#slotOf(crc64(key))];
+    return owner === 0 ? undefined : owner === ownerHashOf(value);
+  }
+
+  #slotOf(hash: bigint): number {
+    const { length } = this.#keys;
+    let slot = Number(hash % BigInt(length));
+    while (this.#owners[slot] !== 0 && this.#keys[slot] !== hash) slot = (slot + 1) % length;
+    return slot;
+  }
+}
+
+function ownerHashOf(value: Uint8Array): number {
+  return Number(BigInt.asUintN(31, crc64(value))) + 1;
+}
+
+/** 24 MB, for 1,500,000 entries. */
+const SLOTS = 2_000_000;

@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+// Checks of the values that blind writes replace. They run before the writes are sent, on the snapshot from which
+// write conflicts are detected, so the checked value is the one that a successful commit replaces.
+
+import type { Operation } from "../../async/operation.ts";
+import { KeyMap } from "../../bytes/key_map.ts";
+import type { BufferView } from "../buffer/pending_write.ts";
+import type { SnapshotSource } from "./source.ts";
+
+/** Throws if the stored value of a key must not be replaced or deleted. */
+export type WriteGuard = (stored: Uint8Array, key: Uint8Array) => void;
+
+/** The guards of a transaction's buffered writes. */
+export class WriteGuards {
+  #guards = new KeyMap<WriteGuard>();
+
+  add(key: Uint8Array, guard: WriteGuard): void {
+    this.#guards.set(key, guard);
+  }
+
+  /** Runs and drops the guards. Those whose write was rolled back to a savepoint do not run. */
+  async check(
+    writes: BufferView,
+    source: Pick<SnapshotSource, "batchGet">,
+    operation: Operation,
+  ): Promise<void> {
+    const guards = this.#guards;
+    this.#guards = new KeyMap();
+    const keys = [...guards.keys()].filter((key) => (writes.get(key)?.kind ?? "lock-only") !== "lock-only");
+    for (let from = 0; from < keys.length; from += BATCH_KEYS) {
+      for (const [key, value] of await source.batchGet(keys.slice(from, from + BATCH_KEYS), operation)) {
+        guards.get(key)?.(value, key);
+      }
+    }
+  }
+}
+
+const BATCH_KEYS = 4_096;
