@@ -297,7 +297,7 @@ export const OWN: readonly KnownBug[] = [
       text: "else run.raiseMinCommitTs(reply.minCommitTs);",
       by: "",
     }],
-    caughtBy: { file: "tests/model/everything_test.ts", seed: 10, failure: "one key was committed at" },
+    caughtBy: { file: "tests/model/everything_test.ts", seed: 10, failure: "was told to be committed at" },
   },
   {
     name: "late-sign-of-life-moves-commit",
