@@ -85,7 +85,7 @@ export class Transactions {
       );
     }
     const canQueue = pessimisticAfter < maxAttempts;
-    const contender = canQueue ? new Contender(this.#queue, maxAttempts) : undefined;
+    const contender = canQueue ? new Contender(this.#queue, settings) : undefined;
     const call = { timeoutMs: options.timeoutMs, signal: options.signal };
     const start = { name: "transaction", options: call, defaults: this.#defaults };
     return await runOperation(

@@ -177,6 +177,20 @@ test("after contention has ended, a call runs once and sends the requests of an 
   ]);
 });
 
+test("keys that a pessimistic retry has only read are not locked beyond maxKeys", async () => {
+  await using scene = await startScene();
+  const rival = await scene.open();
+  let runs = 0;
+  await scene.run(scene.client.transaction(async (txn) => {
+    await txn.batchGet([..."abcdef"]);
+    txn.put("total", "1");
+    // The second conflict is on a key that the retry has not locked, so the third attempt wants them all.
+    const key = ["a", "total"][runs++];
+    if (key !== undefined) await rival.transaction((other) => other.put(key, "changed"));
+  }, { isolation: "serializable", maxKeys: 2, pessimisticAfter: 1 }));
+  assert.equal(await scene.valueOf("total"), "1");
+});
+
 test("a lock call that waits for a key holds no later key", async () => {
   await using scene = await startScene({}, { splitKeys: ["h", "p"] });
   const { client, run } = scene;

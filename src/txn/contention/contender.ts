@@ -30,12 +30,15 @@ interface Reservation {
   /** Background tasks that still hold locks on the keys. */
   readonly tasks: Promise<void>[];
   lease?: Timer;
+  /** When the attempt had its locks. */
+  lockedAt?: number;
 }
 
 /** The state of one call across its attempts. */
 export class Contender implements AttemptHooks {
   readonly #queue: KeyQueue;
   readonly #maxAttempts: number;
+  readonly #maxKeys: number;
   #attempt = 1;
   #hasEnded = false;
   /** Of the last attempt that conflicted. */
@@ -46,11 +49,17 @@ export class Contender implements AttemptHooks {
   #locksAll = false;
   /** Whether the callback accesses other keys in each attempt, so that locking the previous ones is of no use. */
   #isErratic = false;
+  /** Follows the duration of the last attempt, so that a slow callback can finish within its turn. */
+  #leaseMs = LEASE_MS;
   #skipped: WriteConflictError | undefined;
 
-  constructor(queue: KeyQueue, maxAttempts: number) {
+  constructor(
+    queue: KeyQueue,
+    { maxAttempts, maxKeys }: { readonly maxAttempts: number; readonly maxKeys: number },
+  ) {
     this.#queue = queue;
     this.#maxAttempts = maxAttempts;
+    this.#maxKeys = maxKeys;
   }
 
   /** Whether the current attempt locks keys before its callback. */
@@ -72,7 +81,7 @@ export class Contender implements AttemptHooks {
     if (keys.size === 0) return;
     const claims = Array.from(keys, ([key, access]) => ({ key, isWrite: isWrite(access) }));
     const isActive = (): boolean => this.#attempt === number && !this.#hasEnded;
-    const turn = await this.#queue.enter(claims, { deadline, isActive });
+    const turn = await this.#queue.enter(claims, { deadline, isActive, leaseMs: this.#leaseMs });
     const locks = new KeySet([
       ...contested,
       ...this.#isErratic ? [] : this.#locksOf(keys, contested.length > 0),
@@ -87,9 +96,11 @@ export class Contender implements AttemptHooks {
     const { keys, turn, locks } = reservation;
     if (locks.length > 0) {
       await core.lockAhead(locks, operation);
+      const { clock } = operation.environment;
+      reservation.lockedAt = clock.now();
       if (!core.settings.isPessimistic) {
         const expire = (): void => core.state.name === "active" ? core.locks.cancelFair() : undefined;
-        reservation.lease = operation.environment.clock.timer(LEASE_MS, expire, { background: true });
+        reservation.lease = clock.timer(this.#leaseMs, expire, { background: true });
       }
       for (const key of locks) {
         if (!core.locks.isContended) this.#queue.markFree(key);
@@ -141,6 +152,8 @@ export class Contender implements AttemptHooks {
     const conflictKeys = reason && conflictKeysOf(reason);
     if (reason === undefined || conflictKeys === undefined) return;
     const reserved = this.#reservation;
+    const { beganAt, session: { settings: { environment: { clock } } } } = data.txn;
+    this.#leaseMs = LEASE_MS + 2 * (clock.now() - (reserved?.lockedAt ?? beganAt));
     this.#conflictKeys = this.hasSkipped(reason) ? [] : conflictKeys;
     // A callback that did not run or was cut short has told less than the attempt before it.
     const footprint = footprintOf(data);
@@ -163,6 +176,10 @@ export class Contender implements AttemptHooks {
   #locksOf(keys: KeyMap<Access>, isForced: boolean): Uint8Array[] {
     const remote = [...keys].filter(([key]) => this.#queue.isRemote(key));
     if (remote.length === 0 && !isForced) return [];
+    // Locks count toward `maxKeys`, also those that the attempt turns out not to need.
+    if (2 * keys.size > this.#maxKeys) {
+      return [...keys].filter(([, access]) => access === "update").map(([key]) => key);
+    }
     // A key that all read and none writes would serialize everyone, so reads are locked on evidence only.
     if (this.#locksAll || remote.filter(([, access]) => !isDirectWrite(access)).length > 1) {
       return [...keys.keys()];

@@ -21,9 +21,18 @@ export interface Turn {
   release(): void;
 }
 
+/** The attempt that asks for a turn. */
+export interface TurnRequest {
+  readonly deadline: Deadline;
+  /** Whether the attempt can still commit; its turn also covers its background cleanup. */
+  readonly isActive: () => boolean;
+  /** When the turn expires, counted from its start. */
+  readonly leaseMs?: number | undefined;
+}
+
 /**
- * How long a turn, or the locks of an optimistic callback, may hold up other transactions. The holder may be
- * awaiting one of them, and no deadlock detector would see that.
+ * How much longer than expected a turn, or the locks of an optimistic callback, may hold up other transactions. The
+ * holder may be awaiting one of them, and no deadlock detector would see that.
  */
 export const LEASE_MS = 1_000;
 
@@ -80,27 +89,23 @@ export class KeyQueue {
     else this.#remote.delete(key);
   }
 
-  /**
-   * Waits until the keys, which are distinct, are free.
-   *
-   * @param isActive whether the attempt can still commit; its turn also covers its background cleanup
-   */
-  enter(
-    claims: readonly KeyClaim[],
-    { deadline, isActive }: { readonly deadline: Deadline; readonly isActive: () => boolean },
-  ): Promise<Turn> {
+  /** Waits until the keys, which are distinct, are free. */
+  enter(claims: readonly KeyClaim[], { deadline, isActive, leaseMs = LEASE_MS }: TurnRequest): Promise<Turn> {
     return new Promise((resolve, reject) => {
       let stopWaiting = (): void => {};
       const entry: Entry = {
         sequence: this.#sequence++,
         places: [],
+        deadline,
+        isDeferred: false,
         isActive,
         start: () => {
           stopWaiting();
-          const lease = this.#clock.timer(LEASE_MS, () => this.#leave(entry), { background: true });
+          const startedAt = this.#clock.now();
+          const lease = this.#clock.timer(leaseMs, () => this.#leave(entry), { background: true });
           const release = (): void => {
             lease.cancel();
-            this.#leave(entry);
+            this.#leave(entry, this.#clock.now() - startedAt);
           };
           resolve({ isHot: entry.places.some(({ line }) => line.isHot), release });
         },
@@ -127,12 +132,15 @@ export class KeyQueue {
     return place;
   }
 
-  #leave(entry: Entry): void {
-    const candidates = new Set<Entry>();
-    for (const place of entry.places.splice(0)) {
+  #leave(entry: Entry, turnMs = 0): void {
+    const vacated = entry.places.splice(0).flatMap((place) => {
       const { line } = place;
       for (const set of [line.waiting, line.writers, line.running]) set.delete(place);
       if (line.waiting.size + line.running.size === 0) this.#lines.delete(line.key);
+      return [place, ...this.#deferLate(line, 2 * turnMs)];
+    });
+    const candidates = new Set<Entry>();
+    for (const place of vacated) {
       for (const next of rivalsOf(place)) {
         if (isInWindow(next)) candidates.add(next.entry);
         else break;
@@ -140,12 +148,33 @@ export class KeyQueue {
     }
     for (const next of [...candidates].sort((a, b) => a.sequence - b.sequence)) tryStart(next);
   }
+
+  /**
+   * Moves the first waiters to the back, once each, if they have less than `neededMs` left. Returns their places.
+   * Otherwise a line that is longer than the timeout would give every turn to a call that times out during it.
+   */
+  #deferLate({ waiting }: Line, neededMs: number): Place[] {
+    const moved: Place[] = [];
+    for (const { entry } of waiting) {
+      if (entry.isDeferred || entry.deadline.remainingMs() >= neededMs) break;
+      entry.isDeferred = true;
+      entry.sequence = this.#sequence++;
+      for (const place of entry.places) {
+        place.ticket = place.line.tickets++;
+        for (const set of [place.line.waiting, place.line.writers]) if (set.delete(place)) set.add(place);
+        moved.push(place);
+      }
+    }
+    return moved;
+  }
 }
 
 /** A transaction that waits or runs. */
 interface Entry {
-  readonly sequence: number;
+  sequence: number;
   places: Place[];
+  readonly deadline: Deadline;
+  isDeferred: boolean;
   readonly isActive: () => boolean;
   readonly start: () => void;
 }
@@ -155,7 +184,7 @@ interface Place {
   readonly entry: Entry;
   readonly line: Line;
   readonly isWrite: boolean;
-  readonly ticket: number;
+  ticket: number;
 }
 
 /** The entries that claim one key. */
