@@ -6,14 +6,13 @@ import { Deadline } from "../async/deadline.ts";
 import type { Operation } from "../async/operation.ts";
 import { ALL_KEYS, intersect, type KeyRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
-import type { Pd } from "../pd/pd_client.ts";
 import type { TxnSession } from "../txn/session.ts";
 import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
-import { BackupRegistry, type Deletion, type Registration } from "./backup_registry.ts";
+import type { BackupRegistry, Deletion, Registration } from "./backup_registry.ts";
 
 /** How a deletion reaches the backups and their unread commits. */
 export interface BackupAccess {
-  readonly pd: () => Pd;
+  readonly registry: () => BackupRegistry;
   readonly changes: (
     range: KeyRange,
     options: { readonly since: Timestamp; readonly signal: AbortSignal },
@@ -32,10 +31,10 @@ export interface Removal {
 /** Runs `remove`, unless it would erase commits that a backup still has to log. */
 export async function guardBackups<T>(removal: Removal, remove: () => Promise<T>): Promise<T> {
   const guard = new BackupGuard(removal);
-  await guard.prepare();
   const { environment: { clock }, observe } = removal.session.settings;
   const warn = (cause: unknown): void =>
     observe({ type: "warning", message: "Failed to report a range deletion to the backups in PD", cause });
+  await guard.prepare();
   const done = new AbortController();
   const renewals = (async (): Promise<void> => {
     const deadline = Deadline.after(clock, Infinity, done.signal);
@@ -57,22 +56,26 @@ class BackupGuard {
   readonly #registry: BackupRegistry;
   /** By the name of the backup. */
   readonly #deletions = new Map<string, Omit<Deletion, "untilTs">>();
+  #startTs = 0n as Timestamp;
 
   constructor(removal: Removal) {
     this.#removal = removal;
-    this.#registry = new BackupRegistry(removal.backups.pd().storage);
+    this.#registry = removal.backups.registry();
   }
 
   async prepare(): Promise<void> {
-    const { session, range, operation } = this.#removal;
+    const { range } = this.#removal;
     const backups = await this.#backups();
+    const nowTs = this.#startTs = await this.#now();
     if (backups.length === 0) return;
-    const nowTs = await session.oracle.timestamp(operation);
     const id = `${nowTs}`;
     await Promise.all(
-      backups.filter(({ heldUntilTs }) => heldUntilTs > nowTs).map(async (backup) => {
-        this.#deletions.set(backup.name, { id, range, fromTs: await this.#safeTs(backup, nowTs) });
-      }),
+      // Without a checkpoint, a backup has no log to complete.
+      backups.filter(({ heldUntilTs, checkpointTs }) => heldUntilTs > nowTs && checkpointTs > 0n).map(
+        async (backup) => {
+          this.#deletions.set(backup.name, { id, range, fromTs: await this.#safeTs(backup, nowTs) });
+        },
+      ),
     );
     await this.announce(LEASE_MS);
   }
@@ -80,21 +83,30 @@ class BackupGuard {
   /** Lists the backups again, since one may have started meanwhile. */
   async announce(leaseMs: number): Promise<void> {
     for (const { name, checkpointTs } of await this.#backups()) {
+      const fromTs = checkpointTs < this.#startTs ? checkpointTs : this.#startTs;
       // One key serves all deletions of an abandoned backup, which would never remove them.
-      const deletion = this.#deletions.get(name) ?? { id: "any", range: ALL_KEYS, fromTs: checkpointTs };
+      const deletion = this.#deletions.get(name) ?? { id: "any", range: ALL_KEYS, fromTs };
       this.#deletions.set(name, deletion);
-      const nowTs = await this.#removal.backups.pd().timestamp(this.#call());
-      const untilTs = nowTs + (BigInt(leaseMs) << 18n) as Timestamp;
+      const untilTs = await this.#now() + (BigInt(leaseMs) << 18n) as Timestamp;
       await this.#registry.announce(name, { ...deletion, untilTs }, this.#call());
     }
   }
 
   async #backups(): Promise<Registration[]> {
-    const { session: { settings: { keyspace } }, range } = this.#removal;
-    const all = await this.#registry.list(this.#call()).catch((error) => {
+    const { session: { settings: { keyspace, observe } }, range, ignoreBackups, operation } = this.#removal;
+    const onDamaged = (key: string, cause: unknown): void =>
+      observe({ type: "warning", message: `Ignoring the damaged backup record "${key}" in PD`, cause });
+    const all = await this.#registry.list(this.#call(), onDamaged).catch((cause) => {
+      operation.deadline.throwIfOver(WHAT);
+      if (!TikvError.is(cause)) throw cause;
       // No backup runs on a PD without meta storage.
-      if (TikvError.is(error) && error.kind === "unsupported") return [];
-      throw error;
+      if (cause.kind === "unsupported") return [];
+      const message = `Cannot list the backups in PD: ${cause.message}`;
+      if (!ignoreBackups) {
+        throw new TikvError(cause.kind, `${message}; "ignoreBackups" skips this check`, { cause });
+      }
+      observe({ type: "warning", message, cause });
+      return [];
     });
     return all.filter((backup) =>
       backup.keyspace === keyspace && intersect(backup.range, range) !== undefined
@@ -145,6 +157,11 @@ class BackupGuard {
       stop();
     }
     return quietTs;
+  }
+
+  #now(): Promise<Timestamp> {
+    const { session: { oracle, settings }, operation } = this.#removal;
+    return oracle.timestamp(operation.fork({ deadline: operation.deadline.within(settings.timeoutMs) }));
   }
 
   #call(): CallOptions {

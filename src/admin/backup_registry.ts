@@ -5,7 +5,9 @@ import { hex, parseHex } from "../bytes/hex.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import { utf8Decode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
-import type { PdStorage } from "../pd/storage.ts";
+import type { PdCore } from "../pd/pd_core.ts";
+import { runnerOf } from "../pd/pd_run.ts";
+import { PdStorage } from "../pd/storage.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 
 /** The position of a backup. Only that backup writes it. */
@@ -35,6 +37,16 @@ export interface Deletion {
   readonly untilTs: Timestamp;
 }
 
+/** A registry whose calls are steps of another call: they are not reported, and continue while the client drains. */
+export function internalRegistry(core: PdCore): BackupRegistry {
+  const run = runnerOf({ ...core, running: undefined }, { isInternal: true });
+  return new BackupRegistry(
+    new PdStorage(core.storage, run, () => {
+      throw new TypeError("Cannot watch the backup registry");
+    }),
+  );
+}
+
 /** The registered backups of a cluster. */
 export class BackupRegistry {
   readonly #storage: PdStorage;
@@ -43,21 +55,29 @@ export class BackupRegistry {
     this.#storage = storage;
   }
 
-  async list(call: CallOptions): Promise<Registration[]> {
+  /** Skips empty records, since PD 7.5 cannot delete one, and reports those that do not parse. */
+  async list(call: CallOptions, onDamaged: (key: string, cause: unknown) => void): Promise<Registration[]> {
     const { entries } = await this.#storage.list({ prefix: BACKUPS }, call);
-    return entries.map(({ value }) => parse<Registration>(value));
+    return entries.flatMap(({ key, value }) => {
+      try {
+        return value.length === 0 ? [] : [parse<Registration>(value)];
+      } catch (cause) {
+        onDamaged(utf8Decode(key), cause);
+        return [];
+      }
+    });
   }
 
   async get(name: string, call: CallOptions): Promise<Registration | undefined> {
     const value = await this.#storage.get(BACKUPS + name, call);
-    return value && parse<Registration>(value);
+    return value?.length ? parse<Registration>(value) : undefined;
   }
 
   /** Returns the registration that it has replaced. */
   async put({ range, ...rest }: Registration, call: CallOptions): Promise<Registration | undefined> {
     const options = { ...call, withPrevious: true };
     const { previous } = await this.#storage.put(BACKUPS + rest.name, textOf(range, rest), options);
-    return previous && parse<Registration>(previous);
+    return previous?.length ? parse<Registration>(previous) : undefined;
   }
 
   async deletions(name: string, call: CallOptions): Promise<Deletion[]> {

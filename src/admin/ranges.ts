@@ -202,6 +202,7 @@ export interface RangesParts {
   readonly storeTargets: StoreTargets;
   readonly anySession: () => Session;
   readonly pd: () => Pd;
+  readonly backups: BackupAccess["registry"];
   readonly txn: () => TxnLayers;
   readonly txnKeyPrefix: () => Uint8Array;
 }
@@ -211,7 +212,7 @@ export function createRanges(
   parts: RangesParts,
   { defaults, changes }: { readonly defaults: CallOptions; readonly changes: BackupAccess["changes"] },
 ): Ranges {
-  const backups = { pd: () => parts.pd(), changes };
+  const backups = { registry: () => parts.backups(), changes };
   // Cursors are good for one cluster and keyspace.
   const placeOf = ({ settings: { keyspace = "", apiVersion } }: Session): string =>
     `${parts.clusterId}/${apiVersion}/${keyspace}`;

@@ -2,6 +2,7 @@
 // Adds what only a full client has to the core layers: the public PD client, GC, change feeds, resource control and
 // pipelined transactions.
 
+import { type BackupRegistry, internalRegistry } from "../admin/backup_registry.ts";
 import { GcBarriers } from "../admin/gc/barriers.ts";
 import type { GcSpace } from "../admin/gc/collect.ts";
 import { createSafePointQuery } from "../admin/gc/safe_point_query.ts";
@@ -30,6 +31,8 @@ import type { DataMode } from "./mode_guard.ts";
 export interface ClientParts extends CoreParts {
   /** With the keys of the kind of data that is used. */
   readonly pd: () => Pd;
+  /** The backups that a range deletion must respect. */
+  readonly backups: () => BackupRegistry;
   /** What transactions are built on, made when the first one begins. */
   readonly txn: () => TxnLayers;
   /** What change feeds share; most clients have none. */
@@ -60,6 +63,7 @@ export async function assemble(options: AssembleOptions, deadline: Deadline): Pr
       const mode = core.guard.mode === "txn" ? "txn" : "raw";
       return pds[mode] ??= pdOf(core, mode);
     },
+    backups: () => internalRegistry(core.ofMode("txn").pd.core),
     feeds: feedsOf(core),
     txnKeyPrefix: () => keysOf(settings, core.keyspace, "txn").encodeKey(EMPTY),
     gcSpace: (state) => spaceOf(core, state),

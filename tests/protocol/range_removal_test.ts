@@ -145,3 +145,41 @@ test("[TXN-181] [TXN-182] a range of a keyspace is removed there alone, and raw 
     await other.close();
   }, { apiVersion: 2, keyspaces: ["other"] });
 });
+
+test("close() lets a range deletion that has started finish without a warning", async () => {
+  for (const method of ["delete", "destroy"] as const) {
+    const warnings: unknown[] = [];
+    await withCluster(
+      async (client) => {
+        await Promise.all([client.ranges[method]({ prefix: "b" }), client.close()]);
+      },
+      {},
+      { observe: (event) => void (event.type === "warning" && warnings.push(event)) },
+    );
+    assert.deepEqual(warnings, []);
+  }
+});
+
+test("records in PD that are empty, damaged or of a backup without a log do not prevent a deletion", async () => {
+  await withCluster(async (client) => {
+    const heldUntilTs = `${await client.pd.timestamp() * 2n}`;
+    const early = { name: "early", startHex: "", endHex: "", checkpointTs: "0", seenTs: "0", heldUntilTs };
+    for (const [name, value] of Object.entries({ empty: "", damaged: "{", early: JSON.stringify(early) })) {
+      await client.pd.storage.put(`/tikv-client/backups/${name}`, value);
+    }
+    await client.ranges.delete({ prefix: "b" });
+    assert.equal(await keysOf(client), "acdef");
+  });
+});
+
+test("without access to PD's meta storage, a deletion proceeds if it is unimplemented or with ignoreBackups", async () => {
+  await withCluster(async (client, cluster) => {
+    const rule = cluster.faults.add({ method: "Get" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+    await client.ranges.delete({ prefix: "a" });
+    rule.remove();
+    cluster.faults.add({ method: "Get" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
+    await assert.rejects(client.ranges.delete({ prefix: "b" }), /backups.*"ignoreBackups"/);
+    await client.ranges.delete({ prefix: "c" }, { ignoreBackups: true });
+    assert.equal(await keysOf(client), "bdef");
+  });
+});
