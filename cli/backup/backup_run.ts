@@ -25,7 +25,7 @@ import { checkSnapshot } from "./snapshot_check.ts";
 import { SnapshotWriter } from "./snapshot_writer.ts";
 import { SourceWatch } from "./source_watch.ts";
 import { warn } from "./warn.ts";
-import { chainTo, filesOfChain, latestTs } from "./windows.ts";
+import { allFilesOfChain, chainTo, latestTs } from "./windows.ts";
 
 /** The options of a run. */
 export interface RunSettings {
@@ -128,7 +128,7 @@ export class BackupRun {
     const chain = chainTo(backup.manifest, latestTs(backup.manifest));
     const faults = chain === undefined
       ? [{ message: "The log has a gap after the latest snapshot" }]
-      : [...(await faultsOf(backup, filesOfChain(chain), { untilTs: chain.toTs, signal })).values()];
+      : [...(await faultsOf(backup, allFilesOfChain(chain), { untilTs: chain.toTs, signal })).values()];
     if (faults.length === 0) return;
     const advice = "Pass --snapshot to continue from a new snapshot";
     throw new InputError([...faults.map(({ message }) => message), advice].join("\n"));
@@ -282,7 +282,7 @@ export class BackupRun {
     if (this.#task !== undefined || performance.now() - this.#filesCheckedAt < CHECK_MS) return;
     const chain = chainTo(this.#backup.manifest, latestTs(this.#backup.manifest));
     for (
-      const { message } of await sizeFaultsOf(this.#backup, chain === undefined ? [] : filesOfChain(chain))
+      const { message } of await sizeFaultsOf(this.#backup, chain === undefined ? [] : allFilesOfChain(chain))
     ) {
       warn(`${message}: taking a new snapshot`);
       this.#wantsSnapshot = true;

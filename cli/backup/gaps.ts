@@ -32,6 +32,10 @@ export function showGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">): s
     (detail === undefined ? "" : ` (${detail})`);
 }
 
+/** What it means that no snapshot has confirmed a time. */
+export const UNCONFIRMED =
+  "a restore may not reflect a range deletion by another client, an ingestion or a late commit";
+
 const CAUSES = {
   "gc": "GC had passed the end of the log",
   "range-deletion": "a range deletion bypassed it",

@@ -11,22 +11,35 @@ import { megabytes } from "../progress.ts";
 import { showRange } from "../range.ts";
 import { type Catalog, directoryOf, readBackup } from "./catalog.ts";
 import { faultsOf, sizeFaultsOf } from "./files.ts";
-import { gapsAfter, showGap } from "./gaps.ts";
+import { gapsAfter, showGap, UNCONFIRMED } from "./gaps.ts";
 import { type BackupFile, bytesOf, filesOf, type Manifest } from "./manifest.ts";
 import { TAIL } from "./names.ts";
 import { showOmission } from "./omissions.ts";
 import { warn } from "./warn.ts";
-import { chainTo, filesOfChain, holesOf, intactPart, latestTs, showWindows, windowsOf } from "./windows.ts";
+import {
+  chainTo,
+  filesOfChain,
+  holesOf,
+  intactPart,
+  latestTs,
+  showWindows,
+  unconfirmedOf,
+  type Window,
+  windowsOf,
+} from "./windows.ts";
 
 /** Prints the restorable windows and the gaps, without reading the files that the manifest lists. */
 export async function listBackup(line: CommandLine, print: Print): Promise<number> {
   const { manifest, faults } = await open(line);
   const { clusterId, keyspace, range, barrier, pendingTs, snapshots, logs, omitted } = manifest;
   const windows = windowsOf(intactPart(manifest, faults));
+  const unconfirmed = unconfirmedOf(manifest, windows);
   for (const { message } of faults.values()) warn(message);
   if (line.isJson) {
     const gaps = gapsIn(manifest);
-    await print(json({ clusterId, keyspace, barrier, windows, gaps, omitted, pendingTs, snapshots, logs }));
+    await print(
+      json({ clusterId, keyspace, barrier, windows, unconfirmed, gaps, omitted, pendingTs, snapshots, logs }),
+    );
     return 0;
   }
   await print(printable(`Backup of ${showRange(range)} in ${showPlace(manifest)}`));
@@ -46,7 +59,7 @@ export async function listBackup(line: CommandLine, print: Print): Promise<numbe
       ? NOTHING
       : table(["restorable from", "until", "first timestamp", "last timestamp"], rows),
   );
-  for (const note of notesOf(manifest)) await print(printable(note));
+  for (const note of notesOf(manifest, unconfirmed)) await print(printable(note));
   return 0;
 }
 
@@ -88,6 +101,7 @@ export async function verifyBackup(line: CommandLine, print: Print): Promise<num
   const found = new Map([...[...read].filter(([name]) => names.has(name)), ...before.faults]);
   const faults = [...found.values()].map(({ message }) => message);
   const windows = windowsOf(intactPart(manifest, new Map([...read, ...found])));
+  const unconfirmed = unconfirmedOf(manifest, windows);
   for (const hole of holesOf(manifest)) {
     if (manifest.gaps.some(({ fromTs, toTs }) => fromTs <= hole.fromTs && hole.fromTs < toTs)) continue;
     faults.push(`The log has a gap from ${showWindows([hole])}: files are missing`);
@@ -98,10 +112,19 @@ export async function verifyBackup(line: CommandLine, print: Print): Promise<num
   if (line.isJson) {
     const [gaps, { omitted }] = [gapsIn(manifest), manifest];
     await print(
-      json({ isValid, files: files.length, bytes: bytesOf(files), faults, windows, gaps, omitted }),
+      json({
+        isValid,
+        files: files.length,
+        bytes: bytesOf(files),
+        faults,
+        windows,
+        unconfirmed,
+        gaps,
+        omitted,
+      }),
     );
   } else {
-    for (const text of new Set([...faults, ...notesOf(manifest)])) await print(printable(text));
+    for (const text of new Set([...faults, ...notesOf(manifest, unconfirmed)])) await print(printable(text));
     const intact = files.filter(({ name }) => !read.has(name) && !found.has(name));
     await print(`${intact.length} of ${files.length} files verified, ${megabytes(bytesOf(files))}`);
     await print(windows.length === 0 ? NOTHING : `restorable: ${showWindows(windows)}`);
@@ -126,10 +149,13 @@ function gapsIn(manifest: Manifest): object[] {
   });
 }
 
-function notesOf(manifest: Manifest): string[] {
+function notesOf(manifest: Manifest, unconfirmed: readonly Window[]): string[] {
   const { gaps, omitted, range } = manifest;
   return [
     ...gaps.map((gap) => showGap(gap, manifest)),
+    ...unconfirmed.length === 0
+      ? []
+      : [`Not confirmed by a later snapshot: ${showWindows(unconfirmed)} (${UNCONFIRMED})`],
     ...omitted.map((kind) => `Note: ${showOmission(kind, { range, what: "backed up" })}`),
   ];
 }

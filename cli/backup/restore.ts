@@ -31,13 +31,14 @@ import { rangeOf, showRange } from "../range.ts";
 import { commitPages, type Write } from "../txn_write.ts";
 import type { ClientWork } from "../work.ts";
 import { directoryOf, readBackup } from "./catalog.ts";
+import { UNCONFIRMED } from "./gaps.ts";
 import type { Backup, Manifest, Omission } from "./manifest.ts";
 import { companionsOf, findOmissions, showOmission } from "./omissions.ts";
 import { restorePoint, verifiedChain } from "./restore_point.ts";
 import { RestoredState } from "./restored_state.ts";
 import { parseUntil } from "./until.ts";
 import { warn } from "./warn.ts";
-import type { Chain } from "./windows.ts";
+import { type Chain, unconfirmedOf } from "./windows.ts";
 
 /** Selects the files for `--until`, and returns the work that restores them. */
 export async function restore(line: CommandLine): Promise<ClientWork> {
@@ -63,13 +64,15 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
   const job = { line, backup: point.backup, ...mappingOf(line, catalog.manifest) };
   const [skipsDamaged, isDryRun] = [line.values["skip-damaged"] === true, line.values["dry-run"] === true];
   const time = `${showMoment(point.ts)} (${point.ts})`;
+  const isConfirmed = unconfirmedOf(catalog.manifest, [{ fromTs: point.ts, toTs: point.ts }]).length === 0;
   return (client, print) =>
     withShutdown(async (signal) => {
       const options = { ...job, client, signal };
       if (!isReplace && !isResume && !isDryRun) await assertEmpty(options);
       const run = new RestoreRun({ ...options, chain: await verifiedChain(point, { skipsDamaged, signal }) });
       try {
-        const state = { timestamp: point.ts, ...await run.prepare() };
+        const state = { timestamp: point.ts, ...await run.prepare(), isConfirmed };
+        if (!isConfirmed) console.error(`(no later snapshot has confirmed this time: ${UNCONFIRMED})`);
         if (isDryRun) {
           const counts = await run.preview();
           const text = `dry run: ${state.entries} entries at ${time}: ${counts.added} would be added, ` +
@@ -79,9 +82,7 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
           const writes = await run.write();
           const text = `${state.entries} entries restored to ${time}, and compared`;
           await print(
-            line.isJson
-              ? json({ timestamp: point.ts, entries: state.entries, writes, omitted: state.omitted })
-              : text,
+            line.isJson ? json({ ...state, writes }) : text,
           );
         }
         return 0;

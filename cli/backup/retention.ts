@@ -4,7 +4,7 @@ import { physicalMsOf } from "../../mod.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { faultsOf } from "./files.ts";
 import { gapsAfter } from "./gaps.ts";
-import { dataFilesOf, type SnapshotFile } from "./manifest.ts";
+import { filesOf, type SnapshotFile } from "./manifest.ts";
 import { TAIL } from "./names.ts";
 import { warn } from "./warn.ts";
 
@@ -27,7 +27,7 @@ export class Retention {
   /** Needs neither the cluster nor free disk space. */
   async apply(signal: AbortSignal): Promise<void> {
     for (let oldest; (oldest = this.#oldestKept()) !== undefined;) {
-      const faults = await faultsOf(this.#backup, dataFilesOf(oldest), { signal });
+      const faults = await faultsOf(this.#backup, filesOf({ snapshots: [oldest], logs: [] }), { signal });
       if (faults.size === 0) return await this.#deleteBefore(oldest);
       for (const { message } of faults.values()) warn(`${message}; the previous snapshot is kept`);
       this.damaged.add(oldest.ts);

@@ -18,6 +18,8 @@ export class SourceWatch {
   readonly #heldMs: number;
   /** PD has acknowledged at least this `seenTs`; 0 before the backup is registered. */
   #seenTs: Timestamp;
+  /** The latest gap that PD has, which retention may have dropped from the directory. */
+  #knownGap: Registration["gap"];
   #syncing: Promise<unknown> = Promise.resolve();
   /** A range deletion was running at the last {@linkcode sync}. */
   isDeleting = false;
@@ -72,6 +74,7 @@ export class SourceWatch {
       this.#registry.deletions(name, { signal }),
       this.#client.pd.timestamp({ signal }),
     ]);
+    this.#knownGap = found?.gap;
     await this.#save([...this.#reverted(found, nowTs), ...this.#missed(found, { deletions, nowTs })]);
     this.isDeleting = deletions.some(({ untilTs }) => untilTs > nowTs);
     const seenTs = [readTs, found?.seenTs ?? readTs, this.#seenTs].reduce((a, b) => a > b ? a : b);
@@ -135,7 +138,9 @@ export class SourceWatch {
   ): Promise<Registration | undefined> {
     const { barrier: name, keyspace, range, checkpointTs, gaps } = this.#backup.manifest;
     const last = gaps.at(-1);
-    const gap = last && { fromTs: last.fromTs, toTs: last.toTs };
+    const gap = last === undefined || last.toTs < (this.#knownGap?.toTs ?? 0n)
+      ? this.#knownGap
+      : { fromTs: last.fromTs, toTs: last.toTs };
     const heldUntilTs = seenTs + (BigInt(Math.ceil(heldMs)) << 18n) as Timestamp;
     return this.#registry.put({ name, keyspace, range, checkpointTs, seenTs, heldUntilTs, gap }, { signal });
   }

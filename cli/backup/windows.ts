@@ -4,7 +4,14 @@
 import type { Timestamp } from "../../mod.ts";
 import { showMoment } from "../duration.ts";
 import { gapsAfter } from "./gaps.ts";
-import { type BackupFile, dataFilesOf, type LogFile, type Manifest, type SnapshotFile } from "./manifest.ts";
+import {
+  type BackupFile,
+  dataFilesOf,
+  filesOf,
+  type LogFile,
+  type Manifest,
+  type SnapshotFile,
+} from "./manifest.ts";
 
 /** Restorable timestamps; both bounds are inclusive. */
 export interface Window {
@@ -52,6 +59,28 @@ export function holesOf(
   );
 }
 
+/** The parts of the windows that no matching snapshot has confirmed, so they lack whatever has bypassed the log. */
+export function unconfirmedOf(
+  { snapshots, gaps }: Omit<Files, "logs">,
+  windows: readonly Window[],
+): Window[] {
+  const confirmed = snapshots.flatMap(({ ts: toTs, isChecked }, at): Window[] => {
+    const previousTs = snapshots[at - 1]?.ts ?? toTs;
+    // With a gap in between, it was compared with a snapshot that this copy lacks.
+    const hasGap = gapsAfter({ gaps }, previousTs).some(({ fromTs }) => fromTs < toTs);
+    return isChecked ? [{ fromTs: hasGap ? toTs : previousTs, toTs }] : [];
+  });
+  return windows.flatMap(({ fromTs, toTs }) => {
+    const rest: Window[] = [];
+    for (const part of confirmed) {
+      if (part.toTs < fromTs || part.fromTs > toTs) continue;
+      if (part.fromTs > fromTs) rest.push({ fromTs, toTs: part.fromTs - 1n as Timestamp });
+      fromTs = part.toTs + 1n as Timestamp;
+    }
+    return fromTs <= toTs ? [...rest, { fromTs, toTs }] : rest;
+  });
+}
+
 /** The end of the backup, whether or not it is restorable. */
 export function latestTs({ snapshots, checkpointTs }: Manifest): Timestamp {
   const snapshotTs = snapshots.at(-1)?.ts ?? checkpointTs;
@@ -69,6 +98,11 @@ export function chainTo(files: Files, ts: Timestamp): Chain | undefined {
 /** The files that a restore of the chain reads. */
 export function filesOfChain({ snapshot, logs }: Chain): BackupFile[] {
   return [...dataFilesOf(snapshot), ...logs];
+}
+
+/** With the file that lists the snapshot's parts, which a copy or a rebuilt manifest needs. */
+export function allFilesOfChain({ snapshot, logs }: Chain): BackupFile[] {
+  return filesOf({ snapshots: [snapshot], logs });
 }
 
 /** What remains without the faulty snapshots, and with each faulty log cut at its last intact checkpoint. */

@@ -218,6 +218,23 @@ test("retention keeps the last intact snapshot, and frees space when nothing can
   assert.equal((await readManifest(directory)).snapshots.length, 1);
 });
 
+test("a snapshot whose list of parts is lost or damaged does not replace its predecessor", async () => {
+  await using w = await world();
+  const { directory } = w;
+  for (const key of ["a/1", "a/2"]) {
+    await w.write({ [key]: "value" });
+    assertRan(await w.backup("--snapshot"), 0);
+  }
+  const path = join(directory, (await readManifest(directory)).snapshots[1]?.name ?? "");
+  for (const damage of [() => flipBit(path, 0.5), () => rm(path)]) {
+    await damage();
+    assertRan(await tikv("backup", "prune", directory, "--retain", "0s"), 0, /the previous snapshot is kept/);
+    assertRan(await w.backup(), 2, /Pass --snapshot/);
+  }
+  await cp(directory, `${directory}.copy`, { recursive: true });
+  assertRan(await tikv("backup", "verify", `${directory}.copy`), 0);
+});
+
 test("a running backup replaces a lost snapshot, and fails when its tail is deleted", async () => {
   await using w = await world();
   const { directory } = w;

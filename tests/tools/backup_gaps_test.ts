@@ -97,6 +97,34 @@ test("a snapshot that differs from the replayed log ends the window, also withou
   );
 });
 
+test("restore, list and verify name the times that no later snapshot has confirmed", async () => {
+  await using w = await world();
+  const isConfirmed = async (ts: Timestamp): Promise<boolean> => {
+    const ran = await w.restore(ts, "--to-prefix", "b/", "--dry-run", "--json");
+    const { isConfirmed } = JSON.parse(ran.out);
+    assert.equal(/no later snapshot has confirmed/.test(ran.err), !isConfirmed);
+    return isConfirmed;
+  };
+  assertRan(await w.backup(), 0);
+  const early = await w.write({ "a/gone": "1" });
+  assertRan(await w.backup(), 0);
+  assert.equal(await isConfirmed(early), false);
+  assertRan(await w.backup("--snapshot"), 0);
+  await deleteUnannounced(w.client, "a/gone");
+  const late = await w.write({ "a/keep": "2" });
+  assertRan(await w.backup(), 0);
+  assert.deepEqual([await isConfirmed(early), await isConfirmed(late)], [true, false]);
+  const { snapshots, checkpointTs } = await readManifest(w.directory);
+  const unconfirmed = [{ fromTs: `${(snapshots[1]?.ts ?? 0n) + 1n}`, toTs: `${checkpointTs}` }];
+  for (const command of ["list", "verify"]) {
+    assertRan(await tikv("backup", command, w.directory), 0, /Not confirmed by a later snapshot: .* to /);
+    assert.deepEqual(
+      JSON.parse(await tikvOk("backup", command, w.directory, "--json")).unconfirmed,
+      unconfirmed,
+    );
+  }
+});
+
 test("an out-of-order commit is recorded, and the running backup continues from a new snapshot", async () => {
   await using w = await world();
   await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/"]);
@@ -137,11 +165,24 @@ test("an older copy of the directory learns of a range deletion when it is conti
   const ts = await w.write({ "a/x": "1" });
   assertRan(await w.backup(), 0);
   await w.client.ranges.delete({ prefix: "a/x" });
+  // The original forgets the gap with the snapshot before it.
+  assertRan(await w.backup("--retain", "0s"), 0);
   assertRan(await w.backup(), 0);
   await rm(w.directory, { recursive: true });
   await cp(`${w.directory}.old`, w.directory, { recursive: true });
   assertRan(await w.backup(), 0);
   await assertGap(w, ts, /PD has a record/);
+});
+
+test("a backup that starts during a range deletion does not restore the time of the deletion", async () => {
+  await using w = await world();
+  await w.write({ "a/x": "1" });
+  const rule = w.cluster.faults.add({ method: "KvDeleteRange" }, fault.grpcStatus(GRPC.UNAVAILABLE));
+  const deletion = w.client.ranges.delete({ prefix: "a/x" });
+  assertRan(await w.backup().finally(() => rule.remove()), 0);
+  await deletion;
+  assertRan(await w.backup(), 0);
+  await assertGap(w, (await readManifest(w.directory)).snapshots[0]?.ts ?? assert.fail(), /a range deletion/);
 });
 
 test("runs that fail or stall do not renew the barrier, and --deadline ends a stalled one", async () => {
