@@ -59,7 +59,8 @@ export async function listBackup(line: CommandLine, print: Print): Promise<numbe
       ? NOTHING
       : table(["restorable from", "until", "first timestamp", "last timestamp"], rows),
   );
-  for (const note of notesOf(manifest, unconfirmed)) await print(printable(note));
+  if (unconfirmed.length > 0) await print(showUnconfirmed(unconfirmed));
+  for (const note of notesOf(manifest)) await print(printable(note));
   return 0;
 }
 
@@ -124,9 +125,10 @@ export async function verifyBackup(line: CommandLine, print: Print): Promise<num
       }),
     );
   } else {
-    for (const text of new Set([...faults, ...notesOf(manifest, unconfirmed)])) await print(printable(text));
+    for (const text of new Set([...faults, ...notesOf(manifest)])) await print(printable(text));
     const intact = files.filter(({ name }) => !read.has(name) && !found.has(name));
     await print(`${intact.length} of ${files.length} files verified, ${megabytes(bytesOf(files))}`);
+    if (unconfirmed.length > 0) await print(showUnconfirmed(unconfirmed));
     await print(windows.length === 0 ? NOTHING : `restorable: ${showWindows(windows)}`);
   }
   return isValid ? 0 : 1;
@@ -149,13 +151,14 @@ function gapsIn(manifest: Manifest): object[] {
   });
 }
 
-function notesOf(manifest: Manifest, unconfirmed: readonly Window[]): string[] {
+function showUnconfirmed(windows: readonly Window[]): string {
+  return `Not confirmed by a later snapshot: ${showWindows(windows)} (${UNCONFIRMED})`;
+}
+
+function notesOf(manifest: Manifest): string[] {
   const { gaps, omitted, range } = manifest;
   return [
     ...gaps.map((gap) => showGap(gap, manifest)),
-    ...unconfirmed.length === 0
-      ? []
-      : [`Not confirmed by a later snapshot: ${showWindows(unconfirmed)} (${UNCONFIRMED})`],
     ...omitted.map((kind) => `Note: ${showOmission(kind, { range, what: "backed up" })}`),
   ];
 }

@@ -71,18 +71,26 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
       if (!isReplace && !isResume && !isDryRun) await assertEmpty(options);
       const run = new RestoreRun({ ...options, chain: await verifiedChain(point, { skipsDamaged, signal }) });
       try {
-        const state = { timestamp: point.ts, ...await run.prepare(), isConfirmed };
+        const state = { timestamp: point.ts, ...await run.prepare() };
         if (!isConfirmed) console.error(`(no later snapshot has confirmed this time: ${UNCONFIRMED})`);
         if (isDryRun) {
           const counts = await run.preview();
           const text = `dry run: ${state.entries} entries at ${time}: ${counts.added} would be added, ` +
             `${counts.changed} changed and ${counts.deleted} deleted`;
-          await print(line.isJson ? json({ ...state, ...counts }) : text);
+          await print(line.isJson ? json({ ...state, ...counts, isConfirmed }) : text);
         } else {
           const writes = await run.write();
           const text = `${state.entries} entries restored to ${time}, and compared`;
           await print(
-            line.isJson ? json({ ...state, writes }) : text,
+            line.isJson
+              ? json({
+                timestamp: point.ts,
+                entries: state.entries,
+                writes,
+                omitted: state.omitted,
+                isConfirmed,
+              })
+              : text,
           );
         }
         return 0;

@@ -246,7 +246,7 @@ test("--dry-run counts the differences and writes nothing", async () => {
   assertRan(
     await w.restore("latest", "--dry-run", "--replace"),
     0,
-    /1 would be added, 2 changed and 3 deleted\n$/,
+    /1 would be added, 2 changed and 3 deleted\n\(no later snapshot.*$/,
   );
   assertRan(await w.restore("latest", "--dry-run"), 0, /needs --replace/);
   const { out } = await w.restore("latest", "--dry-run", "--to-prefix", "b/", "--json");
