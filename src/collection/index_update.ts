@@ -68,11 +68,9 @@ export class IndexUpdate {
       if (rule === undefined || !old.isDecodable || !old.fails(rule)) throw error;
     }
     const derived = old.indexing.entries;
-    // A plain codec returns what is stored, so its entries are taken as present until a read shows otherwise.
+    // A plain codec returns what is stored, so its non-unique entries are taken as present unless a read shows otherwise.
     const isAssumed = this.#layout.isPlain && old.isDecodable &&
-      derived.every((entry) =>
-        !(reads.isLoaded(entry.key) || (entry.rule.isUnique && !hasEntry(wanted, entry))) || reads.has(entry)
-      );
+      derived.every((entry) => !(entry.rule.isUnique || reads.isLoaded(entry.key)) || reads.has(entry));
     const held = isAssumed
       ? derived
       : [...old.candidates, ...[...this.#found.values()].flat()].filter((entry) => reads.has(entry));

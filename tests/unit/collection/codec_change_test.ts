@@ -359,3 +359,16 @@ test("with a schema, a put of unchanged entries costs one read, and an update tw
       client.transaction((txn) => users.in(txn).update("bob", (user) => user && { ...user, visits: 1 }));
     assert.equal((await cost(update))[1], 3);
   }));
+
+test("after a return to a plain codec, an update that keeps a unique value claims it", () =>
+  inWorld(async ({ client }) => {
+    const [normalizing, plain] = [usersWith(NORMALIZING), usersWith(JSON_CODEC)];
+    await client.transaction((txn) => plain.in(txn).put("ada", ADA));
+    await normalizing.reindex(client);
+    await client.transaction((txn) =>
+      plain.in(txn).update("ada", (user) => user && { ...user, name: "Ada" })
+    );
+    await assert.rejects(client.transaction((txn) => plain.in(txn).put("eve", ADA)), UniqueIndexError);
+    const entries = await storedEntries(await client.snapshot());
+    assert.deepEqual(entries.filter((entry) => entry.startsWith("byEmail")), ["byEmail Ada@x ada"]);
+  }));
