@@ -23,6 +23,8 @@ export const ENTRIES: Uint8Array = Uint8Array.of(2);
 
 /** Precedes every entry. */
 export const FIRST_POSITION: string = "0".repeat(24);
+/** No entry follows it. */
+export const LAST_POSITION: string = "f".repeat(24);
 
 /** An option that is a position, or a timestamp that stands for its last position. */
 export const POSITION_OPTION: schema.Field<string | Timestamp, string> = schema.custom((name, value) => {

@@ -115,7 +115,8 @@ async function readPage<V extends Codec<unknown>>(
   return { rows: await view.scan(range, { limit }).toArray(), trimmed };
 }
 
-async function readTrimmed(view: Reader): Promise<string> {
+/** Returns the position of the last trimmed entry. */
+export async function readTrimmed(view: Reader): Promise<string> {
   const stored = await view.get(TRIMMED);
   return stored === undefined ? FIRST_POSITION : hex(stored);
 }
@@ -128,7 +129,8 @@ function assertKept(after: string | undefined, trimmed: string): void {
   });
 }
 
-function rangeOf(after: string, through: string): KeyRange {
+/** The keys of the entries after one position and up to another. */
+export function rangeOf(after: string, through: string): KeyRange {
   const bound = (position: string): Uint8Array => keyAfter(concatBytes(ENTRIES, parseHex(position)));
   return { start: bound(after), end: bound(through > after ? through : after) };
 }
@@ -145,7 +147,7 @@ function entryOf<V extends Codec<unknown>>(
   });
 }
 
-function positionOf(key: Uint8Array): string {
+export function positionOf(key: Uint8Array): string {
   return hex(key.subarray(ENTRIES.length));
 }
 

@@ -8,15 +8,28 @@ import { kindOf, TikvError, TxnAbortedError } from "../errors.ts";
 import { assertKeySize } from "../plan/key_size.ts";
 import { STAMP_BYTES } from "../txn/buffer/stamped_write.ts";
 import type { TxnIdentity } from "../txn/identity.ts";
+import type { Transaction } from "../txn/transaction/api.ts";
 import { CORE } from "../txn/transaction/composed_call.ts";
 import type { ViewInternals } from "../txn/transaction/view.ts";
-import { decodeHeader, encodeEntry, encodeHeader, ENTRIES, HEADER, type LogLayout } from "./layout.ts";
+import { physicalMsOf, timestampOf } from "../types.ts";
+import {
+  decodeHeader,
+  encodeEntry,
+  encodeHeader,
+  ENTRIES,
+  HEADER,
+  LAST_POSITION,
+  lastPositionAt,
+  type LogLayout,
+  timestampAt,
+} from "./layout.ts";
+import { positionOf, rangeOf, readTrimmed } from "./reader.ts";
 import type { LogWriter } from "./types.ts";
 
-/** Binds one definition to transactions, and checks its stored header once per client and prefix. */
+/** Binds one definition to transactions, and checks the stored log once per client and prefix. */
 export class LogWriters<V extends Codec<unknown>> {
   readonly #layout: LogLayout<V>;
-  /** By the settings of a client, and the header's key. */
+  /** By the settings of a client, and the log's prefix. */
   readonly #checks = new WeakMap<object, Map<string, Promise<void>>>();
 
   constructor(layout: LogLayout<V>) {
@@ -36,7 +49,7 @@ export class LogWriters<V extends Codec<unknown>> {
     const root = concatBytes(internals.prefix, coding.prefix);
     const prefix = concatBytes(root, ENTRIES);
     assertKeySize(core.txn.session.settings, concatBytes(prefix, new Uint8Array(STAMP_BYTES)), "txn");
-    const prepare = (): Promise<void> => this.#checkOnce(core.txn, concatBytes(root, HEADER));
+    const prepare = (): Promise<void> => this.#checkOnce(core.txn, root);
     return {
       append: (value) => {
         core.assertActive("append to a log");
@@ -45,37 +58,59 @@ export class LogWriters<V extends Codec<unknown>> {
     };
   }
 
-  #checkOnce(txn: TxnIdentity, key: Uint8Array): Promise<void> {
+  #checkOnce(txn: TxnIdentity, root: Uint8Array): Promise<void> {
     const { settings } = txn.session;
     const checks = this.#checks.get(settings) ?? new Map<string, Promise<void>>();
     this.#checks.set(settings, checks);
-    const id = hex(key);
+    const id = hex(root);
     const known = checks.get(id);
     if (known !== undefined) return known;
     if (checks.size >= MAX_CHECKS) checks.clear();
-    const check = this.#check(txn, key);
+    const check = this.#check(txn, root);
     checks.set(id, check);
     check.catch(() => checks.delete(id));
     return check;
   }
 
-  /** Writers with different windows would not lose entries, but could order an effect before its cause. */
-  async #check({ putIfAbsent, startTs }: TxnIdentity, key: Uint8Array): Promise<void> {
-    const { windowMs } = this.#layout;
-    const header = encodeHeader(windowMs);
-    const stored = await putIfAbsent?.(key, header).catch((cause: unknown) => {
+  async #check({ runSeparately, startTs }: TxnIdentity, root: Uint8Array): Promise<void> {
+    const open = (txn: object): Promise<void> =>
+      openLog((txn as Transaction).sub(root), this.#layout.windowMs);
+    await runSeparately?.(open).catch((cause: unknown) => {
       if (kindOf(cause) !== "undetermined") throw cause;
       // The appending transaction has sent nothing, so its own outcome is certain.
       throw new TxnAbortedError("Cannot append to the log: its header was not confirmed", { startTs, cause });
     });
-    const storedMs = decodeHeader(stored ?? header);
-    if (storedMs === windowMs) return;
+  }
+}
+
+/** Throws unless new entries will follow all stored ones. Writes the header if it is missing. */
+async function openLog(view: Transaction, windowMs: number): Promise<void> {
+  const newest = lastPositionAt(view.readTs + timestampOf(BigInt(windowMs), 0n));
+  const [header, trimmed, [ahead]] = await Promise.all([
+    view.get(HEADER),
+    readTrimmed(view),
+    view.scanKeys(rangeOf(newest, LAST_POSITION), { reverse: true, limit: 1 }).toArray(),
+  ]);
+  // Writers with different windows would not lose entries, but could order an effect before its cause.
+  const storedMs = header === undefined ? windowMs : decodeHeader(header);
+  if (storedMs !== windowMs) {
     throw new TikvError(
       "misuse",
       `Cannot append to the log with "windowMs" ${windowMs}: it was created with ${storedMs}. ` +
         "To change the window, stop all writers and delete the log's header",
     );
   }
+  // A reader that resumes from such a position would skip the new entries.
+  const last = ahead === undefined ? trimmed : positionOf(ahead);
+  if (last > newest) {
+    const aheadMs = physicalMsOf(timestampAt(last)) - physicalMsOf(timestampAt(newest));
+    throw new TikvError(
+      "misuse",
+      `Cannot append to the log: its last position is ${aheadMs} ms ahead of a new entry's. It was copied from ` +
+        "a cluster with later timestamps, or had a longer window. Wait that long, or advance PD's TSO",
+    );
+  }
+  if (header === undefined) view.put(HEADER, encodeHeader(windowMs));
 }
 
 const MAX_CHECKS = 10_000;

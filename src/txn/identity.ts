@@ -29,8 +29,8 @@ export interface TxnIdentity {
   readonly onBackground?: ((task: BackgroundTask) => void) | undefined;
   /** Throws when garbage collection may have taken what a conflict would show by. */
   readonly checkCollected?: ((operation: Operation) => void | Promise<void>) | undefined;
-  /** Returns the value of a key, after setting it if absent, in a separate transaction of the same client. */
-  readonly putIfAbsent?: ((key: Uint8Array, value: Uint8Array) => Promise<Uint8Array>) | undefined;
+  /** Runs a separate transaction of the same client. `txn` is a `Transaction`, whose module imports this one. */
+  readonly runSeparately?: ((body: (txn: object) => Promise<void>) => Promise<void>) | undefined;
   /** Finds out, later, what became of it. */
   readonly askFate: (primary: Uint8Array, options?: CallOptions) => Promise<WriteFate>;
   /** Ends it, whatever of it has arrived, when nobody does anything for it any more. */

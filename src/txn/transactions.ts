@@ -201,7 +201,7 @@ export class Transactions {
         const ageMs = begun.ageMs + physicalMsOf(startTs) - physicalMsOf(readTs);
         return safePoint.checkCommit(readTs, ageMs, ofCommit);
       },
-      putIfAbsent: (key, value) => this.#putIfAbsent(key, value),
+      runSeparately: (body) => this.#runSeparately(body),
       askFate: (primary, options) => this.#askFate({ startTs, primary }, options),
       settle: (primary, operation) => this.#settle({ startTs, primary }, operation),
     };
@@ -223,13 +223,11 @@ export class Transactions {
     });
   }
 
-  #putIfAbsent(key: Uint8Array, value: Uint8Array): Promise<Uint8Array> {
+  #runSeparately(body: (txn: Transaction) => Promise<void>): Promise<void> {
     // Part of an accepted transaction, so it runs during a graceful close. Other transactions may await it too.
     const { timeoutMs } = this.#defaults;
-    return new Transactions({ ...this.#parts, session: this.#begun }, { timeoutMs }).run(async (txn) => {
-      const stored = await txn.get(key);
-      if (stored === undefined) txn.put(key, value);
-      return stored ?? value;
+    return new Transactions({ ...this.#parts, session: this.#begun }, { timeoutMs }).run(body, {
+      isolation: "snapshot",
     });
   }
 

@@ -237,3 +237,19 @@ test("live: invalid arguments are rejected at the call, and an unsupported range
     assert.throws(() => live(client, ALL, () => 1, { minIntervalMs: -1 }), RangeError);
     await assert.rejects(live(client, {}, () => 1)[Symbol.asyncIterator]().next(), { kind: "unsupported" });
   }));
+
+test("live: a query outlasts a flashback of its range and a long idle period", () =>
+  inVirtualTime({ splitKeys: ["k/m"] }, async ({ client, cluster, open, sleep }) => {
+    await write(client, "a=old", "z=old");
+    const { ts } = await client.snapshot();
+    await write(client, "a=new", "z=new");
+    const read = async (reader: Reader) => [...(await text(reader).batchGet(["a", "z"])).values()].join();
+    const seen = collect(live(await open(), ALL, read));
+    await sleep(2_000);
+    cluster.faults.add({ method: "KvFlashbackToVersion", times: 1 }, fault.delay(2_000));
+    await client.ranges.flashback(ALL, { to: ts });
+    await sleep(90_000);
+    await write(client, "a=last");
+    await sleep(100);
+    assert.deepEqual(seen, { values: ["new,new", "old,old", "last,old"] });
+  }));

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { codec, type Timestamp } from "../../mod.ts";
+import { codec, type Entry, type Interceptor, type Timestamp } from "../../mod.ts";
 import { defineLog } from "../../src/log/mod.ts";
 import { fault } from "../../src/playground/mod.ts";
 import { inVirtualTime } from "../helpers/virtual_world.ts";
@@ -288,4 +288,59 @@ test("log: invalid arguments and oversized entries are rejected at the call", ()
     assert.throws(() => log.in(txn.sub("x".repeat(9_000))), { kind: "too-large" });
     await txn.commit();
     assert.throws(() => writer.append("late"), { kind: "misuse" });
+  }));
+
+for (const state of ["entries", "trim mark"]) {
+  test(`log: appends fail while the cluster's timestamps are behind the ${state} of a restored log`, async () => {
+    const startMs = 1_800_000_000_000;
+    let [rows, after]: [Entry[], string | undefined] = [[], undefined];
+    await inVirtualTime({ startMs }, async ({ client, sleep }) => {
+      await client.transaction((txn) => log.in(txn).append("before"));
+      await sleep(1_100);
+      const through = after = (await log.read(client))[0]?.position ?? "";
+      if (state === "trim mark") await log.trim(client, { through });
+      rows = await (await client.snapshot()).scan({}).toArray();
+    });
+    await inVirtualTime({ startMs: startMs - 60_000 }, async ({ client, sleep }) => {
+      await client.transaction((txn) => rows.forEach(({ key, value }) => txn.put(key, value)));
+      const append = (): Promise<void> => client.transaction((txn) => log.in(txn).append("after"));
+      await assert.rejects(append(), { kind: "misuse", message: /\d+ ms ahead/ });
+      await sleep(61_000);
+      await append();
+      await sleep(1_100);
+      assert.deepEqual(valuesOf(await log.read(client, { after })), ["after"]);
+    });
+  });
+}
+
+test("log: a writer with a shorter window is rejected until the earlier entries are readable", () =>
+  inVirtualTime({}, async ({ client, sleep }) => {
+    const faster = defineLog({ prefix: "log/", value: codec.utf8, windowMs: 100 });
+    await client.transaction((txn) => log.in(txn).append("cause"));
+    await client.transaction((txn) => txn.delete("log/\0"));
+    const append = (): Promise<void> => client.transaction((txn) => faster.in(txn).append("effect"));
+    await assert.rejects(append(), { kind: "misuse", message: /ms ahead/ });
+    await sleep(1_000);
+    await append();
+    await sleep(200);
+    assert.deepEqual(valuesOf(await log.read(client)), ["cause", "effect"]);
+  }));
+
+test("log: optimistic increments of several clients that lock ahead appear once each, in order", () =>
+  inVirtualTime({}, async ({ client, open, sleep }) => {
+    let locks = 0;
+    const count: Interceptor = (call, next) => (call.method === "KvPessimisticLock" && locks++, next(call));
+    const clients = await Promise.all([1, 2, 3].map(() => open({ interceptors: [count] })));
+    await Promise.all(
+      clients.flatMap((own) =>
+        Array.from({ length: 8 }, () =>
+          own.transaction(async (txn) => {
+            log.in(txn).append(String(await txn.sub("", { value: codec.json<number>() }).increment("n")));
+            await sleep(20);
+          }, { pessimisticAfter: 29, maxAttempts: 30 }))
+      ),
+    );
+    await sleep(1_100);
+    assert.deepEqual(valuesOf(await log.read(client)), Array.from({ length: 24 }, (_, i) => String(i + 1)));
+    assert.ok(locks > 0);
   }));

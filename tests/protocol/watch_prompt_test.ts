@@ -105,3 +105,19 @@ test("kv.watch() reports another client's write at once", () =>
     await reader.cancel();
     await Promise.all([kv.close(), other.close()]);
   }));
+
+test("watch() outlasts a flashback whose rows arrive while a watched region still rejects reads", () =>
+  inVirtualTime({ splitKeys: ["k/m"] }, async ({ client, cluster, sleep }) => {
+    const put = (value: string): Promise<void> =>
+      client.transaction((txn) => ["k/a", "k/z"].forEach((key) => txn.put(key, value)));
+    await put("old");
+    const { ts } = await client.snapshot();
+    await put("new");
+    const states = client.watch({ prefix: "k/" }, { value: codec.utf8 })[Symbol.asyncIterator]();
+    await states.next();
+    await sleep(2_000);
+    cluster.faults.add({ method: "KvFlashbackToVersion", times: 1 }, fault.delay(2_000));
+    const [state] = await Promise.all([states.next(), client.ranges.flashback({ prefix: "k/" }, { to: ts })]);
+    assert.deepEqual([...state.value.entries.values()], ["old", "old"]);
+    await states.return?.();
+  }));
