@@ -517,4 +517,15 @@ export const OWN: readonly KnownBug[] = [
       failure: "GC passed the hold",
     },
   },
+  {
+    name: "log-appends-behind-its-end",
+    effect: "A reader skips the new entries of a log that was restored to a cluster with earlier timestamps",
+    from: "f85dcdf",
+    changes: [{ file: "src/log/writer.ts", text: "if (last > newest) {", by: "if (false) {" }],
+    caughtBy: {
+      file: "tests/protocol/log_test.ts",
+      filter: "behind the entries of a restored log",
+      failure: "Missing expected rejection",
+    },
+  },
 ];
