@@ -169,7 +169,8 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
    */
   readonly assertions?: "off" | "fast" | "strict" | undefined;
   /**
-   * Whether writes are allowed on almost full or full disks.
+   * Whether writes are allowed on almost full disks. TiKV treats `"write-full"` like `"write-almost-full"`: a
+   * full disk rejects every write.
    *
    * @default {"refuse"}
    */
