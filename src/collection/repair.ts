@@ -74,8 +74,15 @@ export async function repairRecords(
   await reads.load();
   for (const { key, own, encoded, old, next, wanted } of records) {
     page.entries++;
-    // A duplicate keeps its stored form, from which writers find its present entry.
-    const isRewritten = next !== undefined && wanted !== undefined && wanted.entries.every(isFree);
+    const duplicates = wanted?.entries.filter((entry) => !isFree(entry)) ?? [];
+    if (duplicates.length > 0) {
+      // It keeps its stored form and therefore all its entries: the previous release derives them from that form.
+      for (const duplicate of duplicates) {
+        page.problems.push({ own, index: duplicate.rule.name, reason: DUPLICATE, duplicate });
+      }
+      continue;
+    }
+    const isRewritten = next !== undefined && wanted !== undefined;
     if (isRewritten) {
       txn.put(key, next);
       page.rewritten++;
@@ -88,8 +95,7 @@ export async function repairRecords(
     for (const entry of target.entries) {
       if (!reads.has(entry)) {
         if (!isFree(entry)) {
-          const reason = "Another record has the same value";
-          page.problems.push({ own, index: entry.rule.name, reason, duplicate: entry });
+          page.problems.push({ own, index: entry.rule.name, reason: DUPLICATE, duplicate: entry });
           continue;
         }
         if (reads.get(entry.key) !== undefined) page.removed++;
@@ -183,3 +189,5 @@ function stableOf(first: Indexing, second: Indexing): Indexing {
 function reasonOf(error: unknown): string {
   return error instanceof Error && error.cause !== undefined ? `${error} (${error.cause})` : String(error);
 }
+
+const DUPLICATE = "Another record has the same value";

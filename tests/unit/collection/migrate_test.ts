@@ -44,7 +44,7 @@ test("a dry run writes nothing and lists the failures of the real run, including
     const real = await second.migrate(client);
     assert.deepEqual(dry, real);
     const { skipped, ...counts } = real;
-    assert.deepEqual(counts, { entries: 300, rewritten: 297, added: 596, removed: 297, failed: 3 });
+    assert.deepEqual(counts, { entries: 300, rewritten: 297, added: 594, removed: 297, failed: 3 });
     assert.deepEqual(skipped.map(({ key, index }) => `${key} ${index}`), [
       "u101 undefined",
       "u103 byEmail",
@@ -191,3 +191,12 @@ test("a dry run's table of unique values reports once that it is full, and keeps
   assert.deepEqual(keys.map((key) => claims.isOwn(entry(key))), keys.map((key) => key < 6 || undefined));
   assert.equal(claims.isOwn(entry(1, 2)), false);
 });
+
+test("migrate() leaves the entries of a duplicate as they are, so the previous release can still delete them", () =>
+  inWorld(async ({ client }) => {
+    await fill(client, 2, { u100: { name: "A", email: "Same@x" }, u101: { name: "B", email: "SAME@x" } });
+    assert.deepEqual((await second.migrate(client)).skipped.map(({ key }) => key), ["u101"]);
+    await client.transaction((txn) => first.in(txn).delete("u101"));
+    const entries = await storedEntries(await client.snapshot());
+    assert.deepEqual(entries.filter((entry) => entry.endsWith("u101")), []);
+  }));
