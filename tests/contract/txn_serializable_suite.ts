@@ -273,7 +273,8 @@ export function txnSerializableSuite(backend: Backend): void {
     contract(
       backend,
       `serializable: ${name} in a rerun statement is validated unless the final run repeats it`,
-      { needs },
+      // After a deletion, the final run reads an absent key.
+      { needs: change.startsWith("-") ? [...needs, "missing-keys"] : needs },
       async (scene) => {
         for (const [first, final] of [[1, 0], [2, 1], [1, 1]] as const) {
           await scene.client.transaction((txn) =>
