@@ -50,6 +50,15 @@ for (
   });
 }
 
+test("overlapping scans from eight clients keep the p99 within three times that of a FIFO queue", async () => {
+  const next = SERIALIZABLE["scan any 8, write 1"];
+  const serial = rateOf(await runVirtual(next, { ...LOAD, callers: 1, calls: 80 }));
+  const result = await runVirtual(next, { ...LOAD, callers: 64, calls: 320, clients: 8 });
+  assert.equal(result.failures, 0);
+  assert.ok(rateOf(result) >= 0.9 * serial, `${rateOf(result) / serial} of serial`);
+  assert.ok(p99Of(result) <= 3_000 * 64 / serial, `p99 ${p99Of(result)} ms`);
+});
+
 function sleep({ clock }: CallScene, ms: number): Promise<void> {
   return new Promise((resolve) => clock.timer(ms, resolve));
 }

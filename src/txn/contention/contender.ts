@@ -104,7 +104,7 @@ export class Contender implements AttemptHooks {
       }
       for (const key of locks) {
         if (!core.locks.isContended) this.#queue.markFree(key);
-        else if (isWrite(keys.get(key) ?? "read")) this.#queue.markRemote(key);
+        else if (isRemembered(keys.get(key) ?? "read")) this.#queue.markRemote(key);
       }
     }
     const { fetched = [] } = this.#footprint ?? {};
@@ -168,7 +168,7 @@ export class Contender implements AttemptHooks {
     if (!isRemoteConflict(reason, reserved?.turn)) return;
     for (const key of this.#conflictKeys) this.#queue.markRemote(key);
     for (const [key, access] of keys) {
-      if (access === "update" || (this.#locksAll && isWrite(access))) this.#queue.markRemote(key);
+      if (access === "update" || (this.#locksAll && isRemembered(access))) this.#queue.markRemote(key);
     }
   }
 
@@ -201,6 +201,14 @@ function isRemoteConflict(reason: AnyTikvError, turn: Turn | undefined): boolean
   if (reason.kind !== "write-conflict" || hasYielded(reason)) return true;
   const hasMetLock = reason.conflictTs > 0n && reason.conflictCommitTs === 0n;
   return turn !== undefined && (turn.isHot || hasMetLock);
+}
+
+/**
+ * Whether competition for an attempt's keys is remembered for a key with this access. That includes all rows of a range
+ * that it writes to: overlapping ranges have different queue keys, so only locks on their rows order them.
+ */
+function isRemembered(access: Access): boolean {
+  return access !== "read";
 }
 
 function isDirectWrite(access: Access): boolean {

@@ -38,7 +38,8 @@ export const LEASE_MS = 1_000;
 
 /**
  * Grants a transaction all its keys at once, so that none holds a key while it waits for another. A transaction
- * whose keys are free overtakes blocked ones, but at most `WINDOW` places.
+ * whose keys are free overtakes blocked ones, but at most `WINDOW` places, and none on a key that other clients
+ * compete for: there a turn includes lock waits, so each overtaker would add a long delay.
  */
 export class KeyQueue {
   readonly #clock: Clock;
@@ -122,9 +123,18 @@ export class KeyQueue {
   #join(entry: Entry, { key, isWrite }: KeyClaim): Place {
     let line = this.#lines.get(key);
     if (line === undefined) {
-      line = { key, tickets: 0, waiting: new Set(), writers: new Set(), running: new Set(), isHot: false };
+      line = {
+        key,
+        tickets: 0,
+        window: 0,
+        waiting: new Set(),
+        writers: new Set(),
+        running: new Set(),
+        isHot: false,
+      };
       this.#lines.set(key, line);
     }
+    line.window = this.isRemote(key) ? 0 : WINDOW;
     const place = { entry, line, isWrite, ticket: line.tickets++ };
     line.isHot ||= isTaken(place) || rivalsOf(place).size > 0;
     line.waiting.add(place);
@@ -191,6 +201,8 @@ interface Place {
 interface Line {
   readonly key: Uint8Array;
   tickets: number;
+  /** How many places a waiter may overtake. */
+  window: number;
   /** In order of arrival. */
   readonly waiting: Set<Place>;
   /** Those of `waiting` that write. */
@@ -224,7 +236,7 @@ function rivalsOf({ line, isWrite }: Place): ReadonlySet<Place> {
 
 function isInWindow(place: Place): boolean {
   const [oldest = place] = rivalsOf(place);
-  return place.ticket - oldest.ticket <= WINDOW;
+  return place.ticket - oldest.ticket <= place.line.window;
 }
 
 /** Bounds both starvation and the work of a release. */

@@ -68,6 +68,22 @@ test("a claim of several keys is overtaken a bounded number of times", async () 
   assert.ok(turns > 10 && turns < 60, `${turns} turns`);
 });
 
+test("a waiter is not overtaken on a key that other clients compete for", async () => {
+  for (const [isRemote, expected] of [[false, ["B", "AB"]], [true, ["AB", "B"]]] as const) {
+    const { clock, queue, enter, sleep } = setUp();
+    if (isRemote) queue.markRemote(utf8Encode("b"));
+    const first = await enter("A");
+    const order: string[] = [];
+    const waiters = ["AB", "B"].map(async (letters) => {
+      const turn = await enter(letters);
+      order.push(letters);
+      turn.release();
+    });
+    await clock.run(Promise.all([...waiters, sleep(10).then(first.release)]));
+    assert.deepEqual(order, expected);
+  }
+});
+
 test("a turn that is not released expires", async () => {
   const { clock, enter } = setUp();
   const startedAt = clock.now();
