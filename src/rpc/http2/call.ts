@@ -256,7 +256,11 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
       // A plain view: slice() of the runtime's Buffer would not copy.
       this.#decoder.push(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength));
     } catch (error) {
-      this.#broken(error);
+      if (this.#hasHeaders) return this.#broken(error);
+      // The "response" event is still pending, and its HTTP status explains a body that is not gRPC.
+      this.#options.deadline.clock.timer(0, () => {
+        if (!this.#isOver) this.#broken(error);
+      });
     }
   }
 
