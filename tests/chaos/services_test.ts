@@ -90,18 +90,21 @@ test(
         const waits = await Promise.all(takers.map((taker) => taker.look()));
         console.log(`${name}: ${waits.join(" and ")} ms at most, timestamps of ${address}`);
       };
-      const primary = (): Server =>
-        servers.services.find((server) => server.launch.address === address) ??
-          assert.fail(`${address} is PD`);
+      // Each keyspace finds the service by itself, and uses PD until then.
+      const primary = (): Promise<Server> =>
+        poll(
+          "the service is used",
+          () => Promise.resolve(servers.services.find((server) => server.launch.address === address)),
+        );
 
       await act(
         "at rest",
         () => poll("the service is found", () => Promise.resolve(address !== launch.address || undefined)),
       );
-      const first = primary();
+      const first = await primary();
       await act("the primary shuts down gracefully", () => first.stop("SIGTERM"));
       await first.start();
-      const second = primary();
+      const second = await primary();
       await act("the primary is killed", () => second.stop());
       await second.start();
       await act("a keyspace gets its own group", async () => {

@@ -113,7 +113,7 @@ test("the stack of a value that does not decode names the caller's function", as
     () => each(view.scan({})),
     () => view.scan({}).toArray(),
   ];
-  for (const call of calls) assert.match(await stackOf(scene, call), /^TikvError: [^]*loadOrders/);
+  for (const call of calls) assert.match(await stackOf(scene, call), /^DecodeError: [^]*loadOrders/);
 });
 
 test("calls that end together, with the client, have an error and a stack each", async () => {

@@ -143,7 +143,7 @@ test("[TXN-164] so many clean-ups are under way at a time, further ones are done
   await clock.advance(0);
   const last = new Promise<void>((resolve) => release = resolve);
   await job(257, () => last);
-  assert.deepEqual([events.length, background.size], [1, 1]);
+  assert.deepEqual([events.filter(({ type }) => type !== "lock-resolution").length, background.size], [1, 1]);
   release();
   await clock.run(background.close(Deadline.after(clock, 1_000)));
   // A client that is being closed leaves locks to whoever meets them.

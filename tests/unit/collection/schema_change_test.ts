@@ -107,12 +107,13 @@ test("reindex() finishes although its first 15 commits race with a writer", () =
     assert.deepEqual(await users.reindex(client), { entries: 30, added: 0, removed: 0 });
   }));
 
-test("an update that changes no index costs one read and one commit", () =>
+test("an update that changes no index costs one read and one commit, and one more read to confirm a unique value", () =>
   inWorld(async ({ client, cost }) => {
-    await client.transaction((txn) => users.in(txn).put("a", { ...GOOD, email: "a" }));
-    const update = (): Promise<unknown> =>
-      client.transaction((txn) => users.in(txn).update("a", (user) => user && { ...user, visits: 1 }));
-    assert.deepEqual(await cost(update), [2, 2]);
+    await client.transaction((txn) => users.in(txn).put("a", GOOD));
+    await client.transaction((txn) => users.in(txn).put("b", { ...GOOD, email: "b" }));
+    const update = (key: string) => (): Promise<unknown> =>
+      client.transaction((txn) => users.in(txn).update(key, (user) => user && { ...user, visits: 1 }));
+    assert.deepEqual([await cost(update("a")), await cost(update("b"))], [[2, 2], [2, 3]]);
   }));
 
 test("find() matches the whole value, and accepts the prefix cursors of earlier releases", () =>
