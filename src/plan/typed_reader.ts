@@ -178,8 +178,13 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return this.#source.track === undefined ? work() : this.#source.track(name, work);
   }
 
-  get [PREFIX](): Uint8Array {
-    return this.#coding.prefix;
+  // Not a member: the package's declarations are generated per file, which rules out computed names.
+  static {
+    Object.defineProperty(this.prototype, PREFIX, {
+      get(this: TypedReader<KeyCodec<unknown>, Codec<unknown>>): Uint8Array {
+        return this.#coding.prefix;
+      },
+    });
   }
 }
 
