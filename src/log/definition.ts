@@ -24,25 +24,6 @@ import { LogWriters } from "./writer.ts";
 /**
  * Defines an ordered log. The definition holds no connection and should be shared by the whole program.
  *
- * @example Append an event together with the write that it describes
- * ```ts
- * import assert from "node:assert/strict";
- * import { codec, connect } from "@tikv/client";
- * import { defineLog } from "@tikv/client/log";
- *
- * const outbox = defineLog({ prefix: "outbox/", value: codec.json<{ order: string }>() });
- * const client = await connect("http://127.0.0.1:2379");
- * await client.transaction((txn) => {
- *   txn.put("order/1", "tea");
- *   outbox.in(txn).append({ order: "1" });
- * });
- * for await (const { value } of outbox.follow(client)) {
- *   assert.deepEqual(value, { order: "1" });
- *   break;
- * }
- * await client.close();
- * ```
- *
  * @experimental
  */
 export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log<V> {

@@ -12,6 +12,25 @@
  * - A position has 12 bytes: the deadline of the entry's transaction, as a timestamp in 8, and the index of the append
  *   within that transaction in 4. The API shows it in lowercase hex.
  *
+ * @example Append an event together with the write that it describes
+ * ```ts
+ * import assert from "node:assert/strict";
+ * import { codec, connect } from "@tikv/client";
+ * import { defineLog } from "@tikv/client/log";
+ *
+ * const outbox = defineLog({ prefix: "outbox/", value: codec.json<{ order: string }>() });
+ * const client = await connect("http://127.0.0.1:2379");
+ * await client.transaction((txn) => {
+ *   txn.put("order/1", "tea");
+ *   outbox.in(txn).append({ order: "1" });
+ * });
+ * for await (const { value } of outbox.follow(client)) {
+ *   assert.deepEqual(value, { order: "1" });
+ *   break;
+ * }
+ * await client.close();
+ * ```
+ *
  * @experimental
  * @module
  */
