@@ -51,6 +51,8 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   #isDrainWanted = false;
   #isDrainHeard = false;
   #hasHeaders = false;
+  /** Deno can deliver data before the headers, whose HTTP status explains a body that is not gRPC. */
+  #earlyError: unknown;
   /** The header block that has the status: the trailers, or the headers of a trailers-only answer. */
   #final: ResponseHeaders | undefined;
   #hasEnded = false;
@@ -247,20 +249,18 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
       return;
     }
     this.#hasHeaders = true;
+    if (this.#earlyError) return this.#broken(this.#earlyError);
     this.#handlers.onHeaders?.(metadataOfHeaders(headers));
   }
 
   #gotData(chunk: Uint8Array): void {
-    if (this.#isOver) return;
+    if (this.#isOver || this.#earlyError) return;
     try {
       // A plain view: slice() of the runtime's Buffer would not copy.
       this.#decoder.push(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength));
     } catch (error) {
-      if (this.#hasHeaders) return this.#broken(error);
-      // The "response" event is still pending, and its HTTP status explains a body that is not gRPC.
-      this.#options.deadline.clock.timer(0, () => {
-        if (!this.#isOver) this.#broken(error);
-      });
+      if (this.#hasHeaders) this.#broken(error);
+      else this.#earlyError = error;
     }
   }
 
