@@ -5,29 +5,25 @@ import type { ClientEvent } from "../mod.ts";
 import { systemClock } from "../src/async/clock.ts";
 import { oncePer } from "../src/async/once_per.ts";
 import { printable } from "./encoding.ts";
-
-/** Prints a warning. */
-export function printWarning(message: string): void {
-  console.error(`tikv: warning: ${printable(message)}`);
-}
+import { warn } from "./warn.ts";
 
 /** Returns a function that prints each distinct warning at most once a minute. */
 export function createWarningLog(): (message: string) => void {
-  return oncePer({ clock: systemClock, intervalMs: 60_000 }, printWarning);
+  return oncePer({ clock: systemClock, intervalMs: 60_000 }, warn);
 }
 
 /** Returns an observer that prints a client's warnings, why its connections fail, and when they recover. */
 export function createConnectionLog(): (event: ClientEvent) => void {
   const failed = new Set<string>();
-  const warn = createWarningLog();
+  const warnOncePerMinute = createWarningLog();
   return (event) => {
     if (event.type === "warning") {
       const { message, cause } = event;
       const hasCause = cause instanceof Error && !message.includes(cause.message);
-      printWarning(hasCause ? `${message}: ${cause.message}` : message);
+      warn(hasCause ? `${message}: ${cause.message}` : message);
     } else if (event.type === "connection" && event.isError === true) {
       failed.add(event.address);
-      warn(`the connection to ${event.address} failed: ${event.reason}`);
+      warnOncePerMinute(`the connection to ${event.address} failed: ${event.reason}`);
     } else if (event.type === "connection" && event.state === "ready" && failed.delete(event.address)) {
       const outage = event.outageMs === undefined ? "" : ` after ${(event.outageMs / 1000).toFixed(1)} s`;
       console.error(`tikv: connected to ${printable(event.address)} again${outage}`);

@@ -9,10 +9,11 @@ import { type Client, connect, type RangeInput, TikvError } from "../mod.ts";
 import { toRange } from "../src/bytes/key_range.ts";
 import { UsageError } from "./arguments.ts";
 import { DataProbe, isMvccKey, QUICK, THOROUGH, TIMESTAMP_BYTES } from "./data_probe.ts";
-import { printable, quoted, showBytes } from "./encoding.ts";
+import { quoted, showBytes } from "./encoding.ts";
 import { InputError } from "./input.ts";
 import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } from "./options.ts";
 import { hasRawData, isUnreadable, otherKindIn } from "./other_kind.ts";
+import { warn } from "./warn.ts";
 
 /** What a command is about to do. */
 export type Access =
@@ -183,10 +184,6 @@ function hazardOf(
   return short &&
     `a raw key shorter than ${TIMESTAMP_BYTES} bytes, such as ${quoted(showBytes(short, "typed"))}, ` +
       "crashes a store that serves a change feed";
-}
-
-function warn(message: string): void {
-  console.error(`tikv: warning: ${printable(message)}`);
 }
 
 const APART = "the modes can corrupt each other (--allow-mixed skips this check)";

@@ -21,6 +21,7 @@ import { type CommandLine, numberOf, textOf } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
 import { Status } from "./progress.ts";
 import { timestampOf } from "./store.ts";
+import { warn } from "./warn.ts";
 import type { ClientWork } from "./work.ts";
 
 /** Shows the safe points and what holds them; with `--keep` or `--ts` it collects. */
@@ -69,12 +70,7 @@ export async function collectOnSchedule(
       delayMs: 0,
       environment: systemEnvironment,
       onCollected: (done) => print(line.isJson ? json(done) : resultLines(done).join("; ")),
-      warn: (message, cause) =>
-        console.error(
-          `tikv: warning: ${printable(message)}${
-            cause instanceof Error ? `: ${printable(cause.message)}` : ""
-          }`,
-        ),
+      warn: (message, cause) => warn(cause instanceof Error ? `${message}: ${cause.message}` : message),
     });
   } finally {
     clearInterval(keepAlive);

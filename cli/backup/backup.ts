@@ -16,6 +16,7 @@ import { withShutdown } from "../interrupt.ts";
 import type { CommandLine } from "../options.ts";
 import { json, type Print } from "../output.ts";
 import { rangeOf, showRange } from "../range.ts";
+import { warn } from "../warn.ts";
 import type { ClientWork } from "../work.ts";
 import { BackupRun, openFeed } from "./backup_run.ts";
 import { directoryOf, findBackup, readBackup } from "./catalog.ts";
@@ -24,7 +25,6 @@ import { DirectoryLock } from "./lock.ts";
 import type { Manifest } from "./manifest.ts";
 import { TAIL } from "./names.ts";
 import { Retention } from "./retention.ts";
-import { warn } from "./warn.ts";
 import { showWindows, windowsOf } from "./windows.ts";
 
 /** Starts or resumes a backup, and runs until it is stopped or, with `--once`, has caught up. */

@@ -12,6 +12,7 @@ import { InputError } from "../input.ts";
 import { InterruptedError } from "../interrupt.ts";
 import { Status } from "../progress.ts";
 import { spillDirectory } from "../spill_directory.ts";
+import { warn } from "../warn.ts";
 import { BackupBarrier } from "./barrier.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { faultsOf, sizeFaultsOf } from "./files.ts";
@@ -24,7 +25,6 @@ import { retrying } from "./retrying.ts";
 import { checkSnapshot } from "./snapshot_check.ts";
 import { SnapshotWriter } from "./snapshot_writer.ts";
 import { SourceWatch } from "./source_watch.ts";
-import { warn } from "./warn.ts";
 import { allFilesOfChain, chainTo, latestTs } from "./windows.ts";
 
 /** The options of a run. */

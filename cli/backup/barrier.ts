@@ -2,7 +2,7 @@
 
 import { type Client, TikvError, type Timestamp } from "../../mod.ts";
 import { showDuration } from "../duration.ts";
-import { warn } from "./warn.ts";
+import { warn } from "../warn.ts";
 
 /** The GC barrier of a backup. Only progress renews it, so a backup that fails or stalls lets it lapse. */
 export class BackupBarrier {

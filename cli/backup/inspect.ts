@@ -9,13 +9,13 @@ import type { CommandLine } from "../options.ts";
 import { json, type Print, table } from "../output.ts";
 import { megabytes } from "../progress.ts";
 import { showRange } from "../range.ts";
+import { warn } from "../warn.ts";
 import { type Catalog, directoryOf, readBackup } from "./catalog.ts";
 import { faultsOf, sizeFaultsOf } from "./files.ts";
 import { gapsAfter, showGap, UNCONFIRMED } from "./gaps.ts";
 import { type BackupFile, bytesOf, filesOf, type Manifest } from "./manifest.ts";
 import { TAIL } from "./names.ts";
 import { showOmission } from "./omissions.ts";
-import { warn } from "./warn.ts";
 import {
   chainTo,
   filesOfChain,

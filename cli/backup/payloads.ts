@@ -67,7 +67,7 @@ export function parseJson<T>(payload: Uint8Array): T {
 /** Encodes a checkpoint. */
 export function checkpointPayload(ts: Timestamp): Uint8Array {
   const payload = new Uint8Array(8);
-  new DataView(payload.buffer).setBigUint64(0, ts);
+  viewOf(payload).setBigUint64(0, ts);
   return payload;
 }
 

@@ -29,6 +29,7 @@ import { json } from "../output.ts";
 import { Status } from "../progress.ts";
 import { rangeOf, showRange } from "../range.ts";
 import { commitPages, type Write } from "../txn_write.ts";
+import { warn } from "../warn.ts";
 import type { ClientWork } from "../work.ts";
 import { directoryOf, readBackup } from "./catalog.ts";
 import { UNCONFIRMED } from "./gaps.ts";
@@ -37,7 +38,6 @@ import { companionsOf, findOmissions, showOmission } from "./omissions.ts";
 import { restorePoint, verifiedChain } from "./restore_point.ts";
 import { RestoredState } from "./restored_state.ts";
 import { parseUntil } from "./until.ts";
-import { warn } from "./warn.ts";
 import { type Chain, unconfirmedOf } from "./windows.ts";
 
 /** Selects the files for `--until`, and returns the work that restores them. */

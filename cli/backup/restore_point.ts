@@ -4,13 +4,13 @@
 import type { Timestamp } from "../../mod.ts";
 import { showMoment } from "../duration.ts";
 import { InputError } from "../input.ts";
+import { warn } from "../warn.ts";
 import type { Catalog } from "./catalog.ts";
 import { gapsAfter, showGap } from "./gaps.ts";
 import { intactChain } from "./intact_chain.ts";
 import type { Backup } from "./manifest.ts";
 import { MANIFEST, TAIL } from "./names.ts";
 import { timestampFor, type Until } from "./until.ts";
-import { warn } from "./warn.ts";
 import { type Chain, chainTo, type Faults, intactPart, latestTs, showWindows, windowsOf } from "./windows.ts";
 
 /** A timestamp that the listing of a backup covers. */

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { physicalMsOf } from "../../mod.ts";
+import { warn } from "../warn.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { faultsOf } from "./files.ts";
 import { gapsAfter } from "./gaps.ts";
 import { filesOf, type SnapshotFile } from "./manifest.ts";
 import { TAIL } from "./names.ts";
-import { warn } from "./warn.ts";
 
 /** Deletes the files that precede a snapshot, but only after reading that snapshot and finding it intact. */
 export class Retention {

@@ -2,7 +2,7 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { TikvError } from "../../mod.ts";
-import { warn } from "./warn.ts";
+import { warn } from "../warn.ts";
 
 /** Repeats idempotent work through outages of the cluster, as the change feed does. */
 export async function retrying<T>(

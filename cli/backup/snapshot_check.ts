@@ -5,12 +5,12 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Timestamp } from "../../mod.ts";
 import { contains } from "../../src/bytes/key_range.ts";
 import { compareEntries, type Pages, showDifferences } from "../compare.ts";
+import { warn } from "../warn.ts";
 import { readEntries } from "./files.ts";
 import { gapsAfter } from "./gaps.ts";
 import { intactChain } from "./intact_chain.ts";
 import type { Backup, BackupFile, Gap } from "./manifest.ts";
 import { RestoredState } from "./restored_state.ts";
-import { warn } from "./warn.ts";
 
 /** The result of a check. */
 export interface Check {

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Keeps the backup's registration in PD up to date, and turns what PD knows into recorded gaps.
 
-import type { Client, Timestamp } from "../../mod.ts";
+import { type Client, type Timestamp, timestampOf } from "../../mod.ts";
 import { BackupRegistry, type Deletion, type Registration } from "../../src/admin/backup_registry.ts";
+import { warn } from "../warn.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { mergeNotes, showGap } from "./gaps.ts";
 import { filesOf, type Gap } from "./manifest.ts";
 import { isFormat1 } from "./names.ts";
 import { retrying } from "./retrying.ts";
-import { warn } from "./warn.ts";
 
 /** Notices range deletions, a source that went back in time, and a directory that did. */
 export class SourceWatch {
@@ -141,7 +141,7 @@ export class SourceWatch {
     const gap = last === undefined || last.toTs < (this.#knownGap?.toTs ?? 0n)
       ? this.#knownGap
       : { fromTs: last.fromTs, toTs: last.toTs };
-    const heldUntilTs = seenTs + (BigInt(Math.ceil(heldMs)) << 18n) as Timestamp;
+    const heldUntilTs = seenTs + timestampOf(Math.ceil(heldMs)) as Timestamp;
     return this.#registry.put({ name, keyspace, range, checkpointTs, seenTs, heldUntilTs, gap }, { signal });
   }
 }

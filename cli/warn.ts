@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { printable } from "../encoding.ts";
+import { printable } from "./encoding.ts";
 
 /** Prints a warning to standard error. */
 export function warn(message: string): void {
