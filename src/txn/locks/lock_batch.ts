@@ -61,15 +61,15 @@ async function commitTsOf(
   { lock, context }: { readonly lock: LockInfo; readonly context: ContextFields | undefined },
   operation: Operation,
 ): Promise<bigint> {
-  let answer = await askToEnd(parts, { lock, forcesSyncCommit: false, context }, operation);
-  if (answer.state === "alive" && answer.asyncPrimary !== undefined) {
-    const end = await recover(parts.calls, answer.asyncPrimary, { operation, context });
+  let response = await askToEnd(parts, { lock, forcesSyncCommit: false, context }, operation);
+  if (response.state === "alive" && response.asyncPrimary !== undefined) {
+    const end = await recover(parts.calls, response.asyncPrimary, { operation, context });
     if (end.state !== "sync") return end.state === "committed" ? end.commitTs : 0n;
-    answer = await askToEnd(parts, { lock, forcesSyncCommit: true, context }, operation);
+    response = await askToEnd(parts, { lock, forcesSyncCommit: true, context }, operation);
   }
-  if (answer.state === "committed") return answer.commitTs;
-  if (answer.state === "rolled-back") return 0n;
-  const seen = `its primary is "${answer.state}" after a forced rollback`;
+  if (response.state === "committed") return response.commitTs;
+  if (response.state === "rolled-back") return 0n;
+  const seen = `its primary is "${response.state}" after a forced rollback`;
   throw new TikvError("protocol", `Cannot resolve transaction ${lock.lockVersion}: ${seen}`);
 }
 

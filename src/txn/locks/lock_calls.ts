@@ -85,8 +85,8 @@ export class LockCalls {
       isTxnFile: query.isTxnFile,
     }, { context });
     const reply = await sendToKey(this.routing, query.primary, { request, operation });
-    const answer = answerOf(reply);
-    if (answer !== undefined) return answer;
+    const response = answerOf(reply);
+    if (response !== undefined) return response;
     throw this.#errorOf("KvCheckTxnStatus", reply.error);
   }
 

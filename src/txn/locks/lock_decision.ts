@@ -72,23 +72,23 @@ export interface CaseFacts {
 }
 
 /** Names what was found. */
-export function caseOf(lock: LockInfo, answer: PrimaryAnswer, facts: CaseFacts): LockCase {
+export function caseOf(lock: LockInfo, response: PrimaryAnswer, facts: CaseFacts): LockCase {
   const isPessimistic = isPessimisticLock(lock);
-  switch (answer.state) {
+  switch (response.state) {
     case "missing":
       if (facts.isLockExpired) return "missing, expired";
       return isPessimistic ? "missing, pessimistic" : "missing, prewritten";
     case "mismatch":
       return isPessimistic ? "mismatch, pessimistic" : "mismatch, prewritten";
     case "alive": {
-      const isRecoverable = answer.asyncPrimary !== undefined && !facts.isSyncForced;
+      const isRecoverable = response.asyncPrimary !== undefined && !facts.isSyncForced;
       return isRecoverable && facts.isPrimaryExpired ? "alive, async commit, expired" : "alive";
     }
     case "released":
       return isPessimistic ? "over, pessimistic" : "released, prewritten";
     case "committed":
     case "rolled-back":
-      return isPessimistic ? "over, pessimistic" : answer.state;
+      return isPessimistic ? "over, pessimistic" : response.state;
   }
 }
 

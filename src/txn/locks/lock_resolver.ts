@@ -148,7 +148,7 @@ export class LockResolver {
       const before = known.get(txn);
       if (before !== undefined) return before.status;
       const now = await clock.now(operation);
-      const answer = await calls.askPrimary(
+      const response = await calls.askPrimary(
         {
           primary,
           startTs,
@@ -163,21 +163,21 @@ export class LockResolver {
         operation,
         context,
       );
-      if (isFinal(answer)) {
+      if (isFinal(response)) {
         // Asked after the store, which may have collected it a moment before.
         const ageMs = physicalMsOf(now) - physicalMsOf(startTs as Timestamp);
-        const isUncertain = answer.state === "rolled-back" &&
+        const isUncertain = response.state === "rolled-back" &&
           await this.#safePoint.hasPassed({ startTs, ageMs }, operation);
         if (isUncertain) return { state: "unknown" };
-        known.add(txn, answer);
-        return answer;
+        known.add(txn, response);
+        return response;
       }
-      if (answer.state !== "alive") {
-        const seen = `its primary is "${answer.state}"`;
+      if (response.state !== "alive") {
+        const seen = `its primary is "${response.state}"`;
         throw new TikvError("protocol", `Cannot determine the status of transaction ${startTs}: ${seen}`);
       }
-      const leftMs = isGivenUp ? 0 : remainingMs(startTs, answer.ttlMs, now);
-      const { asyncPrimary } = answer;
+      const leftMs = isGivenUp ? 0 : remainingMs(startTs, response.ttlMs, now);
+      const { asyncPrimary } = response;
       if (asyncPrimary !== undefined && !forcesSyncCommit && leftMs <= 0) {
         const end = await recover(calls, asyncPrimary, { operation, context });
         if (end.state === "sync") {

@@ -141,7 +141,7 @@ export class LockSettlement {
       if (startTs > now) return ofFuture(lock, now);
       // A store says 0 to a pessimistic transaction that writes: this lock must go in any case.
       const isUnconditional = lock.lockTtl === 0n;
-      const answer = await calls.askPrimary(
+      const response = await calls.askPrimary(
         queryOf(lock, {
           callerTs: this.#options.callerTs,
           currentTs: isUnconditional ? MAX_TS : now,
@@ -151,16 +151,16 @@ export class LockSettlement {
         operation,
         this.#options.context,
       );
-      if (isFinal(answer)) known.add(txn, answer);
+      if (isFinal(response)) known.add(txn, response);
       const ownMs = isUnconditional ? 0 : remainingMs(startTs, Number(lock.lockTtl), now);
-      const primaryMs = answer.state === "alive" ? remainingMs(startTs, answer.ttlMs, now) : 0;
-      const found = caseOf(lock, answer, {
+      const primaryMs = response.state === "alive" ? remainingMs(startTs, response.ttlMs, now) : 0;
+      const found = caseOf(lock, response, {
         isLockExpired: ownMs <= 0,
         isPrimaryExpired: primaryMs <= 0,
         isSyncForced: forcesSyncCommit,
       });
       const step = LOCK_STEPS[found];
-      const status = answer.state === "missing" || answer.state === "mismatch" ? undefined : answer;
+      const status = response.state === "missing" || response.state === "mismatch" ? undefined : response;
       switch (step) {
         case "wait":
           // Heartbeats reach the primary only, so its time is the one that counts.
@@ -184,14 +184,14 @@ export class LockSettlement {
           rollsBackIfMissing = true;
           break;
         case "recover": {
-          if (answer.state !== "alive" || answer.asyncPrimary === undefined) throw unfound(lock, found);
+          if (response.state !== "alive" || response.asyncPrimary === undefined) throw unfound(lock, found);
           const { context } = this.#options;
-          const end = await recover(calls, answer.asyncPrimary, { operation, context });
+          const end = await recover(calls, response.asyncPrimary, { operation, context });
           if (end.state === "sync") {
             forcesSyncCommit = true;
             break;
           }
-          const allKeys = keysOf(answer.asyncPrimary, lock.primaryLock);
+          const allKeys = keysOf(response.asyncPrimary, lock.primaryLock);
           known.add(txn, end, allKeys);
           return over(lock, end, { isFresh: false, allKeys });
         }
