@@ -10,19 +10,17 @@ import { prepareTimestamps, timestampForCommit } from "./timestamp.ts";
 import { onePcCommitTs } from "./one_phase.ts";
 import { prewriteAll } from "./prewrite.ts";
 
-/** How a commit went. */
 export interface CommitOutcome {
   readonly commitTs: Timestamp;
   readonly path: Exclude<CommitPath, "none">;
 }
 
 /**
- * Commits a transaction: in one phase, as an async commit, or in two phases, whatever the options
- * and the cluster allow.
+ * Commits a transaction with 1PC, async commit or 2PC, depending on the options and the cluster.
  *
- * It resolves when the transaction is committed for everybody; secondaries may still have to be
- * told. It rejects with an `UndeterminedError` when nobody knows, and with any other error when it
- * is not committed and never will be; locks are then being taken away.
+ * Resolves at the commit point; secondaries may still be committing in the background. Rejects with an
+ * `UndeterminedError` if the outcome is unknown. Any other error means that the transaction will never
+ * commit, and its locks are rolled back in the background.
  */
 export async function commitTransaction(run: CommitRun, operation: Operation): Promise<CommitOutcome> {
   const { options } = run;
@@ -44,7 +42,7 @@ export async function commitTransaction(run: CommitRun, operation: Operation): P
 
 /** After the prewrite: the timestamp of the commit, and how it was reached. */
 async function decide(run: CommitRun, operation: Operation): Promise<CommitOutcome> {
-  // What was only checked has no lock.
+  // A CheckNotExists mutation has no lock.
   const mutations = run.options.mutations.filter(({ op }) => op !== "check-not-exists");
   const keys = mutations.map(({ key }) => key);
   if (run.triesOnePc) return { commitTs: run.onePcCommitTs as Timestamp, path: "1pc" };
