@@ -239,7 +239,7 @@ async function eachRegion(
     work: async (share, ofShare) => {
       ofShare.deadline.throwIfOver("flash a region back");
       const deadline = Deadline.after(settings.environment.clock, REGION_MS);
-      const ofRegion = ofShare.fork({ deadline, keepsDoubt: true });
+      const ofRegion = ofShare.fork({ deadline, isolatesUndetermined: true });
       try {
         await runByRegion(regions, { range: share.range, work }, ofRegion);
       } finally {

@@ -123,7 +123,7 @@ export async function flashbackRange(
   const start = startOfLongCall(session, { name: "ranges.flashback", options, defaults });
   return await runOperation(session, start, async (whole) => {
     // Doubts about single requests are settled here: the caller hears what became of the range.
-    const operation = whole.fork({ keepsDoubt: true });
+    const operation = whole.fork({ isolatesUndetermined: true });
     await clock.assertPast(to, operation, "flash a range back to");
     if (isEmptyRange(range)) return withJsonWithin({ regions: 0, beforeTs: to });
     const run: Run = { ...context, range, concurrency, to, onProgress };
@@ -147,7 +147,7 @@ export async function reopenRange(
   const start = startOfLongCall(session, { name: "ranges.reopen", options, defaults });
   return await runOperation(session, start, async (whole) => {
     // It can be made again, whatever became of it: no data depends on it.
-    const operation = whole.fork({ keepsDoubt: true });
+    const operation = whole.fork({ isolatesUndetermined: true });
     const abandoned = new Set<bigint>();
     const onClosedBy = (startTs: bigint): void => void abandoned.add(startTs);
     try {

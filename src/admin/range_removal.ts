@@ -133,7 +133,7 @@ async function destroyOnAll(
     return undefined;
   }, { operation, concurrency });
   // Parts that do not throw are taken for answered.
-  for (const doubt of doubts) operation.noteDoubt(doubt);
+  for (const doubt of doubts) operation.markUndetermined(doubt);
   if (failures.length > 0) throw failureOf(failures, all.length);
   return all.length;
 }

@@ -40,7 +40,7 @@ export interface ForkOptions {
   /** An earlier end than that of the whole, or one more signal. */
   readonly deadline?: Deadline | undefined;
   /** Keeps doubts of the part from the whole; whoever made the part weighs them. */
-  readonly keepsDoubt?: boolean | undefined;
+  readonly isolatesUndetermined?: boolean | undefined;
 }
 
 /**
@@ -100,7 +100,7 @@ export class Operation {
   }
 
   /** A write was sent, and it is not known whether it has happened. */
-  get isInDoubt(): boolean {
+  get isUndetermined(): boolean {
     return this.#doubt !== undefined;
   }
 
@@ -118,10 +118,10 @@ export class Operation {
   }
 
   /** Notes that it is not known any more whether a write has happened. */
-  noteDoubt(doubt: Doubt): void {
+  markUndetermined(doubt: Doubt): void {
     if (this.#doubt !== "open") this.#doubt = doubt;
     if (this.#pastDoubt !== "open") this.#pastDoubt = doubt;
-    if (!this.#keepsDoubt) this.#parent?.noteDoubt(doubt);
+    if (!this.#keepsDoubt) this.#parent?.markUndetermined(doubt);
   }
 
   /**
@@ -173,9 +173,9 @@ export class Operation {
 
   /** A part that is retried for itself. Attempts and doubts of it count for the whole as well. */
   fork(options: ForkOptions = {}): Operation {
-    const { deadline = this.deadline, keepsDoubt = false } = options;
+    const { deadline = this.deadline, isolatesUndetermined = false } = options;
     const part = new Operation(this.name, { ...this.#options, deadline }, this);
-    part.#keepsDoubt = keepsDoubt;
+    part.#keepsDoubt = isolatesUndetermined;
     return part;
   }
 
@@ -191,12 +191,12 @@ export class Operation {
    */
   fail(error: unknown): unknown {
     if (this.deadline.isAbortReason(error)) {
-      return this.isInDoubt
+      return this.isUndetermined
         ? this.#undetermined("the caller aborted while it was in flight", error, {})
         : error;
     }
     if (!TikvError.is(error)) return error;
-    if (this.isInDoubt && !SETTLED.has(error.kind)) {
+    if (this.isUndetermined && !SETTLED.has(error.kind)) {
       return this.#undetermined(error.message, error, error.context);
     }
     // All operations of a client that is closed end with one error.

@@ -247,7 +247,7 @@ export class PdLink {
     } catch (error) {
       // The scope does not wait for the attempt to hear that it was ended.
       if (attempt.isOpen && call.isWrite === true && call.operation !== undefined) {
-        call.operation.noteDoubt("open");
+        call.operation.markUndetermined("open");
       }
       throw error;
     }
@@ -364,7 +364,7 @@ export class PdLink {
       }
       if (deadline.isAborted) throw deadline.signal?.reason;
       call.attempt.isOpen = false;
-      if (call.isWrite === true && mayHaveHappened(error)) operation.noteDoubt("open");
+      if (call.isWrite === true && mayHaveHappened(error)) operation.markUndetermined("open");
       this.noteFailure(route, error);
       if (deadline.isOver()) throw deadline.timeoutError(what, error);
       if (call.isOnce === true) throw error;

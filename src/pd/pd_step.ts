@@ -12,11 +12,11 @@ export async function pdStep<T>(
   timeoutMs: number,
   work: (call: PdOperationCall) => Promise<T>,
 ): Promise<T> {
-  const step = operation.fork({ deadline: operation.deadline.within(timeoutMs), keepsDoubt: true });
+  const step = operation.fork({ deadline: operation.deadline.within(timeoutMs), isolatesUndetermined: true });
   try {
     return await work({ operation: step, deadline: step.deadline });
   } catch (error) {
-    if (step.doubt !== undefined) operation.noteDoubt(step.doubt);
+    if (step.doubt !== undefined) operation.markUndetermined(step.doubt);
     throw error;
   } finally {
     operation.join(step);

@@ -184,7 +184,7 @@ export class ResourceGroupCalls {
     } catch (error) {
       if (!isPdText(error, "resource-group-not-found")) throw error;
       // An attempt whose answer was lost has deleted it.
-      return call.operation.isInDoubt;
+      return call.operation.isUndetermined;
     }
   }
 

@@ -115,7 +115,7 @@ function writeOf(
   { operation }: PdOperationCall,
 ): PdStorageWrite {
   if (previous === undefined) return { revision };
-  if (operation.isInDoubt) {
+  if (operation.isUndetermined) {
     // The write is there, but what it was to tell is lost: the answer shows perhaps what it wrote itself.
     throw new TikvError("connection", "Previous value is unknown: PD's first response was lost");
   }

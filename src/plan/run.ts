@@ -87,7 +87,7 @@ class Run<P> {
     if (this.#failure === undefined) return;
     // When time or patience ran out for all of them, a write of any part may have happened. A
     // failure of one part speaks for itself: that others were cut short says nothing about it.
-    if (this.#isInDoubt && this.#whole.deadline.isOver()) this.#whole.noteDoubt("open");
+    if (this.#isInDoubt && this.#whole.deadline.isOver()) this.#whole.markUndetermined("open");
     throw this.#failure.error;
   }
 
@@ -96,7 +96,7 @@ class Run<P> {
   }
 
   #fork(): Operation {
-    return this.#whole.fork({ deadline: this.#deadline, keepsDoubt: true });
+    return this.#whole.fork({ deadline: this.#deadline, isolatesUndetermined: true });
   }
 
   #startNext(): void {
@@ -150,8 +150,8 @@ class Run<P> {
       if (instead.length === 1 && only !== undefined) this.#waiting.unshift({ part: only, operation });
       else this.#add(instead);
     } catch (error) {
-      if (operation.isInDoubt) this.#isInDoubt = true;
-      if (operation.isInDoubt && this.#failure === undefined) this.#whole.noteDoubt("open");
+      if (operation.isUndetermined) this.#isInDoubt = true;
+      if (operation.isUndetermined && this.#failure === undefined) this.#whole.markUndetermined("open");
       this.#fail(error);
     }
     this.#whole.join(operation);

@@ -76,7 +76,7 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
         return api.decodeReply(command, reply);
       } catch (error) {
         const isLost = operation.deadline.isAbortReason(error) || isDoubtful(error);
-        if (command.isWrite && isLost) operation.noteDoubt("open");
+        if (command.isWrite && isLost) operation.markUndetermined("open");
         throw error;
       }
     },

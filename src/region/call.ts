@@ -167,7 +167,7 @@ export class RegionCall<I, O> {
     if (target.state === "probe" || target.state === "suspect") {
       this.#options.regions.updateLeader(region, target.replica.index);
     }
-    if (operation.isInDoubt) settleByAnswer(request.command, outcome.reply, operation);
+    if (operation.isUndetermined) settleByAnswer(request.command, outcome.reply, operation);
     const { route, onAnswer } = request.options;
     const isStaleRead = route?.isStale === true;
     const isLeader = target.replica === this.#selector.leader;
@@ -217,7 +217,7 @@ export class RegionCall<I, O> {
     const { command } = request;
     const { deadline } = operation;
     const isLost = command.isWrite && (deadline.isAbortReason(error) || isMaybeExecuted(error));
-    if (isLost) operation.noteDoubt("open");
+    if (isLost) operation.markUndetermined("open");
     // The caller left, or ran out of time: nothing is tried any more, nor found out.
     if (deadline.isAborted) throw deadline.signal?.reason;
     if (isLost && !command.isIdempotent) {
@@ -301,7 +301,7 @@ export class RegionCall<I, O> {
       doubtProposal({ command, mayBeCommitted, elapsedMs, cause, context }, operation);
     }
     if (row.next === "fatal") {
-      if (row.kind === "undetermined") operation.noteDoubt("open");
+      if (row.kind === "undetermined") operation.markUndetermined("open");
       throw cause;
     }
     // What only has to pass at this replica need not be waited for when others can answer as well.

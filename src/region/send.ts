@@ -81,7 +81,7 @@ export class RegionSender {
   accept<I, O>({ region, request: { command }, operation }: CallParts<I, O>, reply: O): O | undefined {
     if (regionErrorOf(reply, command) !== undefined) return undefined;
     // An answer settles what an earlier attempt had left open.
-    if (operation.isInDoubt) settleByAnswer(command, reply, operation);
+    if (operation.isUndetermined) settleByAnswer(command, reply, operation);
     if (command.quirks.returnsBucketsVersion) noteBuckets(region, reply);
     return this.#options.api.decodeReply(command, reply);
   }

@@ -100,7 +100,7 @@ async function tryOnce<H, T>(
   },
 ): Promise<Outcome<T>> {
   // What is in doubt is told by the error of the commit; the next attempt begins without doubts.
-  const part = operation.fork({ keepsDoubt: true });
+  const part = operation.fork({ isolatesUndetermined: true });
   try {
     const attempt = await options.begin(plan, part);
     try {

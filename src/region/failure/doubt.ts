@@ -25,7 +25,7 @@ export interface LostProposal {
  */
 export function doubtProposal(proposal: LostProposal, operation: Operation): void {
   const { command, mayBeCommitted, elapsedMs, cause, context } = proposal;
-  operation.noteDoubt("decided");
+  operation.markUndetermined("decided");
   if (command.isIdempotent || (mayBeCommitted === "late" && elapsedMs < ELECTION_MS)) return;
   throw new UndeterminedError(
     `Outcome of ${command.name} is undetermined: the region could not confirm the write`,

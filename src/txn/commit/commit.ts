@@ -33,11 +33,11 @@ export async function commitPrimary(
   { keys, commitTs }: CommitWork,
   operation: Operation,
 ): Promise<CommitWork> {
-  const part = operation.fork({ keepsDoubt: true });
+  const part = operation.fork({ isolatesUndetermined: true });
   try {
     return await decide(run, { keys, commitTs }, part);
   } catch (error) {
-    if (part.isInDoubt) throw run.undetermined(error, operation);
+    if (part.isUndetermined) throw run.undetermined(error, operation);
     throw error;
   } finally {
     operation.join(part);

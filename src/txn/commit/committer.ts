@@ -24,7 +24,7 @@ export interface CommitOutcome {
  */
 export async function commitTransaction(run: CommitRun, operation: Operation): Promise<CommitOutcome> {
   const { options } = run;
-  tellIfLarge(run);
+  emitIfLarge(run);
   try {
     await prepareTimestamps(run, operation);
     await options.txn.checkCollected?.(operation);
@@ -69,15 +69,15 @@ async function reasonOf(run: CommitRun, error: unknown, operation: Operation): P
   const { checkSchema, txn } = run.options;
   if (checkSchema === undefined || operation.deadline.isAbortReason(error)) return error;
   if (!TikvError.is(error) || error.kind !== "assertion-failed") return error;
-  let now: Timestamp;
+  let currentTs: Timestamp;
   try {
-    now = await txn.session.oracle.timestamp(operation);
+    currentTs = await txn.session.oracle.timestamp(operation);
   } catch {
     // What is known says more than that a second look at it was not possible.
     return error;
   }
   try {
-    await checkSchema(now);
+    await checkSchema(currentTs);
     return error;
   } catch (reason) {
     return reason;
@@ -85,7 +85,7 @@ async function reasonOf(run: CommitRun, error: unknown, operation: Operation): P
 }
 
 /** The sizes from which on client-go writes a line about it. */
-function tellIfLarge({ options, sizeBytes }: CommitRun): void {
+function emitIfLarge({ options, sizeBytes }: CommitRun): void {
   const { txn, mutations: { length: keys } } = options;
   if (keys <= LARGE_KEYS && sizeBytes <= LARGE_BYTES) return;
   txn.session.settings.observe({ type: "large-commit", startTs: txn.startTs, keys, sizeBytes });

@@ -21,7 +21,7 @@ export async function onePcCommitTs(run: CommitRun, operation: Operation): Promi
     rollbackIfNotExist: false,
     verifyIsPrimary: true,
   }, { context });
-  const part = operation.fork({ keepsDoubt: true });
+  const part = operation.fork({ isolatesUndetermined: true });
   try {
     return (await sendToKey(session.routing, primary, { request, operation: part })).commitVersion;
   } catch (error) {

@@ -29,7 +29,7 @@ export async function preSplit(run: CommitRun, operation: Operation): Promise<vo
   }
   if (keys.length === 0) return;
   const timeoutMs = Math.min(MAX_SPLIT_MS, operation.deadline.remainingMs() * SHARE);
-  const part = operation.fork({ deadline: operation.deadline.within(timeoutMs), keepsDoubt: true });
+  const part = operation.fork({ deadline: operation.deadline.within(timeoutMs), isolatesUndetermined: true });
   try {
     await splitter.split(keys, part);
   } catch (cause) {

@@ -27,7 +27,7 @@ import { lockTtlMs, MAX_TXN_SIZE, prewriteBody, type PrewritePart } from "./requ
  */
 export async function prewriteAll(run: CommitRun, operation: Operation): Promise<void> {
   const { session } = run.options.txn;
-  const whole = operation.fork({ keepsDoubt: true });
+  const whole = operation.fork({ isolatesUndetermined: true });
   try {
     await preSplit(run, whole);
     const { mutations } = run.options;
@@ -45,7 +45,7 @@ export async function prewriteAll(run: CommitRun, operation: Operation): Promise
     const { assertionError } = run;
     if (assertionError !== undefined) throw isUndetermined(error, whole) ? assertionError : error;
     // Nor is it with a key that nobody has been asked to lock.
-    if (whole.isInDoubt && run.isDecidedByPrewrite && run.unsentKeys === 0) {
+    if (whole.isUndetermined && run.isDecidedByPrewrite && run.unsentKeys === 0) {
       // What became of it is there to be asked for, unless its answer was lost on the way.
       if (run.triesOnePc && whole.doubt === "decided" && !operation.deadline.isOver()) {
         run.onePcCommitTs = await onePcCommitTs(run, operation);
@@ -97,7 +97,7 @@ async function partsOf(
   });
   if (parts.length > 1 && run.triesOnePc) {
     run.triesOnePc = false;
-    if (operation.isInDoubt) run.hasOnePcDoubt = true;
+    if (operation.isUndetermined) run.hasOnePcDoubt = true;
   }
   const at = parts.findIndex((part) => hasPrimary(run, part));
   const [first] = at > 0 ? parts.splice(at, 1) : [];
@@ -163,7 +163,7 @@ async function prewritePart(
   operation: Operation,
 ): Promise<PrewritePart[] | undefined> {
   const { txn: { locks, startTs, context }, lockInserts } = run.options;
-  if (part.doubt !== undefined) operation.noteDoubt(part.doubt);
+  if (part.doubt !== undefined) operation.markUndetermined(part.doubt);
   let watch: LockWatch | undefined;
   let holderTs: bigint | undefined;
   try {
@@ -184,7 +184,7 @@ async function prewritePart(
       const { pastDoubt } = operation;
       // A request that was lost may still be on its way, and not meet what this one has met.
       const isOver = pastDoubt === "open" ? isSettled : isRefuted;
-      if (pastDoubt !== undefined && !isOver) operation.noteDoubt(pastDoubt);
+      if (pastDoubt !== undefined && !isOver) operation.markUndetermined(pastDoubt);
       if (failure !== undefined) throw failure;
       if (assertion !== undefined) run.assertionError ??= assertion;
       const [blocker] = found;

@@ -199,7 +199,7 @@ export class LockResolver {
 
 /** Whatever becomes of other transactions' locks leaves no doubt about what the caller has written. */
 async function apart<T>(operation: Operation, work: (part: Operation) => Promise<T>): Promise<T> {
-  const part = operation.fork({ keepsDoubt: true });
+  const part = operation.fork({ isolatesUndetermined: true });
   try {
     return await work(part);
   } finally {

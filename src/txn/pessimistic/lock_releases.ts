@@ -82,7 +82,7 @@ export async function releaseLocks(
   { keys, forUpdateTs = MAX_TS }: Release,
   operation: Operation,
 ): Promise<void> {
-  const part = operation.fork({ keepsDoubt: true });
+  const part = operation.fork({ isolatesUndetermined: true });
   const sender = repeating(txn.session.routing.sender);
   try {
     await sendKeys(txn, keys, {

@@ -366,7 +366,7 @@ export class PessimisticLocks {
         this.#late.hearOut({ keys: left.map(({ key }) => key), forUpdateTs }, answer);
       },
     };
-    const whole = operation.fork({ keepsDoubt: true });
+    const whole = operation.fork({ isolatesUndetermined: true });
     try {
       await sendLocks(call, targets, whole);
     } catch (error) {

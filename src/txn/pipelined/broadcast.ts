@@ -30,7 +30,10 @@ export async function broadcast(
   if (targets === undefined) return;
   const { minCommitTs = 0n, commitTs = 0n, rolledBack = false, isCompleted = false } = news;
   const body = { txnStatus: [{ startTs, minCommitTs, commitTs, rolledBack, isCompleted }] };
-  const part = operation.fork({ deadline: operation.deadline.within(TIMEOUT_MS), keepsDoubt: true });
+  const part = operation.fork({
+    deadline: operation.deadline.within(TIMEOUT_MS),
+    isolatesUndetermined: true,
+  });
   try {
     await runParts(await targets.list(part), async (store, ofStore) => {
       // One that does not know of it, or is away, keeps nobody from the others.

@@ -60,7 +60,7 @@ export async function validate(validation: Validation, ts: Timestamp, operation:
       error,
     });
   // Resolving other transactions' locks is no write of this one.
-  const part = operation.fork({ keepsDoubt: true });
+  const part = operation.fork({ isolatesUndetermined: true });
   const work = (): Promise<void> => new Validator(validation, ts).run(part);
   const attributes = { "tikv.validation.keys": keys, "tikv.validation.ranges": ranges };
   try {

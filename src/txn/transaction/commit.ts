@@ -43,7 +43,7 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
   if (plan === undefined) {
     // Locking reads and `current` statements read at different timestamps, also without writes.
     await validatorOf(data, [])?.(await txn.session.oracle.timestamp(operation), operation);
-    await locks.release(operation.fork({ keepsDoubt: true }));
+    await locks.release(operation.fork({ isolatesUndetermined: true }));
     return { commitTs: undefined, path: "none" };
   }
   const { mutations } = plan;

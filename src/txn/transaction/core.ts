@@ -275,7 +275,7 @@ export class TransactionCore implements TransactionData {
     if (this.#state.name !== "active") return await this.#rollback;
     if (operation.deadline.isOver() || this.txn.session.closing.aborted) return this.fail(reason);
     this.#move(states.rollingBack(reason));
-    this.#rollback = this.#release((work) => work(operation.fork({ keepsDoubt: true })), reason);
+    this.#rollback = this.#release((work) => work(operation.fork({ isolatesUndetermined: true })), reason);
     await this.#rollback;
   }
 

@@ -43,7 +43,7 @@ test("fail() adds what is known of the operation, and keeps what the error knew"
 
 test("fail() leaves errors that are not ours alone", () => {
   const { operation } = setup();
-  operation.noteDoubt("open");
+  operation.markUndetermined("open");
   const error = new TypeError("x");
   assert.equal(operation.fail(error), error);
 });
@@ -60,7 +60,7 @@ test("fail() makes a lost answer to a write undetermined, whatever failed after 
   for (const kind of kinds) {
     const { operation } = setup();
     operation.attempts = 2;
-    operation.noteDoubt("open");
+    operation.markUndetermined("open");
     const cause = kind === "timeout" ? new TimeoutError("late") : new TikvError(kind, "no");
     const error = operation.fail(cause);
     assert.ok(error instanceof UndeterminedError, kind);
@@ -72,12 +72,12 @@ test("fail() makes a lost answer to a write undetermined, whatever failed after 
 test("fail() keeps answers that settle a transaction, and an error that is undetermined already", () => {
   for (const kind of ["write-conflict", "key-exists", "deadlock", "assertion-failed"] as const) {
     const { operation } = setup();
-    operation.noteDoubt("open");
+    operation.markUndetermined("open");
     const error = new TikvError(kind, "no");
     assert.equal(operation.fail(error), error);
   }
   const { operation } = setup();
-  operation.noteDoubt("open");
+  operation.markUndetermined("open");
   const error = new UndeterminedError("no");
   assert.equal(operation.fail(error), error);
 });
@@ -88,7 +88,7 @@ test("[BO-004] fail() gives the caller's abort back as it is, unless a write may
   const reason = new Error("stop");
   controller.abort(reason);
   assert.equal(operation.fail(reason), reason);
-  operation.noteDoubt("open");
+  operation.markUndetermined("open");
   const error = operation.fail(reason);
   assert.ok(error instanceof UndeterminedError);
   assert.equal(error.cause, reason);
@@ -102,11 +102,11 @@ test("attempts and doubts of parts count for the whole; an answer to one part cl
   second.fork().attempts++;
   assert.equal(operation.attempts, 4);
   first.settleDoubt();
-  assert.equal(operation.isInDoubt, false);
-  first.noteDoubt("open");
-  assert.deepEqual([operation.isInDoubt, second.isInDoubt], [true, false]);
+  assert.equal(operation.isUndetermined, false);
+  first.markUndetermined("open");
+  assert.deepEqual([operation.isUndetermined, second.isUndetermined], [true, false]);
   first.settleDoubt();
-  assert.deepEqual([first.isInDoubt, operation.isInDoubt], [false, true]);
+  assert.deepEqual([first.isUndetermined, operation.isUndetermined], [false, true]);
 });
 
 test("[BO-005] parts have their own curves, their waits show in the whole and join() charges them", async () => {
@@ -131,8 +131,8 @@ test("[BO-005] parts have their own curves, their waits show in the whole and jo
 test("a part can end earlier and keep its doubts to itself", () => {
   const { clock, operation } = setup();
   const deadline = operation.deadline.within(5);
-  const part = operation.fork({ deadline, keepsDoubt: true });
-  part.noteDoubt("open");
-  assert.equal(operation.isInDoubt, false);
+  const part = operation.fork({ deadline, isolatesUndetermined: true });
+  part.markUndetermined("open");
+  assert.equal(operation.isUndetermined, false);
   assert.equal(part.deadline.at, clock.now() + 5);
 });

@@ -72,7 +72,7 @@ test("runParts() does not blame a failure of one part for what it cut short", as
   const work = async (part: string, ofPart: Operation): Promise<undefined> => {
     if (part === "bad") throw new TikvError("unsupported", "no TTL here");
     await untilAborted(ofPart).catch((error) => {
-      ofPart.noteDoubt("open");
+      ofPart.markUndetermined("open");
       throw error;
     });
     return undefined;
@@ -89,7 +89,7 @@ test("runParts() is in doubt when any part is in doubt as time runs out", async 
   const operation = operationOn(clock, { timeoutMs: 100 });
   const work = async (part: string, ofPart: Operation): Promise<undefined> => {
     await untilAborted(ofPart).catch((error) => {
-      if (part === "written") ofPart.noteDoubt("open");
+      if (part === "written") ofPart.markUndetermined("open");
       throw error;
     });
     return undefined;

@@ -319,7 +319,7 @@ describe("Decision table (b), row by row", () => {
         if (row.asked !== undefined) assert.deepEqual(world.net.asked, row.asked);
         assert.deepEqual(world.retries, row.retries);
         assert.deepEqual(world.invalidated, row.invalidated ?? []);
-        assert.equal(operation.isInDoubt, row.result === "undetermined");
+        assert.equal(operation.isUndetermined, row.result === "undetermined");
       }),
     );
   }

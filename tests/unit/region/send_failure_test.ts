@@ -112,7 +112,7 @@ describe("Attempts without an answer", () => {
       const operation = world.operation();
       world.net.script.push(failure());
       assert.deepEqual(await world.clock.run(world.sender.send(region, request(world, PUT), operation)), OK);
-      assert.equal(operation.isInDoubt, false);
+      assert.equal(operation.isUndetermined, false);
       assert.deepEqual(world.net.calls.map(({ context }) => context.isRetryRequest), [false, true]);
     }),
   );
@@ -125,9 +125,9 @@ describe("Attempts without an answer", () => {
       const write = request(world, PUT);
       world.net.script.push(failure(), regionError({ epochNotMatch: {} }));
       assert.equal(await world.clock.run(world.sender.send(region, write, operation)), STALE);
-      assert.equal(operation.isInDoubt, true);
+      assert.equal(operation.isUndetermined, true);
       assert.deepEqual(await world.clock.run(sendThrough(world, write, operation)), OK);
-      assert.equal(operation.isInDoubt, false);
+      assert.equal(operation.isUndetermined, false);
     }),
   );
 

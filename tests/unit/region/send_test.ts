@@ -157,7 +157,7 @@ describe("RegionSender.send()", () => {
         world.sender.send(region, request(world, PUT), aborted),
         (error) => error === "left",
       );
-      assert.equal(aborted.isInDoubt, false);
+      assert.equal(aborted.isUndetermined, false);
       assert.deepEqual(world.net.calls, []);
     }),
   );
