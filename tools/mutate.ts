@@ -30,7 +30,7 @@ const TESTS = [
   "tests/unit/*_test.ts",
   "tests/unit/{async,bytes,client,codec,fuzz,kv,plan,raw,region,rpc,txn}/**/*_test.ts",
   "tests/protocol/*_test.ts",
-  "tests/model/everything_test.ts",
+  "tests/simulation/everything_test.ts",
 ];
 /** These would take longer than all others together. */
 const LONG_TESTS = /(faults|memory_cost|commit_abort|bad_input)_test/;

@@ -6,11 +6,11 @@
 import { availableParallelism } from "node:os";
 import { cpuUsage } from "node:process";
 import { parseArgs } from "node:util";
-import { Porcupine } from "../tests/judges/porcupine.ts";
-import { changedScenario, type Scenario, scenarioOf } from "../tests/model/simulator/scenario.ts";
-import { shrink } from "../tests/model/simulator/shrink.ts";
-import { playAll, Thread } from "../tests/model/simulator/threads.ts";
-import type { Told } from "../tests/model/simulator/worker.ts";
+import { Porcupine } from "../tests/checkers/porcupine.ts";
+import { changedScenario, type Scenario, scenarioOf } from "../tests/simulation/simulator/scenario.ts";
+import { shrink } from "../tests/simulation/simulator/shrink.ts";
+import { playAll, Thread } from "../tests/simulation/simulator/threads.ts";
+import type { Told } from "../tests/simulation/simulator/worker.ts";
 import { goProgram } from "./go_program.ts";
 
 interface Plan {
@@ -104,7 +104,7 @@ async function main(): Promise<number> {
     console.error(`Cannot simulate: ${error instanceof Error ? error.message : String(error)}`);
     return 2;
   }
-  const program = await goProgram("tests/judges/go");
+  const program = await goProgram("tests/checkers/go");
   if (program.state === "absent") console.error(`Nobody judges raw data: ${program.reason}`);
   const judge = program.state === "absent" ? undefined : new Porcupine(program.path);
   const sum = { seeds: 0, failed: 0, requests: 0, transactions: 0, raw: 0, virtualMs: 0 };

@@ -16,7 +16,7 @@ import {
   type Users,
   usersWith,
 } from "../helpers/user_releases.ts";
-import { forEachSeed } from "../model/seeds.ts";
+import { forEachSeed } from "../simulation/seeds.ts";
 import { type Backend, contract, type Scene } from "./backend.ts";
 
 const PLAIN = usersWith(codec.json<User>());

@@ -2,7 +2,7 @@
 
 import type { StandardSchema } from "../../src/codec/mod.ts";
 
-/** A Standard Schema from a function, whose error becomes the issue. tests/interfaces/ runs real libraries. */
+/** A Standard Schema from a function, whose error becomes the issue. tests/integrations/ runs real libraries. */
 export function schemaOf<I, O>(parse: (value: I) => O): StandardSchema<I, O> {
   return {
     "~standard": {

@@ -14,7 +14,7 @@ export const COMMAND_LINE: readonly KnownBug[] = [
       by: "const isDump = ",
     }],
     caughtBy: {
-      file: "tests/runtime/command_line_table_lines_test.ts",
+      file: "tests/cli/commands/table_lines_test.ts",
       filter: "keeps backslashes in JSON",
       failure: '"note":"32-bit"}: (read as an older dump',
     },
@@ -30,7 +30,7 @@ export const COMMAND_LINE: readonly KnownBug[] = [
       by: "if (key !== null) return;",
     }],
     caughtBy: {
-      file: "tests/runtime/command_line_data_mode_test.ts",
+      file: "tests/cli/commands/data_mode_test.ts",
       filter: "commands that subscribe are refused",
       failure: "changes --prefix user/",
     },

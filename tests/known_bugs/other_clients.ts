@@ -14,7 +14,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       by: "run.",
     }],
     caughtBy: {
-      file: "tests/protocol/txn_one_phase_test.ts",
+      file: "tests/protocol/txn/commit/one_phase_test.ts",
       filter: "falls back, and so does the commit",
       failure: "+ 'async', + 1 - '2pc', - 2",
     },
@@ -101,7 +101,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       by: "const waitMs: number | undefined = Math.min(curveMs, options.maxMs ?? Infinity);",
     }],
     caughtBy: {
-      file: "tests/protocol/last_wait_test.ts",
+      file: "tests/protocol/region/last_wait_test.ts",
       filter: "a write gets through",
       failure: "after 4000 ms",
     },
@@ -177,7 +177,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       by: "if (!isRepeatable) {",
     }],
     caughtBy: {
-      file: "tests/protocol/pd_tso_test.ts",
+      file: "tests/protocol/pd/tso_test.ts",
       filter: "a stream that breaks is opened again",
       failure: "pd-1:2379): the connection was lost",
     },
@@ -221,7 +221,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       by: "if (false) {",
     }],
     caughtBy: {
-      file: "tests/protocol/raw_doubt_test.ts",
+      file: "tests/protocol/raw/undetermined_test.ts",
       filter: "whose answer was lost is not done again",
       failure: "it did not fail",
     },
@@ -236,7 +236,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       by: "",
     }],
     caughtBy: {
-      file: "tests/protocol/txn_call_test.ts",
+      file: "tests/protocol/txn/call_test.ts",
       filter: "whose answer is lost is not run again",
       failure: "AssertionError: TimeoutError",
     },

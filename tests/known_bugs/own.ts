@@ -21,7 +21,7 @@ export const OWN: readonly KnownBug[] = [
       by: "isMaybeExecuted(error)",
     }],
     caughtBy: {
-      file: "tests/protocol/raw_doubt_test.ts",
+      file: "tests/protocol/raw/undetermined_test.ts",
       filter: "whatever kind of error RawPut",
       failure: "AssertionError: TikvError: Something else has failed",
     },
@@ -36,7 +36,7 @@ export const OWN: readonly KnownBug[] = [
       by: "if (false) {",
     }],
     caughtBy: {
-      file: "tests/protocol/raw_doubt_test.ts",
+      file: "tests/protocol/raw/undetermined_test.ts",
       filter: "a swap that has happened is never answered",
       failure: "expected an error of kind undetermined, got [object Object]",
     },
@@ -51,7 +51,7 @@ export const OWN: readonly KnownBug[] = [
       by: "if (held !== null) return undefined;",
     }, LOCKS_NOT_HEARD_OUT],
     caughtBy: {
-      file: "tests/protocol/txn_given_up_locks_test.ts",
+      file: "tests/protocol/txn/locks/abandoned_locks_test.ts",
       filter: "is not overwritten",
       failure: "+ undefined - 'transaction'",
     },
@@ -66,7 +66,7 @@ export const OWN: readonly KnownBug[] = [
       by: "if (held !== null) return undefined;",
     }, LOCKS_NOT_HEARD_OUT],
     caughtBy: {
-      file: "tests/model/given_up_locks_test.ts",
+      file: "tests/simulation/given_up_locks_test.ts",
       filter: "in trouble",
       seed: 2,
       failure: "increments and 0 of unknown fate",
@@ -83,7 +83,7 @@ export const OWN: readonly KnownBug[] = [
         "() => settings.startTs === undefined ? session.oracle.timestamp(operation) : Promise.resolve(settings.startTs),",
     }],
     caughtBy: {
-      file: "tests/protocol/txn_moment_test.ts",
+      file: "tests/protocol/txn/snapshot_ts_test.ts",
       filter: "two transactions that read one moment",
       failure: "two.startTs > one.startTs",
     },
@@ -98,7 +98,7 @@ export const OWN: readonly KnownBug[] = [
       by: "",
     }],
     caughtBy: {
-      file: "tests/protocol/txn_future_test.ts",
+      file: "tests/protocol/txn/commit/future_test.ts",
       filter: "with a timestamp of the future",
       failure: "Missing expected rejection (RangeError)",
     },
@@ -113,7 +113,7 @@ export const OWN: readonly KnownBug[] = [
       by: "",
     }],
     caughtBy: {
-      file: "tests/protocol/txn_collected_test.ts",
+      file: "tests/protocol/txn/collected_test.ts",
       filter: "of a transaction that was collected",
       failure: "+ 'rolled-back' - 'unknown'",
     },
@@ -128,7 +128,7 @@ export const OWN: readonly KnownBug[] = [
       by: "return;",
     }],
     caughtBy: {
-      file: "tests/protocol/txn_collected_test.ts",
+      file: "tests/protocol/txn/collected_test.ts",
       filter: "who began before the safe point",
       failure: "Missing expected rejection. await assert.rejects(run(txn.commit())",
     },
@@ -159,7 +159,7 @@ export const OWN: readonly KnownBug[] = [
       by: "return false;",
     }],
     caughtBy: {
-      file: "tests/protocol/txn_locked_reads_test.ts",
+      file: "tests/protocol/txn/locks/locked_reads_test.ts",
       filter: "an update of a key that was locked",
       failure: "'2' !== '101'",
     },
@@ -174,7 +174,7 @@ export const OWN: readonly KnownBug[] = [
       by: '!isTiFlash(store) && store.state === "up");',
     }],
     caughtBy: {
-      file: "tests/protocol/plan_test.ts",
+      file: "tests/protocol/region/plan_test.ts",
       filter: "those that are being removed too",
       failure: "[ 1, - 2, 4 ]",
     },
@@ -214,7 +214,10 @@ export const OWN: readonly KnownBug[] = [
       text: "const until = Math.min(deadlineAt, now + LONGEST_MS) + GRACE_MS;",
       by: "const until = Infinity;",
     }],
-    caughtBy: { file: "tests/protocol/stuck_region_test.ts", failure: "could not be sent within 500 ms" },
+    caughtBy: {
+      file: "tests/protocol/region/stuck_region_test.ts",
+      failure: "could not be sent within 500 ms",
+    },
   },
   {
     name: "large-answer-fails-neighbours",
@@ -226,7 +229,7 @@ export const OWN: readonly KnownBug[] = [
       by: 'if (tag === RESPONSES && length > this.#maxAnswerBytes) throw unreadable("it is too large");',
     }],
     caughtBy: {
-      file: "tests/protocol/batch_failure_test.ts",
+      file: "tests/protocol/rpc/batch_failure_test.ts",
       filter: "fails its own command, and none of those",
       failure: "Cannot read the batch: it is too large",
     },
@@ -242,7 +245,7 @@ export const OWN: readonly KnownBug[] = [
       by: "ageMs < Infinity",
     }],
     caughtBy: {
-      file: "tests/protocol/pd_services_test.ts",
+      file: "tests/protocol/pd/services_test.ts",
       filter: "takes no timestamp of another one",
       failure: '2 !== 1 assert.equal(cluster.calls.get("Tso"',
     },
@@ -256,7 +259,7 @@ export const OWN: readonly KnownBug[] = [
       text: 'actionOf(error) === "fail" && !isUncoded(error)',
       by: 'actionOf(error) === "fail"',
     }],
-    caughtBy: { file: "tests/protocol/pd_tso_test.ts", failure: "maximum number of retries exceeded" },
+    caughtBy: { file: "tests/protocol/pd/tso_test.ts", failure: "maximum number of retries exceeded" },
   },
   {
     name: "unsure-lock-fails",
@@ -297,7 +300,11 @@ export const OWN: readonly KnownBug[] = [
       text: "else run.raiseMinCommitTs(reply.minCommitTs);",
       by: "",
     }],
-    caughtBy: { file: "tests/model/everything_test.ts", seed: 10, failure: "was told to be committed at" },
+    caughtBy: {
+      file: "tests/simulation/everything_test.ts",
+      seed: 10,
+      failure: "was told to be committed at",
+    },
   },
   {
     name: "late-sign-of-life-moves-commit",
@@ -320,7 +327,7 @@ export const OWN: readonly KnownBug[] = [
       by: "this.#subscribeAll();",
     }],
     caughtBy: {
-      file: "tests/protocol/changes_test.ts",
+      file: "tests/protocol/changes/changes_test.ts",
       filter: "never a gap",
       failure: 'of kind "snapshot-too-old", got AssertionError',
     },
@@ -335,7 +342,7 @@ export const OWN: readonly KnownBug[] = [
       by: "this.#tellLater();",
     }],
     caughtBy: {
-      file: "tests/protocol/changes_test.ts",
+      file: "tests/protocol/changes/changes_test.ts",
       filter: "is not forgotten",
       failure: "'' !== '0,1,2,3,4'",
     },
@@ -350,7 +357,7 @@ export const OWN: readonly KnownBug[] = [
       by: 'if (from === into && !from.includes("keyspace")) {',
     }],
     caughtBy: {
-      file: "tests/runtime/command_line_changes_test.ts",
+      file: "tests/cli/commands/changes_test.ts",
       filter: "keyspaces apart",
       failure: "0 !== 2 assert.equal(itself.code",
     },
@@ -365,7 +372,7 @@ export const OWN: readonly KnownBug[] = [
       by: "if (true) return [];",
     }],
     caughtBy: {
-      file: "tests/tools/backup_gaps_test.ts",
+      file: "tests/cli/backup/gaps_test.ts",
       filter: "put back from a disk copy",
       failure: "lost=31",
     },
@@ -380,7 +387,7 @@ export const OWN: readonly KnownBug[] = [
       by: "if (true) return nowTs;",
     }],
     caughtBy: {
-      file: "tests/tools/backup_gaps_test.ts",
+      file: "tests/cli/backup/gaps_test.ts",
       filter: "lacks its commits on PD 9",
       failure: "Missing expected rejection",
     },
@@ -410,7 +417,7 @@ export const OWN: readonly KnownBug[] = [
       by: "ownRow(row, true)",
     }],
     caughtBy: {
-      file: "tests/protocol/changes_test.ts",
+      file: "tests/protocol/changes/changes_test.ts",
       filter: "of what a pipelined transaction writes twice",
       failure: "+ 'a:->first' - 'a:->second'",
     },
@@ -426,7 +433,7 @@ export const OWN: readonly KnownBug[] = [
       by: "2 ** Math.min(piece.failures, MAX_PATIENCE)",
     }],
     caughtBy: {
-      file: "tests/protocol/changes_test.ts",
+      file: "tests/protocol/changes/changes_test.ts",
       filter: "refused often, and then falls silent",
       failure: "pending after 600000 ms",
     },
@@ -441,7 +448,7 @@ export const OWN: readonly KnownBug[] = [
       by: "return keys === undefined ? ts - RAW_AGE : ts;",
     }],
     caughtBy: {
-      file: "tests/protocol/changes_test.ts",
+      file: "tests/protocol/changes/changes_test.ts",
       filter: "raw changes have all that is written",
       failure: "+ [] - [ - 'a:->1' - ]",
     },
@@ -455,7 +462,7 @@ export const OWN: readonly KnownBug[] = [
       text: "export const MANAGED_LOCK_TTL_MS = 18_000;",
       by: "export const MANAGED_LOCK_TTL_MS = 20_000;",
     }],
-    caughtBy: { file: "tests/protocol/dead_owner_test.ts", failure: "Uncaught TimeoutError" },
+    caughtBy: { file: "tests/protocol/txn/locks/dead_owner_test.ts", failure: "Uncaught TimeoutError" },
   },
   {
     name: "rerun-reuses-modified-value",
@@ -497,7 +504,7 @@ export const OWN: readonly KnownBug[] = [
       by: "return { ts: minimum.ts, blocker: undefined };",
     }],
     caughtBy: {
-      file: "tests/protocol/gc_old_pd_test.ts",
+      file: "tests/protocol/admin/gc_old_pd_test.ts",
       filter: "does not follow a gc_worker safe point",
       failure: "collected recent history",
     },
@@ -512,7 +519,7 @@ export const OWN: readonly KnownBug[] = [
       by: "return name;",
     }],
     caughtBy: {
-      file: "tests/protocol/gc_old_pd_test.ts",
+      file: "tests/protocol/admin/gc_old_pd_test.ts",
       filter: "a hold whose name leaves",
       failure: "GC passed the hold",
     },
@@ -523,7 +530,7 @@ export const OWN: readonly KnownBug[] = [
     from: "f85dcdf",
     changes: [{ file: "src/log/writer.ts", text: "if (last > newest) {", by: "if (false) {" }],
     caughtBy: {
-      file: "tests/protocol/log_test.ts",
+      file: "tests/protocol/changes/log_test.ts",
       filter: "behind the entries of a restored log",
       failure: "Missing expected rejection",
     },

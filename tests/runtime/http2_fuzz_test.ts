@@ -11,7 +11,7 @@ import { SeededRandom } from "../../src/testing/mod.ts";
 import { FRAME, PeerConnection, startPeer, uint32 } from "../helpers/h2_peer.ts";
 import { mutated } from "../helpers/mutations.ts";
 import { store, within, withTransport } from "../helpers/wire.ts";
-import { forEachSeed } from "../model/seeds.ts";
+import { forEachSeed } from "../simulation/seeds.ts";
 
 const ANSWERS = 60;
 

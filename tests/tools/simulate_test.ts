@@ -23,7 +23,7 @@ async function run(program: string, args: readonly string[]): Promise<{ code: nu
 test("a seed leads to the same requests and answers in Deno, Bun and Node", async () => {
   const traces: Record<string, string> = {};
   for (const name of ["deno", "bun", "node"] as const) {
-    const args = [...SCRIPT_ARGUMENTS[name], "tests/model/simulator/print_traces.ts", ...SEEDS];
+    const args = [...SCRIPT_ARGUMENTS[name], "tests/simulation/simulator/print_traces.ts", ...SEEDS];
     const { code, text } = await run(await runtimeBinary(name), args);
     assert.equal(code, 0, `${name}: ${text}`);
     traces[name] = text;

@@ -20,7 +20,10 @@ export const CONFIGURATIONS: readonly (readonly [ClusterSpec["apiVersion"], Mode
 
 /** The contract suite of a mode in one runtime. */
 export function contractSuite(mode: Mode, runtime: RuntimeName, shard?: string): Suite {
-  const files = testFiles("contract/cluster_test.ts", ...mode === "txn" ? ["model/cluster_test.ts"] : []);
+  const files = testFiles(
+    "contract/cluster_test.ts",
+    ...mode === "txn" ? ["simulation/cluster_test.ts"] : [],
+  );
   return {
     name: `contract (${runtime})`,
     runtime,
@@ -31,7 +34,7 @@ export function contractSuite(mode: Mode, runtime: RuntimeName, shard?: string):
 
 /** The KV Connect clients, and the test suites of the packages that have an adapter. */
 export function adapterSuite(): Suite {
-  const files = testFiles("interfaces/kv_connect_test.ts", "interfaces/packages_test.ts");
+  const files = testFiles("integrations/kv_connect_test.ts", "integrations/packages_test.ts");
   return { name: "KV and adapters", runtime: "deno", files };
 }
 
@@ -90,11 +93,11 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
     const suites: Suite[] = [{
       name: "Elle and replay",
       runtime: "deno",
-      files: testFiles("judges/serializable_test.ts"),
+      files: testFiles("checkers/serializable_test.ts"),
     }];
     // The Go program uses API V1.
     if (apiVersion === "v1") {
-      suites.push({ name: "hot keys", runtime: "deno", files: testFiles("judges/contention_test.ts") });
+      suites.push({ name: "hot keys", runtime: "deno", files: testFiles("checkers/contention_test.ts") });
     }
     return {
       name,
@@ -107,7 +110,7 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
     const suites: Suite[] = [{
       name: "checkers",
       runtime: "deno",
-      files: testFiles("model/live_data_cluster_test.ts"),
+      files: testFiles("simulation/live_data_cluster_test.ts"),
     }];
     return {
       name,
@@ -119,12 +122,12 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
     const name = `${apiVersion} backup`;
     // The guide is written for a new cluster with the default API version.
     const first = apiVersion === "v1" ? "production_guide" : "backup_memory";
-    const files = testFiles(`tools/${first}_test.ts`, "tools/backup_drill_test.ts");
+    const files = testFiles(`tools/${first}_test.ts`, "cli/backup/drill_test.ts");
     const suites: Suite[] = [{ name: "restore drill", runtime: "deno", files }, {
       // Last, because it restarts the cluster from a copy of its disks.
       name: "backup accidents",
       runtime: "deno",
-      files: testFiles("tools/backup_accidents_test.ts"),
+      files: testFiles("cli/backup/accidents_test.ts"),
     }];
     return {
       name,

@@ -105,10 +105,10 @@ function buildGo(): Step {
     run: async () => {
       await goBinaries();
       await goProgram("tests/interop/go");
-      await goProgram("tests/judges/go");
+      await goProgram("tests/checkers/go");
       await goProgram("bench/go");
       await goProgram("tests/offsite/go");
-      if (await CC.isPresent()) await goProgram("tests/judges/elle");
+      if (await CC.isPresent()) await goProgram("tests/checkers/elle");
       return PASSED;
     },
   };
@@ -158,11 +158,14 @@ function except(files: readonly string[], others: readonly string[]): string[] {
   return files.filter((file) => !others.includes(file));
 }
 
-const SWEEPS = testFiles("protocol/txn_commit_faults_test.ts", "protocol/txn_resolver_faults_test.ts");
-const LOCK_SWEEP = testFiles("protocol/txn_lock_faults_test.ts");
-const OWNERSHIP = testFiles("protocol/buffer_ownership_test.ts");
-const MEMORY = testFiles("protocol/memory_cost_test.ts");
-const SIMULATOR = testFiles("model/simulator_test.ts");
+const SWEEPS = testFiles(
+  "protocol/txn/commit/commit_faults_test.ts",
+  "protocol/txn/commit/resolver_faults_test.ts",
+);
+const LOCK_SWEEP = testFiles("protocol/txn/locks/lock_faults_test.ts");
+const OWNERSHIP = testFiles("protocol/ownership/buffer_ownership_test.ts");
+const MEMORY = testFiles("protocol/client/memory_cost_test.ts");
+const SIMULATOR = testFiles("simulation/simulator_test.ts");
 const CLUSTER_TOOL = testFiles("tools/cluster_test.ts");
 const BACKUP = testFiles(...["accidents", "files", "gaps"].map((what) => `tools/backup_${what}_test.ts`));
 const CHECKERS = testFiles("tools/gate_test.ts", "tools/known_bugs_test.ts");

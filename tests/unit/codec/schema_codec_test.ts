@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Versions and argument checks. tests/interfaces/schema_libraries_test.ts runs Zod, Valibot and ArkType.
+// Versions and argument checks. tests/integrations/schema_libraries_test.ts runs Zod, Valibot and ArkType.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

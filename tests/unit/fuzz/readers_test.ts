@@ -34,7 +34,7 @@ import { SeededRandom } from "../../../src/testing/mod.ts";
 import { arbitraryMessage } from "../../helpers/arbitrary_message.ts";
 import { createAuthority } from "../../helpers/certificates.ts";
 import { mutated } from "../../helpers/mutations.ts";
-import { forEachSeed } from "../../model/seeds.ts";
+import { forEachSeed } from "../../simulation/seeds.ts";
 
 interface Target {
   readonly samples: readonly (Uint8Array | string)[];

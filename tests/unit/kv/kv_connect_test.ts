@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the server answers, message by message. Real clients are in `tests/interfaces/`.
+// What the server answers, message by message. Real clients are in `tests/integrations/`.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -20,7 +20,7 @@ import type { Stream } from "../../../src/rpc/edge/stream.ts";
 import { END_STREAM, H2_ERROR } from "../../../src/rpc/http2/connector.ts";
 import { SeededRandom } from "../../../src/testing/mod.ts";
 import { mutated } from "../../helpers/mutations.ts";
-import { forEachSeed } from "../../model/seeds.ts";
+import { forEachSeed } from "../../simulation/seeds.ts";
 
 function frame(type: number, flags: number, streamId: number, ...parts: ArrayLike<number>[]): Uint8Array {
   const payload = concatBytes(...parts.map((part) => Uint8Array.from(part)));

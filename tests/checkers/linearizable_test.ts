@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+// Raw data is linearizable, whatever trouble the cluster is in: porcupine says so, which knows neither this
+// client nor its cluster.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { goProgram } from "../../tools/go_program.ts";
+import { forEachSeed } from "../simulation/seeds.ts";
+import { Porcupine, type RawOperation } from "./porcupine.ts";
+import { rawHistory } from "./raw_workload.ts";
+
+const program = await goProgram("tests/checkers/go");
+const options = program.state === "absent" ? { skip: program.reason } : {};
+const path = program.state === "absent" ? "" : program.path;
+if (program.state === "absent") console.error(`SKIPPED, NOT PASSED: judged by porcupine: ${program.reason}`);
+
+test("raw reads, writes and swaps are linearizable, by porcupine", options, async () => {
+  await using judge = new Porcupine(path);
+  let judged = 0;
+  let unknown = 0;
+  let undecided = 0;
+  const isGate = await forEachSeed(10, async (seed) => {
+    const operations = await rawHistory(seed, { steps: 40 });
+    const verdict = await judge.judge(`seed ${seed}`, operations);
+    judged += verdict.operations;
+    unknown += operations.filter((one) => one.return === undefined).length;
+    for (const key of verdict.illegal) {
+      console.error(operations.filter((one) => one.key === key).map((one) => JSON.stringify(one)).join("\n"));
+    }
+    assert.deepEqual(verdict.illegal, []);
+    undecided += verdict.undecided.length;
+  });
+  console.log(
+    `porcupine: ${judged} operations, ${unknown} of them of unknown fate, ${undecided} keys undecided`,
+  );
+  if (isGate) assert.ok(judged > 1_500 && unknown > 0 && undecided === 0);
+});
+
+/** What cannot be, and what can, so that a judge that says yes to everything is noticed. */
+const HISTORIES: Readonly<Record<string, readonly [isLegal: boolean, ...operations: RawOperation[]]>> = {
+  "a read of a value that was replaced before it began": [
+    false,
+    { key: "k", kind: "put", value: "1", call: 1, return: 2 },
+    { key: "k", kind: "put", value: "2", call: 3, return: 4 },
+    { key: "k", kind: "get", found: "1", call: 5, return: 6 },
+  ],
+  "the same read while it is being replaced": [
+    true,
+    { key: "k", kind: "put", value: "1", call: 1, return: 2 },
+    { key: "k", kind: "put", value: "2", call: 3, return: 6 },
+    { key: "k", kind: "get", found: "1", call: 4, return: 5 },
+  ],
+  "two swaps of one value": [
+    false,
+    { key: "k", kind: "swap", value: "1", isSwapped: true, call: 1, return: 3 },
+    { key: "k", kind: "swap", value: "2", isSwapped: true, call: 2, return: 4 },
+  ],
+  "a swap that was told as not done, and is": [
+    false,
+    { key: "k", kind: "put", value: "1", call: 1, return: 2 },
+    { key: "k", kind: "swap", expect: "1", value: "2", found: "1", isSwapped: false, call: 3, return: 4 },
+  ],
+  "a write of unknown fate that shows late": [
+    true,
+    { key: "k", kind: "put", value: "1", call: 1 },
+    { key: "k", kind: "get", call: 2, return: 3 },
+    { key: "k", kind: "get", found: "1", call: 4, return: 5 },
+  ],
+  "a swap of unknown fate that took what a late write has left": [
+    true,
+    { key: "k", kind: "put", value: "1", call: 1 },
+    { key: "k", kind: "put", value: "2", call: 2, return: 3 },
+    { key: "k", kind: "swap", expect: "1", value: "3", call: 4 },
+    { key: "k", kind: "get", found: "2", call: 5, return: 6 },
+    { key: "k", kind: "get", found: "3", call: 7, return: 8 },
+  ],
+  "a value that nobody wrote": [false, { key: "k", kind: "get", found: "1", call: 1, return: 2 }],
+};
+
+for (const [name, [isLegal, ...operations]] of Object.entries(HISTORIES)) {
+  test(`porcupine ${isLegal ? "accepts" : "refuses"} ${name}`, options, async () => {
+    await using judge = new Porcupine(path);
+    const { illegal } = await judge.judge(name, operations);
+    assert.deepEqual(illegal, isLegal ? [] : ["k"]);
+  });
+}

@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+// Reads, writes and swaps of raw data by several clients of a cluster in trouble, noted down.
+
+import { utf8Decode } from "../../src/bytes/utf8.ts";
+import { TikvError, UndeterminedError } from "../../src/errors.ts";
+import type { Interceptor } from "../../src/observe/interceptor.ts";
+import { type SimClient, simulate, type Simulation, Vanished } from "../simulation/simulation.ts";
+import type { RawOperation } from "./porcupine.ts";
+
+const KEYS = ["b", "g", "k", "r"];
+const WORKERS = 6;
+
+/** What one seed has led to: the operations that have happened, or may have. */
+export async function rawHistory(
+  seed: number,
+  { steps }: { readonly steps: number },
+): Promise<RawOperation[]> {
+  const operations: RawOperation[] = [];
+  const sent = new Map<string, number>();
+  await simulate(seed, { mode: "raw", interceptors: [countWrites(sent)] }, async (sim) => {
+    let values = 0;
+    await Promise.all(Array.from({ length: WORKERS }, async (_, worker) => {
+      // What it has seen last of each key: a swap of that has a chance.
+      const seen = new Map<string, string | undefined>();
+      for (let step = 0; step < steps; step++) {
+        const step = { sim, client: sim.clientOf(worker), sent, seen };
+        operations.push(...await act(step, sim.random.pick(KEYS), `${++values}`));
+        await sim.sleep(30 * sim.random.next());
+      }
+    }));
+    return async () => {
+      const client = await sim.addClient();
+      for (const key of KEYS) operations.push(...await read({ sim, client, sent, seen: new Map() }, key));
+    };
+  });
+  return operations;
+}
+
+/** Counts the attempts of each write. Each value is written by one call only, so it tells whose attempt this is. */
+export function countWrites(sent: Map<string, number>): Interceptor {
+  return async (call, next) => {
+    if (call.method === "RawPut") {
+      const value = utf8Decode((call.request as { readonly value: Uint8Array }).value);
+      sent.set(value, (sent.get(value) ?? 0) + 1);
+    }
+    return await next(call);
+  };
+}
+
+/** What an operation needs. */
+export interface Step {
+  readonly sim: Simulation;
+  readonly client: SimClient;
+  readonly sent: ReadonlyMap<string, number>;
+  readonly seen: Map<string, string | undefined>;
+}
+
+/** Does something with a key, and tells what may have happened. */
+export async function act(step: Step, key: string, value: string): Promise<RawOperation[]> {
+  switch (step.sim.random.int(5)) {
+    case 0:
+    case 1:
+      return await read(step, key);
+    case 2:
+      return await write(step, key, value);
+    default:
+      return await swap(step, key, value);
+  }
+}
+
+/** Reads a key; nothing is told where that has failed. */
+export async function read({ sim, client, seen }: Step, key: string): Promise<RawOperation[]> {
+  const call = sim.tick();
+  try {
+    const found = textOf(await client.race(client.client.raw.atomic().get(key)));
+    seen.set(key, found);
+    return [{ key, kind: "get", found, call, return: sim.tick() }];
+  } catch (error) {
+    fateOf(sim, error);
+    return [];
+  }
+}
+
+/**
+ * A write whose answer was lost is sent again, and the first one may be carried out at any time after that: the
+ * documentation of `put()` says so. Each further request is one more write that may happen.
+ */
+async function write({ sim, client, sent, seen }: Step, key: string, value: string): Promise<RawOperation[]> {
+  const call = sim.tick();
+  const one: RawOperation = { key, kind: "put", value, call };
+  const again = (): RawOperation[] => Array.from({ length: (sent.get(value) ?? 1) - 1 }, () => one);
+  try {
+    await client.race(client.client.raw.atomic().put(key, value));
+    seen.set(key, value);
+    return [{ ...one, return: sim.tick() }, ...again()];
+  } catch (error) {
+    return fateOf(sim, error) === "unknown" ? [one, ...again()] : [];
+  }
+}
+
+async function swap({ sim, client, seen }: Step, key: string, value: string): Promise<RawOperation[]> {
+  const call = sim.tick();
+  const expect = seen.get(key);
+  const one: RawOperation = { key, kind: "swap", expect, value, call };
+  try {
+    const swapping = client.client.raw.atomic().compareAndSwap(key, { expect: expect ?? null, value });
+    const { swapped: isSwapped, previous } = await client.race(swapping);
+    const found = textOf(previous);
+    seen.set(key, isSwapped ? value : found);
+    return [{ ...one, found, isSwapped, return: sim.tick() }];
+  } catch (error) {
+    return fateOf(sim, error) === "unknown" ? [one] : [];
+  }
+}
+
+/** What an error says of a write. Every kind but one says that it has not happened, and is held to that. */
+function fateOf({ hasBrokenAnswers }: Simulation, error: unknown): "unknown" | "failed" {
+  if (error instanceof Vanished || error instanceof UndeterminedError) return "unknown";
+  if (TikvError.is(error) && EXPECTED_KINDS.has(error.kind)) return "failed";
+  if (hasBrokenAnswers && TikvError.is(error) && error.kind === "protocol") return "failed";
+  throw error;
+}
+
+const EXPECTED_KINDS: ReadonlySet<string> = new Set([
+  "timeout",
+  "connection",
+  "region-unavailable",
+  "server-busy",
+]);
+
+function textOf(value: Uint8Array | undefined): string | undefined {
+  return value === undefined ? undefined : utf8Decode(value);
+}

@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+// Serializability, checked by Elle and by replay: in the simulator, and on the three-store cluster in
+// TIKV_CLUSTER_DIR while stores are killed and leaders move. `TIKV_SEEDS=2000` simulates 200,000 transactions;
+// TIKV_TRANSACTIONS sets their number on the cluster.
+
+import assert from "node:assert/strict";
+import { env } from "node:process";
+import { test } from "node:test";
+import { connect, type TransactionIsolation } from "../../mod.ts";
+import { SeededRandom } from "../../src/testing/mod.ts";
+import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
+import { clusterControl } from "../contract/cluster_control.ts";
+import { restartStores } from "../contract/process_control.ts";
+import { until } from "../helpers/until.ts";
+import { simulateMixed, TRANSACTIONS_PER_SEED } from "../simulation/mixed_simulation.ts";
+import { type Findings, MixedWorkload } from "../simulation/mixed_workload.ts";
+import { forEachSeed } from "../simulation/seeds.ts";
+import { Elle, elleProgram } from "./elle.ts";
+
+const program = await elleProgram();
+const options = program.state === "absent" ? { skip: program.reason } : {};
+const path = program.state === "absent" ? "" : program.path;
+const { TIKV_CLUSTER_DIR: folder, TIKV_TRANSACTIONS: transactions = "5000" } = env;
+const ROUND = 250;
+
+/** Adds up what both checkers find. */
+class Verdicts {
+  attempts = 0;
+  committed = 0;
+  lockedAhead = 0;
+  readonly byReplay: string[] = [];
+  readonly byElle: string[] = [];
+
+  async add(elle: Elle, { anomalies, lists, attempts, committed, lockedAhead }: Findings): Promise<void> {
+    this.attempts += attempts;
+    this.committed += committed;
+    this.lockedAhead += lockedAhead;
+    this.byReplay.push(...anomalies);
+    this.byElle.push(...(await elle.judge("mixed workload", lists, "serializable")).anomalies);
+  }
+
+  assertNone(): void {
+    assert.deepEqual([...this.byReplay, ...this.byElle], []);
+  }
+
+  assertBothFind(): void {
+    assert.notDeepEqual(this.byReplay, []);
+    assert.notDeepEqual(this.byElle, []);
+  }
+
+  toString(): string {
+    return `${this.attempts} attempts, ${this.lockedAhead} locked ahead, ${this.committed} committed, ` +
+      `${this.byReplay.length} anomalies by replay, by Elle: ${
+        [...new Set(this.byElle)].join(", ") || "none"
+      }`;
+  }
+}
+
+test("simulated serializable transactions have no anomaly", options, async () => {
+  await using elle = new Elle(path);
+  const verdicts = new Verdicts();
+  let calls = 0;
+  await forEachSeed(1, async (seed) => {
+    await verdicts.add(elle, await simulateMixed(seed, "serializable"));
+    calls += TRANSACTIONS_PER_SEED;
+    verdicts.assertNone();
+  }, { differByRuntime: true });
+  console.log(`serializable: ${calls} transactions, ${verdicts}`);
+  assert.ok(verdicts.committed > calls / 10);
+});
+
+test("both checkers find anomalies in the same simulation under snapshot isolation", options, async () => {
+  await using elle = new Elle(path);
+  const verdicts = new Verdicts();
+  for (let seed = 2; seed < 12 && !verdicts.byElle.includes("G2-item"); seed++) {
+    await verdicts.add(elle, await simulateMixed(seed, "snapshot"));
+  }
+  console.log(`snapshot isolation: ${verdicts}`);
+  verdicts.assertBothFind();
+  assert.ok(verdicts.byElle.includes("G2-item"), "Elle finds write skew");
+});
+
+if (folder) {
+  test(
+    "serializable transactions have no anomaly while stores are killed and leaders move",
+    options,
+    async () => {
+      const verdicts = await runOnCluster(new LocalCluster(folder), "serializable", Number(transactions));
+      verdicts.assertNone();
+      assert.ok(verdicts.committed > Number(transactions) / 2);
+    },
+  );
+
+  test("both checkers find anomalies on the cluster under snapshot isolation", options, async () => {
+    (await runOnCluster(new LocalCluster(folder), "snapshot", 2 * ROUND)).assertBothFind();
+  });
+}
+
+/**
+ * Runs rounds on new keys. Leaders move in each, and every fourth also kills a store and merges regions. Every
+ * second round has many workers on two clients.
+ */
+async function runOnCluster(
+  cluster: LocalCluster,
+  isolation: TransactionIsolation,
+  count: number,
+): Promise<Verdicts> {
+  const connectOptions = { mode: "txn", apiVersion: cluster.spec.apiVersion === "v2" ? 2 : 1 } as const;
+  const { split, merge, moveLeader } = clusterControl(cluster.pdAddresses, connectOptions);
+  assert.ok(split && merge && moveLeader);
+  await using client = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
+  await using other = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
+  await using elle = new Elle(path);
+  const random = new SeededRandom(Number(env.TIKV_SEED ?? 1));
+  const verdicts = new Verdicts();
+  const faults = { kills: 0, transfers: 0, merges: 0 };
+  for (let round = 0; round * ROUND < count; round++) {
+    const prefix = `serializable/${(await client.snapshot()).ts}/`;
+    for (const key of ["h", "m"]) await split(prefix + key);
+    const isHot = round % 2 === 1;
+    const workload = new MixedWorkload(random, { prefix, isolation, isHot });
+    let started = 0;
+    const work = async (_: unknown, worker: number): Promise<void> => {
+      while (started++ < ROUND) await workload.step(worker < 8 ? client : other);
+    };
+    const progress = async (): Promise<void> => {
+      const next = Math.min(started + 20, ROUND);
+      await until(() => started >= next, "transactions make progress", 300_000);
+    };
+    const disturb = async (): Promise<void> => {
+      await progress();
+      if (round % 4 === 1) {
+        const region = await client.pd.region(prefix + "i");
+        const leader = (await client.pd.stores()).find(({ id }) => id === region?.leader?.storeId);
+        await (cluster.stores.find(({ launch }) => launch.address === leader?.address) ?? assert.fail())
+          .stop();
+        faults.kills++;
+        await progress();
+        await restartStores(cluster);
+      } else if (round % 4 === 3) {
+        await merge(prefix + "m");
+        faults.merges++;
+      }
+      for (; started < ROUND; await progress()) {
+        await moveLeader(prefix + random.pick(["a", "i", "p"]));
+        faults.transfers++;
+      }
+    };
+    try {
+      await Promise.all([disturb(), ...Array.from({ length: isHot ? 16 : 5 }, work)]);
+    } finally {
+      await restartStores(cluster);
+    }
+    await verdicts.add(elle, await workload.check(client));
+    console.log(`round ${round + 1}: ${verdicts}; ${JSON.stringify(faults)}`);
+  }
+  console.log(`${isolation} on TiKV: ${count} transactions, ${verdicts}; ${JSON.stringify(faults)}`);
+  assert.ok(faults.transfers > 0 && faults.kills > 0);
+  return verdicts;
+}

@@ -1,0 +1,382 @@
+// SPDX-License-Identifier: Apache-2.0
+// Combines accidents of the source, the process and the files in a random order. Every restore must equal a model or
+// be refused with its cause. It runs on the playground, or on the TiKV of TIKV_CLUSTER_DIR, whose servers it restarts.
+// TIKV_SEED selects the random choices, and TIKV_BACKUP_ROUNDS how often each accident happens.
+
+import assert from "node:assert/strict";
+import { cp, readdir, rename, rm, truncate } from "node:fs/promises";
+import { join } from "node:path";
+import process from "node:process";
+import { test } from "node:test";
+import { setTimeout as delay } from "node:timers/promises";
+import { type Client, connect, TikvError, type Timestamp } from "../../../mod.ts";
+import { hex } from "../../../src/bytes/hex.ts";
+import { utf8Encode } from "../../../src/bytes/utf8.ts";
+import { Playground } from "../../../src/playground/mod.ts";
+import { SeededRandom } from "../../../src/testing/seeded_random.ts";
+import { LocalCluster } from "../../../tools/cluster/local_cluster.ts";
+import { poll } from "../../../tools/cluster/poll.ts";
+import type { RuntimeName } from "../../../tools/runtimes.ts";
+import { delayedCommit, deleteUnannounced, flipBit } from "../../helpers/backup_accidents.ts";
+import {
+  assertRan,
+  type CliProcess,
+  readManifest,
+  startCli,
+  stateOf,
+  untilRestorable,
+} from "../../helpers/backup_world.ts";
+import { type Ran, temporaryFiles, tikv } from "../../helpers/command_line.ts";
+
+const { TIKV_CLUSTER_DIR: FOLDER, TIKV_SEED: SEED = "1", TIKV_BACKUP_ROUNDS: ROUNDS = "1" } = process.env;
+const PREFIX = "accident/";
+const CAUSE =
+  /is in a gap[^]*(?:The log has a gap|missing|damaged)|is outside the|is missing|is damaged|no complete snap/;
+
+type State = Map<string, string>;
+
+/** The history of the source, computed from the test's own actions. */
+class Model {
+  readonly #events: { fromTs: Timestamp; toTs: Timestamp; apply(state: State): void }[] = [];
+
+  /** An event that took effect between two timestamps, or at one. */
+  add([fromTs, toTs = fromTs]: [Timestamp, Timestamp?], apply: (state: State) => void): void {
+    this.#events.push({ fromTs, toTs, apply });
+    this.#events.sort((a, b) => Number(a.toTs - b.toTs));
+  }
+
+  /** The times at which the state changes, and those just before. */
+  get times(): bigint[] {
+    return this.#events.flatMap(({ fromTs, toTs }) => [fromTs - 1n, toTs]);
+  }
+
+  stateAt(ts: bigint, edge: "fromTs" | "toTs" = "toTs"): State {
+    const state: State = new Map();
+    for (const event of this.#events) if (event[edge] <= ts) event.apply(state);
+    return state;
+  }
+
+  assertEqual(actual: readonly string[], ts: bigint): void {
+    const [before, after] = (["toTs", "fromTs"] as const).map((edge) =>
+      [...this.stateAt(ts, edge)].sort(([a], [b]) => a < b ? -1 : 1)
+        .map(([key, value]) => `${key}=${hex(utf8Encode(value))}`)
+    );
+    if (actual.join() !== after?.join()) assert.deepEqual(actual, before, `at ${ts}`);
+  }
+}
+
+/** A cluster whose disks can be copied and put back while it is stopped. */
+interface Source {
+  readonly disks: readonly string[];
+  readonly apiVersion: "v1" | "v1ttl" | "v2";
+  start(): Promise<readonly string[]>;
+  stop(): Promise<void>;
+}
+
+function sourceOf(dataDir: string): Source {
+  if (FOLDER === undefined) {
+    let cluster: Playground | undefined;
+    return {
+      disks: [dataDir],
+      apiVersion: "v1",
+      start: async () => (cluster = await Playground.start({ dataDir, mode: "txn", ports: {} })).pdAddresses,
+      stop: async () => await cluster?.close(),
+    };
+  }
+  const cluster = new LocalCluster(FOLDER);
+  const servers = [...cluster.members, ...cluster.stores];
+  return {
+    disks: servers.map(({ path }) => path),
+    apiVersion: cluster.spec.apiVersion,
+    async start(): Promise<readonly string[]> {
+      for (const server of servers) if (server.isStopped) await server.start();
+      await cluster.ready();
+      return cluster.pdAddresses;
+    },
+    async stop(): Promise<void> {
+      for (const server of servers.toReversed()) await server.stop();
+    },
+  };
+}
+
+class Drill implements AsyncDisposable {
+  readonly outcomes = { exact: 0, refused: 0 };
+  readonly #random = new SeededRandom(Number(SEED));
+  readonly #model = new Model();
+  readonly #source: Source;
+  readonly #directory: string;
+  #connection: { readonly client: Client; readonly at: readonly string[] } | undefined;
+  #count = 0;
+
+  constructor(file: (name: string) => string) {
+    this.#source = sourceOf(file("data"));
+    this.#directory = file("backup");
+  }
+
+  get #client(): Client {
+    return this.#connection?.client ?? assert.fail();
+  }
+
+  get #command(): string[] {
+    return [...this.#connection?.at ?? [], "backup", this.#directory, "--prefix", PREFIX];
+  }
+
+  async run(rounds: number): Promise<void> {
+    await this.#connect();
+    await this.#write();
+    await this.#catchUp();
+    const accidents = Object.entries(this.#accidents);
+    for (const [name, accident] of this.#shuffled(Array.from({ length: rounds }, () => accidents).flat())) {
+      try {
+        await cp(this.#directory, `${this.#directory}.before`, { recursive: true });
+        await this.#write();
+        await accident();
+        await this.#audit();
+        await this.#write();
+        await this.#catchUp();
+        await this.#audit();
+        await rm(`${this.#directory}.before`, { recursive: true });
+      } catch (cause) {
+        throw new Error(`After "${name}"`, { cause });
+      }
+    }
+    for (const ts of this.#model.times) await this.#restore(this.#directory, ts);
+    assertRan(await tikv(...this.#command, "--once", "--snapshot", "--retain", "0s", "--hold-gc", "0s"), 0);
+    assertRan(await tikv("backup", "verify", this.#directory), 0);
+  }
+
+  readonly #accidents: Record<string, () => Promise<void>> = {
+    "kill": async () => {
+      await using cli = await this.#start("--snapshot-every", "1s");
+      await untilRestorable(this.#directory, await this.#write(), cli);
+      await this.#write();
+      await delay(this.#random.next() * 1_500);
+    },
+    "full disk": async () => {
+      await this.#write(4_000);
+      const options = { maxFileBlocks: 1 + this.#below(4) };
+      await using cli = await startCli(
+        [...this.#command, "--once", ...this.#pick([[], ["--snapshot"]])],
+        options,
+      );
+      assert.equal(await cli.exited, 3, cli.output);
+    },
+    "bit flip": async () =>
+      await flipBit(join(this.#directory, this.#pick(await this.#names())), this.#random.next()),
+    "range deletion past a stopped backup": () => this.#deleteRange({ ignoreBackups: true }),
+    "range deletion with a stopped backup": () => this.#deleteRange({}),
+    "range deletion with a running backup": async () => {
+      await using cli = await this.#start(...this.#pick([[], ["--snapshot-every", "1s"]]));
+      await untilRestorable(this.#directory, await this.#write(), cli);
+      await this.#write();
+      await this.#deleteRange({});
+      await delay(this.#random.next() * 1_500);
+    },
+    "range deletion by another client": async () => {
+      // Only the next snapshot can find it.
+      await this.#delete((prefix) => deleteUnannounced(this.#client, prefix));
+      await this.#catchUp("--snapshot");
+    },
+    "late commit": async () => {
+      await using cli = await this.#start();
+      await untilRestorable(this.#directory, await this.#client.pd.timestamp(), cli);
+      const key = `late/${this.#count++}`;
+      const { ts, commit } = await delayedCommit(this.#client, PREFIX + key);
+      await untilRestorable(this.#directory, await this.#write(), cli);
+      await commit();
+      this.#model.add([ts], (state) => state.set(key, "late"));
+      await poll(
+        "the gap is recorded",
+        async () => (await readManifest(this.#directory)).gaps.some(({ fromTs }) => fromTs === ts - 1n),
+      );
+    },
+    "source put back from a disk copy": async () => {
+      const saved = this.#model.stateAt(await this.#client.pd.timestamp());
+      await this.#offline((disk) => cp(disk, `${disk}.copy`, { recursive: true }));
+      await this.#write();
+      await this.#catchUp();
+      const fromTs = await this.#client.pd.timestamp();
+      await this.#offline((disk) => rm(disk, { recursive: true }).then(() => rename(`${disk}.copy`, disk)));
+      // PD's clock may have run ahead of the copy's.
+      const toTs = await poll("PD passes its earlier time", async () => {
+        const ts = await this.#client.pd.timestamp();
+        return ts > fromTs && ts;
+      });
+      this.#model.add([fromTs, toTs], (state) => {
+        state.clear();
+        for (const [key, value] of saved) state.set(key, value);
+      });
+    },
+  };
+
+  /** Restores from the directory, and from a copy with one more accident. */
+  async #audit(): Promise<void> {
+    const [directory, before, copy] = [
+      this.#directory,
+      `${this.#directory}.before`,
+      `${this.#directory}.copy`,
+    ];
+    await cp(directory, copy, { recursive: true });
+    const names = await this.#names();
+    const [mutable, sealed] = [true, false].map((is) =>
+      names.filter((name) => /^(?:tail|manifest)/.test(name) === is)
+    );
+    const one = join(copy, this.#pick(names));
+    await this.#pick([
+      () => flipBit(one, this.#random.next()),
+      () => truncate(one, this.#below(600)),
+      () => rm(one),
+      // An interrupted transfer.
+      () =>
+        Promise.all(
+          (sealed ?? []).filter(() => this.#random.next() < 0.2).map((name) => rm(join(copy, name))),
+        ),
+      // The manifest and the tail were copied first, or last.
+      () => Promise.all((mutable ?? []).map((name) => cp(join(before, name), join(copy, name)))),
+      async () => {
+        const listed = await readdir(before);
+        for (const name of sealed ?? []) if (!listed.includes(name)) await rm(join(copy, name));
+      },
+    ])();
+    for (const from of [directory, copy]) {
+      const { times } = this.#model;
+      for (const until of ["latest", this.#pick(times.slice(-8)), this.#pick(times)]) {
+        await this.#restore(from, until);
+      }
+    }
+    await rm(copy, { recursive: true });
+  }
+
+  /** Returns the restored timestamp, unless the restore is refused. */
+  async #restore(directory: string, until: bigint | string): Promise<bigint | undefined> {
+    const target = `accident-restore/${this.#count++}/`;
+    const args = [
+      "--until",
+      String(until),
+      "--to-prefix",
+      target,
+      "--json",
+      ...this.#pick([[], ["--skip-damaged"]]),
+    ];
+    const ran = await tikv(...this.#connection?.at ?? [], "restore", directory, ...args);
+    const actual = await stateOf(this.#client, target);
+    if (ran.code !== 0) {
+      assertRan(ran, 2, CAUSE);
+      assert.deepEqual(actual, []);
+      this.outcomes.refused++;
+      return undefined;
+    }
+    const ts = BigInt(JSON.parse(ran.out).timestamp);
+    assert.ok(until === "latest" || ts === until);
+    this.#model.assertEqual(actual, ts);
+    this.outcomes.exact++;
+    return ts;
+  }
+
+  /** Does what the messages ask for. Afterwards the present must be restorable. */
+  async #catchUp(...args: string[]): Promise<void> {
+    const nowTs = await this.#client.pd.timestamp();
+    const once = (...more: string[]): Promise<Ran> => tikv(...this.#command, "--once", ...args, ...more);
+    const ran = await once();
+    assertRan(/Pass --snapshot/.test(ran.err) ? await once("--snapshot") : ran, 0);
+    assert.ok((await this.#restore(this.#directory, "latest") ?? 0n) >= nowTs);
+  }
+
+  #start(...args: string[]): Promise<CliProcess> {
+    const runtime = this.#pick<RuntimeName>(["deno", "bun", "node"]);
+    return startCli([...this.#command, ...args], { runtime });
+  }
+
+  /** Commits one transaction of puts and deletes in several groups. */
+  async #write(valueLength: number = 8): Promise<Timestamp> {
+    const text = (): string =>
+      Array.from({ length: valueLength }, () => this.#below(36).toString(36)).join("");
+    const writes = new Map<string, string | undefined>();
+    for (let group = 0; group < 3; group++) {
+      writes.set(`${group}/${this.#below(6)}`, undefined).set(`${group}/${this.#below(6)}`, text());
+    }
+    const txn = await this.#client.begin({ commit: "2pc" });
+    for (const [key, value] of writes) {
+      if (value === undefined) txn.delete(PREFIX + key);
+      else txn.put(PREFIX + key, value);
+    }
+    await txn.commit();
+    // Resolves the secondary locks, which a range deletion would orphan.
+    await stateOf(this.#client, PREFIX);
+    const ts = txn.commitTs ?? assert.fail();
+    this.#model.add([ts], (state) => {
+      for (const [key, value] of writes) {
+        if (value === undefined) state.delete(key);
+        else state.set(key, value);
+      }
+    });
+    return ts;
+  }
+
+  #deleteRange(options: { readonly ignoreBackups?: boolean }): Promise<void> {
+    const method = this.#pick(["delete", "destroy"] as const);
+    return this.#delete(async (prefix) => {
+      await this.#client.ranges[method]({ prefix }, options).catch(async (error) => {
+        if (!TikvError.is(error) || error.kind !== "misuse") throw error;
+        await this.#catchUp();
+        await this.#client.ranges[method]({ prefix });
+      });
+    });
+  }
+
+  async #delete(remove: (prefix: string) => Promise<void>): Promise<void> {
+    const group = `${this.#below(3)}/`;
+    const fromTs = await this.#client.pd.timestamp();
+    await remove(PREFIX + group);
+    this.#model.add([fromTs, await this.#client.pd.timestamp()], (state) => {
+      for (const key of state.keys()) if (key.startsWith(group)) state.delete(key);
+    });
+  }
+
+  async #connect(): Promise<void> {
+    const [addresses, { apiVersion }] = [await this.#source.start(), this.#source];
+    const client = await connect(addresses, { apiVersion, mode: "txn", timeoutMs: 120_000 });
+    this.#connection = {
+      client,
+      at: ["--pd", addresses.join(), "--api-version", apiVersion, "--timeout-ms", "120000"],
+    };
+  }
+
+  async #offline(work: (disk: string) => Promise<void>): Promise<void> {
+    await this.#client.close();
+    await this.#source.stop();
+    for (const disk of this.#source.disks) await work(disk);
+    await this.#connect();
+  }
+
+  async #names(): Promise<string[]> {
+    return (await readdir(this.#directory)).filter((name) => !name.startsWith(".")).sort();
+  }
+
+  #below(limit: number): number {
+    return Math.floor(this.#random.next() * limit);
+  }
+
+  #pick<T>(items: readonly T[]): T {
+    return items[this.#below(items.length)] ?? assert.fail();
+  }
+
+  #shuffled<T>(items: readonly T[]): T[] {
+    return items.map((item) => ({ item, order: this.#random.next() })).sort((a, b) => a.order - b.order)
+      .map(({ item }) => item);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#connection?.client.close();
+    if (FOLDER === undefined) await this.#source.stop();
+  }
+}
+
+test(`after any accident a restore is exact or refused (seed ${SEED})`, { timeout: 3_600_000 }, async (t) => {
+  await using file = await temporaryFiles();
+  await using drill = new Drill(file);
+  await drill.run(Number(ROUNDS));
+  const { exact, refused } = drill.outcomes;
+  t.diagnostic(`${exact} exact restores, ${refused} refused`);
+  assert.ok(exact > 20 && refused > 0);
+});

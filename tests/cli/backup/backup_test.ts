@@ -1,0 +1,326 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv backup` and `tikv restore` on the playground. backup_drill_test.ts has the crashes under load.
+
+import assert from "node:assert/strict";
+import { mkdir, readdir, rm, truncate, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { ChangeSorter } from "../../../cli/backup/change_sorter.ts";
+import { filesOf } from "../../../cli/backup/manifest.ts";
+import { partName } from "../../../cli/backup/names.ts";
+import { scanSegment } from "../../../cli/backup/segment_scan.ts";
+import { parseUntil } from "../../../cli/backup/until.ts";
+import { showMoment } from "../../../cli/duration.ts";
+import { codec, connect } from "../../../mod.ts";
+import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
+import { defineCollection } from "../../../src/collection/mod.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { SeededRandom } from "../../../src/testing/seeded_random.ts";
+import {
+  assertRan,
+  readManifest,
+  startCli,
+  stateOf,
+  untilRestorable,
+  world,
+} from "../../helpers/backup_world.ts";
+import { type Ran, temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
+import { until } from "../../helpers/until.ts";
+
+function numbered(prefix: string, count: number): Record<string, string> {
+  return Object.fromEntries(Array.from({ length: count }, (_, at) => [`${prefix}${1e5 + at}`, `v${at}`]));
+}
+
+test("restore writes only to an empty target, unless told", async () => {
+  await using w = await world();
+  const { client, write, restore } = w;
+  await write({ "a/x/1": "1", "a/y/1": "1", "b": "outside" });
+  assertRan(await w.backup(), 0, /restorable: /);
+  const ts = await write({ "a/x/1": undefined, "a/x/2": "2" });
+  await write({ "a/x/2": "mistake", "a/z": "mistake", "a/y/1": undefined });
+  assertRan(await w.backup(), 0);
+  const [good, bad] = [await stateOf(client, "a/", ts), await stateOf(client, "a/")];
+
+  assertRan(await restore(ts), 2, /Nothing is written: the target range has data, such as a\/x\/2/);
+  assertRan(await restore(ts, "--resume"), 2, /not a partial restore.*1 changed.*1 extra/);
+  assertRan(await restore(ts, "--prefix", "b", "--replace"), 2, /the backup has prefix "a\/"/);
+  assertRan(await restore(ts, "--to-prefix", "k".repeat(9_000)), 2, /Nothing is written: the key has/);
+  assertRan(await restore(ts, "--prefix", "a/x/2", "--to-prefix", "", "--resume"), 2, /would be empty/);
+  assertRan(await restore(ts, "--to-prefix", "", "--replace"), 2, /would delete all other keys/);
+  assertRan(await restore("2001-01-01T00:00Z"), 2, /outside the backup, which covers/);
+  assertRan(await restore("2999-01-01 00:00:00+01:00"), 2, /outside the backup/);
+  assert.deepEqual(await stateOf(client, "a/"), bad);
+
+  assertRan(await restore(ts, "--prefix", "a/x/", "--to-prefix", "part/"), 0, /^1 entries restored/);
+  assert.deepEqual(await stateOf(client, "part/"), ["2=32"]);
+  await write({ "cut/x": "below the range" });
+  assertRan(await restore(ts, "--start", "a/y", "--end", "a0", "--to-prefix", "cut/"), 0);
+  assert.deepEqual((await stateOf(client, "cut/")).slice(1), ["y/1=31"]);
+  assertRan(await restore(ts, "--replace", "--json"), 0, /"entries":2,"writes":3/);
+  assert.deepEqual([await stateOf(client, "a/"), (await stateOf(client, "b")).length], [good, 1]);
+
+  // The times that `backup list` prints are inside the window.
+  const [, from, to] = /^(\S+Z) +(\S+Z)/m.exec(await tikvOk("backup", "list", w.directory)) ?? [];
+  assertRan(await restore(from, "--to-prefix", "from/"), 0);
+  assertRan(await restore(to, "--to-prefix", "to/"), 0);
+  assert.deepEqual([await stateOf(client, "from/"), await stateOf(client, "to/")], [
+    ["x/1=31", "y/1=31"],
+    bad,
+  ]);
+});
+
+test("--skip-damaged restores from an older snapshot what verify calls restorable", async () => {
+  await using w = await world();
+  const { client, directory } = w;
+  for (const key of ["a/1", "a/2", "a/3"]) {
+    await w.write({ [key]: "value" });
+    assertRan(await w.backup("--snapshot"), 0);
+  }
+  const { snapshots, logs } = await readManifest(directory);
+  for (const { name } of snapshots.slice(1).flatMap(({ parts }) => parts)) {
+    await truncate(join(directory, name), 1);
+  }
+  const restore = (...args: string[]): Promise<Ran> => w.restore("latest", "--to-prefix", "b/", ...args);
+  assertRan(await restore(), 2, /is damaged[^]*Nothing is written; pass --skip-damaged/);
+  assertRan(await restore("--skip-damaged"), 0, /^3 entries[^]*is damaged[^]*is damaged[^]*older snapshot/);
+  assert.deepEqual(await stateOf(client, "b/"), await stateOf(client, "a/"));
+  for (const { name } of logs.slice(0, -1)) await rm(join(directory, name));
+  assertRan(
+    await restore("--skip-damaged", "--replace"),
+    2,
+    /is missing[^]*Nothing is written; pass --until/,
+  );
+});
+
+test("the backup of a keyspace is not restored to DEFAULT unless that is named", async () => {
+  await using file = await temporaryFiles();
+  await using cluster = await Playground.start({ apiVersion: 2, keyspaces: ["shop"], ports: {} });
+  await using client = await connect(cluster, { keyspace: "DEFAULT", timeoutMs: 120_000 });
+  await client.transaction((txn) => txn.put("live", "1"));
+  const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000", "--api-version", "v2"];
+  await tikvOk(...at, "backup", file("shop"), "--keyspace", "shop", "--once");
+  const restore = [...at, "restore", file("shop"), "--until", "latest", "--replace"];
+  assertRan(await tikv(...restore), 2, /is a backup of keyspace "shop": pass --keyspace/);
+  assert.deepEqual(await stateOf(client, ""), ["live=31"]);
+  await tikvOk(...restore, "--keyspace", "DEFAULT");
+  assert.deepEqual(await stateOf(client, ""), []);
+});
+
+test("the indexes of a collection are outside its prefix: both commands warn, and reindex() repairs them", async () => {
+  await using w = await world();
+  const { client } = w;
+  const users = defineCollection({
+    prefix: "a/",
+    key: codec.utf8,
+    value: codec.utf8,
+    unique: { byEmail: (email) => email },
+  });
+  await client.transaction((txn) => users.in(txn).insert("ada", "a@example.org"));
+  assertRan(await w.backup(), 0, /warning: .*"index\/a\/".* not backed up/);
+  await client.transaction(async (txn) => {
+    await users.in(txn).delete("ada");
+    await users.in(txn).insert("eve", "a@example.org");
+  });
+  assertRan(await w.restore("latest", "--replace"), 0, /warning: .*"index\/a\/".*reindex\(\)/);
+  await users.reindex(client);
+  assert.equal((await users.in(await client.snapshot()).byEmail.get("a@example.org"))?.key, "ada");
+  assertRan(await w.restore("latest", "--to-prefix", "b/"), 0, /^(?![^]*warning)/);
+});
+
+test("the barrier outlasts a stopped backup; without it the log has a gap, which needs --snapshot", async () => {
+  await using w = await world();
+  const { client } = w;
+  const collect = async (): Promise<unknown> => client.gc(await client.pd.timestamp(), { waitMs: 0 });
+  assertRan(await w.backup(), 0, /GC is held back/);
+  const held = await w.write({ "a/1": "1" });
+  await w.write({ "a/1": "2" });
+  await collect();
+  assertRan(await w.backup("--hold-gc", "0s"), 0);
+  assert.deepEqual((await client.pd.gc.state()).barriers, []);
+  const lost = await w.write({ "a/1": "3" });
+  await w.write({ "a/1": "4" });
+  await collect();
+  assertRan(await w.backup(), 2, /GC has passed the end of the log/);
+  assertRan(await w.backup("--snapshot"), 0, /restorable: .*, and /);
+  assertRan(await tikv("backup", "verify", w.directory), 0, /The log has a gap .*: GC had passed/);
+  assertRan(await w.restore(lost, "--to-prefix", "b/"), 2, /in a gap of the backup/);
+  assertRan(await w.restore(held, "--to-prefix", "b/"), 0);
+  assertRan(await w.restore("latest", "--to-prefix", "c/"), 0);
+  assert.deepEqual([await stateOf(client, "b/"), await stateOf(client, "c/")], [["1=31"], ["1=34"]]);
+});
+
+test("a directory belongs to one range and one process, and retention deletes only its own files", async () => {
+  await using w = await world();
+  const { directory, at } = w;
+  assertRan(await tikv(...at, "backup", directory), 3, /keys that begin with "r"/);
+  assert.deepEqual(await readdir(directory), []);
+  await mkdir(join(directory, "notes"));
+  assertRan(await w.backup(), 2, /contains "notes" but no manifest.json/);
+  await rm(join(directory, "notes"), { recursive: true });
+  const first = await w.write({ "a/1": "1" });
+  const options = ["--prefix", "a/", "--snapshot-every", "1s", "--retain", "1s"];
+  await using cli = await startCli([...at, "backup", directory, ...options]);
+  await untilRestorable(directory, first, cli);
+  await writeFile(join(directory, "notes"), "");
+  assertRan(await w.backup(), 2, /in use by another tikv backup: process \d+/);
+  const ts = await w.write({ "a/1": "2" });
+  await until(
+    async () => ((await readManifest(directory)).snapshots[0]?.ts ?? 0n) > ts,
+    "retention",
+    120_000,
+  );
+  assert.equal(await cli.kill("SIGTERM"), 143, cli.output);
+  assertRan(await w.backup("--prefix", "b/"), 2, /is a backup of prefix "a\/" in .*not of prefix "b\/"/);
+  assertRan(await tikv(...at, "backup", directory, "--once"), 0);
+  const { snapshots, logs, checkpointTs } = await readManifest(directory);
+  assert.deepEqual(
+    (await readdir(directory)).sort(),
+    [...filesOf({ snapshots, logs }).map(({ name }) => name), "manifest.json", "notes"].sort(),
+  );
+  assert.ok(logs.every(({ toTs }) => toTs > ts));
+  assertRan(await w.restore(ts, "--to-prefix", "b/"), 2, /outside the backup/);
+  assertRan(
+    await w.restore(showMoment(checkpointTs - (1_000n << 18n)), "--to-prefix", "b/"),
+    0,
+    /^1 entries/,
+  );
+});
+
+test("a snapshot and a restore resume after SIGKILL", async () => {
+  await using w = await world();
+  const { cluster, client, directory, at } = w;
+  await w.write(numbered("a/", 3_000));
+  await cluster.split("a/102000");
+  let rule = cluster.faults.add({ method: "KvScan", key: "a/102000" }, fault.dropRequest());
+  const command = [...at, "backup", directory, "--prefix", "a/"];
+  await using stopped = await startCli(command);
+  await until(() => rule.hits > 0, "the snapshot hangs", 120_000);
+  const { pendingTs = assert.fail() } = await readManifest(directory);
+  const part = partName(pendingTs, 0);
+  const unfinished = join(directory, `.${part}.new`);
+  await until(async () => (await scanSegment(unfinished)).file.entries > 0, "a page is written", 120_000);
+  await stopped.kill("SIGTERM");
+  const { file: saved } = await scanSegment(join(directory, part));
+  assert.ok(saved.entries > 0);
+  const { hits } = rule;
+  await using killed = await startCli(command);
+  await until(() => rule.hits > hits, "the snapshot hangs again", 120_000);
+  await killed.kill();
+  rule.remove();
+  assertRan(await w.restore("latest"), 2, /no complete snapshot/);
+  await w.write({ "a/100000": undefined });
+  assertRan(await w.backup(), 0);
+  assert.deepEqual((await readManifest(directory)).snapshots[0]?.parts[0], saved);
+
+  rule = cluster.faults.add({ method: "KvPrewrite", skip: 1 }, fault.dropRequest());
+  await using restore = await startCli([
+    ...at,
+    "restore",
+    directory,
+    "--until",
+    `${pendingTs}`,
+    "--to-prefix",
+    "b/",
+  ]);
+  await until(async () => (await stateOf(client, "b/")).length > 0, "the restore hangs", 120_000);
+  await restore.kill();
+  rule.remove();
+  assert.match(restore.output, new RegExp(`resume with --until ${pendingTs} --resume`));
+  const missing = 3_000 - (await stateOf(client, "b/")).length;
+  assert.ok(missing > 0);
+  assertRan(
+    await w.restore(pendingTs, "--to-prefix", "b/", "--resume", "--json"),
+    0,
+    RegExp(`"writes":${missing}`),
+  );
+  assert.deepEqual(await stateOf(client, "b/"), await stateOf(client, "a/", pendingTs));
+});
+
+test("--dry-run counts the differences and writes nothing", async () => {
+  await using w = await world();
+  await w.write({ "a/1": "1", "a/2": "2", "a/3": "3", "a/4": "4" });
+  assertRan(await w.backup(), 0);
+  await w.write({ "a/1": undefined, "a/2": "other", "a/3": "other", "a/5": "5", "a/6": "6", "a/7": "7" });
+  const before = await stateOf(w.client, "");
+  assertRan(
+    await w.restore("latest", "--dry-run", "--replace"),
+    0,
+    /1 would be added, 2 changed and 3 deleted\n\(no later snapshot.*$/,
+  );
+  assertRan(await w.restore("latest", "--dry-run"), 0, /needs --replace/);
+  const { out } = await w.restore("latest", "--dry-run", "--to-prefix", "b/", "--json");
+  assert.match(out, /"entries":4,"omitted":\[\],"added":4,"changed":0,"deleted":0/);
+  assert.deepEqual(await stateOf(w.client, ""), before);
+});
+
+test("a URL as the directory, and --replace with an empty range option, are refused", async () => {
+  const at = ["--pd", "127.0.0.1:1"];
+  for (const command of [[...at, "backup"], ["backup", "list"], [...at, "restore", "--until", "latest"]]) {
+    assertRan(await tikv(...command, "s3://bucket/x"), 2, /is a URL.*rclone.*Off-site copies/);
+  }
+  for (const option of ["--prefix", "--start", "--end"]) {
+    const ran = await tikv(...at, "restore", "x", "--until", "latest", option, "", "--replace");
+    assertRan(ran, 2, /would replace all keys/);
+  }
+});
+
+test("indexes, expiry entries and queues that appear after the first run are reported on a new cluster", async () => {
+  await using w = await world();
+  await using target = await world();
+  assertRan(await w.backup(), 0, /^(?![^]*warning)/);
+  await w.write({ "a/1": "1", "index/a/1": "1", "expiry/a/1": "1", "queue/a/1": "1" });
+  const all = /warning: .*"expiry\/a\/"[^]*warning: .*"index\/a\/"[^]*warning: .*"queue\/a\/"/;
+  assertRan(await w.backup(), 0, /"index\/a\/" are not backed up/);
+  await rm(join(w.directory, "manifest.json"));
+  assertRan(await tikv(...target.at, "restore", w.directory, "--until", "latest"), 0, all);
+
+  // The backup has them, but the restored range does not.
+  await tikvOk(...w.at, "backup", target.directory, "--end", "r", "--once");
+  const restore = [...target.at, "restore", target.directory, "--until", "latest", "--replace"];
+  assertRan(await tikv(...restore, "--prefix", "a/"), 0, all);
+  assertRan(await tikv(...restore), 0, /^(?![^]*warning)/);
+});
+
+test("a backup of a range with only raw data is refused on API V2", async () => {
+  await using file = await temporaryFiles();
+  await using cluster = await Playground.start({ apiVersion: 2, ports: {} });
+  const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000", "--api-version", "v2"];
+  await tikvOk(...at, "put", "a/1", "raw");
+  assertRan(await tikv(...at, "backup", file("backup"), "--prefix", "a/", "--once"), 2, /only raw data/);
+  assert.deepEqual(await readdir(file("backup")), []);
+});
+
+test("--until needs a time zone and a real date", () => {
+  const noon = Date.UTC(2026, 0, 31, 12);
+  for (
+    const text of [
+      "2026-01-31T12:00Z",
+      "2026-01-31 13:00:00+01",
+      "2026-01-31t06:30:00.000-0530",
+      "2026-01-31T12:00:00,000000001+00:00",
+    ]
+  ) {
+    assert.equal(parseUntil(text), noon, text);
+  }
+  for (const text of [undefined, "", "2026-01-31", "2026-01-31T12:00", "2026-02-30T12:00Z", "1769860800"]) {
+    assert.throws(() => parseUntil(text), /a time with its zone/, text);
+  }
+});
+
+test("the sorter keeps the last entry of each key through several merge levels", async () => {
+  const random = new SeededRandom(1);
+  const sorter = new ChangeSorter(tmpdir(), 5_000);
+  const expected = new Map<string, string>();
+  for (let at = 0; at < 2_000; at++) {
+    const key = String(Math.floor(random.next() * 700));
+    expected.set(key, String(at));
+    await sorter.add([{ key: utf8Encode(key), value: utf8Encode(String(at)) }]);
+  }
+  const entries = (await Array.fromAsync(sorter.sorted())).flat();
+  sorter.close();
+  assert.deepEqual(
+    entries.map(({ key, value }) => [utf8Decode(key), utf8Decode(value)]),
+    [...expected].sort(([a], [b]) => a < b ? -1 : 1),
+  );
+});

@@ -1,0 +1,254 @@
+// SPDX-License-Identifier: Apache-2.0
+// Damage, copies and retention of a backup directory.
+
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { appendFile, cp, mkdir, readdir, readFile, rm, truncate, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { readBackup } from "../../../cli/backup/catalog.ts";
+import { faultsOf } from "../../../cli/backup/files.ts";
+import { filesOf } from "../../../cli/backup/manifest.ts";
+import { TAIL } from "../../../cli/backup/names.ts";
+import { flipBit } from "../../helpers/backup_accidents.ts";
+import {
+  assertRan,
+  readManifest,
+  startCli,
+  stateOf,
+  untilRestorable,
+  world,
+} from "../../helpers/backup_world.ts";
+import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
+import { until } from "../../helpers/until.ts";
+
+const FIXTURES = fileURLToPath(new URL("../compat/", import.meta.url));
+
+test("a missing or damaged file is reported before anything is written", async () => {
+  await using w = await world();
+  const { directory } = w;
+  for (const key of ["a/1", "a/2", "a/3"]) {
+    await w.write({ [key]: "value" });
+    assertRan(await w.backup(), 0);
+  }
+  const { snapshots, logs } = await readManifest(directory);
+  const [part = "", log = "", last = "", tail = ""] = [snapshots[0]?.parts[0], ...logs].map((file) =>
+    join(directory, file?.name ?? "")
+  );
+  const cases: [damage: () => Promise<void>, message: RegExp][] = [
+    [() => rm(part), /snapshot-.* is missing/],
+    [() => rm(log), /log-.* is missing/],
+    [() => rm(last), /log-.* is missing/],
+    [() => flipBit(part, 1), /snapshot-.* SHA-256 mismatch/],
+    [() => flipBit(last, 1), /log-.* SHA-256 mismatch/],
+    [() => truncate(last, 3), /log-.* is damaged/],
+    [() => appendFile(log, "x"), /is damaged: it has/],
+    [() => cp(log, last), /header does not match its name/],
+  ];
+  await cp(directory, `${directory}.intact`, { recursive: true });
+  const repair = (): Promise<void> => cp(`${directory}.intact`, directory, { recursive: true });
+  for (const [damage, message] of cases) {
+    await damage();
+    assertRan(await tikv("backup", "verify", directory), 1, message);
+    assertRan(await w.restore("latest", "--to-prefix", "b/"), 2, message);
+    assertRan(await w.backup(), 2, message);
+    await repair();
+  }
+  assert.deepEqual(await stateOf(w.client, "b/"), []);
+
+  // Neither a torn tail nor the line endings and encodings of Windows are damage.
+  const manifestPath = join(directory, "manifest.json");
+  const text = (await readFile(manifestPath, "utf8")).replaceAll("\n", "\r\n");
+  const utf16 = Buffer.from(`\ufeff${text}`, "utf16le");
+  await appendFile(tail, "torn");
+  for (const bytes of [utf16.toString("utf16le"), utf16, Buffer.from(utf16).swap16()]) {
+    await writeFile(manifestPath, bytes);
+    assertRan(await tikv("backup", "verify", directory), 0, /^(?![^]*warning)/);
+  }
+
+  // The changes of a damaged tail are fetched again.
+  await flipBit(tail, 0.5);
+  assertRan(await w.restore("latest", "--to-prefix", "b/"), 2, /tail.* is damaged[^]*pass --until \d+/);
+  await w.write({ "a/4": "value" });
+  assertRan(await w.backup(), 0, /fetching those changes again/);
+  assertRan(await tikv("backup", "verify", directory), 0);
+
+  await rm(log);
+  assertRan(await tikv("backup", "status", directory), 1, /is missing/);
+  assertRan(await w.backup("--snapshot"), 0);
+  assertRan(await w.restore("latest", "--to-prefix", "c/"), 0, /^4 entries/);
+});
+
+test("damage in a log costs only the time from its checkpoint to the next snapshot", async () => {
+  await using w = await world();
+  const { directory, client } = w;
+  await using cli = await startCli([...w.at, "backup", directory, "--prefix", "a/"]);
+  await untilRestorable(directory, await client.pd.timestamp(), cli);
+  const early = await w.write({ "a/1": "1" });
+  await untilRestorable(directory, early, cli);
+  const late = await w.write({ "a/2": "2" });
+  await untilRestorable(directory, late, cli);
+  await cli.kill("SIGTERM");
+  const { name, toTs } = (await readManifest(directory)).logs[0] ?? assert.fail();
+  assertRan(await w.backup("--snapshot"), 0);
+  await flipBit(join(directory, name), 1);
+  assertRan(await w.restore(early, "--to-prefix", "b/"), 0, /^1 entries/);
+  assertRan(await w.restore(toTs, "--to-prefix", "c/"), 2, /is damaged[^]*pass --until \d+/);
+  assertRan(await w.restore("latest", "--to-prefix", "c/"), 0, /^2 entries/);
+  assertRan(await tikv("backup", "verify", directory), 1, /restorable: .*, and /);
+});
+
+test("a flipped bit in any byte of a segment is detected", async () => {
+  await using file = await temporaryFiles();
+  await cp(join(FIXTURES, "backup_2/backup"), file("backup"), { recursive: true });
+  const backup = await readBackup(file("backup"));
+  const log = backup.manifest.logs.find(({ entries }) => entries > 0) ?? assert.fail();
+  const path = join(backup.directory, log.name);
+  const intact = await readFile(path);
+  for (let at = 0; at < intact.length; at++) {
+    await writeFile(path, intact.map((byte, index) => index === at ? byte ^ 1 << at % 8 : byte));
+    assert.equal((await faultsOf(backup, [log])).size, 1, `byte ${at}`);
+  }
+});
+
+test("a damaged or missing manifest is rebuilt from the files", async () => {
+  await using file = await temporaryFiles();
+  const directory = file("backup");
+  await cp(join(FIXTURES, "backup_2/backup"), directory, { recursive: true });
+  const path = join(directory, "manifest.json");
+  const listing = await tikvOk("backup", "list", directory, "--json");
+  for (
+    const [damage, code] of [[() => flipBit(path, 0.5), 1], [() => writeFile(path, "null"), 1], [
+      () => rm(path),
+      0,
+    ]] as const
+  ) {
+    await damage();
+    assert.deepEqual(JSON.parse(await tikvOk("backup", "list", directory, "--json")), JSON.parse(listing));
+    assertRan(await tikv("backup", "verify", directory), code, /manifest.json.*backup rebuild/);
+    await tikvOk("backup", "rebuild", directory);
+    assertRan(await tikv("backup", "verify", directory), 0, /^(?![^]*warning)/);
+  }
+});
+
+test("format 1 files stay restorable after the upgraded manifest is lost", async () => {
+  await using file = await temporaryFiles();
+  const directory = file("backup");
+  await cp(join(FIXTURES, "backup_1/backup"), directory, { recursive: true });
+  const windows = await tikvOk("backup", "rebuild", directory);
+  await rm(join(directory, "manifest.json"));
+  assert.equal((await tikvOk("backup", "verify", directory)).split("\n").at(-1), windows);
+  await tikvOk("backup", "prune", directory, "--retain", "0s");
+  assertRan(await tikv("backup", "verify", directory), 0, /^3 of 3 files/);
+});
+
+test("a copy with its files from different times is a valid older backup", async () => {
+  await using w = await world();
+  const { directory } = w;
+  const stages: string[] = [];
+  for (const [at, args] of [[], [], ["--snapshot"]].entries()) {
+    await w.write({ [`a/${at}`]: "1" });
+    assertRan(await w.backup(...args), 0);
+    await cp(directory, stages[at] = `${directory}.${at}`, { recursive: true });
+  }
+  const copy = `${directory}.copy`;
+  for (const [at, listed] of stages.entries()) {
+    for (const manifest of stages) {
+      for (const tail of stages) {
+        await rm(copy, { recursive: true, force: true });
+        await cp(listed, copy, { recursive: true });
+        await cp(join(manifest, "manifest.json"), join(copy, "manifest.json"));
+        await cp(join(tail, TAIL), join(copy, TAIL));
+        await tikvOk("backup", "verify", copy);
+        const out = await tikvOk(
+          ...w.at,
+          "restore",
+          copy,
+          "--until",
+          "latest",
+          "--to-prefix",
+          "b/",
+          "--replace",
+        );
+        assert.match(out, RegExp(`^${at + 1} entries`));
+      }
+    }
+  }
+});
+
+test("idle runs add no files, and sealed files never change", async () => {
+  await using w = await world();
+  const contents = async (): Promise<unknown> => {
+    const names = (await readdir(w.directory)).filter((name) => name !== TAIL && name !== "manifest.json")
+      .sort();
+    return await Promise.all(names.map(async (name) => [name, await readFile(join(w.directory, name))]));
+  };
+  assertRan(await w.backup(), 0);
+  await w.write({ "a/1": "compressible ".repeat(10_000) });
+  assertRan(await w.backup(), 0);
+  const before = await contents();
+  assertRan(await w.backup(), 0);
+  const ts = await w.client.pd.timestamp();
+  assertRan(await w.backup(), 0);
+  assert.deepEqual(await contents(), before);
+  assertRan(await w.restore(ts, "--to-prefix", "b/"), 0, /^1 entries/);
+  assert.ok(filesOf(await readManifest(w.directory)).every(({ bytes }) => bytes < 2_000));
+});
+
+test("retention keeps the last intact snapshot, and frees space when nothing can be written", async () => {
+  await using w = await world();
+  const { directory } = w;
+  for (const key of ["a/1", "a/2", "a/3"]) {
+    await w.write({ [key]: "value" });
+    assertRan(await w.backup("--snapshot"), 0);
+  }
+  const [first, second, third] = (await readManifest(directory)).snapshots;
+  await flipBit(join(directory, third?.parts[0]?.name ?? ""), 1);
+  await using full = await startCli([...w.at, "backup", directory, "--once", "--retain", "0s"], {
+    maxFileBlocks: 0,
+  });
+  assert.equal(await full.exited, 3, full.output);
+  const names = await readdir(directory);
+  assert.deepEqual([first, second].map((file) => names.includes(file?.parts[0]?.name ?? "")), [false, true]);
+  assertRan(await tikv("backup", "prune", directory, "--retain", "0s"), 0, /the previous snapshot is kept/);
+  assertRan(await w.restore("latest", "--to-prefix", "b/", "--skip-damaged"), 0, /^3 entries/);
+  assertRan(await w.backup("--retain", "0s"), 0);
+  assertRan(await tikv("backup", "verify", directory), 0);
+  assert.equal((await readManifest(directory)).snapshots.length, 1);
+});
+
+test("a snapshot whose list of parts is lost or damaged does not replace its predecessor", async () => {
+  await using w = await world();
+  const { directory } = w;
+  for (const key of ["a/1", "a/2"]) {
+    await w.write({ [key]: "value" });
+    assertRan(await w.backup("--snapshot"), 0);
+  }
+  const path = join(directory, (await readManifest(directory)).snapshots[1]?.name ?? "");
+  for (const damage of [() => flipBit(path, 0.5), () => rm(path)]) {
+    await damage();
+    assertRan(await tikv("backup", "prune", directory, "--retain", "0s"), 0, /the previous snapshot is kept/);
+    assertRan(await w.backup(), 2, /Pass --snapshot/);
+  }
+  await cp(directory, `${directory}.copy`, { recursive: true });
+  assertRan(await tikv("backup", "verify", `${directory}.copy`), 0);
+});
+
+test("a running backup replaces a lost snapshot, and fails when its tail is deleted", async () => {
+  await using w = await world();
+  const { directory } = w;
+  await mkdir(directory);
+  await using cli = await startCli([...w.at, "backup", directory, "--prefix", "a/"]);
+  await untilRestorable(directory, await w.write({ "a/1": "1" }), cli);
+  await rm(join(directory, (await readManifest(directory)).snapshots[0]?.parts[0]?.name ?? ""));
+  assertRan(await tikv("backup", "list", directory), 0, /Nothing is restorable[^]*is missing/);
+  await until(async () => (await readManifest(directory)).snapshots.length > 1, "a new snapshot", 120_000);
+  await untilRestorable(directory, await w.write({ "a/2": "2" }), cli);
+  await rm(join(directory, TAIL));
+  assert.equal(await cli.exited, 3);
+  assert.match(cli.output, /tail.* was deleted or modified/);
+  assertRan(await tikv("backup", "status", directory), 1, /tail.* is missing or truncated/);
+  assertRan(await w.backup(), 0);
+  assertRan(await w.restore("latest", "--to-prefix", "b/"), 0, /^2 entries/);
+});

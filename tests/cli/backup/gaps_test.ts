@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: Apache-2.0
+// Accidents of the source that make a log incomplete, and the GC barrier of a backup that cannot progress.
+
+import assert from "node:assert/strict";
+import { cp, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { test } from "node:test";
+import { showMoment } from "../../../cli/duration.ts";
+import { connect, type Timestamp } from "../../../mod.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { GRPC } from "../../../src/rpc/grpc_status.ts";
+import { delayedCommit, deleteUnannounced, flipBit } from "../../helpers/backup_accidents.ts";
+import {
+  assertRan,
+  readManifest,
+  startCli,
+  stateOf,
+  untilRestorable,
+  type World,
+  world,
+} from "../../helpers/backup_world.ts";
+import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
+import { until } from "../../helpers/until.ts";
+
+async function restored(w: World, ts: Timestamp | "latest", ...args: string[]): Promise<string[]> {
+  assertRan(await w.restore(ts, "--to-prefix", "b/", "--replace", ...args), 0);
+  return await stateOf(w.client, "b/");
+}
+
+async function assertGap(w: World, ts: Timestamp, cause: RegExp): Promise<void> {
+  assertRan(await w.restore(ts, "--to-prefix", "gap/"), 2, RegExp(`is in a gap[^]*${cause.source}`));
+  for (const command of ["list", "verify"]) assertRan(await tikv("backup", command, w.directory), 0, cause);
+}
+
+for (const version of [undefined, "8.5"] as const) {
+  test(`a range deletion is refused while a stopped backup lacks its commits on PD ${version ?? 9}`, async () => {
+    await using w = await world({ version });
+    await w.write({ "a/x/1": "1", "a/x/2": "1", "a/y": "1" });
+    assertRan(await w.backup(), 0);
+    const ts = await w.write({ "a/x/1": "2", "a/x/2": undefined, "a/y": "2" });
+    const before = await stateOf(w.client, "a/");
+    const { ranges } = w.client;
+    await Promise.all(
+      [ranges.delete({ prefix: "a/x/" }), ranges.destroy({ prefix: "a/x/" })].map((deletion) =>
+        assert.rejects(deletion, { kind: "misuse", message: /has not logged/ })
+      ),
+    );
+    await ranges.delete({ prefix: "other/" });
+    assertRan(await w.backup(), 0);
+
+    // Unread commits outside the range do not matter, and stay restorable.
+    const lastTs = await w.write({ "a/z": "3" });
+    await ranges.delete({ prefix: "a/x/" });
+    const gapTs = await w.client.pd.timestamp();
+    assertRan(await w.backup(), 0, /a range deletion/);
+    assert.deepEqual(await restored(w, ts), before);
+    assert.deepEqual(await restored(w, lastTs), [...before, "z=33"]);
+    assert.deepEqual(await restored(w, "latest"), ["y=32", "z=33"]);
+    await assertGap(w, gapTs, /a range deletion bypassed it \(prefix "a\/x\/"\)/);
+  });
+}
+
+test("a range deletion waits for a running backup, and ignoreBackups records what it erases", async () => {
+  await using w = await world();
+  await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/"]);
+  await untilRestorable(w.directory, await w.client.pd.timestamp(), cli);
+  const ts = await w.write({ "a/x": "1" });
+  await w.client.ranges.destroy({ prefix: "a/x" });
+  await untilRestorable(w.directory, await w.client.pd.timestamp(), cli);
+  await cli.kill("SIGTERM");
+  assert.deepEqual([await restored(w, ts), await restored(w, "latest")], [["x=31"], []]);
+
+  const erasedTs = await w.write({ "a/x": "2", "a/y": "2" });
+  await w.client.ranges.delete({ prefix: "a/x" }, { ignoreBackups: true });
+  assertRan(await w.backup(), 0);
+  await assertGap(w, erasedTs, /a range deletion/);
+  assert.deepEqual(await restored(w, erasedTs - 1n as Timestamp), []);
+});
+
+test("a snapshot that differs from the replayed log ends the window, also without the manifest", async () => {
+  await using w = await world();
+  await w.write({ "a/gone": "1" });
+  assertRan(await w.backup(), 0);
+  const ts = await w.write({ "a/keep": "2" });
+  await deleteUnannounced(w.client, "a/gone");
+  assertRan(await w.backup("--snapshot-every", "1s"), 0, /1 missing \(first: a\/gone\)/);
+  await rm(join(w.directory, "manifest.json"));
+  await assertGap(w, ts, /a snapshot differed/);
+  assert.deepEqual(await restored(w, ts, "--ignore-gaps"), ["gone=31", "keep=32"]);
+  assert.deepEqual(await restored(w, "latest"), ["keep=32"]);
+  assertRan(await w.backup("--snapshot"), 0);
+  const { ts: checkedTs = 0n } = (await readManifest(w.directory)).snapshots.at(-1) ?? {};
+  assertRan(
+    await tikv("backup", "list", w.directory),
+    0,
+    RegExp(`matched the log: ${showMoment(checkedTs)}`),
+  );
+});
+
+test("restore, list and verify name the times that no later snapshot has confirmed", async () => {
+  await using w = await world();
+  const isConfirmed = async (ts: Timestamp): Promise<boolean> => {
+    const ran = await w.restore(ts, "--to-prefix", "b/", "--dry-run", "--json");
+    const { isConfirmed } = JSON.parse(ran.out);
+    assert.equal(/no later snapshot has confirmed/.test(ran.err), !isConfirmed);
+    return isConfirmed;
+  };
+  assertRan(await w.backup(), 0);
+  const early = await w.write({ "a/gone": "1" });
+  assertRan(await w.backup(), 0);
+  assert.equal(await isConfirmed(early), false);
+  assertRan(await w.backup("--snapshot"), 0);
+  await deleteUnannounced(w.client, "a/gone");
+  const late = await w.write({ "a/keep": "2" });
+  assertRan(await w.backup(), 0);
+  assert.deepEqual([await isConfirmed(early), await isConfirmed(late)], [true, false]);
+  const { snapshots, checkpointTs } = await readManifest(w.directory);
+  const unconfirmed = [{ fromTs: `${(snapshots[1]?.ts ?? 0n) + 1n}`, toTs: `${checkpointTs}` }];
+  for (const command of ["list", "verify"]) {
+    assertRan(await tikv("backup", command, w.directory), 0, /Not confirmed by a later snapshot: .* to /);
+    assert.deepEqual(
+      JSON.parse(await tikvOk("backup", command, w.directory, "--json")).unconfirmed,
+      unconfirmed,
+    );
+  }
+});
+
+test("an out-of-order commit is recorded, and the running backup continues from a new snapshot", async () => {
+  await using w = await world();
+  await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/"]);
+  await untilRestorable(w.directory, await w.client.pd.timestamp(), cli);
+  const late = await delayedCommit(w.client, "a/late");
+  await untilRestorable(w.directory, late.ts, cli);
+  await late.commit();
+  await until(async () => (await readManifest(w.directory)).snapshots.length > 1, "a new snapshot", 120_000);
+  await cli.kill();
+  await assertGap(w, late.ts, /out-of-order change/);
+  assert.deepEqual([await restored(w, late.ts - 1n as Timestamp), await restored(w, "latest")], [[], [
+    "late=6c617465",
+  ]]);
+});
+
+test("a source that is put back from a disk copy ends the window", async () => {
+  await using file = await temporaryFiles();
+  const run = async (dataDir: string, key: string, ...args: string[]): Promise<string[]> => {
+    await using cluster = await Playground.start({ dataDir: file(dataDir), mode: "txn", ports: {} });
+    await using client = await connect(cluster, { timeoutMs: 120_000 });
+    const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000"];
+    await client.transaction((txn) => txn.put(key, "1"));
+    await tikvOk(...at, "backup", file("backup"), "--prefix", "a/", "--once", ...args);
+    await tikvOk(...at, "restore", file("backup"), "--until", "latest", "--to-prefix", "b/", "--replace");
+    return await stateOf(client, "b/");
+  };
+  await run("data", "a/first");
+  await cp(file("data"), file("copy"), { recursive: true });
+  assert.deepEqual(await run("data", "a/lost"), ["first=31", "lost=31"]);
+  assert.deepEqual(await run("copy", "a/new"), ["first=31", "new=31"]);
+  assertRan(await tikv("backup", "verify", file("backup")), 0, /went back in time/);
+});
+
+test("an older copy of the directory learns of a range deletion when it is continued", async () => {
+  await using w = await world();
+  assertRan(await w.backup(), 0);
+  await cp(w.directory, `${w.directory}.old`, { recursive: true });
+  const ts = await w.write({ "a/x": "1" });
+  assertRan(await w.backup(), 0);
+  await w.client.ranges.delete({ prefix: "a/x" });
+  // The original forgets the gap with the snapshot before it.
+  assertRan(await w.backup("--retain", "0s"), 0);
+  assertRan(await w.backup(), 0);
+  await rm(w.directory, { recursive: true });
+  await cp(`${w.directory}.old`, w.directory, { recursive: true });
+  assertRan(await w.backup(), 0);
+  await assertGap(w, ts, /PD has a record/);
+});
+
+test("a backup that starts during a range deletion does not restore the time of the deletion", async () => {
+  await using w = await world();
+  await w.write({ "a/x": "1" });
+  const rule = w.cluster.faults.add({ method: "KvDeleteRange" }, fault.grpcStatus(GRPC.UNAVAILABLE));
+  const deletion = w.client.ranges.delete({ prefix: "a/x" });
+  assertRan(await w.backup().finally(() => rule.remove()), 0);
+  await deletion;
+  assertRan(await w.backup(), 0);
+  await assertGap(w, (await readManifest(w.directory)).snapshots[0]?.ts ?? assert.fail(), /a range deletion/);
+});
+
+test("runs that fail or stall do not renew the barrier, and --deadline ends a stalled one", async () => {
+  await using w = await world();
+  const barriers = async (): Promise<number[]> =>
+    (await w.client.pd.gc.state()).barriers.map(({ ttlMs }) => ttlMs);
+  await w.write({ "a/1": "1" });
+  assertRan(await w.backup("--hold-gc", "1h"), 0);
+  const rule = w.cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNAVAILABLE));
+  assertRan(await w.backup("--hold-gc", "9h", "--deadline", "2s"), 3, /deadline of 2 s/);
+  rule.remove();
+  const { name = "" } = (await readManifest(w.directory)).snapshots[0]?.parts[0] ?? {};
+  await flipBit(join(w.directory, name), 0.9);
+  assertRan(await w.backup("--hold-gc", "9h"), 2, /is damaged[^]*Pass --snapshot/);
+  assert.deepEqual((await barriers()).map((ttlMs) => ttlMs <= 3_600_000), [true]);
+});
+
+test("the barrier of a running backup lapses while its feed is stalled", async () => {
+  await using w = await world({ stores: 1 });
+  await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/", "--hold-gc", "2s"]);
+  await untilRestorable(w.directory, await w.write({ "a/1": "1" }), cli);
+  await w.cluster.stopStore((await w.client.pd.stores())[0]?.id ?? assert.fail());
+  await until(
+    async () => (await w.client.pd.gc.state()).barriers.every(({ ttlMs }) => ttlMs === 0),
+    "the barrier lapses",
+    120_000,
+  );
+  assert.ok(cli.isRunning, cli.output);
+  assertRan(await tikv("backup", "status", w.directory, "--max-lag", "1s"), 1, /^lag: [\d.]+ s[^]*exceeds/);
+  assertRan(await tikv("backup", "status", w.directory, "--max-lag", "1h", "--json"), 0, /"lagSeconds":\d/);
+});

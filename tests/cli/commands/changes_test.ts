@@ -1,0 +1,214 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv changes` and `tikv copy` on playgrounds with ports.
+
+import assert from "node:assert/strict";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { type Client, connect } from "../../../mod.ts";
+import { encodeBytes } from "../../../src/bytes/memcomparable.ts";
+import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
+import { Playground } from "../../../src/playground/mod.ts";
+import { interruptLater, tikv } from "../../helpers/command_line.ts";
+import { until } from "../../helpers/until.ts";
+
+const QUICK = { mode: "txn", ports: {}, feedIntervalMs: 20 } as const;
+
+async function put(client: Client, pairs: Readonly<Record<string, string | undefined>>): Promise<void> {
+  await client.transaction((txn) => {
+    for (const [key, value] of Object.entries(pairs)) {
+      if (value === undefined) txn.delete(key);
+      else txn.put(key, value);
+    }
+  });
+}
+
+async function contentOf(client: Client): Promise<string[]> {
+  const all = await (await client.snapshot()).scan({ prefix: "a" }).toArray();
+  return all.map(({ key, value }) => `${utf8Decode(key)}=${utf8Decode(value)}`);
+}
+
+test("tikv changes prints the feed's warnings to stderr", async () => {
+  await using cluster = await Playground.start({ ...QUICK, storeVersion: "8.5.1" });
+  await using client = await connect(cluster, { mode: "txn" });
+  await put(client, { a: "1" });
+  const args = ["changes", "--prefix", "a", "--since", "1h", "--limit", "1"];
+  const { code, err } = await tikv("--pd", cluster.pdAddresses.join(), ...args);
+  assert.equal(code, 0, err);
+  assert.match(err, /^tikv: warning: A change feed can crash store \d+, which runs TiKV 8\.5\.1/);
+});
+
+test("tikv changes prints transactions as lines of JSON, and goes on from a cursor or a time", async () => {
+  await using cluster = await Playground.start(QUICK);
+  await using client = await connect(cluster, { mode: "txn" });
+  const ts = await client.pd.timestamp();
+  await put(client, { "a/1": "one", "a/2": "two" });
+  await put(client, { "a/1": undefined });
+  const changes = ["--pd", cluster.pdAddresses.join(), "changes", "--prefix", "a/", "--limit"];
+  const first = await tikv(...changes, "1", "--since", String(ts));
+  assert.equal(first.code, 0, first.err);
+  const line = JSON.parse(first.out) as { cursor: string; changes: unknown };
+  assert.deepEqual(line.changes, [
+    { key: "a/1", value: "one", oldValue: null },
+    { key: "a/2", value: "two", oldValue: null },
+  ]);
+  const second = await tikv(...changes, "1", "--since", line.cursor);
+  assert.deepEqual((JSON.parse(second.out) as typeof line).changes, [{
+    key: "a/1",
+    value: null,
+    oldValue: "one",
+  }]);
+  assert.equal((await tikv(...changes, "2", "--since", "1h")).out, `${first.out}\n${second.out}`);
+  assert.equal((await tikv(...changes, "1", "--since", "soon")).code, 2);
+});
+
+test("tikv copy makes another cluster equal, follows it, and goes on after a stop", async () => {
+  const interrupt = interruptLater();
+  await using cluster = await Playground.start({ ...QUICK, splitKeys: ["a/3"] });
+  await using other = await Playground.start({ ...QUICK, clusterId: 7n });
+  await using client = await connect(cluster, { mode: "txn" });
+  await using copied = await connect(other, { mode: "txn" });
+  const folder = await mkdtemp(join(tmpdir(), "tikv-copy-"));
+  try {
+    await put(client, { "a/1": "1", "a/2": "1", "a/4": "1" });
+    await put(copied, { "a/9": "old" });
+    const state = join(folder, "state.json");
+    const to = ["--to", `http://${other.pdAddresses[0]}`, "--prefix", "a/", "--state", state];
+    const copy = ["--pd", cluster.pdAddresses.join(), "copy", ...to];
+    const refused = await tikv(...copy, "--once");
+    assert.equal(refused.code, 2);
+    assert.match(refused.err, /a\/9/);
+    const done = await tikv(...copy, "--once", "--replace");
+    assert.equal(done.code, 0, done.err);
+    assert.match(done.out, /^equal at .*: 3 entries/);
+    assert.deepEqual(await contentOf(copied), ["a/1=1", "a/2=1", "a/4=1"]);
+
+    await put(client, { "a/2": undefined, "a/5": "1" });
+    const following = tikv(...copy);
+    await until(async () => (await contentOf(copied)).join() === "a/1=1,a/4=1,a/5=1", "the changes", 30_000);
+    await put(client, { "a/1": "2" });
+    await until(async () => (await contentOf(copied)).includes("a/1=2"), "one more", 30_000);
+    interrupt();
+    const stopped = await following;
+    assert.equal(stopped.code, 130, stopped.err);
+    assert.match(stopped.err, /rerun the command to resume/);
+    assert.match(await readFile(state, "utf8"), /"cursor":"1-/);
+
+    // Stopped before it hears of anything, it still knows from where on history is needed.
+    await client.gc({ keepMs: 0 }, { waitMs: 0 });
+    cluster.troubleFeeds({ freezes: 1, scanMs: 600_000 });
+    const short = tikv(...copy);
+    await until(async () => (await client.pd.gc.state()).barriers.length === 2, "the reader", 30_000);
+    interrupt();
+    assert.match((await short).err, /rerun the command to resume within 1 h/);
+    cluster.troubleFeeds({});
+
+    await put(client, { "a/6": "1" });
+    assert.equal((await tikv(...copy, "--once", "--json", "--keep", "0s")).code, 0);
+    assert.deepEqual(await contentOf(copied), await contentOf(client));
+    const wrong = await tikv("--pd", cluster.pdAddresses.join(), "copy", ...to.with(3, "b/"));
+    assert.match(wrong.err, /belongs to a copy of/);
+
+    await put(client, { "a/7": "1" });
+    const isCollected = async (): Promise<boolean> =>
+      (await client.gc({ keepMs: 0 }, { waitMs: 0 })).blocker === undefined;
+    await until(isCollected, "garbage collection", 30_000);
+    const late = await tikv(...copy, "--once");
+    assert.notEqual(late.code, 0);
+    assert.match(late.err, /start over with --replace/);
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
+});
+
+test("tikv copy removes nothing for a range that cannot be followed", async () => {
+  await using cluster = await Playground.start(QUICK);
+  await using other = await Playground.start({ ...QUICK, clusterId: 7n });
+  await using copied = await connect(other, { mode: "txn" });
+  await put(copied, { "a/9": "old" });
+  const addresses = [cluster, other].map(({ pdAddresses }) => pdAddresses.join());
+  const refused = await tikv("--pd", addresses[0] ?? "", "copy", "--to", addresses[1] ?? "", "--replace");
+  assert.equal(refused.code, 3);
+  assert.match(refused.err, /begin with "r"/);
+  assert.deepEqual(await contentOf(copied), ["a/9=old"]);
+});
+
+test("tikv copy says how to name a keyspace of the other cluster", async () => {
+  await using cluster = await Playground.start(QUICK);
+  await using other = await Playground.start({ ...QUICK, clusterId: 7n, apiVersion: 2 });
+  const addresses = [cluster, other].map(({ pdAddresses }) => pdAddresses.join());
+  const to = ["--to", addresses[1] ?? "", "--prefix", "a/"];
+  const refused = await tikv("--pd", addresses[0] ?? "", "copy", ...to);
+  assert.equal(refused.code, 2);
+  assert.match(refused.err, /keyspaceName=NAME/);
+});
+
+test("tikv copy knows keyspaces apart, and never takes one for its own copy", async () => {
+  await using cluster = await Playground.start({
+    ...QUICK,
+    apiVersion: 2,
+    keyspaces: ["one", "two", "three"],
+  });
+  await using one = await connect(cluster, { mode: "txn", keyspace: "one" });
+  await using two = await connect(cluster, { mode: "txn", keyspace: "two" });
+  const folder = await mkdtemp(join(tmpdir(), "tikv-copy-"));
+  try {
+    await put(one, { "a/1": "1", "a/2": "1" });
+    const pd = cluster.pdAddresses.join();
+    const copy = ["--pd", pd, "--keyspace", "one", "copy", "--prefix", "a/", "--once", "--replace", "--to"];
+    for (const to of [`http://${pd}`, `tikv://${pd}?keyspaceName=one`]) {
+      const itself = await tikv(...copy, to);
+      assert.equal(itself.code, 2, itself.out);
+      assert.match(itself.err, /nothing is copied/);
+      assert.deepEqual(await contentOf(one), ["a/1=1", "a/2=1"]);
+    }
+    const state = ["--state", join(folder, "state.json")];
+    const done = await tikv(...copy, `tikv://${pd}?keyspaceName=two`, ...state);
+    assert.equal(done.code, 0, done.err);
+    assert.deepEqual(await contentOf(two), ["a/1=1", "a/2=1"]);
+    const other = await tikv(...copy, `tikv://${pd}?keyspaceName=three`, ...state);
+    assert.equal(other.code, 2, other.out);
+    assert.match(other.err, /belongs to a copy of/);
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
+});
+
+test("tikv copy --replace deletes nothing if its state file is unusable or the source range is raw", async () => {
+  await using cluster = await Playground.start({ ...QUICK, apiVersion: 2 });
+  await using other = await Playground.start({ ...QUICK, clusterId: 7n, apiVersion: 2 });
+  await using client = await connect(cluster, { mode: "mixed" });
+  await using copied = await connect(other);
+  const folder = await mkdtemp(join(tmpdir(), "tikv-copy-"));
+  try {
+    await put(client, { "a/1": "1" });
+    await client.raw.put("a/2", "raw");
+    await put(copied, { "a/1": "old", "a/2": "old" });
+    await writeFile(join(folder, "null"), "null");
+    const at = ["--pd", cluster.pdAddresses.join(), "--keyspace", "DEFAULT"];
+    const copy = [...at, "copy", "--to", other.pdAddresses.join(), "--once", "--replace", "--prefix"];
+    const cases = [
+      [["a/", "--state", join(folder, "missing", "state")], /cannot write the state file/],
+      [["a/", "--state", join(folder, "null")], /is not a state file/],
+      [["a/2"], /only raw data/],
+    ] as const;
+    for (const [args, message] of cases) {
+      const { code, err } = await tikv(...copy, ...args);
+      assert.deepEqual(await contentOf(copied), ["a/1=old", "a/2=old"]);
+      assert.match(err, message);
+      assert.equal(code, 2);
+    }
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
+});
+
+test("deleted long values of transactions are not taken for raw data", async () => {
+  await using cluster = await Playground.start({ ports: {} });
+  await using client = await connect(cluster, { mode: "raw" });
+  // What a raw scan of TiKV returns for such a value until GC removes it. The playground stores them apart.
+  await client.raw.put(Uint8Array.of(...encodeBytes(utf8Encode("a/1")), ...new Uint8Array(8)), "x");
+  const { code, out, err } = await tikv("--pd", cluster.pdAddresses.join(), "dump", "--txn");
+  assert.deepEqual({ code, out, err }, { code: 0, out: "", err: "" });
+});

@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+// What long-running commands share: certificate reload, and the log of connection failures.
+
+import assert from "node:assert/strict";
+import { rm, writeFile } from "node:fs/promises";
+import { test } from "node:test";
+import { connectOptionsOf } from "../../../cli/options.ts";
+import { parseCommandLine } from "../../../cli/parse.ts";
+import { connect } from "../../../mod.ts";
+import { Playground } from "../../../src/playground/mod.ts";
+import { streamTransport, webSocketDialer } from "../../../src/rpc/edge/mod.ts";
+import { createAuthority, type Identity } from "../../helpers/certificates.ts";
+import { temporaryFiles } from "../../helpers/command_line.ts";
+import { RELAY_TOKEN, startRelay } from "../../helpers/relay.ts";
+import { startTcpProxy } from "../../helpers/tcp_proxy.ts";
+import { until } from "../../helpers/until.ts";
+
+function captureErrors(): { readonly lines: string[] } & Disposable {
+  const { error } = console;
+  const lines: string[] = [];
+  console.error = (line: string): void => void lines.push(line);
+  return { lines, [Symbol.dispose]: () => void (console.error = error) };
+}
+
+/** A cluster with mTLS, and the flags of a client whose files the test can replace. */
+async function startSecured(): Promise<
+  {
+    readonly cluster: Playground;
+    readonly address: string;
+    readonly flags: string[];
+    readonly file: (name: string) => string;
+    issue(options?: { readonly isExpired: boolean }): Promise<Identity>;
+  } & AsyncDisposable
+> {
+  const authority = createAuthority();
+  const tls = { ca: authority.cert, ...authority.issue({ ips: ["127.0.0.1"] }) };
+  const cluster = await Playground.start({ stores: 1, mode: "txn", ports: { tls } });
+  const file = await temporaryFiles();
+  const address = `https://${cluster.pdAddresses[0]?.replace(/.*\/\//, "")}`;
+  const issue = async (options?: { readonly isExpired: boolean }): Promise<Identity> => {
+    const identity = authority.issue(options);
+    for (const [name, pem] of Object.entries(identity)) await writeFile(file(name), pem);
+    return identity;
+  };
+  await writeFile(file("ca"), authority.cert);
+  await issue();
+  const flags = ["--pd", address, ...["ca", "cert", "key"].flatMap((name) => [`--tls-${name}`, file(name)])];
+  const close = async (): Promise<void> => {
+    await cluster.close();
+    await file[Symbol.asyncDispose]();
+  };
+  return { cluster, address, flags, file, issue, [Symbol.asyncDispose]: close };
+}
+
+test("the relay logs that its certificate has expired, and uses the renewed one without a restart", async () => {
+  await using secured = await startSecured();
+  using errors = captureErrors();
+  await using relay = await startRelay(...secured.flags);
+  const transport = streamTransport(webSocketDialer(relay.url, { token: RELAY_TOKEN }));
+  await secured.issue({ isExpired: true });
+  await assert.rejects(connect(secured.address, { transport }).then((client) => client.close()), {
+    kind: "tls",
+  });
+  assert.match(errors.lines.join("\n"), /^tikv: warning: 127.*"tls.cert" has expired on/m);
+  await secured.issue();
+  await using client = await connect(secured.address, { transport, mode: "txn" });
+  await client.transaction((txn) => txn.put("k", "v"));
+});
+
+test("while the certificate files are being replaced, a command keeps the last valid ones and warns once", async () => {
+  await using secured = await startSecured();
+  using errors = captureErrors();
+  const { tls } = await connectOptionsOf(parseCommandLine(["serve-kv", ...secured.flags]));
+  const reload = tls?.reload ?? assert.fail("no reload");
+  const renewed = await secured.issue();
+  assert.equal((await reload()).cert, renewed.cert);
+  await writeFile(secured.file("cert"), createAuthority().issue().cert);
+  for (let i = 0; i < 2; i++) assert.equal((await reload()).cert, renewed.cert);
+  await rm(secured.file("key"));
+  assert.equal((await reload()).key, renewed.key);
+  assert.equal(errors.lines.length, 2);
+  assert.match(errors.lines[0] ?? "", /keeping the previous certificates: .*not the key of the certificate/);
+  assert.match(errors.lines[1] ?? "", /keeping the previous certificates: --tls-key: cannot read/);
+});
+
+test("a long-running command logs each cause of a connection failure once, and the recovery", async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {} });
+  using errors = captureErrors();
+  const options = await connectOptionsOf(parseCommandLine(["serve-kv"]));
+  await using client = await connect(cluster.pdAddresses, options);
+  await client.raw.put("k", "v");
+  const { id, address } = cluster.stores()[0] ?? assert.fail();
+  await cluster.stopStore(id);
+  const read = client.raw.get("k");
+  const refusals = (): string[] => errors.lines.filter((line) => line.includes("ECONNREFUSED"));
+  await until(() => refusals().length > 0, "the failure is logged");
+  await client.raw.get("k", { timeoutMs: 300 }).catch(() => {});
+  await cluster.startStore(id);
+  await read;
+  assert.deepEqual(refusals(), [
+    `tikv: warning: the connection to ${address} failed: connection refused (ECONNREFUSED)`,
+  ]);
+  assert.match(errors.lines.join("\n"), new RegExp(`^tikv: connected to ${address} again after`, "m"));
+});
+
+test("a long-running command that reaches PD through a load balancer follows a failover", async () => {
+  await using cluster = await Playground.start({ pdMembers: 3, mode: "txn", ports: {} });
+  using _errors = captureErrors();
+  const former = cluster.pdLeader ?? assert.fail();
+  const balancer = await startTcpProxy(cluster.pdAddresses.at(-1) ?? "");
+  try {
+    const options = await connectOptionsOf(parseCommandLine(["serve-kv"]));
+    await using client = await connect(balancer.address, { ...options, mode: "txn" });
+    const before = await client.pd.timestamp();
+    await cluster.movePdLeader();
+    await cluster.stopPd(former);
+    assert.ok(await client.pd.timestamp() > before);
+    await client.transaction((txn) => txn.put("k", "v"));
+  } finally {
+    await balancer.close();
+  }
+});
+
+test("only commands that run until they are stopped log connection failures", async () => {
+  const logs = async (...args: string[]): Promise<boolean> =>
+    (await connectOptionsOf(parseCommandLine(args))).observe !== undefined;
+  for (
+    const args of [["relay"], ["serve-kv"], ["backup", "d"], ["copy"], ["changes"], ["gc", "--every", "10m"]]
+  ) {
+    assert.ok(await logs(...args), args.join(" "));
+  }
+  for (const args of [["gc"], ["get", "k"]]) assert.ok(!await logs(...args), args.join(" "));
+});

@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { writeFile } from "node:fs/promises";
+import process from "node:process";
+import { test } from "node:test";
+import { type Client, connect } from "../../../mod.ts";
+import { encodeBytes } from "../../../src/bytes/memcomparable.ts";
+import { Playground } from "../../../src/playground/mod.ts";
+import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
+
+async function clusterWith(
+  data: { raw?: string; txn?: string },
+  apiVersion: 1 | 2 = 1,
+): Promise<{ client: Client; at: string[] } & AsyncDisposable> {
+  const cluster = await Playground.start({ ports: {}, apiVersion });
+  const client = await connect(cluster, { mode: "mixed", apiVersion });
+  const { raw, txn } = data;
+  if (txn !== undefined) await client.transaction((one) => one.put(txn, "1"));
+  if (raw !== undefined) await client.raw.put(raw, "1");
+  return {
+    client,
+    at: ["--pd", cluster.pdAddresses.join(), "--api-version", String(apiVersion)],
+    [Symbol.asyncDispose]: () => client.close().then(() => cluster.close()),
+  };
+}
+
+test("a raw write that can crash a store is refused on a cluster with transactional data", async () => {
+  await using world = await clusterWith({ txn: "counter/visits" });
+  await using file = await temporaryFiles();
+  const rows = Array.from({ length: 2_000 }, (_, at) => `long-key/${at},1\n`).join("");
+  await writeFile(file("a.csv"), `key,value\n${rows}user/1,1\n`);
+  for (
+    const command of [
+      ["put", "user/1", "ada"],
+      ["cas", "user/1", "ada", "--absent"],
+      ["load", file("a.csv")],
+      ["put", "a-long-key", "ada", "--cf", "write"],
+      ["delete", "a-long-key", "--cf", "lock"],
+      ["delete", "--keys", "hex", `6100000000000000f8${"ff".repeat(8)}`],
+    ]
+  ) {
+    const { code, err } = await tikv(...world.at, ...command);
+    assert.equal(code, 2, command.join(" "));
+    assert.match(err, /refused: this API V1 cluster has transactional data.*--allow-mixed/);
+  }
+  assert.equal(await world.client.raw.count({}), 0);
+  assert.deepEqual(await tikv(...world.at, "put", "user/1", "ada", "--allow-mixed"), {
+    code: 0,
+    out: "",
+    err: "",
+  });
+});
+
+test("load refuses an MVCC key that is not the shortest, and a short key late in a file", async () => {
+  await using world = await clusterWith({ txn: "counter/visits" });
+  await using file = await temporaryFiles();
+  for (const key of [`6100000000000000f8${"ff".repeat(8)}`, "61"]) {
+    await writeFile(file("a.csv"), `key,value\n${"62".repeat(8)},1\n${key},1\n`);
+    const { code, err } = await tikv(...world.at, "load", file("a.csv"), "--keys", "hex");
+    assert.equal(code, 2, err);
+    assert.match(err, /refused: this API V1 cluster has transactional data/);
+  }
+  assert.equal(await world.client.raw.count({}), 0);
+});
+
+test("a raw value that a store would parse as a lock or write record is refused on any cluster", async () => {
+  await using world = await clusterWith({});
+  await using file = await temporaryFiles();
+  await writeFile(file("a.csv"), "key,value\nsettings/font,serif\nsettings/theme,Live value\n");
+  for (
+    const command of [
+      ["put", "settings/theme", "Live value", "--cf", "write"],
+      ["cas", "settings/theme", "Saved", "--absent", "--cf", "lock"],
+      ["load", file("a.csv"), "--cf", "write"],
+    ]
+  ) {
+    const { code, err } = await tikv(...world.at, ...command);
+    assert.equal(code, 2, command.join(" "));
+    assert.match(err, /can crash.*--allow-mixed/);
+  }
+  assert.deepEqual(await world.client.raw.columnFamily("write").scanKeys({}).toArray(), []);
+  await tikvOk(...world.at, "put", "settings/font", "serif", "--cf", "write");
+  await tikvOk(...world.at, "put", "settings/theme", "Live value");
+  await tikvOk(...world.at, "put", "settings/theme", "Light", "--cf", "write", "--allow-mixed");
+});
+
+test("other writes to a cluster with data of the other mode succeed with a warning", async () => {
+  await using txn = await clusterWith({ txn: "counter/visits" });
+  await using raw = await clusterWith({ raw: "hits/home" });
+  await using source = await clusterWith({ txn: "a/1" });
+  await using file = await temporaryFiles();
+  await writeFile(file("a.csv"), "key,value\nlong-key/1,1\n");
+  await tikvOk(...source.at, "txn", "export", file("a.tikv"));
+  for (
+    const command of [
+      [...txn.at, "put", "long-key/1", "1"],
+      [...txn.at, "cas", "long-key/2", "1", "--absent"],
+      [...txn.at, "load", file("a.csv")],
+      [...txn.at, "delete", "k"],
+      [...raw.at, "put", "--txn", "k", "1"],
+      [...raw.at, "load", "--txn", file("a.csv")],
+      [...raw.at, "delete", "--txn", "k"],
+      [...raw.at, "delete", "--txn", "--prefix", "l", "--yes"],
+      [...raw.at, "txn", "import", file("a.tikv")],
+      [...raw.at, "split", "--txn", "m"],
+    ]
+  ) {
+    const { code, err } = await tikv(...command);
+    assert.equal(code, 0, err);
+    assert.match(err, /^tikv: warning: this API V1 cluster has (raw|transactional) data/, command.join(" "));
+  }
+});
+
+test("commands that subscribe are refused on a cluster with raw data outside their range", async () => {
+  await using world = await clusterWith({ txn: "user/1", raw: "hits" });
+  await using target = await Playground.start({ ports: {}, clusterId: 2n });
+  await using file = await temporaryFiles();
+  const token = process.env.DENO_KV_ACCESS_TOKEN;
+  process.env.DENO_KV_ACCESS_TOKEN = "a-token-of-this-test";
+  try {
+    for (
+      const command of [
+        ["changes", "--prefix", "user/", "--since", "1m", "--limit", "1"],
+        ["copy", "--prefix", "user/", "--once", "--to", target.pdAddresses.join()],
+        ["backup", file("b"), "--prefix", "user/", "--once"],
+        ["serve-kv", "--port", "0"],
+      ]
+    ) {
+      const { code, err } = await tikv(...world.at, ...command);
+      assert.equal(code, 2, command.join(" "));
+      assert.match(err, /refused: this API V1 cluster has raw data, such as the key "hits"/);
+    }
+  } finally {
+    if (token === undefined) delete process.env.DENO_KV_ACCESS_TOKEN;
+    else process.env.DENO_KV_ACCESS_TOKEN = token;
+  }
+});
+
+test("a raw key is found behind thousands of long transactional values", async () => {
+  await using world = await clusterWith({ txn: "a/1" });
+  // The keys under which TiKV stores long values; the playground keeps them apart from raw data.
+  await world.client.raw.batchPut(Array.from({ length: 3_000 }, (_, at) => [
+    Uint8Array.of(...encodeBytes(new TextEncoder().encode(`a/${at}`)), ...new Uint8Array(8)),
+    "v",
+  ]));
+  const changes = [...world.at, "changes", "--prefix", "a/", "--since", "1m", "--limit", "1"];
+  await tikvOk(...changes);
+  await world.client.raw.put("b", "1");
+  assert.match((await tikv(...changes)).err, /such as the key "b"/);
+});
+
+test("a short raw key is refused while a backup of an empty cluster holds its GC barrier", async () => {
+  await using world = await clusterWith({});
+  await using file = await temporaryFiles();
+  await tikvOk(...world.at, "backup", file("b"), "--prefix", "user/", "--once");
+  const { code, err } = await tikv(...world.at, "put", "user/2", "bob");
+  assert.equal(code, 2);
+  assert.match(err, /followed by a change feed/);
+});
+
+test("writes print nothing on a cluster of one mode, and on API V2", async () => {
+  await using raw = await clusterWith({ raw: "a" });
+  await using txn = await clusterWith({ txn: "a" });
+  await using both = await clusterWith({ raw: "a", txn: "a" }, 2);
+  for (const at of [raw.at, [...txn.at, "--txn"], both.at, [...both.at, "--txn"]]) {
+    assert.deepEqual(await tikv(...at, "put", "b", "1"), { code: 0, out: "", err: "" });
+    assert.doesNotMatch((await tikv(...at, "doctor")).out, /mixed/);
+  }
+});
+
+test("doctor reports a cluster with both modes, with and without --txn", async () => {
+  await using world = await clusterWith({ txn: "counter/visits", raw: "user/1" });
+  for (const flags of [[], ["--txn"]]) {
+    const { code, out } = await tikv(...world.at, "doctor", ...flags);
+    assert.equal(code, 3);
+    assert.match(out, /BAD +data mode +mixed.*"user\/1"/);
+  }
+});

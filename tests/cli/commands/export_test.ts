@@ -1,0 +1,385 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv txn export` and `import` from one playground with ports to another: nothing is lost, and whatever stops them
+// can be gone on with.
+
+import assert from "node:assert/strict";
+import { mkdtemp, readFile, rm, truncate, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { type Client, connect, type RangeChecksum } from "../../../mod.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { GRPC } from "../../../src/rpc/grpc_status.ts";
+import { interruptLater, type Ran, tikv } from "../../helpers/command_line.ts";
+import { until } from "../../helpers/until.ts";
+
+/** A cluster, a client for it, and the command line. */
+class Stage implements AsyncDisposable {
+  readonly cluster: Playground;
+  readonly client: Client;
+
+  private constructor(cluster: Playground, client: Client) {
+    this.cluster = cluster;
+    this.client = client;
+  }
+
+  static async open(apiVersion: "v1" | "v2" = "v1"): Promise<Stage> {
+    const cluster = await Playground.start({ stores: 3, apiVersion, mode: "txn", ports: {} });
+    return new Stage(cluster, await connect(cluster, { mode: "txn", timeoutMs: 120_000 }));
+  }
+
+  txn(...args: readonly string[]): Promise<Ran> {
+    const version = this.cluster.connectOptions().apiVersion;
+    return tikv("--pd", this.cluster.pdAddresses.join(","), "--api-version", String(version), "txn", ...args);
+  }
+
+  async put(entries: Iterable<readonly [string | Uint8Array, string | Uint8Array]>): Promise<void> {
+    await this.client.transaction((txn) => {
+      for (const [key, value] of entries) txn.put(key, value);
+    });
+  }
+
+  async checksum(): Promise<Omit<RangeChecksum, "ts">> {
+    const { ts: _, ...rest } = await this.client.ranges.checksum({});
+    return { ...rest };
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.client.close();
+    await this.cluster.close();
+  }
+}
+
+async function withFolder(work: (file: (name: string) => string) => Promise<void>): Promise<void> {
+  const folder = await mkdtemp(join(tmpdir(), "tikv-export-"));
+  try {
+    await work((name) => join(folder, name));
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
+}
+
+function rows(count: number, value = "v"): [string, string][] {
+  return Array.from({ length: count }, (_, at) => [`row/${String(at).padStart(6, "0")}`, `${value}${at}`]);
+}
+
+const AWKWARD: readonly (string | Uint8Array)[] = [
+  "=HYPERLINK(1)",
+  "@SUM(1)",
+  "+1+1",
+  "-2+3",
+  "-5",
+  "+4.5",
+  " a ",
+  'a "b", c;d',
+  "two\r\nlines\ttab",
+  "\x1b[2J",
+  "\\x41 \\ \\\\",
+  "C:\\new",
+  "\u{feff}é\u202e",
+  "key,value",
+  "{}",
+  Uint8Array.of(0, 0xff, 0x5c, 0x78, 0x34, 0x31),
+  Uint8Array.of(0x3d, 0xff),
+];
+
+test("tikv txn export and import keep every byte, in each form, and what is text stays text", async () => {
+  await withFolder(async (file) => {
+    await using from = await Stage.open("v2");
+    await from.put(AWKWARD.map((bytes) => [bytes, bytes]));
+    const wanted = await from.checksum();
+    for (const name of ["all.jsonl", "all.csv", "all.tikv"]) {
+      const exported = await from.txn("export", file(name));
+      assert.deepEqual([exported.code, exported.err], [0, ""]);
+      assert.match(exported.out, new RegExp(`^${AWKWARD.length} entries .* checksum ${wanted.checksum}$`));
+      await using to = await Stage.open();
+      const imported = await to.txn("import", file(name));
+      assert.deepEqual([imported.code, imported.err], [0, ""], name);
+      assert.deepEqual(await to.checksum(), wanted, name);
+    }
+    const [head, ...cells] = (await readFile(file("all.csv"), "utf8")).trimEnd().split("\n");
+    assert.deepEqual([head, cells.length], ["key,value", AWKWARD.length]);
+    for (const cell of cells) assert.match(cell, /^"?(?:[^=@+\-"\p{Cc}]|"{2}|[+-][\d.]+,)[^\p{Cc}]*$/u);
+  });
+});
+
+test("an export that was stopped goes on at its moment, whatever was written and collected since", async () => {
+  await withFolder(async (file) => {
+    await using from = await Stage.open();
+    await from.put(rows(3_000, "old"));
+    const wanted = await from.checksum();
+    for (const name of ["a.jsonl", "a.csv", "a.tikv"]) {
+      const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+      const stopped = await from.txn("export", file(name), "--timeout-ms", "500");
+      rule.remove();
+      assert.equal(stopped.code, 3);
+      const [, saved = ""] =
+        /failed: (\d+) entries are in .* --resume within the next hour/.exec(stopped.err) ?? [];
+      assert.ok(Number(saved) > 0 && Number(saved) < 3_000, stopped.err);
+      assert.match((await from.txn("import", file(name))).err, /is incomplete.*nothing is written/);
+      assert.match((await from.txn("export", file(name))).err, /pass --resume to continue, or --replace/);
+      // What was written behind the last entry that counts.
+      await writeFile(file(name), "torn", { flag: "a" });
+
+      await from.put(rows(3_000, "new"));
+      const { blocker } = await from.client.gc(await from.client.pd.timestamp(), { waitMs: 0 });
+      assert.match(blocker ?? "", /tikv-export-/);
+      const resumed = await from.txn("export", file(name), "--resume", "--json");
+      assert.equal(resumed.code, 0, resumed.err);
+      const { entries, checksum } = JSON.parse(resumed.out);
+      assert.deepEqual([entries, checksum], [3_000, String(wanted.checksum)]);
+      assert.deepEqual((await from.client.pd.gc.state()).barriers, []);
+      assert.match((await from.txn("export", file(name), "--resume")).out, /^3000 entries/);
+
+      await using to = await Stage.open();
+      assert.equal((await to.txn("import", file(name))).code, 0);
+      assert.deepEqual(await to.checksum(), wanted);
+      await from.put(rows(3_000, "old"));
+    }
+  });
+});
+
+test("exports of two keyspaces to the same path hold separate GC barriers", async () => {
+  await withFolder(async (file) => {
+    await using from = await Stage.open("v2");
+    await from.cluster.createKeyspace("second");
+    await from.put(rows(3_000));
+    const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+    assert.match((await from.txn("export", file("a.tikv"), "--timeout-ms", "1500")).err, /--resume/);
+    rule.remove();
+    // As in another container, with a volume of its own.
+    for (const name of ["a.tikv", "a.tikv.info"]) await rm(file(name));
+    assert.equal((await from.txn("export", file("a.tikv"), "--keyspace", "second")).code, 0);
+    assert.equal((await from.client.pd.gc.state()).barriers.length, 1);
+  });
+});
+
+/** Does work, and between its requests what happens to clusters. */
+async function amidTrouble<T>({ cluster }: Stage, method: string, work: () => Promise<T>): Promise<T> {
+  const store = cluster.stores()[1]?.id ?? 0n;
+  const troubles = [
+    () => cluster.split("row/010500"),
+    () => cluster.moveLeader("row/012500"),
+    () => cluster.stopStore(store),
+    () => cluster.merge("row/014000"),
+    () => cluster.startStore(store),
+    () => cluster.moveLeader("row/016500"),
+  ];
+  const calls = (): number => cluster.calls.get(method) ?? 0;
+  const slow = cluster.faults.add({ method }, fault.delay(20));
+  const working = work();
+  let isOver = false;
+  const end = (): unknown => isOver = true;
+  working.then(end, end);
+  for (const trouble of troubles) {
+    const before = calls();
+    // A quick machine may be done before the last of them.
+    await until(() => Promise.resolve(isOver || calls() > before), `${method} is called again`, 20_000);
+    await trouble();
+  }
+  const done = await working;
+  slow.remove();
+  return done;
+}
+
+test("export and import lose nothing while regions are cut, joined and moved, and a store restarts", async () => {
+  await withFolder(async (file) => {
+    await using from = await Stage.open();
+    await using to = await Stage.open();
+    await from.put(rows(20_000));
+    const borders = Array.from({ length: 20 }, (_, at) => `row/0${String(at).padStart(2, "0")}000`);
+    for (const { cluster } of [from, to]) for (const key of borders) await cluster.split(key);
+    const wanted = await from.checksum();
+    const exported = await amidTrouble(from, "KvScan", () => from.txn("export", file("a.tikv")));
+    assert.deepEqual([exported.code, exported.err], [0, ""]);
+    const imported = await amidTrouble(to, "KvPrewrite", () => to.txn("import", file("a.tikv")));
+    assert.deepEqual([imported.code, imported.err], [0, ""]);
+    assert.deepEqual(await to.checksum(), wanted);
+  });
+});
+
+test("what is wrong with a file, or with where it goes, is told before anything is written", async () => {
+  await withFolder(async (file) => {
+    await using from = await Stage.open();
+    await using to = await Stage.open();
+    await from.put(rows(50));
+    for (const name of ["a.jsonl", "a.csv", "a.tikv"]) {
+      const path = file(name);
+      assert.equal((await from.txn("export", path)).code, 0);
+      const [whole, info] = [await readFile(path), await readFile(`${path}.info`, "utf8")];
+      const refuses = async (says: RegExp, ...options: readonly string[]): Promise<void> => {
+        const { code, err } = await to.txn("import", path, ...options);
+        assert.equal(code, 2, err);
+        assert.match(err, says);
+        assert.equal((await to.checksum()).keys, 0);
+      };
+      await truncate(path, whole.length - 5);
+      await refuses(/has \d+ bytes, expected \d+: the file is truncated or modified; nothing is written/);
+      const changed = Uint8Array.from(whole);
+      changed[whole.lastIndexOf("v")] = 0x77;
+      await writeFile(path, changed);
+      await refuses(/SHA-256 mismatch: it was changed since the export; nothing is written/);
+      await writeFile(path, whole);
+      await writeFile(`${path}.info`, info.replace('"tikvExport": 1', '"tikvExport": 2'));
+      await refuses(/has format version 2, and this program reads version 1/);
+      await writeFile(`${path}.info`, info.slice(0, 100));
+      await refuses(/is damaged/);
+      await rm(`${path}.info`);
+      await refuses(/there is no ".*info", the manifest that verifies it/);
+      await writeFile(`${path}.info`, info);
+    }
+
+    assert.equal((await to.txn("import", file("a.csv"))).code, 0);
+    await to.put([["row/000007", "mine"], ["row/x", "mine"]]);
+    const again = await to.txn("import", file("a.csv"));
+    assert.equal(again.code, 2);
+    assert.match(again.err, /^tikv: Nothing is written: there is data .* row\/000000; pass --replace/);
+    const replaced = await to.txn("import", file("a.csv"), "--replace");
+    assert.deepEqual([replaced.code, replaced.err], [0, ""]);
+    assert.equal((await to.checksum()).keys, 51);
+  });
+});
+
+test("Ctrl-C ends an export and an import in order", async () => {
+  const stop = interruptLater();
+  await withFolder(async (file) => {
+    await using from = await Stage.open();
+    await using to = await Stage.open();
+    await from.put(rows(20_000));
+    const interrupt = async ({ cluster }: Stage, method: string, work: Promise<Ran>): Promise<string> => {
+      const before = cluster.calls.get(method) ?? 0;
+      await until(() => (cluster.calls.get(method) ?? 0) > before + 1, `${method} is called`, 20_000);
+      stop();
+      const { code, err } = await work;
+      assert.equal(code, 130, err);
+      return err;
+    };
+    const slow = from.cluster.faults.add({ method: "KvScan" }, fault.delay(20));
+    const exporting = from.txn("export", file("a.tikv"));
+    assert.match(
+      await interrupt(from, "KvScan", exporting),
+      /^tikv: stopped: \d+ entries are in .* --resume/,
+    );
+    slow.remove();
+    assert.equal((await from.txn("export", file("a.tikv"), "--resume")).code, 0);
+
+    const slower = to.cluster.faults.add({ method: "KvPrewrite" }, fault.delay(20));
+    const stopped = await interrupt(to, "KvPrewrite", to.txn("import", file("a.tikv")));
+    slower.remove();
+    const [, skip = ""] = /^tikv: stopped: .* --skip-rows (\d+)$/.exec(stopped) ?? [];
+    // What the message says is written, and nothing comes behind it.
+    assert.equal((await to.checksum()).keys, Number(skip));
+    assert.equal((await to.txn("import", file("a.tikv"), "--skip-rows", skip)).code, 0);
+    assert.deepEqual(await to.checksum(), await from.checksum());
+  });
+});
+
+test("an export of another cluster or keyspace is not gone on with", async () => {
+  await withFolder(async (file) => {
+    await using from = await Stage.open();
+    await using other = await Stage.open("v2");
+    await from.put(rows(3_000));
+    const path = file("a.csv");
+    const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+    await from.txn("export", path, "--timeout-ms", "500");
+    rule.remove();
+    const before = await readFile(path);
+    const refused = await other.txn("export", path, "--resume");
+    assert.equal(refused.code, 2);
+    assert.match(
+      refused.err,
+      /it was exported from cluster \d+, and this is cluster \d+, keyspace "DEFAULT"/,
+    );
+    assert.deepEqual(await readFile(path), before);
+    assert.equal((await from.txn("export", path, "--resume")).code, 0);
+
+    await other.put(rows(3_000));
+    await other.cluster.createKeyspace("second");
+    const stop = other.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+    await other.txn("export", path, "--replace", "--timeout-ms", "500");
+    stop.remove();
+    const elsewhere = await other.txn("export", path, "--resume", "--keyspace", "second");
+    assert.equal(elsewhere.code, 2);
+    assert.match(elsewhere.err, /keyspace "DEFAULT", and this is cluster \d+, keyspace "second"/);
+  });
+});
+
+test("an import that was stopped says where to go on", async () => {
+  await withFolder(async (file) => {
+    await using from = await Stage.open();
+    await using to = await Stage.open();
+    await from.put(rows(20_000));
+    const wanted = await from.checksum();
+    assert.equal((await from.txn("export", file("a.tikv"))).code, 0);
+    // An error that is not retried until the timeout.
+    const refusal = fault.flashbackInProgress();
+    const early = to.cluster.faults.add({ method: "KvPrewrite", key: "row/000000" }, refusal);
+    assert.match((await to.txn("import", file("a.tikv"))).err, /resume with --replace/);
+    early.remove();
+    const rule = to.cluster.faults.add({ method: "KvPrewrite", key: "row/010000" }, refusal);
+    const stopped = await to.txn("import", file("a.tikv"), "--replace");
+    rule.remove();
+    const [, skip = ""] = /of 20000 entries are written.* --skip-rows (\d+)/.exec(stopped.err) ?? [];
+    assert.ok(stopped.code >= 3 && Number(skip) > 0, stopped.err);
+    const resumed = await to.txn("import", file("a.tikv"), "--skip-rows", skip);
+    assert.equal(resumed.code, 0, resumed.err);
+    assert.deepEqual(await to.checksum(), wanted);
+    await to.put([["row/x", "1"], ["row/000000", "other"]]);
+    const wrong = await to.txn("import", file("a.tikv"), "--skip-rows", "19999");
+    assert.equal(wrong.code, 3);
+    assert.match(wrong.err, /All entries are written, but/);
+  });
+});
+
+test("an import reads back what stores cannot sum up", async () => {
+  await withFolder(async (file) => {
+    await using from = await Stage.open();
+    await using to = await Stage.open();
+    await from.put(rows(300));
+    await from.txn("export", file("a.jsonl"));
+    const rule = to.cluster.faults.add({ method: "Coprocessor" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+    const imported = await to.txn("import", file("a.jsonl"));
+    assert.deepEqual([imported.code, imported.err], [0, ""]);
+    rule.remove();
+    assert.deepEqual(await to.checksum(), await from.checksum());
+  });
+});
+
+test("tikv txn refuses what it would have to guess", async () => {
+  await withFolder(async (file) => {
+    const cases: readonly (readonly [args: readonly string[], says: RegExp])[] = [
+      [["export"], /txn export needs FILE/],
+      [["dump", "a.csv"], /txn takes export FILE or import FILE/],
+      [["export", "-"], /needs a FILE; for pipes/],
+      [["export", file("a.txt")], /has no known extension/],
+      [["export", file("a.csv"), "--format", "xml"], /--format is "xml"/],
+      [["export", file("a.csv"), "--resume"], /there is no ".*a.csv.info"/],
+      [["export", file("a.csv"), "--resume", "--prefix", "a"], /--resume reuses the original settings/],
+      [["export", file("a.csv"), "--skip-rows", "1"], /does not take --skip-rows/],
+      [["import", file("a.csv")], /there is no such file/],
+      [["import", file("a.csv"), "--prefix", "a"], /does not take --prefix/],
+    ];
+    for (const [args, says] of cases) {
+      const { code, err } = await tikv("--pd", "127.0.0.1:1", "txn", ...args);
+      assert.equal(code, 2, err);
+      assert.match(err, says);
+    }
+  });
+});
+
+test("repeated exports to one file leave one GC barrier, and a complete one leaves none", async () => {
+  await withFolder(async (file) => {
+    await using from = await Stage.open();
+    await from.put(rows(3_000));
+    for (let run = 0; run < 2; run++) {
+      const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.requestError("no more"));
+      assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 3);
+      rule.remove();
+      assert.equal((await from.client.pd.gc.state()).barriers.length, 1);
+      // As after a crash before the first checkpoint.
+      await rm(file("a.tikv.info"));
+    }
+    assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 0);
+    assert.deepEqual((await from.client.pd.gc.state()).barriers, []);
+  });
+});

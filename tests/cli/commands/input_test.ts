@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+// The CLI makes no change on a guess, and passes no control characters to the terminal.
+
+import assert from "node:assert/strict";
+import { writeFile } from "node:fs/promises";
+import { test } from "node:test";
+import { connect } from "../../../mod.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { type Ran, temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
+
+async function dryRun(content: string, options: string): Promise<Ran> {
+  await using file = await temporaryFiles();
+  await writeFile(file("rows"), content);
+  return await tikv("load", file("rows"), "--dry-run", ...options.split(" ").filter((word) => word !== ""));
+}
+
+const OLD_DUMP = String.raw`{"key":"caf\\xc3\\xa9","value":"th\\xc3\\xa9"}`;
+const EXPORT = "key,value\nphone,\\x2b44 20\n";
+const BY_ID = "--key-column id --value-column name";
+
+const REJECTED: Readonly<Record<string, readonly [content: string, options: string, message: RegExp]>> = {
+  "a data row as the header": [
+    "name,contact,E-Mail\nAda,phone,a@x\nBob,email,b@x\nCy,post,c@x\n",
+    "--key-column email",
+    /ambiguous header: line 3 .* line 1 .*"E-Mail"/,
+  ],
+  "a title as the header": [
+    "Sorted by,id\nid,name\n1,Ada\n",
+    "--key-column id",
+    /ambiguous header.*--header-line/,
+  ],
+  "a title with another separator": ["Sorted by,id\nid;name\n1;Ada\n", "--key-column id", /ambiguous header/],
+  "uneven rows as one column": ["1;Ada\n2;Bob;x\n", "--no-header --key-column 1", /line 2.* 3 cells/],
+  "column 0": ["1,Ada\n", "--no-header --key-column 1 --value-column 0", /1, 2, 3/],
+  "an export without its manifest": [EXPORT, "--txn", /line 2.*--format export/],
+  "an older dump as UTF-8": [OLD_DUMP, "--values utf8", /older dump.*--format dump/],
+  "an older dump as hex": [OLD_DUMP, "--keys hex", /older dump.*--format dump/],
+  "a TTL in a transaction": [
+    '{"key":"a","value":"1","ttlExpiresAt":"2999-01-01T00:00:00Z"}',
+    "--txn",
+    /--no-ttl/,
+  ],
+  "a malformed expiry time": ['{"key":"a","value":"1","ttlExpiresAt":"60"}', "", /ISO 8601/],
+  "a deeply nested value": [
+    `{"key":"a","value":${"[".repeat(1e5)}${"]".repeat(1e5)}}`,
+    "",
+    /line 1.*"value" is an array/,
+  ],
+  "too many cells": [`key,value\n${"a,".repeat(200_000)}`, "", /line 2.*more than 100000 cells/],
+  "a late duplicate": [
+    `key,value\n${Array.from({ length: 5_001 }, (_, at) => `${at % 5_000},v\n`).join("")}`,
+    "",
+    /line 5002.* line 2\b/,
+  ],
+  "a column name with ESC": ["a\x1b[2J,b\n1,2\n", "", /"a\\x1b\[2J"/],
+  "a member name with ESC": ['{"a\\u001b[2J\\n":1}', "", /"a\\x1b\[2J\\x0a"/],
+};
+
+for (const [name, [content, options, message]] of Object.entries(REJECTED)) {
+  test(`load rejects ${name}`, async () => {
+    const { code, err } = await dryRun(content, options);
+    assert.equal(code, 2, err);
+    assert.match(err, message);
+  });
+}
+
+const ACCEPTED: Readonly<
+  Record<string, readonly [content: string, options: string, entry: readonly string[], note?: RegExp]>
+> = {
+  "a header chosen by line": [
+    "Sorted by,id\nid,name\n1,Ada\n",
+    `${BY_ID} --header-line 2`,
+    ["1", "Ada"],
+    /line 2/,
+  ],
+  "a title with quotes": [
+    'Report "Q3" export\n\nid,name\n1,Ada\n',
+    BY_ID,
+    ["1", "Ada"],
+    /line 3 as the header/,
+  ],
+  "a padded title": ["Report,\nid,name\n1,Ada\n", BY_ID, ["1", "Ada"], /line 2 as the header/],
+  "spaces before quotes": ['"id", "name"\n"1", "Ada"\n', BY_ID, ["1", "Ada"]],
+  "a 64-bit id": ['{"a":{"id":1},"id": 1234567890123456789 ,"name":"Ada"}', BY_ID, [
+    "1234567890123456789",
+    "Ada",
+  ]],
+  "a long row": [`{"a":[${"{},".repeat(1e5)}{"id":2}],"id":1,"name":"A\\u0064a"}`, BY_ID, ["1", "Ada"]],
+  "a declared export": [EXPORT, "--format export", ["phone", "+44 20"]],
+  "literal escapes in a table": [EXPORT, "--values utf8", ["phone", "\\x5cx2b44 20"]],
+  "a path in a table": ["key,value\na,C:\\x64\n", "", ["a", "C:\\x5cx64"]],
+  "literal escapes in JSON": ['{"key":"a","value":"\\\\x00"}', "--values utf8 --format json", [
+    "a",
+    "\\x5cx00",
+  ]],
+  "unmarked hex, with a warning": [
+    '{"key":"1001","value":"v"}',
+    "--keys hex",
+    ["\\x10\\x01", "v"],
+    /--format dump/,
+  ],
+};
+
+for (const [name, [content, options, entry, note = /^$/]] of Object.entries(ACCEPTED)) {
+  test(`load accepts ${name}`, async () => {
+    const { out, err } = await dryRun(content, options);
+    assert.match(err, note);
+    assert.deepEqual(out.split("\n").slice(2, -1).map((line) => line.split(/ {2,}/)), [entry]);
+  });
+}
+
+test("stored control characters are escaped in every listing", async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {} });
+  await using client = await connect(cluster, { timeoutMs: 120_000 });
+  await client.raw.batchPut([["a", "paid\rfree"], ["b\x1b[2J", "\x1b[2J\u009b\nx"]]);
+  const at = ["--pd", cluster.pdAddresses.join()];
+  assert.equal(await tikvOk(...at, "get", "a"), "paid\\x0dfree");
+  for (
+    const args of [["scan"], ["scan", "--keys-only"], ["scan", "--json"], ["get", "a", "b\x1b[2J"], ["dump"]]
+  ) {
+    assert.doesNotMatch(
+      await tikvOk(...at, ...args, "--keys", "utf8", "--values", "utf8"),
+      /[^\P{Cc}\t\n]|\nx/u,
+    );
+  }
+});
+
+test("a raw range delete fails if it cannot rule out transactional data", { timeout: 60_000 }, async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {} });
+  await using client = await connect(cluster, { timeoutMs: 120_000 });
+  await client.transaction((txn) => txn.put("a", "long".repeat(100)));
+  cluster.faults.add({ method: "KvScan" }, fault.dropRequest());
+  const { code } = await tikv(
+    "--pd",
+    cluster.pdAddresses.join(),
+    "--timeout-ms",
+    "1000",
+    "delete",
+    "--prefix",
+    "a",
+    "--yes",
+  );
+  assert.deepEqual([code, cluster.calls.get("RawDeleteRange") ?? 0], [3, 0]);
+});
+
+test("load reads a header of 60,000 columns, and names the limit for a longer one", async () => {
+  const names = Array.from({ length: 60_000 }, (_, at) => `sample-${at}`);
+  const wide = await dryRun(`id,${names}\nada,${names}\n`, "--key-column id --value-column sample-59999");
+  assert.match(wide.out, /ada +sample-59999/, wide.err);
+  const long = await dryRun(`id,${"x".repeat(2_500_000)}\nada,1\n`, "--key-column id");
+  assert.match(long.err, /first row is longer than/);
+});

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv split` and `tikv scatter` on a playground with ports.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect } from "../../../mod.ts";
+import { Playground } from "../../../src/playground/mod.ts";
+import { type Ran, tikv } from "../../helpers/command_line.ts";
+
+async function withCluster(
+  mode: "raw" | "txn",
+  work: (client: Client, run: (...args: readonly string[]) => Promise<Ran>) => Promise<void>,
+): Promise<void> {
+  const cluster = await Playground.start({ stores: 3, mode, ports: {} });
+  const client = await connect(cluster, { mode });
+  try {
+    await work(client, (...args) => tikv("--pd", cluster.pdAddresses.join(","), ...args));
+  } finally {
+    await client.close();
+    await cluster.close();
+  }
+}
+
+async function bordersOf(client: Client): Promise<string[]> {
+  const borders: string[] = [];
+  for await (const { start } of client.pd.regions({})) borders.push(new TextDecoder().decode(start));
+  return borders;
+}
+
+test("tikv split cuts at keys, of raw data and of transactions", async () => {
+  for (const [mode, ...options] of [["raw"], ["txn", "--txn"]] as const) {
+    await withCluster(mode, async (client, run) => {
+      const done = await run("split", "k", "t", ...options);
+      assert.deepEqual(done, { code: 0, out: "regions begin at 2 keys:\nk\nt", err: "" });
+      assert.deepEqual(await bordersOf(client), ["", "k", "t"]);
+      // Those that are there already are fine.
+      assert.equal((await run("split", "m", "t", ...options)).code, 0);
+      assert.deepEqual(await bordersOf(client), ["", "k", "m", "t"]);
+      const scattered = await run("scatter", "--start", "k", ...options, "--json");
+      assert.deepEqual([scattered.code, scattered.out], [0, '{"regions":3,"failed":0}']);
+    });
+  }
+});
+
+test("tikv split --regions cuts a range where its data is", async () => {
+  await withCluster("txn", async (client, run) => {
+    await client.transaction((txn) => {
+      for (let at = 10; at < 50; at++) txn.put(`job/${at}`, "waits");
+    });
+    const { out } = await run("split", "--txn", "--prefix", "job/", "--regions", "4");
+    assert.deepEqual(out.split("\n").slice(1), ["job/", "job/20", "job/30", "job/40", "job0"]);
+    assert.deepEqual(await bordersOf(client), ["", ...out.split("\n").slice(1)]);
+    assert.equal(
+      (await run("scatter", "--txn", "--prefix", "job/")).out,
+      "4 regions are spread over the stores",
+    );
+  });
+});
+
+test("tikv split does not cut transactions at raw keys, which would make them unreadable", async () => {
+  await withCluster("txn", async (client, run) => {
+    await client.transaction((txn) => txn.put("a", "1"));
+    const { code, err } = await run("split", "m");
+    assert.deepEqual([code, err], [
+      2,
+      "tikv: Nothing is split: the range has transactional data: pass --txn",
+    ]);
+    assert.deepEqual(await bordersOf(client), [""]);
+  });
+});
+
+test("tikv split refuses what it would have to guess", async () => {
+  const range = ["--prefix", "a"];
+  const wrong = [[], range, ["a", ...range], ["--regions", "3", "--txn"], ["--regions", "3", ...range], [
+    "--txn",
+    ...range,
+    "--regions",
+    "3",
+    "--region-mb",
+    "1",
+  ]];
+  for (const words of wrong) {
+    const { code, err } = await tikv("--pd", "127.0.0.1:1", "split", ...words);
+    assert.equal(code, 2, err);
+  }
+});

@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { test } from "node:test";
+import { type StoreFacts, storeFindings } from "../../../cli/doctor_stores.ts";
+import { parseCommandLine } from "../../../cli/parse.ts";
+import { storeOf } from "../../../cli/store.ts";
+import { reserveBytesOf } from "../../../cli/store_config.ts";
+import type { Client } from "../../../mod.ts";
+import type { PdStore, PdStoreReport } from "../../../src/pd/mod.ts";
+import { Playground } from "../../../src/playground/mod.ts";
+import { tikv } from "../../helpers/command_line.ts";
+import { CommitWorld } from "../../helpers/commit_world.ts";
+
+const GIB = 2 ** 30;
+
+test("doctor fails on a store with a full disk, and a refused write points to doctor", async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {} });
+  const at = ["--pd", cluster.pdAddresses.join()];
+  cluster.fillDisk(1n);
+  const { code, out } = await tikv(...at, "doctor");
+  assert.equal(code, 3);
+  assert.match(out, /BAD +store 1 disk +0.00 of 100.0 GiB free +full/);
+  assert.match(
+    (await tikv(...at, "put", "--txn", "a", "1", "--timeout-ms", "3000")).err,
+    /disk is full.*tikv doctor/,
+  );
+});
+
+test("doctor warns of offline, busy and slow stores", async () => {
+  await using cluster = await Playground.start({ stores: 3, ports: {} });
+  cluster.retireStore(1n);
+  cluster.setBusy(2n, 500);
+  cluster.setSlowScore(3n, 100);
+  const { code, out } = await tikv("--pd", cluster.pdAddresses.join(), "doctor");
+  assert.equal(code, 0, out);
+  assert.deepEqual(out.match(/(?<=WARN +store \d state +)\w+/g), ["offline", "busy", "slow"]);
+});
+
+test("storeFindings() applies TiKV's disk thresholds and reports each heartbeat condition", () => {
+  const verdicts = (report: Partial<PdStoreReport>, facts: StoreFacts = {}): string =>
+    storeFindings({ id: 1n, state: "up", report: { capacityBytes: 0, ...report } } as PdStore, facts)
+      .map(({ what, says, answer, isGood, advice }) =>
+        `${!isGood ? "BAD" : advice ? "WARN" : "ok"} ${what.endsWith("disk") ? answer : says}`
+      ).join();
+  const disk = (available: number, capacity: number, reserve?: number): string =>
+    verdicts({ availableBytes: available * GIB, capacityBytes: capacity * GIB }, {
+      reserveBytes: reserve === undefined ? undefined : reserve * GIB,
+    });
+  assert.deepEqual(
+    [25, 26, 50, 51, 200].map((available) => disk(available, 1_000)),
+    ["BAD full", "BAD almost full", "BAD almost full", "WARN low on space", "ok ok"],
+  );
+  assert.deepEqual(
+    [disk(4, 10), disk(4, 10, 5), disk(4, 10, 0), disk(0, 10, 0), disk(400, 1_000, 500)],
+    ["WARN probably almost full", "BAD almost full", "ok ok", "BAD full", "BAD almost full"],
+  );
+  assert.equal(
+    verdicts({ damagedRegionIds: [2n], isPaused: true, isStopping: true }),
+    "BAD damaged,BAD paused,WARN stopping",
+  );
+  assert.deepEqual(
+    ["Up", "Disconnected", "Down"].map((stateName) => verdicts({}, { stateName })),
+    ["", "BAD disconnected", "BAD down"],
+  );
+});
+
+test("reserveBytesOf() reads storage.reserve-space, and returns undefined for another response", async () => {
+  const bodies = [
+    '{"storage":{"reserve-space":"5GiB"}}',
+    '{"storage":{"reserve-space":"0KiB"}}',
+    "not found",
+  ];
+  const server = createServer((_, response) => response.end(bodies.shift()));
+  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+  try {
+    const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    for (const expected of [5 * GIB, 0, undefined]) {
+      assert.equal(await reserveBytesOf(address, undefined), expected);
+    }
+  } finally {
+    await new Promise((resolve) => server.close(resolve));
+  }
+});
+
+test("transactional deletes of the CLI are allowed on an almost full disk, and puts are not", async () => {
+  await using world = await CommitWorld.start();
+  const client = { transaction: world.txns.run.bind(world.txns) } as Client;
+  const store = storeOf(client, parseCommandLine(["delete", "--txn"]));
+  const key = Uint8Array.of(1);
+  await world.run(store.batchPut([[key, key]], {}));
+  await world.run(store.batchDelete([key]));
+  assert.deepEqual(world.contexts("Prewrite").map(({ diskFullOpt }) => diskFullOpt), [0, 1]);
+});

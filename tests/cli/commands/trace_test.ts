@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv trace`, on a playground with ports, and what it makes of spans.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { RecordedSpan } from "../../../cli/span_recorder.ts";
+import { waterfall } from "../../../cli/waterfall.ts";
+import { whereTimeWent } from "../../../cli/where_time_went.ts";
+import { connect } from "../../../mod.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { tikv } from "../../helpers/command_line.ts";
+
+test("[OBS-051] tikv trace get shows the steps of a read, and what its time was spent on", async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {}, mode: "txn" });
+  await using client = await connect(cluster);
+  await client.transaction((txn) => txn.put("user/1", "Ada"));
+  const trace = (...args: readonly string[]) => tikv("--pd", cluster.pdAddresses.join(","), "trace", ...args);
+  const { code, out, err } = await trace("get", "user/1", "--txn");
+  assert.deepEqual([code, err], [0, ""]);
+  const [connecting = "", first = "", later = "", ...more] = out.split("\n\n");
+  assert.deepEqual(more, []);
+  assert.match(connecting, /^connect .*\n {2}GetMembers +127\.0\.0\.1:\d+ .*\n {4}dial /m);
+  assert.match(
+    first,
+    /^first read .*[^]*^ {4}Tso .*[^]*^ {4}KvGet .* region \d+ .*[^]*^ {6}dial /m,
+  );
+  assert.match(later, /^later read .*\n {2}snapshot .*\n {4}Tso .*\n {2}snapshot\.get .*\n {4}KvGet /m);
+  assert.doesNotMatch(later, /dial|GetRegion/);
+  assert.match(later.split("\n").at(-1) ?? "", /^\d+\.\d ms: [a-zA-Z -]+ \d+\.\d/);
+
+  const missing = await trace("get", "user/2", "--txn", "--json");
+  assert.deepEqual([missing.code, missing.err], [1, "not found"]);
+  const spans = missing.out.split("\n").map((line) => JSON.parse(line));
+  assert.deepEqual(spans.map(({ name }) => name), ["connect", "first read", ...Array(5).fill("later read")]);
+  for (const { tookMs, spentMs } of spans) {
+    const sum = (Object.values(spentMs) as number[]).reduce((a, b) => a + b, 0);
+    assert.ok(Math.abs(sum - tookMs) < 0.01, `${sum} of ${tookMs}`);
+  }
+  assert.match(
+    (await trace("scan", "--prefix", "user/", "--txn")).out,
+    /^ {2}snapshot\.scan .*\n {4}KvScan /m,
+  );
+});
+
+test("tikv trace shows the region lookup of a first raw read, which is not prefetched", async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {} });
+  const { out } = await tikv("--pd", cluster.pdAddresses.join(","), "trace", "get", "a");
+  assert.match(out, /^first read .*[^]*^ {4}find a region .*\n {6}GetRegion .*[^]*^ {4}RawGet /m);
+});
+
+test("tikv trace shows what there was when the read fails", async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {} });
+  cluster.faults.add({ method: "RawGet" }, fault.regionError({ serverIsBusy: {} }));
+  const { code, out, err } = await tikv(
+    ...["--pd", cluster.pdAddresses.join(","), "--timeout-ms", "1500", "trace", "get", "a"],
+  );
+  assert.equal(code, 3);
+  assert.match(err, /^tikv: /);
+  assert.match(out, /^first read .*[^]*RawGet .* serverIsBusy .*\n {4}back-off +tikvServerBusy /m);
+});
+
+test("tikv trace refuses what get refuses", async () => {
+  await using cluster = await Playground.start({ stores: 1, ports: {} });
+  const pd = cluster.pdAddresses.join(",");
+  const { code, out, err } = await tikv("--pd", pd, "--ts", "1", "trace", "get", "a");
+  assert.deepEqual([code, out], [2, ""]);
+  assert.match(err, /--ts requires --txn/);
+});
+
+test("tikv trace reads only, and says so", async () => {
+  const trace = (...args: readonly string[]) => tikv("--pd", "127.0.0.1:1", "trace", ...args);
+  for (const words of [["put", "a", "b"], ["get"], ["scan", "a"], []]) {
+    const { code, err } = await trace(...words);
+    assert.equal(code, 2, words.join(" "));
+    assert.match(err, /^tikv: trace /);
+  }
+});
+
+function span(
+  name: string,
+  [startedAt, endedAt]: [number, number],
+  more: Partial<RecordedSpan> = {},
+): RecordedSpan {
+  return { name, startedAt, endedAt, attributes: {}, hasFailed: false, marks: [], parts: [], ...more };
+}
+
+test("each moment counts for the innermost part; what is over is drawn where it was", () => {
+  const ofStore = { "rpc.method": "KvGet", "tikv.store.id": "1", "tikv.region.id": "7" };
+  const whole = span("read", [100, 110], {
+    parts: [
+      span("Tso", [100, 102], { attributes: { "rpc.method": "Tso" } }),
+      span("KvGet", [102, 110], {
+        attributes: { ...ofStore, "server.address": "store-1", "server.port": 20160 },
+        marks: [{ name: "sent", at: 104 }],
+        parts: [
+          span("tikv.RPC", [105, 109], {
+            parts: [span("tikv.Wait", [105, 106]), span("tikv.Process", [106, 109])],
+          }),
+        ],
+      }),
+    ],
+  });
+  assert.deepEqual(whereTimeWent(whole), [
+    ["store works", 3],
+    ["timestamp", 2],
+    ["queue", 2],
+    ["network", 2],
+    ["store waits", 1],
+  ]);
+  assert.equal(
+    waterfall(whole, 10),
+    [
+      "                                            at ms  took ms",
+      "──────────────────  ──────────────────────  ─────  ───────  ──────────",
+      "read                                          0.0     10.0  ██████████",
+      "  Tso                                         0.0      2.0  ██",
+      "  KvGet             store-1:20160 region 7    2.0      8.0    ░░██████",
+      "    tikv.RPC                                  5.0      4.0       ████",
+      "      tikv.Wait                               5.0      1.0       █",
+      "      tikv.Process                            6.0      3.0        ███",
+      "10.0 ms: store works 3.0, timestamp 2.0, queue 2.0, network 2.0, store waits 1.0",
+    ].join("\n"),
+  );
+});

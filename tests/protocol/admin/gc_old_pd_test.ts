@@ -1,0 +1,229 @@
+// SPDX-License-Identifier: Apache-2.0
+// GC on PD 8.5 with faults, concurrent collectors and state left by other programs, in virtual time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { PD } from "../../../gen/pdpb_pb.ts";
+import { type Client, connect, type Timestamp } from "../../../mod.ts";
+import {
+  fault,
+  ManualClock,
+  Playground,
+  type PlaygroundOptions,
+  SeededRandom,
+} from "../../../src/playground/mod.ts";
+import { GRPC } from "../../../src/rpc/grpc_status.ts";
+import { hasKind } from "../../helpers/error_kind.ts";
+import { bytes, text, unary } from "../../helpers/gen_client.ts";
+
+const NOW = { waitMs: 0 };
+const ANNOUNCEMENT = "/tidb/store/gcworker/saved_safe_point";
+
+interface Scene {
+  readonly cluster: Playground;
+  readonly client: Client;
+  readonly clock: ManualClock;
+  readonly warnings: readonly string[];
+  sleep(ms: number): Promise<void>;
+  /** Sets a service safe point as another program would. */
+  setService(id: string, ts: Timestamp): Promise<unknown>;
+}
+
+async function withScene(
+  work: (scene: Scene) => Promise<void>,
+  options: PlaygroundOptions = {},
+): Promise<void> {
+  const clock = new ManualClock(Date.UTC(2026, 0, 1));
+  const environment = { clock, random: new SeededRandom(1) };
+  const cluster = await clock.run(Playground.start({ version: "8.5", mode: "txn", environment, ...options }));
+  const warnings: string[] = [];
+  const client = await clock.run(
+    connect(cluster, { observe: (event) => void (event.type === "warning" && warnings.push(event.message)) }),
+  );
+  const { transport, pd: [address = ""] } = cluster.connectOptions();
+  try {
+    await clock.run(work({
+      cluster,
+      client,
+      clock,
+      warnings,
+      sleep: (ms) => new Promise((resolve) => void clock.timer(ms, resolve)),
+      setService: (id, safePoint) =>
+        unary(transport, address, PD.method.updateServiceGCSafePoint, {
+          header: { clusterId: cluster.clusterId },
+          serviceId: bytes(id),
+          TTL: 2n ** 63n - 1n,
+          safePoint,
+        }),
+    }));
+  } finally {
+    await clock.run(client.close());
+    await clock.run(cluster.close());
+  }
+}
+
+test("[KV-006] a safe point that TiDB announces in etcd stops older reads and commits", () =>
+  withScene(async ({ client, sleep }) => {
+    const txn = await client.begin();
+    await txn.get("a");
+    txn.put("a", "1");
+    const snapshot = await client.snapshot();
+    await client.pd.storage.put(ANNOUNCEMENT, String(await client.pd.timestamp()));
+    await sleep(5_000);
+    await assert.rejects(snapshot.get("a"), hasKind("snapshot-too-old"));
+    await assert.rejects(txn.commit(), hasKind("snapshot-too-old"));
+  }));
+
+test("a malformed announcement does not fail reads, and gc() replaces it", () =>
+  withScene(async ({ client }) => {
+    await client.pd.storage.put(ANNOUNCEMENT, "yesterday");
+    assert.equal(await (await client.snapshot()).get("a"), undefined);
+    const { safePoint } = await client.gc({ keepMs: 0 }, NOW);
+    assert.equal(text(await client.pd.storage.get(ANNOUNCEMENT) ?? bytes("")), String(safePoint));
+  }));
+
+test("gc() does not follow a gc_worker safe point that is ahead of its target", () =>
+  withScene(async ({ client, setService, sleep }) => {
+    const ts = await client.pd.timestamp();
+    await sleep(60_000);
+    await setService("gc_worker", await client.pd.timestamp());
+    assert.ok((await client.gc({ keepMs: 3_600_000 }, NOW)).safePoint < ts, "collected recent history");
+    assert.equal((await client.gc(ts, NOW)).safePoint, ts);
+    assert.equal((await client.pd.gc.state()).gcSafePoint, ts);
+  }));
+
+test("gc() stops at a barrier even if a later safe point was announced", () =>
+  withScene(async ({ client }) => {
+    await using history = await client.holdHistory();
+    await client.pd.storage.put(ANNOUNCEMENT, String(await client.pd.timestamp()));
+    assert.equal((await client.gc({ keepMs: 3_600_000 }, NOW)).safePoint, history.ts);
+  }));
+
+test("concurrent collectors never leave the announcement below a granted safe point", () =>
+  withScene(async ({ client, cluster, sleep }) => {
+    const [early, late] = [await client.pd.timestamp(), await client.pd.timestamp()];
+    const rule = cluster.faults.add({ method: "Put", times: 1 }, fault.delay(500));
+    const slow = client.pd.gc.advanceTxnSafePoint(early);
+    await sleep(100);
+    assert.equal(rule.hits, 1);
+    await client.pd.gc.advanceTxnSafePoint(late);
+    await slow;
+    assert.equal((await client.pd.gc.state()).txnSafePoint, late);
+  }));
+
+test("gc() announces and waits again if its announcement was overwritten during the wait", () =>
+  withScene(async ({ client, sleep }) => {
+    const wanted = await client.pd.timestamp();
+    const run = client.gc(wanted);
+    await sleep(1_000);
+    await client.pd.storage.put(ANNOUNCEMENT, "1");
+    await sleep(150_000);
+    const { txnSafePoint, gcSafePoint } = await client.pd.gc.state();
+    assert.deepEqual([txnSafePoint, gcSafePoint], [wanted, 0n]);
+    assert.equal((await run).safePoint, wanted);
+  }));
+
+test("a rejected setBarrier() leaves the barrier of that name in place", () =>
+  withScene(async ({ client: { pd } }) => {
+    const [early, announced, ts] = [await pd.timestamp(), await pd.timestamp(), await pd.timestamp()];
+    await pd.gc.setBarrier({ name: "job", ts, ttlMs: Infinity });
+    await pd.storage.put(ANNOUNCEMENT, String(announced));
+    await assert.rejects(
+      pd.gc.setBarrier({ name: "job", ts: early, ttlMs: 1_000 }),
+      hasKind("snapshot-too-old"),
+    );
+    assert.deepEqual((await pd.gc.state()).barriers, [{ name: "job", ts, ttlMs: Infinity }]);
+  }));
+
+test("a hold whose name leaves PD's service folder stops GC", () =>
+  withScene(async ({ client }) => {
+    await using history = await client.holdHistory({ name: "../exports/today" });
+    const { safePoint, blocker } = await client.gc(await client.pd.timestamp(), NOW);
+    assert.deepEqual([safePoint, blocker], [history.ts, "../exports/today"], "GC passed the hold");
+  }));
+
+test("deleteBarrier() removes a barrier whose path-like name was stored unescaped", () =>
+  withScene(async ({ client: { pd }, setService }) => {
+    const ts = await pd.timestamp();
+    await setService("/jobs/export", ts);
+    await pd.gc.setBarrier({ name: "other", ts, ttlMs: Infinity });
+    await pd.gc.deleteBarrier("/jobs/export");
+    await pd.gc.deleteBarrier("other/");
+    assert.deepEqual((await pd.gc.state()).barriers.map(({ name }) => name), ["other"]);
+  }));
+
+test("state() measures TTLs by the clock of PD, and lists expired barriers separately", () =>
+  withScene(async ({ client: { pd }, cluster }) => {
+    const ts = await pd.timestamp();
+    await pd.gc.setBarrier({ name: "short", ts, ttlMs: 10_000 });
+    await pd.gc.setBarrier({ name: "long", ts, ttlMs: 100_000 });
+    await cluster.jumpTso(60_000);
+    const { barriers, expiredBarriers } = await pd.gc.state();
+    assert.deepEqual(barriers, [{ name: "long", ts, ttlMs: 40_000 }]);
+    assert.deepEqual(expiredBarriers, [{ name: "short", ts, ttlMs: 0 }]);
+  }));
+
+test("without HTTP access to PD, GC works and state() warns that it lists no barriers", () =>
+  withScene(async ({ cluster }) => {
+    const { transport, pd, environment } = cluster.connectOptions();
+    const warnings: string[] = [];
+    await using client = await connect(pd, {
+      mode: "txn",
+      environment,
+      transport: new Proxy(transport, {
+        get: (target, name) => {
+          const value = name === "http" ? undefined : Reflect.get(target, name);
+          return typeof value === "function" ? value.bind(target) : value;
+        },
+      }),
+      observe: (event) => void (event.type === "warning" && warnings.push(event.message)),
+    });
+    await using history = await client.holdHistory();
+    assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, history.ts);
+    assert.deepEqual(warnings, []);
+    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.match(warnings.join(), /Cannot list GC barriers/);
+  }));
+
+for (const version of ["8.5", "latest"] as const) {
+  test(`a read waits for the safe point through a PD election until its own timeout (${version})`, () =>
+    withScene(async ({ client, cluster, clock, sleep }) => {
+      const snapshot = await client.snapshot();
+      await snapshot.get("a");
+      await sleep(100_000);
+      const election = cluster.movePdLeader(undefined, { electionMs: 35_000 });
+      const start = clock.now();
+      const patient = snapshot.get("b", { timeoutMs: 60_000 });
+      await assert.rejects(snapshot.get("c", { timeoutMs: 20_000 }));
+      assert.ok(clock.now() - start > 19_000, `${clock.now() - start}`);
+      assert.equal(await patient, undefined);
+      await election;
+    }, { version, pdMembers: 3 }));
+}
+
+test("a read fails at once if PD denies access to the safe point", () =>
+  withScene(async ({ client, cluster, clock }) => {
+    cluster.faults.add({ method: "GetGCSafePoint" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
+    const start = clock.now();
+    await assert.rejects((await client.snapshot()).get("a"), { code: GRPC.PERMISSION_DENIED });
+    assert.ok(clock.now() - start < 1_000);
+  }));
+
+test("a reader uses GC states again after PD was upgraded", () =>
+  withScene(async ({ client, cluster, sleep }) => {
+    const old = cluster.faults.add({ method: "GetGCState" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+    await (await client.snapshot()).get("a");
+    old.remove();
+    await sleep(61_000);
+    cluster.calls.clear();
+    await (await client.snapshot()).get("a");
+    assert.deepEqual(["GetGCState", "GetGCSafePoint"].map((name) => cluster.calls.get(name)), [1, 0]);
+  }, { version: "latest" }));
+
+test("gc() in a keyspace whose own GC is unknown to PD 9 does not collect the others", () =>
+  withScene(async ({ client, cluster }) => {
+    cluster.createKeyspace("old", { config: { safe_point_version: "v2" } });
+    await using own = await connect(cluster, { keyspace: "old" });
+    await assert.rejects(own.gc({ keepMs: 0 }, NOW), hasKind("unsupported"));
+    assert.equal((await client.pd.gc.state()).txnSafePoint, 0n);
+  }, { version: "latest", apiVersion: 2 }));

@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+// The `gc` option of a client, in virtual time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect, type ConnectOptions, physicalMsOf } from "../../../mod.ts";
+import { fault, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
+import { GRPC } from "../../../src/rpc/grpc_status.ts";
+import { ManualClock } from "../../../src/testing/manual_clock.ts";
+import { SeededRandom } from "../../../src/testing/seeded_random.ts";
+
+const MINUTE = 60_000;
+const GC = { keepMs: 60 * MINUTE };
+
+interface Scene {
+  readonly cluster: Playground;
+  readonly clock: ManualClock;
+  readonly warnings: readonly string[];
+  open(options?: ConnectOptions): Promise<Client>;
+  pass(minutes: number): Promise<void>;
+}
+
+async function withScene(options: PlaygroundOptions, work: (scene: Scene) => Promise<void>): Promise<void> {
+  const clock = new ManualClock(Date.UTC(2026, 0, 1));
+  const environment = { clock, random: new SeededRandom(1) };
+  const cluster = await clock.run(Playground.start({ stores: 1, mode: "txn", environment, ...options }));
+  const clients: Client[] = [];
+  const warnings: string[] = [];
+  const open = async (options: ConnectOptions = {}): Promise<Client> => {
+    const client = await connect(cluster, {
+      ...options,
+      observe: (event) => void (event.type === "warning" && warnings.push(event.message)),
+    });
+    clients.push(client);
+    return client;
+  };
+  const pass = (minutes: number): Promise<void> =>
+    new Promise((resolve) => void clock.timer(minutes * MINUTE, resolve));
+  try {
+    await clock.run(work({ cluster, clock, warnings, open, pass }), 120 * MINUTE);
+  } finally {
+    await clock.run(Promise.all(clients.map((client) => client.close())));
+    await clock.run(cluster.close());
+  }
+}
+
+async function ageInMinutes({ pd }: Client): Promise<number> {
+  return (physicalMsOf(await pd.timestamp()) - physicalMsOf((await pd.gc.state()).gcSafePoint)) / MINUTE;
+}
+
+test("many clients collect about once per interval, and the last one alive continues", () =>
+  withScene({}, async ({ cluster, warnings, open, pass }) => {
+    const reader = await open();
+    const clients = await Promise.all(Array.from({ length: 8 }, () => open({ gc: GC })));
+    const assertFresh = async (): Promise<void> => {
+      const age = await ageInMinutes(reader);
+      assert.ok(age >= 60 && age <= 73, `${age}`);
+    };
+    await pass(35);
+    await assertFresh();
+    assert.equal(cluster.calls.get("AdvanceTxnSafePoint"), 4);
+    for (const client of clients.slice(1)) await client.close();
+    await pass(25);
+    await assertFresh();
+    assert.deepEqual(warnings, []);
+  }));
+
+test("short jobs that start runs and exit do not keep a service from collecting", () =>
+  withScene({}, async ({ open, pass }) => {
+    const gc = { ...GC, everyMs: 3 * MINUTE };
+    const reader = await open();
+    for (let round = 0; round < 7; round++) {
+      // All that such a job does before it exits.
+      const stop = new AbortController();
+      await assert.rejects(reader.gc(GC, { signal: stop.signal, onProgress: () => stop.abort() }));
+      if (round === 0) await open({ gc });
+      await pass(2);
+    }
+    assert.ok(await ageInMinutes(reader) < 75);
+  }));
+
+for (const version of ["8.5", "latest"] as const) {
+  test(`blocked and failed scheduled runs are reported and repeated (${version})`, () =>
+    withScene({ version }, async ({ cluster, warnings, open, pass }) => {
+      cluster.faults.add(
+        { method: version === "8.5" ? "UpdateGCSafePoint" : "AdvanceGCSafePoint", times: 1 },
+        fault.grpcStatus(GRPC.PERMISSION_DENIED),
+      );
+      const client = await open({ gc: { keepMs: MINUTE, everyMs: 3 * MINUTE } });
+      const history = await client.holdHistory({ name: "export" });
+      await pass(12);
+      assert.equal((await client.pd.gc.state()).gcSafePoint, history.ts);
+      const [failure, ...blocked] = warnings;
+      assert.equal(failure, "Scheduled GC failed; it is retried at the next interval");
+      assert.ok(blocked.length > 0);
+      for (const warning of blocked) {
+        assert.match(warning, /^Scheduled GC is blocked at 2026-01-01T00:00.*export/);
+      }
+      await history.release();
+      await pass(6);
+      assert.equal(warnings.length, 1 + blocked.length);
+      assert.ok(await ageInMinutes(client) < 7);
+    }));
+}
+
+test("scheduled GC leaves a safe point alone if a TiDB depends on it", async () => {
+  const version = "/tidb/ddl/global_schema_version";
+  const cases = [
+    { keyspace: "DEFAULT", tidbOf: undefined, collects: false },
+    { keyspace: "DEFAULT", tidbOf: "other", collects: false },
+    { keyspace: "own", tidbOf: "own", collects: false },
+    { keyspace: "own", tidbOf: "other", collects: true },
+    { keyspace: "own", tidbOf: undefined, collects: true },
+  ];
+  for (const { keyspace, tidbOf, collects } of cases) {
+    await withScene({ apiVersion: 2 }, async ({ cluster, warnings, open, pass }) => {
+      for (const name of ["own", "other"]) {
+        cluster.createKeyspace(name, { config: { gc_management_type: "keyspace_level" } });
+      }
+      const { pd } = await open({ keyspace });
+      const namespace = tidbOf === undefined
+        ? ""
+        : `/keyspaces/tidb/${(await pd.keyspaces.getEnabled(tidbOf)).id}`;
+      await pd.storage.put(namespace + version, "7");
+      await open({ keyspace, gc: { ...GC, everyMs: MINUTE } });
+      await pass(4);
+      assert.deepEqual(
+        [(await pd.gc.state()).txnSafePoint > 0n, warnings],
+        [collects, collects ? [] : ["Scheduled GC is skipped: TiDB uses this cluster and runs its own GC"]],
+      );
+    });
+  }
+});
+
+test("close() does not wait for a scheduled run", () =>
+  withScene({}, async ({ cluster, clock, warnings, open, pass }) => {
+    const client = await open({ gc: GC });
+    await pass(1.1);
+    assert.equal(cluster.calls.get("AdvanceTxnSafePoint"), 1);
+    const start = clock.now();
+    await client.with({}).close();
+    assert.equal(clock.now(), start);
+    await pass(30);
+    assert.deepEqual([cluster.calls.get("AdvanceGCSafePoint"), warnings], [0, []]);
+  }));
+
+test("the gc option needs keepMs and transactions", () =>
+  withScene({}, async ({ open }) => {
+    await assert.rejects(open({ gc: {} as never }), /"gc.keepMs"/);
+    await assert.rejects(open({ gc: true as never }), TypeError);
+    await assert.rejects(open({ gc: { ...GC, everyMs: 0 } }), RangeError);
+    await assert.rejects(open({ gc: GC, mode: "raw" }), /"gc" with "mode" "raw"/);
+  }));

@@ -1,0 +1,464 @@
+// SPDX-License-Identifier: Apache-2.0
+// Garbage collection and the history that it leaves alone, on an embedded cluster.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  type Client,
+  type ClientEvent,
+  connect,
+  type GcProgress,
+  physicalMsOf,
+  type Snapshot,
+  SnapshotTooOldError,
+  type Timestamp,
+  timestampOf,
+} from "../../../mod.ts";
+import { utf8Decode } from "../../../src/bytes/utf8.ts";
+import { fault, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
+import { GRPC } from "../../../src/rpc/grpc_status.ts";
+import { ManualClock } from "../../../src/testing/manual_clock.ts";
+import { SeededRandom } from "../../../src/testing/seeded_random.ts";
+import { hasKind } from "../../helpers/error_kind.ts";
+import { leaveLock } from "../../helpers/left_locks.ts";
+
+const NOW = { waitMs: 0 };
+
+async function withCluster(
+  work: (client: Client, cluster: Playground) => Promise<void>,
+  options: PlaygroundOptions = {},
+): Promise<void> {
+  const cluster = await Playground.start({ stores: 1, ...options });
+  const client = await connect(cluster, { mode: "txn" });
+  try {
+    await work(client, cluster);
+  } finally {
+    await client.close();
+    await cluster.close();
+  }
+}
+
+/** The same in the time of a clock that runs as fast as it can. */
+async function withClock(
+  work: (client: Client, cluster: Playground, sleep: (ms: number) => Promise<void>) => Promise<void>,
+): Promise<void> {
+  const clock = new ManualClock();
+  const environment = { clock, random: new SeededRandom(1) };
+  const cluster = await clock.run(Playground.start({ stores: 1, environment }));
+  const client = await clock.run(connect(cluster, { mode: "txn" }));
+  try {
+    await clock.run(work(client, cluster, (ms) => new Promise((resolve) => clock.timer(ms, resolve))));
+  } finally {
+    await clock.run(client.close());
+    await clock.run(cluster.close());
+  }
+}
+
+async function put(client: Client, value: string, keys: readonly string[] = ["a"]): Promise<void> {
+  await client.transaction((txn) => {
+    for (const key of keys) txn.put(key, value);
+  });
+}
+
+async function read(snapshot: Snapshot, key: string, signal?: AbortSignal): Promise<string | undefined> {
+  const value = await snapshot.get(key, { signal });
+  return value === undefined ? undefined : utf8Decode(value);
+}
+
+/** The calls that an older PD does not have. */
+const NEW_CALLS = [
+  "GetGCState",
+  "GetAllKeyspacesGCStates",
+  "SetGCBarrier",
+  "DeleteGCBarrier",
+  "AdvanceTxnSafePoint",
+  "AdvanceGCSafePoint",
+];
+
+function makeOld(cluster: Playground): void {
+  for (const method of NEW_CALLS) cluster.faults.add({ method }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+}
+
+test("[TXN-183] [KV-010] gc() ends older transactions everywhere, and lets stores remove what they may", async () => {
+  await withCluster(async (client) => {
+    await client.pd.split(["g", "n", "t"]);
+    const keys = Array.from({ length: 26 }, (_, index) => String.fromCharCode(97 + index));
+    await put(client, "1", keys);
+    // One that lives, and would live on.
+    const living = await client.begin({ mode: "pessimistic" });
+    await living.getForUpdate("h");
+    await put(client, "2", ["a", "z"]);
+    const safePoint = await client.pd.timestamp();
+    const result = await client.gc(safePoint, NOW);
+    assert.deepEqual({ ...result }, { safePoint, blocker: undefined, locks: 1, regions: 4 });
+    for await (const lock of client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
+    const { txnSafePoint, gcSafePoint } = await client.pd.gc.state();
+    assert.deepEqual([txnSafePoint, gcSafePoint], [safePoint, safePoint]);
+    const left = await (await client.snapshot()).batchGet(keys);
+    assert.deepEqual([...left.values()].map((value) => utf8Decode(value)).join(""), `2${"1".repeat(24)}2`);
+  });
+});
+
+test("[TXN-183] gc() ends and counts the locks of many regions at a time", async () => {
+  await withCluster(async (client) => {
+    const keys = Array.from({ length: 20 }, (_, index) => String.fromCharCode(97 + index));
+    await client.pd.split(keys);
+    const txns = await Promise.all(keys.map(() => client.begin({ mode: "pessimistic" })));
+    await Promise.all(txns.map((txn, index) => txn.lock([keys[index] ?? ""])));
+    const { locks, regions } = await client.gc(await client.pd.timestamp(), { ...NOW, concurrency: 7 });
+    assert.deepEqual([locks, regions], [20, 21]);
+    for (const txn of txns) await txn.rollback();
+  });
+});
+
+test("[TXN-183] [T-34] the locks of a shared key are listed together, also at the end of a page", async () => {
+  await withCluster(async (client) => {
+    const before = Array.from({ length: 1_020 }, (_, index) => `a${1_000 + index}`);
+    const holder = await client.begin({ mode: "pessimistic" });
+    await holder.lock([...before, "c"]);
+    const sharers = await Promise.all(
+      Array.from({ length: 10 }, () => client.begin({ mode: "pessimistic" })),
+    );
+    for (const [index, sharer] of sharers.entries()) {
+      await sharer.lock([`own${index}`]);
+      await sharer.lock(["b"], { shared: true });
+    }
+    const found: [string, number][] = [];
+    for await (const { key, sharedLockInfos } of client.locks.scan({ end: "d" })) {
+      found.push([utf8Decode(key), sharedLockInfos.length]);
+    }
+    assert.deepEqual(found, [...before.map((key) => [key, 0]), ["b", 10], ["c", 0]]);
+    await Promise.all([holder, ...sharers].map((txn) => txn.rollback()));
+  });
+});
+
+test("[TXN-168] [TXN-183] gc() decides half-committed transactions as their primaries say", async () => {
+  await withCluster(async (client, cluster) => {
+    await leaveLock(cluster, ["a", "z"]);
+    const { locks } = await client.gc(await client.pd.timestamp(), NOW);
+    assert.equal(locks, 1);
+    assert.equal(await read(await client.snapshot(), "z"), "1");
+  });
+});
+
+test("[TXN-183] a safe point of the future, or behind the present one, changes nothing", async () => {
+  await withCluster(async (client) => {
+    const early = await client.pd.timestamp();
+    const safePoint = await client.pd.timestamp();
+    const future = timestampOf((safePoint >> 18n) + 3_600_000n, 0n);
+    await assert.rejects(client.gc(future, NOW), { name: "RangeError", message: /ahead of the cluster/ });
+    assert.equal((await client.pd.gc.state()).txnSafePoint, 0n);
+    await client.gc(safePoint, NOW);
+    await assert.rejects(client.gc(early, NOW), { name: "RangeError", message: /expected a later one/ });
+    assert.equal((await client.pd.gc.state()).txnSafePoint, safePoint);
+    // The same again is what a program does whose answer was lost.
+    assert.deepEqual((await client.gc(safePoint, NOW)).safePoint, safePoint);
+    await assert.rejects(client.gc(0n as Timestamp, NOW), RangeError);
+    await assert.rejects(client.gc(1 as never, NOW), TypeError);
+  });
+});
+
+test("[TXN-183] nothing is removed before readers have heard of the safe point, or when gc() is ended", async () => {
+  await withCluster(async (client) => {
+    const safePoint = await client.pd.timestamp();
+    const controller = new AbortController();
+    const reason = new Error("enough");
+    const onProgress = ({ step }: GcProgress): void => step === "wait" ? controller.abort(reason) : undefined;
+    const { signal } = controller;
+    await assert.rejects(client.gc(safePoint, { signal, onProgress }), (error) => error === reason);
+    assert.equal((await client.pd.gc.state()).txnSafePoint, safePoint);
+    assert.equal((await client.pd.gc.state()).gcSafePoint, 0n);
+    await client.gc(safePoint, NOW);
+    assert.equal((await client.pd.gc.state()).gcSafePoint, safePoint);
+  });
+});
+
+test("[TXN-184] [PD-070] history that is held stays, and gc() says what is in its way", async () => {
+  await withCluster(async (client) => {
+    await put(client, "1");
+    const history = await client.holdHistory({ name: "export" });
+    const living = await client.begin({ mode: "pessimistic" });
+    await living.getForUpdate("b");
+    await put(client, "2");
+    const wanted = await client.pd.timestamp();
+    const held = await client.gc(wanted, NOW);
+    // What was granted counts: the transaction is younger than that.
+    assert.deepEqual([held.safePoint, held.locks], [history.ts, 0]);
+    await living.commit();
+    assert.match(held.blocker ?? "", /export/);
+    const snapshot = await client.snapshot({ ts: history.ts });
+    assert.equal(await read(snapshot, "a", history.signal), "1");
+    const { barriers } = await client.pd.gc.state();
+    assert.deepEqual(barriers.map(({ name, ts }) => ({ name, ts })), [{ name: "export", ts: history.ts }]);
+    await history.release();
+    await history.release();
+    assert.ok(history.signal.aborted);
+    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
+  });
+});
+
+test("[TXN-184] history that nobody has released goes with the client", async () => {
+  await withCluster(async (client, cluster) => {
+    const other = await connect(cluster, { mode: "txn" });
+    const history = await other.holdHistory({ name: "export" });
+    assert.deepEqual((await client.pd.gc.state()).barriers.map(({ name }) => name), ["export"]);
+    await other.close();
+    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.ok(hasKind("closed")(history.signal.reason));
+    await history.release();
+  });
+});
+
+test("[TXN-184] a release that fails says so, and the barrier ends after its time", async () => {
+  await withCluster(async (client, cluster) => {
+    const history = await client.holdHistory({ name: "export", ttlMs: 1000 });
+    const rule = cluster.faults.add({ method: "DeleteGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
+    await assert.rejects(history.release());
+    assert.ok(history.signal.aborted);
+    rule.remove();
+    const wanted = await client.pd.timestamp();
+    while ((await client.gc(wanted, NOW)).safePoint !== wanted);
+    const other = await client.holdHistory({ name: "report" });
+    cluster.faults.add({ method: "DeleteGCBarrier", times: 1 }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
+    await assert.rejects(other.release());
+    await other.release();
+    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+  });
+});
+
+test("[TXN-184] history that is disposed of is released, and a failure then is a warning", async () => {
+  const cluster = await Playground.start({ stores: 1 });
+  const warnings: string[] = [];
+  const observe = (event: ClientEvent): void => {
+    if (event.type === "warning") warnings.push(event.message);
+  };
+  const client = await connect(cluster, { mode: "txn", observe });
+  try {
+    const one = await client.holdHistory({ name: "one" });
+    await one[Symbol.asyncDispose]();
+    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    const two = await client.holdHistory({ name: "two" });
+    cluster.faults.add({ method: "DeleteGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
+    await two[Symbol.asyncDispose]();
+    assert.deepEqual(warnings, ['Failed to release GC barrier "two"; it remains until its TTL expires']);
+  } finally {
+    await client.close();
+    await cluster.close();
+  }
+});
+
+test("[TXN-183] gc() tells how far it is", async () => {
+  await withCluster(async (client) => {
+    await client.pd.split(["m"]);
+    const steps: string[] = [];
+    const safePoint = await client.pd.timestamp();
+    const onProgress = (at: GcProgress): void => void steps.push(`${at.step} ${at.regions}`);
+    await client.gc(safePoint, { ...NOW, onProgress });
+    assert.deepEqual(steps, ["wait 0", "locks 0", "locks 1", "locks 2", "done 2"]);
+    await client.gc(safePoint, { ...NOW, onProgress });
+    assert.deepEqual(steps.slice(5), ["done 0"]);
+  });
+});
+
+test("[TXN-183] gc() keeps history of a length, counted by the cluster, and goes on where it was ended", async () => {
+  await withCluster(async (client) => {
+    const { safePoint } = await client.gc({ keepMs: 3_600_000 }, NOW);
+    const now = await client.pd.timestamp();
+    assert.ok(Math.abs(physicalMsOf(now) - physicalMsOf(safePoint) - 3_600_000) < 60_000);
+    await client.pd.gc.advanceTxnSafePoint(now);
+    // Nobody has let the stores go on up to there.
+    assert.equal((await client.gc({ keepMs: 7_200_000 }, NOW)).safePoint, now);
+    assert.equal((await client.pd.gc.state()).gcSafePoint, now);
+    for (const bad of [{}, { keepMs: "1" }, { keep: 1 }, undefined, new Date()]) {
+      await assert.rejects(client.gc(bad as never, NOW), TypeError);
+    }
+    for (const keepMs of [-1, NaN, Infinity]) await assert.rejects(client.gc({ keepMs }, NOW), RangeError);
+  });
+});
+
+test("[TXN-183] of several programs that collect by age none fails because another was faster", async () => {
+  for (const isOld of [false, true]) {
+    await withClock(async (client, cluster, sleep) => {
+      if (isOld) makeOld(cluster);
+      const method = isOld ? "UpdateServiceGCSafePoint" : "AdvanceTxnSafePoint";
+      const rule = cluster.faults.add({ method, times: 1 }, fault.delay(1_000));
+      const slow = client.gc({ keepMs: 0 }, NOW);
+      await sleep(500);
+      assert.equal(rule.hits, 1);
+      const later = await client.pd.timestamp();
+      const fast = await client.gc(later, NOW);
+      assert.deepEqual([(await slow).safePoint, fast.safePoint], [later, later]);
+    });
+  }
+});
+
+test("[TXN-183] an older PD keeps what was granted before gc() failed, also where more is to be kept", async () => {
+  await withCluster(async (client, cluster) => {
+    makeOld(cluster);
+    await put(client, "1");
+    const granted = await client.pd.timestamp();
+    const rule = cluster.faults.add(
+      { method: "UpdateGCSafePoint" },
+      fault.grpcStatus(GRPC.PERMISSION_DENIED),
+    );
+    await assert.rejects(client.gc(granted, NOW));
+    rule.remove();
+    const { safePoint } = await client.gc({ keepMs: 60_000 }, NOW);
+    assert.equal(safePoint, granted);
+    assert.equal((await client.pd.gc.state()).gcSafePoint, granted);
+  });
+});
+
+test("[TXN-184] a moment that garbage collection has passed cannot be held", async () => {
+  await withCluster(async (client) => {
+    const ts = await client.pd.timestamp();
+    const safePoint = await client.pd.timestamp();
+    await client.gc(safePoint, NOW);
+    await assert.rejects(client.holdHistory({ ts }), (error) => {
+      assert.ok(error instanceof SnapshotTooOldError);
+      assert.deepEqual([error.ts, error.safePoint], [ts, safePoint]);
+      return true;
+    });
+    await assert.rejects(client.holdHistory({ name: "gc_worker" }), RangeError);
+    await assert.rejects(client.holdHistory({ ttlMs: 1 }), RangeError);
+  });
+});
+
+test("[TXN-184] history is renewed while it is held, and its signal says when it has run out", async () => {
+  await withClock(async (client, cluster, sleep) => {
+    const history = await client.holdHistory({ ttlMs: 30_000 });
+    await sleep(300_000);
+    const wanted = await client.pd.timestamp();
+    assert.equal((await client.gc(wanted, NOW)).safePoint, history.ts);
+    // PD hears nothing of it for longer than it lasts.
+    const away = cluster.faults.add({ method: "SetGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
+    await sleep(60_000);
+    assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
+    assert.ok(!history.signal.aborted);
+    away.remove();
+    await sleep(30_000);
+    assert.ok(history.signal.reason instanceof SnapshotTooOldError);
+    await history.release();
+  });
+});
+
+test("[PD-070] [PD-073] a PD without GC states does it with service safe points", async () => {
+  await withCluster(async (client, cluster) => {
+    makeOld(cluster);
+    await put(client, "1");
+    const history = await client.holdHistory({ name: "export" });
+    await put(client, "2");
+    const wanted = await client.pd.timestamp();
+    const { safePoint, blocker } = await client.gc(wanted, NOW);
+    assert.deepEqual([safePoint, blocker], [history.ts, "export"]);
+    assert.equal((await client.pd.gc.state()).gcSafePoint, history.ts);
+    await history.release();
+    assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
+    await assert.rejects(client.holdHistory({ ts: history.ts }), hasKind("snapshot-too-old"));
+    await assert.rejects(client.gc(history.ts, NOW), RangeError);
+  });
+});
+
+test("[TXN-183] a store that is away keeps everything from being removed, and gc() can be called again", async () => {
+  await withCluster(async (client, cluster) => {
+    await put(client, "1");
+    const living = await client.begin({ mode: "pessimistic" });
+    await living.getForUpdate("b");
+    await put(client, "2");
+    const safePoint = await client.pd.timestamp();
+    const rule = cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
+    await assert.rejects(client.gc(safePoint, NOW));
+    assert.equal((await client.pd.gc.state()).gcSafePoint, 0n);
+    assert.ok(rule.hits > 0);
+    rule.remove();
+    const { locks } = await client.gc(safePoint, NOW);
+    assert.equal(locks, 1);
+    assert.equal((await client.pd.gc.state()).gcSafePoint, safePoint);
+  });
+});
+
+test("[TXN-183] an answer of PD that is lost leaves gc() undetermined, and the next call ends it", async () => {
+  for (const method of ["AdvanceTxnSafePoint", "AdvanceGCSafePoint"]) {
+    await withCluster(async (client, cluster) => {
+      const safePoint = await client.pd.timestamp();
+      const rule = cluster.faults.add({ method }, fault.dropReply());
+      await assert.rejects(client.gc(safePoint, { ...NOW, timeoutMs: 300 }), hasKind("undetermined"));
+      rule.remove();
+      assert.equal((await client.gc(safePoint, NOW)).safePoint, safePoint);
+      assert.equal((await client.pd.gc.state()).gcSafePoint, safePoint);
+    });
+  }
+});
+
+test("[KS-014] [TXN-183] keyspaces that share their garbage collection are collected together", async () => {
+  const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
+  cluster.createKeyspace("own", { config: { gc_management_type: "keyspace_level" } });
+  const clients = await Promise.all(
+    ["one", "two", "own"].map((keyspace) => connect(cluster, { keyspace, mode: "txn" })),
+  );
+  const [one, two] = clients as [Client, Client];
+  try {
+    for (const client of clients) {
+      const living = await client.begin({ mode: "pessimistic" });
+      await living.getForUpdate("a");
+    }
+    const safePoint = await one.pd.timestamp();
+    const result = await one.gc(safePoint, NOW);
+    // Stores that know nothing of keyspaces with a safe point of their own remove by the shared one.
+    assert.deepEqual([result.safePoint, result.locks], [safePoint, 3]);
+    for (const client of clients) {
+      for await (const lock of client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
+    }
+    assert.equal((await two.pd.gc.state()).gcSafePoint, safePoint);
+  } finally {
+    for (const client of clients) await client.close();
+    await cluster.close();
+  }
+});
+
+test("[KS-014] [TXN-183] a client without a keyspace collects for all keyspaces", async () => {
+  const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one"] });
+  const one = await connect(cluster, { keyspace: "one", mode: "txn" });
+  const { pd, transport, environment } = cluster.connectOptions();
+  const plain = await connect(pd, { transport, environment, apiVersion: 1, mode: "txn" });
+  try {
+    const living = await one.begin({ mode: "pessimistic" });
+    await living.getForUpdate("a");
+    const safePoint = await one.pd.timestamp();
+    assert.equal((await plain.gc(safePoint, NOW)).locks, 1);
+    assert.equal((await one.pd.gc.state()).gcSafePoint, safePoint);
+  } finally {
+    await one.close();
+    await plain.close();
+    await cluster.close();
+  }
+});
+
+test("[KS-014] [PD-072] a keyspace with a garbage collection of its own is collected alone", async () => {
+  const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["two"] });
+  cluster.createKeyspace("one", { config: { gc_management_type: "keyspace_level" } });
+  const one = await connect(cluster, { keyspace: "one", mode: "txn" });
+  const two = await connect(cluster, { keyspace: "two", mode: "txn" });
+  try {
+    const keyspace = await one.pd.keyspaces.get("one");
+    assert.equal(keyspace?.hasOwnGc, true);
+    const living = await two.begin({ mode: "pessimistic" });
+    await living.getForUpdate("a");
+    const safePoint = await one.pd.timestamp();
+    const { locks, regions } = await one.gc(safePoint, NOW);
+    assert.deepEqual([locks, regions], [0, 1]);
+    assert.equal((await one.pd.gc.state()).keyspaceId, keyspace.id);
+    assert.equal((await two.pd.gc.state()).gcSafePoint, 0n);
+    const { states } = await two.pd.gc.states();
+    assert.deepEqual(
+      states.map(({ keyspaceId, gcSafePoint }) => [keyspaceId, gcSafePoint]),
+      [[undefined, 0n], [keyspace.id, safePoint]],
+    );
+    await living.rollback();
+  } finally {
+    await one.close();
+    await two.close();
+    await cluster.close();
+  }
+});

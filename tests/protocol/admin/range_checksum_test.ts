@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+// Sums of the entries of a range, made by the stores of an embedded cluster.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect, type Entry, type RangeInput } from "../../../mod.ts";
+import { concatBytes } from "../../../src/bytes/concat.ts";
+import { crc64 } from "../../../src/bytes/crc64.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { hasKind } from "../../helpers/error_kind.ts";
+
+const KEYS = Array.from({ length: 60 }, (_, index) => `key/${String(index).padStart(2, "0")}`);
+
+/** What the documents say that a checksum is, from the entries themselves. */
+async function sumOf(client: Client, range: RangeInput): Promise<unknown> {
+  const snapshot = await client.snapshot();
+  const entries: readonly Entry[] = await snapshot.scan(range).toArray();
+  const bytes = entries.map(({ key, value }) => concatBytes(key, value));
+  return {
+    checksum: bytes.reduce((sum, entry) => sum ^ crc64(entry), 0n),
+    keys: entries.length,
+    bytes: bytes.reduce((sum, { length }) => sum + length, 0),
+  };
+}
+
+async function fill(client: Client): Promise<void> {
+  await client.transaction((txn) => {
+    // Some values are kept apart from the records of their versions.
+    for (const [index, key] of KEYS.entries()) txn.put(key, "v".repeat(1 + index * 10));
+    txn.put("\xff\xff", "the last one");
+  });
+}
+
+test("a checksum of a range is that of its entries, while regions split, merge and change leaders", async () => {
+  const cluster = await Playground.start({ stores: 3 });
+  const client = await connect(cluster, { mode: "txn" });
+  try {
+    await fill(client);
+    const ranges: readonly RangeInput[] = [{}, { prefix: "key/" }, { start: "key/05", end: "key/31" }];
+    const wanted = await Promise.all(ranges.map((range) => sumOf(client, range)));
+    const moves = [
+      () => cluster.split("key/10"),
+      () => cluster.split("key/30"),
+      () => cluster.moveLeader("key/30"),
+      () => cluster.split("key/20"),
+      () => cluster.merge("key/10"),
+      () => cluster.moveLeader("key/05"),
+    ];
+    for (const move of moves) {
+      // The client learns of it from the answers to what follows.
+      await move();
+      for (const [index, range] of ranges.entries()) {
+        const { ts: _, ...sum } = await client.ranges.checksum(range);
+        assert.deepEqual({ ...sum }, wanted[index]);
+      }
+    }
+  } finally {
+    await client.close();
+    await cluster.close();
+  }
+});
+
+test("[KS-007] a checksum is the same in every keyspace, and in a cluster without any", async () => {
+  const plain = await Playground.start({ stores: 1 });
+  const spaces = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
+  const clients = await Promise.all([
+    connect(plain, { mode: "txn" }),
+    connect(spaces, { mode: "txn", keyspace: "one" }),
+    connect(spaces, { mode: "txn", keyspace: "two" }),
+  ]);
+  try {
+    const sums = [];
+    for (const client of clients) {
+      await fill(client);
+      const { ts: _, ...sum } = await client.ranges.checksum({});
+      sums.push({ ...sum });
+    }
+    const [first] = clients;
+    assert.ok(first !== undefined);
+    const wanted = await sumOf(first, {});
+    assert.deepEqual(sums, [wanted, wanted, wanted]);
+  } finally {
+    await Promise.all(clients.map((client) => client.close()));
+    await Promise.all([plain.close(), spaces.close()]);
+  }
+});
+
+test("a checksum is of one moment, whatever transactions are under way or have come since", async () => {
+  const cluster = await Playground.start({ stores: 1 });
+  const client = await connect(cluster, { mode: "txn" });
+  try {
+    await fill(client);
+    const before = await client.ranges.checksum({});
+    const open = await client.begin({ mode: "pessimistic" });
+    await open.getForUpdate("key/07");
+    open.put("key/07", "new");
+    assert.equal((await client.ranges.checksum({})).checksum, before.checksum);
+    await open.commit();
+    const after = await client.ranges.checksum({});
+    assert.notEqual(after.checksum, before.checksum);
+    const again = await client.ranges.checksum({}, { ts: before.ts });
+    assert.deepEqual({ ...again }, { ...before });
+  } finally {
+    await client.close();
+    await cluster.close();
+  }
+});
+
+test("a checksum waits for what a transaction has left behind, and counts it", async () => {
+  const cluster = await Playground.start({ stores: 1 });
+  const client = await connect(cluster, { mode: "txn" });
+  const lost = await connect(cluster, { mode: "txn" });
+  try {
+    await cluster.split("m");
+    // The commit of the second key never gets there: its lock stays, and its transaction is committed.
+    cluster.faults.add({ method: "KvCommit", key: "z" }, fault.dropRequest());
+    const txn = await lost.begin();
+    txn.put("a", "1");
+    txn.put("z", "1");
+    await txn.commit();
+    const { keys } = await client.ranges.checksum({});
+    assert.equal(keys, 2);
+    // Two regions, one of them asked again behind the lock.
+    assert.ok(cluster.calls.get("Coprocessor") >= 3);
+  } finally {
+    await client.close();
+    await lost.close({ timeoutMs: 0 });
+    await cluster.close();
+  }
+});
+
+test("an empty range has an empty checksum, and what cannot be summed up is told at once", async () => {
+  const cluster = await Playground.start({ stores: 1 });
+  const client = await connect(cluster, { mode: "txn" });
+  try {
+    const { ts: _, ...none } = await client.ranges.checksum({});
+    assert.deepEqual({ ...none }, { checksum: 0n, keys: 0, bytes: 0 });
+    await assert.rejects(client.ranges.checksum({ start: "m", end: "b" }), RangeError);
+    await assert.rejects(client.ranges.checksum({}, { ts: "latest" as never }), hasKind("misuse"));
+    await assert.rejects(client.ranges.checksum({}, { at: 1n } as never), TypeError);
+    await assert.rejects(client.ranges.checksum({}, { ts: 5 as never }), TypeError);
+    const raw = await connect(cluster, { mode: "raw" });
+    await assert.rejects(raw.ranges.checksum({}), hasKind("unsupported"));
+    await raw.close();
+  } finally {
+    await client.close();
+    await cluster.close();
+  }
+});

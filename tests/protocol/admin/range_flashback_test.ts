@@ -1,0 +1,372 @@
+// SPDX-License-Identifier: Apache-2.0
+// Ranges that get the data of an earlier moment again, on an embedded cluster in trouble.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  type Client,
+  connect,
+  type FlashbackProgress,
+  type Timestamp,
+  timestampOf,
+  UndeterminedError,
+  UnfinishedFlashbackError,
+} from "../../../mod.ts";
+import { utf8Decode } from "../../../src/bytes/utf8.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { ManualClock } from "../../../src/testing/mod.ts";
+import { hasKind, rejectsKind } from "../../helpers/error_kind.ts";
+
+const RANGE = { prefix: "r/" };
+
+interface Scene extends AsyncDisposable {
+  readonly cluster: Playground;
+  readonly client: Client;
+  readonly clock: ManualClock;
+  /** Moves the clock until the promise is settled. */
+  run<T>(promise: Promise<T>): Promise<T>;
+  put(entries: Readonly<Record<string, string | null>>): Promise<void>;
+  /** All entries, as a text. */
+  read(ts?: Timestamp): Promise<string>;
+  now(): Promise<Timestamp>;
+  barriers(): Promise<string[]>;
+}
+
+async function scene({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): Promise<Scene> {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ stores: 3, clock, seed: 1, apiVersion, mode: "txn" });
+  const client = await clock.run(connect(cluster, { mode: "txn" }));
+  const run = <T>(promise: Promise<T>): Promise<T> => clock.run(promise);
+  return {
+    cluster,
+    client,
+    clock,
+    run,
+    put: (entries) =>
+      run(client.transaction((txn) => {
+        for (const [key, value] of Object.entries(entries)) {
+          if (value === null) txn.delete(key);
+          else txn.put(key, value);
+        }
+      })),
+    read: (ts) =>
+      run((async () => {
+        const snapshot = await client.snapshot({ ts });
+        const seen: string[] = [];
+        for await (const { key, value } of snapshot.scan({})) {
+          seen.push(`${utf8Decode(key)}=${value.length > 9 ? value.length : utf8Decode(value)}`);
+        }
+        return seen.join(" ");
+      })()),
+    now: () => run(client.pd.timestamp()),
+    barriers: async () => {
+      const { states } = await run(client.pd.gc.states());
+      return states.flatMap(({ barriers }) => barriers.map(({ name }) => name));
+    },
+    async [Symbol.asyncDispose](): Promise<void> {
+      await run(client.close());
+      await cluster.close();
+    },
+  };
+}
+
+/** Four regions of the range, with data that has changed since the moment that is returned. */
+async function changed(world: Scene): Promise<Timestamp> {
+  const { client, put, run, now } = world;
+  await run(client.pd.split(["r/3", "r/5", "r/7"]));
+  await put({ "a": "1", "r/1": "1", "r/2": "1", "r/4": "x".repeat(500), "r/6": "1", "r/8": "1", "z": "1" });
+  const to = await now();
+  await put({ "a": "2", "r/1": "2", "r/2": null, "r/4": "2", "r/8": "2", "z": "2" });
+  await put({ "r/3": "new", "r/9": "new" });
+  return to;
+}
+
+const CHANGED = "a=2 r/1=2 r/3=new r/4=2 r/6=1 r/8=2 r/9=new z=2";
+const RESTORED = "a=2 r/1=1 r/2=1 r/4=500 r/6=1 r/8=1 z=2";
+
+for (const apiVersion of [1, 2] as const) {
+  test(`[TXN-187] a range gets its old data again, and the newer back (API version ${apiVersion})`, async () => {
+    await using world = await scene({ apiVersion });
+    const { client, run, read, put } = world;
+    const to = await changed(world);
+    const steps: string[] = [];
+    const onProgress = ({ step, regions }: FlashbackProgress): void => void steps.push(`${step} ${regions}`);
+    const { regions, beforeTs } = await run(client.ranges.flashback(RANGE, { to, onProgress }));
+    assert.equal(regions, 4);
+    assert.equal(
+      steps.join(),
+      "close 0,close 1,close 2,close 3,close 4,restore 0,restore 1,restore 2,restore 3,restore 4",
+    );
+    assert.equal(await read(), RESTORED);
+    assert.equal(await read(beforeTs), CHANGED);
+    assert.deepEqual(await world.barriers(), []);
+    await put({ "r/5": "later" });
+    assert.equal((await run(client.ranges.flashback(RANGE, { to: beforeTs }))).regions, 4);
+    assert.equal(await read(), CHANGED);
+  });
+}
+
+test("[TXN-187] while a range is flashed back, only its past can be read, and its neighbours are open", async () => {
+  await using world = await scene();
+  const { client, cluster, run, put } = world;
+  const to = await changed(world);
+  const before = await run(client.snapshot());
+  const slow = cluster.faults.add({ method: "KvFlashbackToVersion" }, fault.delay(60_000));
+  let isClosed = false;
+  const flashback = client.ranges.flashback(RANGE, {
+    to,
+    onProgress: ({ step }) => isClosed = step === "restore",
+  });
+  while (!isClosed) await run(client.pd.timestamp());
+  const during = await run(client.snapshot());
+  await assert.rejects(run(during.get("r/1")), hasKind("region-unavailable"));
+  await assert.rejects(put({ "r/1": "3" }), hasKind("region-unavailable"));
+  assert.equal(utf8Decode(await run(before.get("r/1")) ?? new Uint8Array(0)), "2");
+  await put({ a: "3", z: "3" });
+  await assert.rejects(cluster.split("r/11"), RangeError);
+  await assert.rejects(run(client.ranges.flashback(RANGE, { to })), (error) => {
+    assert.match(String(error), /Another flashback has closed regions/);
+    return hasKind("region-unavailable")(error);
+  });
+  assert.ok(slow.hits > 0);
+  await run(flashback);
+  assert.equal(await world.read(), RESTORED.replace("a=2", "a=3").replace("z=2", "z=3"));
+});
+
+test("[TXN-187] lost replies, new leaders and regions that were split do not keep it from the old data", async () => {
+  await using world = await scene();
+  const { client, cluster, run } = world;
+  const to = await changed(world);
+  // The client knows the regions of before.
+  await cluster.split("r/11");
+  await cluster.split("r/81");
+  const lost = ["KvPrepareFlashbackToVersion", "KvFlashbackToVersion"].map((method) =>
+    cluster.faults.add({ method, skip: 1, times: 2 }, fault.dropReply())
+  );
+  const onProgress = (): void => {
+    for (const key of ["r/1", "r/4", "r/8"]) void cluster.moveLeader(key);
+  };
+  await run(client.ranges.flashback(RANGE, { to, concurrency: 2, onProgress }));
+  assert.deepEqual(lost.map(({ hits }) => hits), [2, 2]);
+  assert.equal(await world.read(), RESTORED);
+});
+
+test("[TXN-187] what is written to a region that was restored stays, although the answer was lost", async () => {
+  await using world = await scene();
+  const { client, cluster, run, put } = world;
+  const to = await changed(world);
+  const lost = cluster.faults.add(
+    { method: "KvFlashbackToVersion", times: 1 },
+    fault.dropReply(),
+  );
+  const flashback = client.ranges.flashback(RANGE, { to, concurrency: 1 });
+  while (lost.hits === 0) await run(client.pd.timestamp());
+  // Before all keys that had changed, so that the store does not find what it has restored.
+  await put({ "r/0": "later" });
+  await run(flashback);
+  assert.equal(await world.read(), RESTORED.replace("r/1", "r/0=later r/1"));
+});
+
+test("[TXN-187] one that has ended half-way is finished with its cursor, and keeps what is newer", async () => {
+  await using world = await scene();
+  const { client, cluster, run, put } = world;
+  const to = await changed(world);
+  const broken = cluster.faults.add({ method: "KvFlashbackToVersion", skip: 2 }, fault.serverIsBusy());
+  const error = await run(client.ranges.flashback(RANGE, { to, concurrency: 1 }).catch((error) => error));
+  assert.ok(error instanceof UnfinishedFlashbackError, String(error));
+  assert.equal(error.kind, "undetermined");
+  broken.remove();
+  // Also when somebody tries to begin it anew.
+  const anew = rejectsKind(run(client.ranges.flashback(RANGE, { to })), "region-unavailable");
+  assert.match((await anew).message, /Another flashback has closed regions/);
+  const [held = "", ...others] = await world.barriers();
+  assert.match(held, /^flashback-\d+$/);
+  assert.deepEqual(others, []);
+  await put({ "r/0": "later", "r/1": "later" });
+  const { cursor } = error;
+  await assert.rejects(client.ranges.flashback({ prefix: "r" }, { to, cursor }), RangeError);
+  await assert.rejects(client.ranges.flashback(RANGE, { to: to - 1n as Timestamp, cursor }), RangeError);
+  await run(client.ranges.flashback(RANGE, { to, cursor }));
+  assert.equal(await world.read(), RESTORED.replace("r/1=1", "r/0=later r/1=later"));
+  assert.deepEqual(await world.barriers(), []);
+  // And once more, by somebody who has not heard of it.
+  await run(client.ranges.flashback(RANGE, { to, cursor }));
+  assert.equal(await world.read(), RESTORED.replace("r/1=1", "r/0=later r/1=later"));
+});
+
+test("[TXN-187] reopen() opens what nobody finishes, and a later cursor does not touch it", async () => {
+  await using world = await scene();
+  const { client, run } = world;
+  const to = await changed(world);
+  const stop = new AbortController();
+  const onProgress = ({ step, regions }: FlashbackProgress): void => {
+    if (step === "restore" && regions === 1) stop.abort(new Error("enough"));
+  };
+  const options = { to, concurrency: 1, signal: stop.signal, onProgress };
+  const error = await run(client.ranges.flashback(RANGE, options).catch((error) => error));
+  assert.ok(error instanceof UnfinishedFlashbackError, String(error));
+  assert.equal((error.cause as Error).message, "enough");
+  const { regions } = await run(client.ranges.reopen({}));
+  assert.ok(regions === 2 || regions === 3, `${regions} regions`);
+  assert.equal((await run(client.ranges.reopen({}))).regions, 0);
+  const mixed = await world.read();
+  assert.match(mixed, /^a=2 r\/1=1 r\/2=1 .* r\/8=2 r\/9=new z=2$/);
+  await world.put({ "r/8": "later" });
+  await assert.rejects(run(client.ranges.flashback(RANGE, { to, cursor: error.cursor })), (again) => {
+    assert.match(String(again), /not closed by this flashback any more/);
+    return again instanceof UnfinishedFlashbackError;
+  });
+  assert.equal(await world.read(), mixed.replace("r/8=2", "r/8=later"));
+  assert.deepEqual(world.cluster.crashes, []);
+  await run(client.ranges.flashback(RANGE, { to }));
+  assert.equal(await world.read(), RESTORED);
+});
+
+test("[TXN-187] one that ends while regions are closed has changed nothing, and opens them again", async () => {
+  await using world = await scene();
+  const { client, cluster, run } = world;
+  const to = await changed(world);
+  const reason = new Error("enough");
+  const stop = new AbortController();
+  const onProgress = ({ regions }: FlashbackProgress): void => {
+    if (regions === 2) stop.abort(reason);
+  };
+  const aborted = client.ranges.flashback(RANGE, { to, signal: stop.signal, onProgress });
+  await assert.rejects(run(aborted), (error) => error === reason);
+  await world.put({ "r/1": "2", "r/8": "2" });
+  assert.equal(await world.read(), CHANGED);
+
+  // What has begun is heard out: it could close its region after all others were opened.
+  const leaving = new AbortController();
+  const isCut: boolean[] = [];
+  const other = await run(connect(cluster, {
+    mode: "txn",
+    interceptors: [async (call, next) => {
+      if (call.method !== "KvPrepareFlashbackToVersion") return await next(call);
+      leaving.abort(reason);
+      isCut.push(call.signal?.aborted === true);
+      return await next(call);
+    }],
+  }));
+  const left = other.ranges.flashback(RANGE, { to, concurrency: 1, signal: leaving.signal });
+  await assert.rejects(run(left), (error) => error === reason);
+  await run(other.close());
+  assert.equal(isCut[0], false);
+  assert.equal((await run(client.ranges.reopen({}))).regions, 0);
+
+  const broken = cluster.faults.add(
+    { method: "KvPrepareFlashbackToVersion", key: "r/5" },
+    fault.serverIsBusy(),
+  );
+  const failed = await rejectsKind(run(client.ranges.flashback(RANGE, { to })), "timeout", "server-busy");
+  assert.match(failed.message, /without changing data/);
+  broken.remove();
+  await world.put({ "r/1": "2", "r/8": "2" });
+  assert.equal(await world.read(), CHANGED);
+  assert.deepEqual(await world.barriers(), []);
+});
+
+test("[TXN-187] a transaction of before the moment that is still being committed is restored as a whole", async () => {
+  await using world = await scene();
+  const { client, cluster, run } = world;
+  await run(client.pd.split(["r/5"]));
+  const stuck = cluster.faults.add({ method: "KvCommit", skip: 1 }, fault.serverIsBusy());
+  await run(client.transaction((txn) => {
+    txn.put("r/1", "whole");
+    txn.put("r/9", "whole");
+  }, { commit: "2pc" }));
+  const to = await world.now();
+  await run(client.ranges.flashback(RANGE, { to }));
+  assert.ok(stuck.hits > 0);
+  stuck.remove();
+  assert.equal(await world.read(), "r/1=whole r/9=whole");
+});
+
+for (const commit of ["async", "2pc"] as const) {
+  test(`[TXN-187] a transaction (${commit}) that commits while regions are closed stays whole`, async () => {
+    await using world = await scene();
+    const { client, cluster, run } = world;
+    const to = await changed(world);
+    const writer = await run(client.begin({ commit }));
+    for (const key of ["r/8", "r/81", "z"]) writer.put(key, "whole");
+    // The others remain locked.
+    const stuck = cluster.faults.add(
+      { method: "KvCommit", skip: commit === "2pc" ? 1 : 0 },
+      fault.serverIsBusy(),
+    );
+    let closing = 0;
+    const other = await run(connect(cluster, {
+      mode: "txn",
+      interceptors: [async (call, next) => {
+        if (call.method === "KvPrepareFlashbackToVersion" && closing++ === 3) await writer.commit();
+        return await next(call);
+      }],
+    }));
+    const { beforeTs } = await run(other.ranges.flashback(RANGE, { to, concurrency: 1 }));
+    stuck.remove();
+    await run(other.close());
+    assert.equal(await world.read(), RESTORED.replace("z=2", "z=whole"));
+    const before = CHANGED.replace("r/8=2", "r/8=whole r/81=whole").replace("z=2", "z=whole");
+    assert.equal(await world.read(beforeTs), before);
+  });
+}
+
+test("[TXN-187] a commit whose answer was lost before its region was closed is not called failed", async () => {
+  await using world = await scene();
+  const { client, cluster, run, put } = world;
+  const to = await changed(world);
+  const lost = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.dropReply());
+  const slow = cluster.faults.add({ method: "KvFlashbackToVersion" }, fault.delay(60_000));
+  const commit = client.transaction((txn) => txn.put("r/1", "3"), { commit: "2pc" });
+  const outcome = commit.then(() => undefined, (error) => error);
+  while (lost.hits === 0) await run(client.pd.timestamp());
+  const flashback = client.ranges.flashback(RANGE, { to });
+  const error = await run(outcome);
+  assert.ok(error instanceof UndeterminedError, String(error));
+  assert.ok(slow.hits > 0);
+  await run(flashback);
+  assert.equal((await run(error.resolve())).state, "committed");
+  await put({ "r/0": "open" });
+  assert.equal(await world.read(), RESTORED.replace("r/1", "r/0=open r/1"));
+});
+
+test("[TXN-187] a client that is closed at once while regions are closed says that they are", async () => {
+  await using world = await scene();
+  const { client, cluster, run } = world;
+  const to = await changed(world);
+  const other = await run(connect(cluster, { mode: "txn" }));
+  let closing: Promise<void> | undefined;
+  const flashback = other.ranges.flashback(RANGE, {
+    to,
+    concurrency: 1,
+    onProgress: ({ regions }) => {
+      if (regions === 2) closing ??= other.close({ timeoutMs: 0 });
+    },
+  });
+  const error = await rejectsKind(run(flashback), "region-unavailable");
+  assert.match(error.message, /without changing data: Some regions refuse/);
+  await run(closing ?? Promise.reject(new Error("it was not closed")));
+  assert.ok((await run(client.ranges.reopen(RANGE))).regions >= 2);
+  assert.equal(await world.read(), CHANGED);
+});
+
+test("[TXN-187] a moment or a range that cannot be meant is refused before anything is asked", async () => {
+  await using world = await scene();
+  const { client, cluster, run } = world;
+  const to = await changed(world);
+  const { ranges } = client;
+  await assert.rejects(ranges.flashback({ start: "r" }, { to }), RangeError);
+  await assert.rejects(ranges.flashback({ end: "r" }, { to }), RangeError);
+  await assert.rejects(ranges.flashback(RANGE, {} as never), TypeError);
+  await assert.rejects(ranges.flashback(RANGE, undefined as never), TypeError);
+  await assert.rejects(ranges.flashback(RANGE, { to, until: 1 } as never), TypeError);
+  await assert.rejects(ranges.flashback(RANGE, { to, cursor: "x" }), RangeError);
+  const future = timestampOf(BigInt(Date.now()) * 2n, 0n);
+  await assert.rejects(run(ranges.flashback(RANGE, { to: future })), RangeError);
+  const now = await world.now();
+  await run(client.gc(now, { waitMs: 0 }));
+  await assert.rejects(run(ranges.flashback(RANGE, { to })), hasKind("snapshot-too-old"));
+  assert.equal(cluster.calls.get("KvPrepareFlashbackToVersion"), 0);
+  assert.equal((await run(ranges.flashback({ start: "r", end: "r" }, { to: now }))).regions, 0);
+  assert.equal(await world.read(), CHANGED);
+});

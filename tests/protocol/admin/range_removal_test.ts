@@ -1,0 +1,185 @@
+// SPDX-License-Identifier: Apache-2.0
+// Ranges that are removed on disk, on an embedded cluster.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect, type ConnectOptions } from "../../../mod.ts";
+import { utf8Decode } from "../../../src/bytes/utf8.ts";
+import { fault, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
+import { GRPC } from "../../../src/rpc/grpc_status.ts";
+import { hasKind, rejectsKind } from "../../helpers/error_kind.ts";
+import { until } from "../../helpers/until.ts";
+
+const KEYS = ["a", "b", "c", "d", "e", "f"];
+
+async function withCluster(
+  work: (client: Client, cluster: Playground) => Promise<void>,
+  options: PlaygroundOptions = {},
+  ofClient: ConnectOptions = {},
+): Promise<void> {
+  const cluster = await Playground.start({ stores: 3, ...options });
+  const client = await connect(cluster, { mode: "txn", ...ofClient });
+  try {
+    await client.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
+    await client.pd.split(["c", "e"]);
+    await work(client, cluster);
+  } finally {
+    await client.close();
+    await cluster.close();
+  }
+}
+
+async function keysOf(client: Client): Promise<string> {
+  return (await (await client.snapshot()).scanKeys({}).toArray()).map((key) => utf8Decode(key)).join("");
+}
+
+test("[TXN-182] [KV-012] destroy() removes a range on every store, locks included, and tells its regions", async () => {
+  await withCluster(async (client, cluster) => {
+    const left = await client.begin({ mode: "pessimistic" });
+    await left.getForUpdate("c");
+    const result = await client.ranges.destroy({ start: "b", end: "f" });
+    assert.deepEqual({ ...result }, { stores: 3, regions: 3 });
+    assert.equal(await keysOf(client), "af");
+    for await (const lock of client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
+    assert.deepEqual(["UnsafeDestroyRange", "KvDeleteRange"].map((name) => cluster.calls.get(name)), [3, 3]);
+    await left.rollback();
+  });
+});
+
+test("[KV-013] [TXN-181] delete() removes a range through its regions, and with notifyOnly nothing", async () => {
+  await withCluster(async (client, cluster) => {
+    const range = { start: "b", end: "d" };
+    assert.deepEqual({ ...await client.ranges.delete(range, { notifyOnly: true }) }, { regions: 2 });
+    assert.equal(await keysOf(client), "abcdef");
+    assert.deepEqual({ ...await client.ranges.delete(range) }, { regions: 2 });
+    assert.equal(await keysOf(client), "adef");
+    assert.deepEqual({ ...await client.ranges.delete({ start: "d", end: "d" }) }, { regions: 0 });
+    assert.equal(cluster.calls.get("UnsafeDestroyRange"), 0);
+  });
+});
+
+test("[TXN-181] [TXN-182] a range that is open, or an option that is none, is refused before anybody is asked", async () => {
+  for (const options of [{}, { apiVersion: 2 }] as const) {
+    await withCluster(async ({ ranges }, cluster) => {
+      for (const remove of [ranges.delete, ranges.destroy] as const) {
+        for (
+          const range of [{}, { start: "a" }, { end: "c" }, { prefix: "" }, { prefix: "\u{0}", end: "c" }]
+        ) {
+          await assert.rejects(remove(range as never), (error) => {
+            assert.ok(error instanceof RangeError || error instanceof TypeError, String(error));
+            return true;
+          });
+        }
+        await assert.rejects(remove({ prefix: "a" }, { concurrency: 0 }), RangeError);
+        await assert.rejects(remove({ prefix: "a" }, { notify: true } as never), TypeError);
+        await assert.rejects(remove(undefined as never), TypeError);
+      }
+      const calls = ["UnsafeDestroyRange", "KvDeleteRange"].map((name) => cluster.calls.get(name));
+      assert.deepEqual(calls, [0, 0]);
+    }, options);
+  }
+});
+
+test("[TXN-182] a store that fails is named, the others have done it, and the next call ends it", async () => {
+  await withCluster(async (client, cluster) => {
+    const range = { start: "b", end: "f" };
+    const rule = cluster.faults.add(
+      { method: "UnsafeDestroyRange", storeId: 2n },
+      fault.requestError("gc worker is too busy"),
+    );
+    const error = await rejectsKind(client.ranges.destroy(range, { concurrency: 1 }), "server");
+    assert.match(error.message, /on 1 of 3 stores.*store 2: .*gc worker is too busy/);
+    assert.deepEqual([1, 2, 3].map((id) => cluster.calls.get("UnsafeDestroyRange", `store-${id}`)), [
+      1,
+      1,
+      1,
+    ]);
+    assert.equal(cluster.calls.get("KvDeleteRange"), 0);
+    rule.remove();
+    assert.equal((await client.ranges.destroy(range)).stores, 3);
+  });
+});
+
+test("[TXN-182] an answer of a store that is lost leaves it undetermined", async () => {
+  await withCluster(async (client, cluster) => {
+    const range = { start: "b", end: "f" };
+    cluster.faults.add(
+      { method: "UnsafeDestroyRange", storeId: 2n, times: 1 },
+      fault.cutStream({ isExecuted: true }),
+    );
+    await assert.rejects(client.ranges.destroy(range), hasKind("undetermined"));
+    assert.equal((await client.ranges.destroy(range)).stores, 3);
+    const controller = new AbortController();
+    const rule = cluster.faults.add({ method: "UnsafeDestroyRange", storeId: 2n }, fault.dropRequest());
+    const call = client.ranges.destroy(range, { signal: controller.signal });
+    call.catch(() => {});
+    await until(() => rule.hits > 0, "store 2 is asked");
+    controller.abort(new Error("enough"));
+    await assert.rejects(call, hasKind("undetermined"));
+  });
+});
+
+test("[TXN-181] regions that change while their range is removed are done all the same", async () => {
+  await withCluster(async (client, cluster) => {
+    cluster.faults.add({ method: "KvDeleteRange", times: 2 }, fault.epochNotMatch());
+    cluster.faults.add({ method: "KvDeleteRange", skip: 2, times: 1 }, fault.notLeader());
+    await client.ranges.delete({ start: "a", end: "f" });
+    assert.equal(await keysOf(client), "f");
+    cluster.faults.add({ method: "KvDeleteRange" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
+    await assert.rejects(client.ranges.delete({ start: "a", end: "z" }));
+    assert.equal(await keysOf(client), "f");
+  });
+});
+
+test("[TXN-181] [TXN-182] a range of a keyspace is removed there alone, and raw data is left alone", async () => {
+  await withCluster(async (client, cluster) => {
+    const other = await connect(cluster, { keyspace: "other", mode: "txn" });
+    await other.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
+    await client.ranges.destroy({ start: "a", end: "c" });
+    await client.ranges.delete({ start: "c", end: "e" });
+    assert.deepEqual([await keysOf(client), await keysOf(other)], ["ef", "abcdef"]);
+    const raw = await connect(cluster, { mode: "raw" });
+    await assert.rejects(raw.ranges.destroy({ prefix: "a" }), hasKind("unsupported"));
+    await assert.rejects(raw.ranges.delete({ prefix: "a" }), hasKind("unsupported"));
+    await raw.close();
+    await other.close();
+  }, { apiVersion: 2, keyspaces: ["other"] });
+});
+
+test("close() lets a range deletion that has started finish without a warning", async () => {
+  for (const method of ["delete", "destroy"] as const) {
+    const warnings: unknown[] = [];
+    await withCluster(
+      async (client) => {
+        await Promise.all([client.ranges[method]({ prefix: "b" }), client.close()]);
+      },
+      {},
+      { observe: (event) => void (event.type === "warning" && warnings.push(event)) },
+    );
+    assert.deepEqual(warnings, []);
+  }
+});
+
+test("records in PD that are empty, damaged or of a backup without a log do not prevent a deletion", async () => {
+  await withCluster(async (client) => {
+    const heldUntilTs = `${await client.pd.timestamp() * 2n}`;
+    const early = { name: "early", startHex: "", endHex: "", checkpointTs: "0", seenTs: "0", heldUntilTs };
+    for (const [name, value] of Object.entries({ empty: "", damaged: "{", early: JSON.stringify(early) })) {
+      await client.pd.storage.put(`/tikv-client/backups/${name}`, value);
+    }
+    await client.ranges.delete({ prefix: "b" });
+    assert.equal(await keysOf(client), "acdef");
+  });
+});
+
+test("without access to PD's meta storage, a deletion proceeds if it is unimplemented or with ignoreBackups", async () => {
+  await withCluster(async (client, cluster) => {
+    const rule = cluster.faults.add({ method: "Get" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+    await client.ranges.delete({ prefix: "a" });
+    rule.remove();
+    cluster.faults.add({ method: "Get" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
+    await assert.rejects(client.ranges.delete({ prefix: "b" }), /backups.*"ignoreBackups"/);
+    await client.ranges.delete({ prefix: "c" }, { ignoreBackups: true });
+    assert.equal(await keysOf(client), "bdef");
+  });
+});

@@ -1,0 +1,185 @@
+// SPDX-License-Identifier: Apache-2.0
+// Callers' work over the regions of a range, on an embedded cluster.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect, type RangeProgress, type RangeTask } from "../../../mod.ts";
+import { utf8Decode } from "../../../src/bytes/utf8.ts";
+import { Playground } from "../../../src/playground/mod.ts";
+import { hasKind } from "../../helpers/error_kind.ts";
+
+const BORDERS = ["c", "f", "k", "p", "t"];
+
+async function withRegions(
+  work: (client: Client) => Promise<void>,
+  options: { readonly clusterId?: bigint } = {},
+): Promise<void> {
+  const cluster = await Playground.start({ stores: 1, ...options });
+  const client = await connect(cluster, { mode: "txn" });
+  try {
+    await client.pd.split(BORDERS);
+    await work(client);
+  } finally {
+    await client.close();
+    await cluster.close();
+  }
+}
+
+function nameOf({ range }: RangeTask): string {
+  return `${utf8Decode(range.start)}-${utf8Decode(range.end)}`;
+}
+
+test("[TXN-180] [KV-014] [OBS-022] work over a range gets every part of it once, with the borders of regions", async () => {
+  await withRegions(async (client) => {
+    const seen: string[] = [];
+    const last: (RangeProgress | undefined)[] = [];
+    const report = await client.ranges.run({ start: "b", end: "m" }, (task) => {
+      seen.push(nameOf(task));
+      task.count({ keys: 2, bytes: 10 });
+    }, { concurrency: 2, countsRegions: true, onProgress: (progress) => last.push(progress) });
+    assert.deepEqual(seen.sort(), ["b-c", "c-f", "f-k", "k-m"]);
+    const { elapsedMs: _, ...rest } = report;
+    const wanted = {
+      regions: 4,
+      tasks: 4,
+      keys: 8,
+      bytes: 40,
+      cursor: undefined,
+      totalRegions: 4,
+      remainingMs: 0,
+    };
+    assert.deepEqual({ ...rest }, wanted);
+    assert.equal(last.length, 4);
+    assert.ok(last.slice(0, 3).every((progress) => typeof progress?.cursor === "string"));
+    assert.equal(last.at(-1)?.cursor, undefined);
+  });
+});
+
+test("[TXN-180] tasks can have several regions, and an empty range has none", async () => {
+  await withRegions(async (client) => {
+    const seen: string[] = [];
+    const { regions, tasks } = await client.ranges.run({}, (task) => {
+      seen.push(`${nameOf(task)}:${task.regions}`);
+    }, { regionsPerTask: 4, concurrency: 1 });
+    assert.deepEqual({ seen, regions, tasks }, { seen: ["-p:4", "p-:2"], regions: 6, tasks: 2 });
+    const none = await client.ranges.run({ start: "c", end: "c" }, () => assert.fail("there is no key"));
+    assert.deepEqual({ tasks: none.tasks, cursor: none.cursor }, { tasks: 0, cursor: undefined });
+  });
+});
+
+test("[TXN-180] the first failure ends the rest, and the cursor goes on behind what is done", async () => {
+  await withRegions(async (client) => {
+    const failure = new Error("the disk is full");
+    const aborted: unknown[] = [];
+    let cursor: string | undefined;
+    const running = client.ranges.run({}, async (task) => {
+      const name = nameOf(task);
+      if (name === "-c" || name === "k-p") return;
+      // What is behind the gap is done again.
+      if (name === "c-f") throw failure;
+      await new Promise<void>((resolve) =>
+        task.signal.addEventListener("abort", () => {
+          aborted.push(task.signal.reason);
+          resolve();
+        })
+      );
+    }, { concurrency: 4, onProgress: (progress) => cursor = progress.cursor });
+    await assert.rejects(running, (error) => error === failure);
+    assert.deepEqual(aborted, [failure]);
+    const again: string[] = [];
+    await client.ranges.run({}, (task) => again.push(nameOf(task)), { cursor, concurrency: 1 });
+    assert.deepEqual(again, ["c-f", "f-k", "k-p", "p-t", "t-"]);
+  });
+});
+
+test("[TXN-180] work that does not hear its signal cannot keep an abort, or the end of the client", async () => {
+  await withRegions(async (client) => {
+    const controller = new AbortController();
+    const reason = new Error("enough");
+    const started = Promise.withResolvers<void>();
+    const never = (): Promise<never> => {
+      started.resolve();
+      return new Promise(() => {});
+    };
+    const aborted = client.ranges.run({}, never, { signal: controller.signal });
+    await started.promise;
+    controller.abort(reason);
+    await assert.rejects(aborted, (error) => error === reason);
+    await assert.rejects(client.ranges.run({}, never, { timeoutMs: 20 }), hasKind("timeout"));
+    const closed = assert.rejects(client.ranges.run({}, never), hasKind("closed"));
+    await client.close();
+    await closed;
+  });
+});
+
+test("[TXN-180] a range that is cut anew while it is worked on has no gaps and nothing twice", async () => {
+  await withRegions(async (client) => {
+    const seen: string[] = [];
+    await client.ranges.run({}, async (task) => {
+      if (seen.length === 0) await client.pd.split(["a", "d", "g", "q", "x"]);
+      seen.push(nameOf(task));
+    }, { concurrency: 1 });
+    const ends = seen.map((name) => name.split("-"));
+    assert.equal(ends[0]?.[0], "");
+    assert.equal(ends.at(-1)?.[1], "");
+    for (const [index, [start]] of ends.entries()) {
+      if (index > 0) assert.equal(start, ends[index - 1]?.[1]);
+    }
+  });
+});
+
+test("[TXN-180] a cursor of another range or cluster is refused before anything is done", async () => {
+  const fail = (): never => assert.fail("nothing is to be done");
+  let cursor: string | undefined;
+  await withRegions(async (client) => {
+    const onProgress = (progress: RangeProgress): void => void (cursor ??= progress.cursor);
+    await client.ranges.run({}, () => {}, { concurrency: 1, onProgress });
+    await assert.rejects(client.ranges.run({ start: "b" }, fail, { cursor }), RangeError);
+    await assert.rejects(client.ranges.run({}, fail, { cursor: `${cursor}x` }), RangeError);
+  });
+  assert.ok(cursor !== undefined);
+  await withRegions(async (client) => {
+    await assert.rejects(client.ranges.run({}, fail, { cursor }), {
+      name: "RangeError",
+      message: /another cluster or keyspace/,
+    });
+  }, { clusterId: 77n });
+});
+
+test("[TXN-180] a cursor of another keyspace is refused", async () => {
+  const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
+  const [one, two] = await Promise.all(
+    ["one", "two"].map((keyspace) => connect(cluster, { keyspace, mode: "txn" })),
+  );
+  try {
+    assert.ok(one !== undefined && two !== undefined);
+    await one.pd.split(["m"]);
+    let cursor: string | undefined;
+    const onProgress = (progress: RangeProgress): void => void (cursor ??= progress.cursor);
+    await one.ranges.run({}, () => {}, { concurrency: 1, onProgress });
+    assert.ok(cursor !== undefined);
+    await assert.rejects(two.ranges.run({}, () => {}, { cursor }), RangeError);
+    const seen: string[] = [];
+    await one.ranges.run({}, (task) => seen.push(nameOf(task)), { cursor });
+    assert.deepEqual(seen, ["m-"]);
+  } finally {
+    await one?.close();
+    await two?.close();
+    await cluster.close();
+  }
+});
+
+test("[TXN-180] bad arguments of work over a range are told at once", async () => {
+  await withRegions(async (client) => {
+    const work = () => {};
+    await assert.rejects(client.ranges.run({ start: "m", end: "b" }, work), RangeError);
+    await assert.rejects(client.ranges.run({}, undefined as never), TypeError);
+    await assert.rejects(client.ranges.run({}, work, { concurrency: 0 }), RangeError);
+    await assert.rejects(client.ranges.run({}, work, { regionsPerTask: 1.5 }), RangeError);
+    await assert.rejects(client.ranges.run({}, work, { paralel: 1 } as never), TypeError);
+    for (const count of [{ key: 1 }, { keys: "1" }]) {
+      await assert.rejects(client.ranges.run({}, (task) => task.count(count as never)), TypeError);
+    }
+    await assert.rejects(client.ranges.run({}, (task) => task.count({ bytes: NaN })), RangeError);
+  });
+});

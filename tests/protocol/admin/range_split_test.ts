@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+// Ranges that are cut where their data is, and regions that are moved apart, on an embedded cluster.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect, type RangeInput } from "../../../mod.ts";
+import { utf8Decode } from "../../../src/bytes/utf8.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { ManualClock } from "../../../src/testing/mod.ts";
+import { hasKind } from "../../helpers/error_kind.ts";
+
+interface Scene extends AsyncDisposable {
+  readonly cluster: Playground;
+  readonly client: Client;
+  /** Moves the clock until the promise is settled. */
+  run<T>(promise: Promise<T>): Promise<T>;
+  /** Where regions of a range begin, as PD knows them. */
+  borders(range?: RangeInput): Promise<string[]>;
+}
+
+async function scene({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): Promise<Scene> {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ stores: 3, clock, seed: 1, apiVersion, mode: "txn" });
+  const client = await clock.run(connect(cluster, { mode: "txn" }));
+  return {
+    cluster,
+    client,
+    run: (promise) => clock.run(promise),
+    borders: (range = {}) =>
+      clock.run((async () => {
+        const starts: string[] = [];
+        for await (const { start } of client.pd.regions(range)) starts.push(utf8Decode(start));
+        return starts;
+      })()),
+    async [Symbol.asyncDispose](): Promise<void> {
+      await clock.run(client.close());
+      await cluster.close();
+    },
+  };
+}
+
+function numbered(prefix: string, count: number): string[] {
+  return Array.from({ length: count }, (_, index) => `${prefix}${String(index).padStart(5, "0")}`);
+}
+
+async function fill({ client, run }: Scene, keys: readonly string[], value = "v"): Promise<void> {
+  await run(client.transaction((txn) => {
+    for (const key of keys) txn.put(key, value);
+  }));
+}
+
+for (const apiVersion of [1, 2] as const) {
+  test(`[TXN-185] a range is cut into regions with as many entries each (API version ${apiVersion})`, async () => {
+    await using world = await scene({ apiVersion });
+    const { client, cluster, run } = world;
+    await fill(world, [...numbered("a/", 50), ...numbered("b/", 60), ...numbered("c/", 50)]);
+    const { borders, ...rest } = await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }));
+    const wanted = ["b/", "b/00015", "b/00030", "b/00045", "b0"];
+    assert.deepEqual(borders.map(utf8Decode), wanted);
+    assert.deepEqual({ ...rest }, { regions: 5, failedRegionIds: [] });
+    assert.deepEqual(await world.borders(), ["", ...wanted]);
+    // The same again changes nothing and sends no split request.
+    const asked = cluster.calls.get("SplitRegion");
+    await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }, { scatter: false }));
+    assert.deepEqual(await world.borders(), ["", ...wanted]);
+    assert.deepEqual([asked, cluster.calls.get("SplitRegion")], [1, 1]);
+  });
+}
+
+test("[TXN-185] a range is cut into regions of a size, however its regions are cut before", async () => {
+  await using world = await scene();
+  const { client, cluster, run } = world;
+  await fill(world, numbered("small/", 100));
+  await fill(world, numbered("tall/", 20), "v".repeat(990));
+  await cluster.split("tall/00007");
+  const split = client.ranges.split({ start: "small/", end: "tall0" }, { regionBytes: 5_000 });
+  const { borders } = await run(split);
+  assert.deepEqual(borders.map(utf8Decode), [
+    "small/",
+    "tall/00003",
+    "tall/00008",
+    "tall/00013",
+    "tall/00018",
+    "tall0",
+  ]);
+});
+
+test("[TXN-185] much data is cut about evenly, of which little is read", async () => {
+  await using world = await scene();
+  const { client, cluster, run } = world;
+  const keys = numbered("n/", 10_000);
+  await fill(world, keys, "v".repeat(20));
+  await cluster.split("n/00500");
+  await run(client.ranges.split({ prefix: "n/" }, { regions: 10 }, { scatter: false }));
+  const borders = (await world.borders({ prefix: "n/" })).filter((border) => border !== "n/00500");
+  assert.equal(borders.length, 10);
+  for (const [index, border] of borders.slice(1).entries()) {
+    const seen = keys.indexOf(border);
+    assert.ok(Math.abs(seen - 1_000 * (index + 1)) < 100, `${border} is border ${index + 1}`);
+  }
+  assert.ok((cluster.calls.get("KvScan") ?? 0) < 20);
+  // A size in the wrong unit does not make a region of each piece.
+  const before = await world.borders();
+  await assert.rejects(run(client.ranges.split({ prefix: "n/" }, { regionBytes: 1 })), RangeError);
+  assert.deepEqual(await world.borders(), before);
+});
+
+test("[TXN-185] split() goes on until every key is a boundary", async () => {
+  await using world = await scene();
+  const { client, cluster, run } = world;
+  await fill(world, numbered("k/", 10));
+  const lost = cluster.faults.add({ method: "SplitRegion", times: 1 }, fault.dropReply());
+  const { borders } = await run(client.ranges.split({ prefix: "k/" }, { regions: 2 }));
+  assert.equal(lost.hits, 1);
+  assert.deepEqual(await world.borders(), ["", ...borders.map(utf8Decode)]);
+});
+
+test("[TXN-185] [KV-008] [KV-009] regions that were split at keys are moved apart", async () => {
+  await using world = await scene();
+  const { client, run } = world;
+  await run(client.pd.split(numbered("s/", 300)));
+  const { regions, failedRegionIds } = await run(client.ranges.scatter({ prefix: "s/" }));
+  assert.deepEqual([regions, failedRegionIds], [301, []]);
+  const leaders = new Map<bigint, number>();
+  await run((async () => {
+    for await (const { leader } of client.pd.regions({ prefix: "s/" })) {
+      if (leader !== undefined) leaders.set(leader.storeId, (leaders.get(leader.storeId) ?? 0) + 1);
+    }
+  })());
+  assert.equal(leaders.size, 3);
+  assert.ok([...leaders.values()].every((count) => count >= 100));
+});
+
+test("[TXN-185] what cannot be cut is told at once, and an empty range has nothing to cut", async () => {
+  await using world = await scene();
+  const { client, run } = world;
+  const { ranges } = client;
+  await assert.rejects(ranges.split({ start: "m", end: "b" }, { regions: 2 }), RangeError);
+  await assert.rejects(ranges.split({}, { regions: 0 }), RangeError);
+  await assert.rejects(ranges.split({}, { regionBytes: NaN }), RangeError);
+  await assert.rejects(ranges.split({}, {} as never), TypeError);
+  await assert.rejects(ranges.split({}, { regions: 2, regionBytes: 5 } as never), TypeError);
+  await assert.rejects(ranges.split({}, { count: 2 } as never), TypeError);
+  await assert.rejects(ranges.split({}, { regions: 2 }, { scatters: true } as never), TypeError);
+  await assert.rejects(ranges.scatter({}, { group: "a" } as never), TypeError);
+  assert.deepEqual((await run(ranges.split({ start: "c", end: "c" }, { regions: 2 }))).borders, []);
+  // Nothing is known of where data will be.
+  assert.deepEqual((await run(ranges.split({}, { regions: 8 }))).borders, []);
+  const raw = await run(connect(world.cluster, { mode: "raw" }));
+  await assert.rejects(raw.ranges.split({}, { regions: 2 }), hasKind("unsupported"));
+  await run(raw.close());
+});

@@ -1,0 +1,340 @@
+// SPDX-License-Identifier: Apache-2.0
+// What change feeds cost and what they report, in virtual time.
+
+import assert from "node:assert/strict";
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { type Client, codec, connect } from "../../../mod.ts";
+import { toRange } from "../../../src/bytes/key_range.ts";
+import { internalsOf } from "../../../src/client/internals.ts";
+import { fault, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
+import { GRPC } from "../../../src/rpc/grpc_status.ts";
+import { ManualClock } from "../../../src/testing/manual_clock.ts";
+import { SeededRandom } from "../../../src/testing/seeded_random.ts";
+// Preloaded, because a dynamic import takes real time, during which virtual time must not pass.
+import "../../../src/changes/feed_streams.ts";
+import "../../../src/changes/reader.ts";
+import { changesUpTo, leaveStaleLock, started } from "../../helpers/feed_events.ts";
+import { openFeed } from "../../helpers/feed_stream.ts";
+
+interface Scene {
+  readonly cluster: Playground;
+  readonly client: Client;
+  readonly warnings: string[];
+  /** Messages to PD; requests sent and bytes received on change feed streams. */
+  readonly traffic: { pd: number; requests: number; bytes: number };
+  put(key: string, value: string): Promise<void>;
+  /** Lets virtual time pass. */
+  pass(ms: number): Promise<void>;
+}
+
+async function withScene<T>(options: PlaygroundOptions, work: (scene: Scene) => Promise<T>): Promise<T> {
+  const clock = new ManualClock();
+  const environment = { clock, random: new SeededRandom(1) };
+  const cluster = await clock.run(Playground.start({ stores: 1, mode: "txn", environment, ...options }));
+  const traffic = { pd: 0, requests: 0, bytes: 0 };
+  const { transport } = cluster.connectOptions();
+  const [unary, stream] = [transport.unary.bind(transport), transport.stream.bind(transport)];
+  const count = (path: string): void => {
+    if (path.startsWith("/pdpb.")) traffic.pd++;
+    if (path.startsWith("/cdcpb.")) traffic.requests++;
+  };
+  transport.unary = (endpoint, path, ...rest) => (count(path), unary(endpoint, path, ...rest));
+  transport.stream = (endpoint, path, handlers, wireOptions) => {
+    const onMessage = handlers.onMessage.bind(handlers);
+    if (path.startsWith("/cdcpb.")) {
+      handlers.onMessage = (message) => (traffic.bytes += message.length, onMessage(message));
+    }
+    const wire = stream(endpoint, path, handlers, wireOptions);
+    const send = wire.send.bind(wire);
+    wire.send = (message) => (count(path), send(message));
+    return wire;
+  };
+  const warnings: string[] = [];
+  const client = await clock.run(connect(cluster, {
+    transport,
+    observe: (event) => void (event.type === "warning" && warnings.push(event.message)),
+  }));
+  const pass = (ms: number): Promise<void> => new Promise((resolve) => void clock.timer(ms, resolve));
+  const put = (key: string, value: string): Promise<void> => client.transaction((txn) => txn.put(key, value));
+  try {
+    return await clock.run(work({ cluster, client, warnings, traffic, put, pass }));
+  } finally {
+    await clock.run(client.close());
+    await clock.run(cluster.close());
+  }
+}
+
+/** Commits transactions of 2 KB, in an order that is not that of their keys. */
+async function writeBacklog({ put }: Scene, count: number): Promise<string[]> {
+  const written: string[] = [];
+  for (let i = 0; i < count; i++) {
+    const [key, value] = [`a${i * 37 % count}-${count}`, String(i).padEnd(2_000, "x")];
+    await put(key, value);
+    written.push(`${key}=${value}`);
+  }
+  return written;
+}
+
+test("watchers share one barrier, one subscription per region, and their PD requests", async () => {
+  const trafficOf = (count: number): Promise<Scene["traffic"]> =>
+    withScene({}, async ({ cluster, client, traffic, pass }) => {
+      const keys = Array.from({ length: count }, (_, i) => `k${i % 10}/${i}`);
+      const watches = await Promise.all(
+        keys.map((key) => started(client.watch([key], { value: codec.utf8 }))),
+      );
+      await pass(2_000);
+      // A watcher that starts alone has a backfill of its own; afterwards they move together.
+      traffic.requests = 0;
+      await cluster.split("k5");
+      await pass(2_000);
+      const outage = cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNAVAILABLE));
+      cluster.cutStore(1n);
+      await pass(2_000);
+      outage.remove();
+      await client.transaction((txn) => keys.forEach((key) => txn.put(key, key)));
+      const states = await Promise.all(watches.map((watch) => watch.next()));
+      assert.deepEqual(states.map(({ value }) => [...value.entries.values()].join()), keys);
+      assert.equal((await client.pd.gc.state()).barriers.length, 1);
+      return { ...traffic };
+    });
+  const [few, many] = [await trafficOf(30), await trafficOf(300)];
+  assert.ok(many.pd <= few.pd * 1.2 && many.requests <= few.requests * 1.2, JSON.stringify({ few, many }));
+});
+
+test("watchers that start together read 128 at a time", async () => {
+  await withScene({}, async ({ cluster, client, pass }) => {
+    cluster.faults.add({ method: "KvBatchGet" }, fault.delay(1_000));
+    let count = 0;
+    const all = Array.from(
+      { length: 150 },
+      (_, i) => started(client.watch([`a${i}`, "b"])).then(() => count++),
+    );
+    await pass(1_500);
+    const first = count;
+    await Promise.all(all);
+    assert.equal(first, 128);
+  });
+});
+
+test("readers of one key do not share its bytes", async () => {
+  await withScene({}, async ({ client, put }) => {
+    const watches = [await started(client.watch(["a"])), await started(client.watch({ prefix: "a" }))];
+    await put("a", "1");
+    for (const watch of watches) {
+      const value = (await watch.next()).value.entries.get("a");
+      assert.deepEqual(value, Uint8Array.of(0x31));
+      value?.fill(0);
+    }
+  });
+});
+
+test("a backlog of 100 buffers is fetched once with a spill directory, which stays empty", async () => {
+  const spillDirectory = mkdtempSync(join(tmpdir(), "spill-"));
+  await withScene({ splitKeys: ["a3", "a6"] }, async (scene) => {
+    const { client, traffic, warnings } = scene;
+    const { ts: since } = await client.snapshot();
+    const written = await writeBacklog(scene, 300);
+    const options = { since, maxBufferedBytes: 6_000, spillDirectory };
+    const feed = await started(client.changes({ prefix: "a" }, options));
+    const { cursor } = (await feed.next()).value;
+    assert.deepEqual(readdirSync(spillDirectory), []);
+    const end = await client.pd.timestamp();
+    assert.deepEqual(await changesUpTo(feed, end), written.slice(2));
+    assert.ok(traffic.bytes < 1.1 * 300 * 2_000, `${traffic.bytes} bytes`);
+    const resumed = client.changes({ prefix: "a" }, { ...options, since: cursor });
+    assert.deepEqual(await changesUpTo(resumed, end), written.slice(2));
+    assert.deepEqual(warnings, []);
+  }).finally(() => rmSync(spillDirectory, { recursive: true }));
+});
+
+test("a transaction above the buffer arrives whole, or in parts for a reader that asks for them", async () => {
+  await withScene({ splitKeys: ["a3", "a6"] }, async ({ client }) => {
+    const { ts: since } = await client.snapshot();
+    await client.transaction((txn) => {
+      for (let i = 0; i < 100; i++) txn.put(`a${i}`, "x".repeat(2_000));
+    });
+    const feeds = await internalsOf(client).feeds?.() ?? assert.fail();
+    for (const splitsTransactions of [false, true]) {
+      const options = { since, maxBufferedBytes: 20_000, spillDirectory: tmpdir(), splitsTransactions };
+      const reader = await feeds.startReader(
+        [toRange({ prefix: "a" })],
+        options,
+        new AbortController().signal,
+      );
+      const keys = new Set<string>();
+      let most = 0;
+      while (keys.size < 100) {
+        const { rows } = await reader.next();
+        most = Math.max(most, rows.length);
+        for (const { key } of rows) keys.add(key.join());
+      }
+      await reader.close();
+      assert.equal(most, splitsTransactions ? 5 : 100);
+    }
+  });
+});
+
+test("a consumer that stops reading does not fill the spill directory", async () => {
+  await withScene({}, async (scene) => {
+    const { client, traffic, warnings, pass } = scene;
+    const feed = await started(
+      client.changes({ prefix: "a" }, { maxBufferedBytes: 6_000, spillDirectory: tmpdir() }),
+    );
+    const written = await writeBacklog(scene, 10);
+    await pass(3_000);
+    const { bytes } = traffic;
+    written.push(...await writeBacklog(scene, 11));
+    await pass(20_000);
+    assert.equal(traffic.bytes, bytes);
+    assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), written);
+    assert.deepEqual(warnings, []);
+  });
+});
+
+test("an unusable spill directory fails the feed and leaves no barrier", async () => {
+  await withScene({}, async (scene) => {
+    const { client } = scene;
+    const spillDirectory = mkdtempSync(join(tmpdir(), "spill-"));
+    const changes = client.changes({ prefix: "a" }, { maxBufferedBytes: 1, spillDirectory });
+    const feed = await started(changes).finally(() => rmSync(spillDirectory, { recursive: true }));
+    await writeBacklog(scene, 1);
+    const expected = { kind: "misuse", message: /spillDirectory.*ENOENT/ };
+    await assert.rejects(changesUpTo(feed, await client.pd.timestamp()), expected);
+    await assert.rejects(started(changes), expected);
+    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.throws(() => client.changes({}, { spillDirectory: "" }), RangeError);
+    assert.throws(() => client.changes({}, { spillDirectory: 1 as never }), TypeError);
+  });
+});
+
+test("a backlog above the buffer is reported without a spill directory", async () => {
+  await withScene({}, async (scene) => {
+    const { client, warnings } = scene;
+    const { ts: since } = await client.snapshot();
+    const written = await writeBacklog(scene, 6);
+    const feed = client.changes({ prefix: "a" }, { since, maxBufferedBytes: 6_000 });
+    assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), written);
+    assert.match(warnings.join("\n"), /^.*maxBufferedBytes.*spillDirectory.*$/);
+  });
+});
+
+test("regions are scanned concurrently, 32 at a time", async () => {
+  const splitKeys = Array.from({ length: 41 }, (_, i) => `a${10 + i}`);
+  await withScene({ splitKeys }, async ({ cluster, client, traffic, pass }) => {
+    cluster.troubleFeeds({ scanMs: 2_000 });
+    const feed = started(client.changes({ start: "a10", end: "a50" }));
+    await pass(1_000);
+    const { requests } = traffic;
+    await feed;
+    assert.equal(requests, 32);
+  });
+});
+
+test('frequent writes to an "r" key do not starve the feeds of its region', async () => {
+  await withScene({}, async ({ client, put, pass }) => {
+    const feed = await started(client.changes({ prefix: "q" }));
+    let events = 0;
+    const reading = (async () => {
+      while (!(await feed.next()).done) events++;
+    })();
+    await pass(100);
+    for (let i = 0; i < 80; i++) await Promise.all([put("room", "1"), pass(250)]);
+    await feed.return?.();
+    await reading;
+    assert.ok(events >= 19, `${events} of 20 resolved timestamps`);
+  });
+});
+
+const STALLS: readonly (readonly [RegExp, (scene: Scene) => unknown])[] = [
+  [/too many pending incremental scans/, ({ cluster }) => {
+    cluster.troubleFeeds({ busy: 1 });
+    cluster.cutStore(1n);
+  }],
+  [/stream.*gRPC status 8/, ({ cluster }) => {
+    cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.RESOURCE_EXHAUSTED));
+    cluster.cutStore(1n);
+  }],
+  [/sends no resolved timestamps/, ({ cluster }) => cluster.troubleFeeds({ freezes: 1 })],
+  [/transaction \d+ holds a lock/, ({ client, pass }) =>
+    client.transaction(async (txn) => {
+      txn.put("b", "1");
+      await pass(14_000);
+    }, { pipelined: { flushBytes: 1 }, timeoutMs: 60_000 })],
+  [/pd\.split/, async ({ cluster, put, pass }) => {
+    cluster.troubleFeeds({ scanMs: 1_000 });
+    for (let i = 0; i < 28; i++) await Promise.all([put("room", "1"), pass(500)]);
+  }],
+];
+
+for (const [cause, stall] of STALLS) {
+  test(`a stall is reported once for all readers, with region, lag and cause: ${cause.source}`, async () => {
+    await withScene({}, async (scene) => {
+      const { cluster, client, warnings, pass } = scene;
+      await Promise.all(["a", "b"].map((prefix) => started(client.changes({ prefix }))));
+      await Promise.all([stall(scene), pass(14_000)]);
+      assert.equal(warnings.length, 1, warnings.join("\n"));
+      assert.match(
+        warnings.join(),
+        new RegExp(`region ${cluster.regionOf("a").id} .*lag \\d+ s.*${cause.source}`),
+      );
+    });
+  });
+}
+
+test("a stale lock is cleared although another program stays subscribed", async () => {
+  await withScene({}, async ({ cluster, client, warnings }) => {
+    openFeed(cluster).register("s");
+    const feed = await started(client.changes({ prefix: "s" }));
+    await leaveStaleLock(client, "s");
+    assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), ["s=1"]);
+    assert.deepEqual(warnings, []);
+  });
+});
+
+test("a stale lock on an unknown key is reported, and does not block watch()", async () => {
+  await withScene({}, async ({ cluster, client, warnings, put, pass }) => {
+    const foreign = openFeed(cluster);
+    foreign.register("s");
+    await pass(10);
+    await leaveStaleLock(client, "s");
+    const watch = await started(client.watch(["s", "t"], { value: codec.utf8 }));
+    const feed = started(client.changes({ prefix: "s" }));
+    for (const value of ["2", "3"]) {
+      await put("t", value);
+      assert.equal((await watch.next()).value.entries.get("t"), value);
+    }
+    await pass(15_000);
+    assert.match(warnings.join(), /stale lock/);
+    foreign.stream.cancel(undefined);
+    const next = watch.next();
+    await feed;
+    await pass(2_000);
+    await put("s", "4");
+    const { changed, entries } = (await next).value;
+    assert.deepEqual([changed.length, entries.get("s"), entries.get("t")], [1, "4", "3"]);
+  });
+});
+
+test("on TiKV versions that a feed can crash, watch() polls and changes() warns", async () => {
+  const versions = { "8.5.0": true, "v8.5.3": true, "9.0.0-beta.1": true, "8.5.4": false, "8.5.10": false };
+  for (const [storeVersion, isUnsafe] of Object.entries(versions)) {
+    await withScene({ storeVersion }, async ({ client, traffic, warnings, put }) => {
+      await put("a", "1");
+      const stop = new AbortController();
+      const watch = await started(client.watch({ prefix: "a" }, { value: codec.utf8, signal: stop.signal }));
+      await client.transaction((txn) => (txn.delete("a"), txn.put("ab", "2")));
+      const { entries, changed } = (await watch.next()).value;
+      assert.deepEqual([[...entries.values()], changed.length], [["2"], 2]);
+      assert.equal(traffic.requests === 0, isUnsafe, storeVersion);
+      const waiting = watch.next();
+      stop.abort(new Error("enough"));
+      await assert.rejects(waiting, stop.signal.reason);
+      warnings.length = 0;
+      await started(client.changes({ prefix: "a" }));
+      assert.equal(/can crash.*8\.5\.4/.test(warnings.join()), isUnsafe, storeVersion);
+    });
+  }
+});

@@ -1,0 +1,561 @@
+// SPDX-License-Identifier: Apache-2.0
+// client.changes() and client.watch() on an embedded cluster, in virtual time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  type ChangeEvent,
+  type Client,
+  codec,
+  connect,
+  type ConnectOptions,
+  type Transaction,
+} from "../../../mod.ts";
+import { utf8Decode } from "../../../src/bytes/utf8.ts";
+import { fault, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
+import { GRPC } from "../../../src/rpc/grpc_status.ts";
+import { ManualClock } from "../../../src/testing/manual_clock.ts";
+// The client loads these when a feed is asked for. That takes real time, in which no virtual time may pass.
+import "../../../src/changes/feed_streams.ts";
+import "../../../src/changes/reader.ts";
+import { SeededRandom } from "../../../src/testing/seeded_random.ts";
+import { hasKind } from "../../helpers/error_kind.ts";
+import { leaveLock } from "../../helpers/left_locks.ts";
+
+interface Scene {
+  readonly cluster: Playground;
+  readonly client: Client;
+  readonly sleep: (ms: number) => Promise<void>;
+}
+
+async function withScene(
+  work: (scene: Scene) => Promise<void>,
+  options: PlaygroundOptions = {},
+  ofClient: ConnectOptions = {},
+): Promise<void> {
+  const clock = new ManualClock();
+  const environment = { clock, random: new SeededRandom(1) };
+  const cluster = await clock.run(Playground.start({ stores: 3, environment, ...options }));
+  const client = await clock.run(connect(cluster, { ...ofClient }));
+  try {
+    const sleep = (ms: number): Promise<void> => new Promise((resolve) => void clock.timer(ms, resolve));
+    await clock.run(work({ cluster, client, sleep }));
+  } finally {
+    await clock.run(client.close());
+    await clock.run(cluster.close());
+  }
+}
+
+function told({ changes }: ChangeEvent): string {
+  const text = (bytes: Uint8Array | undefined): string => bytes === undefined ? "-" : utf8Decode(bytes);
+  return changes.map(({ key, value, oldValue }) => `${text(key)}:${text(oldValue)}>${text(value)}`).join(" ");
+}
+
+/** Reads transactions until there are as many. */
+async function take(changes: AsyncIterable<ChangeEvent>, count: number): Promise<ChangeEvent[]> {
+  const events: ChangeEvent[] = [];
+  for await (const event of changes) {
+    if (event.kind === "transaction") events.push(event);
+    if (events.length >= count) break;
+  }
+  return events;
+}
+
+async function put(client: Client, pairs: Readonly<Record<string, string | undefined>>): Promise<void> {
+  await client.transaction((txn) => write(txn, pairs));
+}
+
+function write(txn: Transaction, pairs: Readonly<Record<string, string | undefined>>): void {
+  for (const [key, value] of Object.entries(pairs)) {
+    if (value === undefined) txn.delete(key);
+    else txn.put(key, value);
+  }
+}
+
+test("changes() gives whole transactions in the order of their commits, with old and new values", async () => {
+  await withScene(async ({ client }) => {
+    const { ts } = await client.snapshot();
+    await put(client, { a: "1", z: "1" });
+    await put(client, { a: "2", b: "x".repeat(300) });
+    await put(client, { a: undefined });
+    const events = await take(client.changes({ end: "p" }, { since: ts }), 3);
+    assert.deepEqual(events.map(told), ["a:->1", `a:1>2 b:->${"x".repeat(300)}`, "a:2>-"]);
+    assert.ok(events.every((event, index) => index === 0 || event.ts > (events[index - 1]?.ts ?? 0n)));
+  }, { splitKeys: ["b", "m"] });
+});
+
+test("changes() begins now unless it is told otherwise, and a moment has all that was told before", async () => {
+  await withScene(async ({ client, sleep }) => {
+    await put(client, { a: "before" });
+    const iterator = client.changes({ prefix: "a" })[Symbol.asyncIterator]();
+    const first = iterator.next();
+    await sleep(100);
+    await put(client, { a: "after" });
+    const events = [(await first).value, (await iterator.next()).value] as ChangeEvent[];
+    assert.deepEqual(events.map(told), ["a:before>after", ""]);
+    const moment = events[1];
+    assert.equal(moment?.kind, "resolved");
+    const snapshot = await client.snapshot({ ts: moment?.ts });
+    assert.equal(utf8Decode(await snapshot.get("a") ?? new Uint8Array()), "after");
+    await iterator.return?.();
+  });
+});
+
+test("a cursor goes on behind its event, and only in its own feed", async () => {
+  await withScene(async ({ client }) => {
+    const { ts } = await client.snapshot();
+    for (const value of ["1", "2", "3"]) await put(client, { a: value });
+    const range = { prefix: "a" };
+    const [first] = await take(client.changes(range, { since: ts }), 1);
+    const rest = await take(client.changes(range, { since: first?.cursor }), 2);
+    assert.deepEqual(rest.map(told), ["a:1>2", "a:2>3"]);
+    await assert.rejects(
+      take(client.changes({ prefix: "b" }, { since: first?.cursor }), 1),
+      hasKind("misuse"),
+    );
+    await assert.rejects(take(client.changes(range, { since: "x" }), 1), RangeError);
+  });
+});
+
+test("a start that garbage collection has passed is an error, and history is held while somebody reads", async () => {
+  await withScene(async ({ client, sleep }) => {
+    const { ts } = await client.snapshot();
+    await put(client, { a: "1" });
+    await sleep(10);
+    const iterator = client.changes({ prefix: "a" })[Symbol.asyncIterator]();
+    const first = iterator.next();
+    await sleep(3_000);
+    await client.gc({ keepMs: 0 }, { waitMs: 0 });
+    await assert.rejects(
+      take(client.changes({ prefix: "a" }, { since: ts }), 1),
+      hasKind("snapshot-too-old"),
+    );
+    await first;
+    assert.notEqual((await client.gc({ keepMs: 0 }, { waitMs: 0 })).blocker, undefined);
+    await iterator.return?.();
+    assert.equal((await client.gc({ keepMs: 0 }, { waitMs: 0 })).blocker, undefined);
+  });
+});
+
+test("history that was collected while nobody could hold it is an error, and never a gap", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    const iterator = client.changes({ prefix: "a" }, { historyTtlMs: 10_000 })[Symbol.asyncIterator]();
+    await iterator.next();
+    const isUnheld = cluster.faults.add(
+      { method: ["SetGCBarrier", "UpdateServiceGCSafePoint"] },
+      fault.grpcStatus(GRPC.UNAVAILABLE),
+    );
+    const isUntold = cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNAVAILABLE));
+    for (const { id } of cluster.stores()) cluster.cutStore(id);
+    await put(client, { a: "1" });
+    await put(client, { a: "2" });
+    await sleep(15_000);
+    await client.gc({ keepMs: 0 }, { waitMs: 0 });
+    isUntold.remove();
+    const reading = assert.rejects(async () => {
+      for (;;) assert.deepEqual((await iterator.next()).value.changes, []);
+    }, hasKind("snapshot-too-old"));
+    await sleep(5_000);
+    isUnheld.remove();
+    await reading;
+  });
+});
+
+test("a reader whose history was lost hears so in its own words", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    const iterator = client.changes({ prefix: "a" }, { historyTtlMs: 10_000 })[Symbol.asyncIterator]();
+    await iterator.next();
+    const isUnheld = cluster.faults.add({ method: "SetGCBarrier" }, fault.grpcStatus(GRPC.UNAVAILABLE));
+    await sleep(15_000);
+    await client.gc({ keepMs: 0 }, { waitMs: 0 });
+    isUnheld.remove();
+    await sleep(5_000);
+    await assert.rejects(async () => {
+      for (;;) await iterator.next();
+    }, {
+      kind: "snapshot-too-old",
+      message: /^Cannot read changes since \d+: garbage collection has passed it/,
+    });
+  });
+});
+
+test("locks of a dead client do not hold changes back for ever", async () => {
+  await withScene(async ({ cluster, client }) => {
+    const { ts } = await client.snapshot();
+    await leaveLock(cluster, ["a", "m"]);
+    const events = await take(client.changes({ start: "m", end: "p" }, { since: ts }), 1);
+    assert.deepEqual(events.map(told), ["m:->1"]);
+  });
+});
+
+test("a region that falls silent is asked again", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    const iterator = client.changes({ end: "p" })[Symbol.asyncIterator]();
+    await iterator.next();
+    cluster.troubleFeeds({ freezes: 1 });
+    await sleep(1_500);
+    cluster.troubleFeeds({});
+    await put(client, { a: "1", n: "1" });
+    let event = (await iterator.next()).value as ChangeEvent;
+    while (event.kind === "resolved") event = (await iterator.next()).value as ChangeEvent;
+    assert.equal(told(event), "a:->1 n:->1");
+    await iterator.return?.();
+  }, { splitKeys: ["m"] });
+});
+
+test("a region that was refused often, and then falls silent, is asked again as soon", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    const changes = client.changes({ end: "p" });
+    const first = changes[Symbol.asyncIterator]();
+    const event = first.next();
+    cluster.troubleFeeds({ busy: 1 });
+    await sleep(20_000);
+    cluster.troubleFeeds({ freezes: 1 });
+    await sleep(4_000);
+    cluster.troubleFeeds({});
+    await event;
+    await first.return?.();
+  }, { splitKeys: ["m"] });
+});
+
+test("a flashback is told as what it is: a transaction that changes much", async () => {
+  await withScene(async ({ client }) => {
+    await put(client, { a: "1", n: "1" });
+    const { ts } = await client.snapshot();
+    await put(client, { a: "2", b: "1", n: "2" });
+    await client.ranges.flashback({ start: "a", end: "p" }, { to: ts });
+    const events = await take(client.changes({ end: "p" }, { since: ts }), 2);
+    assert.deepEqual(events.map(told), ["a:1>2 b:->1 n:1>2", "a:2>1 b:1>- n:2>1"]);
+    const iterator = client.changes({ end: "p" })[Symbol.asyncIterator]();
+    const next = iterator.next();
+    await put(client, { a: "3", b: "3", c: "3" });
+    await next;
+    const before = await client.snapshot();
+    await put(client, { a: "4", b: "4", c: "4" });
+    await client.ranges.flashback({ start: "a", end: "p" }, { to: before.ts });
+    const live: string[] = [];
+    while (live.length < 2) {
+      const { value } = await iterator.next() as { value: ChangeEvent };
+      if (value.kind === "transaction") live.push(told(value));
+    }
+    assert.equal(live.at(-1), "a:4>3 b:4>3 c:4>3");
+    await iterator.return?.();
+  }, { splitKeys: ["m"] });
+});
+
+test("of what a pipelined transaction writes twice, the last value is told, also when a scan is late", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    const { ts } = await client.snapshot();
+    let events: Promise<ChangeEvent[]> | undefined;
+    await client.transaction(async (txn) => {
+      txn.put("a", "first");
+      await sleep(100);
+      cluster.troubleFeeds({ scanMs: 4_000 });
+      const reading = take(client.changes({ prefix: "a" }, { since: ts }), 1);
+      await sleep(500); // the store has looked at the lock, and tells of it in half a second
+      txn.put("a", "second");
+      await sleep(5_000);
+      events = reading;
+    }, { pipelined: { flushBytes: 1 }, timeoutMs: 60_000 });
+    assert.deepEqual((await events)?.map(told), ["a:->second"]);
+  });
+});
+
+test("raw data of API version 2 is followed as well, by its rules", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    const ts = await client.pd.timestamp();
+    await client.raw.batchPut([["a/1", "1"], ["a/2", "1"], ["b", "1"]]);
+    await client.raw.delete("a/1");
+    await client.transaction((txn) => txn.put("a/1", "of a transaction"));
+    const raw = { mode: "raw", since: ts } as const;
+    const [first, second] = await take(client.changes({ prefix: "a/" }, raw), 2);
+    assert.deepEqual([first, second].map((event) => event && told(event)), ["a/2:->1", "a/1:->-"]);
+    const iterator = client.changes({ prefix: "a/" }, { ...raw, since: second?.cursor })
+      [Symbol.asyncIterator]();
+    const next = iterator.next();
+    await sleep(1_500);
+    await client.raw.put("a/3", "live");
+    await cluster.moveLeader("a/3");
+    const seen: string[] = [];
+    for (let event = await next; !seen.includes("a/3:->live"); event = await iterator.next()) {
+      seen.push(told(event.value as ChangeEvent));
+    }
+    await iterator.return?.();
+    await assert.rejects(
+      take(client.changes({ prefix: "a/" }, { since: second?.cursor }), 1),
+      hasKind("misuse"),
+    );
+  }, { apiVersion: 2 });
+  await withScene(
+    async ({ client }) => {
+      await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
+    },
+    {},
+    { mode: "raw" },
+  );
+});
+
+test("raw changes have all that is written after the beginning", async () => {
+  await withScene(
+    async ({ client }) => {
+      const since = await client.pd.timestamp();
+      await client.raw.put("a", "1");
+      const end = await client.pd.timestamp();
+      const seen: string[] = [];
+      for await (const event of client.changes({ end: "p" }, { mode: "raw", since })) {
+        if (event.kind === "transaction") seen.push(told(event));
+        if (seen.length > 0 || event.ts >= end) break;
+      }
+      assert.deepEqual(seen, ["a:->1"]);
+    },
+    { apiVersion: "v2" },
+    { mode: "mixed" },
+  );
+});
+
+test("own writes can be left out", async () => {
+  await withScene(async ({ client }) => {
+    const { ts } = await client.snapshot();
+    await client.transaction((txn) => write(txn, { a: "own" }), { txnSource: 17n });
+    await client.transaction((txn) => write(txn, { a: "own" }), { txnSource: 17 });
+    await put(client, { a: "other" });
+    for (const exceptSource of [17n, 17]) {
+      const [event] = await take(client.changes({ prefix: "a" }, { since: ts, exceptSource }), 1);
+      assert.equal(event === undefined ? "" : told(event), "a:own>other");
+    }
+  });
+});
+
+test("views have codecs, and keys without the prefix", async () => {
+  await withScene(async ({ client }) => {
+    const { ts } = await client.snapshot();
+    const counts = { key: codec.utf8, value: codec.uint64 };
+    await client.transaction((txn) => txn.sub("n/", counts).put("a", 7n));
+    for await (const { changes } of client.changes({}, { since: ts }).sub("n/", counts)) {
+      assert.deepEqual(changes[0], { key: "a", value: 7n, oldValue: undefined });
+      assert.equal(JSON.stringify(changes[0]), '{"key":"a","value":"7"}');
+      break;
+    }
+  }, { apiVersion: 2, keyspaces: ["other"] });
+});
+
+test("what stores would tell wrong, or not survive, is refused with the reason", async () => {
+  await withScene(async ({ client }) => {
+    await assert.rejects(take(client.changes(), 1), hasKind("unsupported"));
+    await assert.rejects(take(client.changes({ prefix: "row/" }), 1), hasKind("unsupported"));
+    assert.throws(() => client.changes({ prefix: "a" }, { sinse: 1n } as never), TypeError);
+    assert.throws(() => client.changes({ prefix: "a" }, { since: 1 as never }), TypeError);
+  });
+  await withScene(
+    async ({ client }) => {
+      await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
+    },
+    {},
+    { mode: "mixed" },
+  );
+  await withScene(async ({ cluster, client }) => {
+    cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+    await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
+  });
+});
+
+test("no feed is asked for where the stores have another API version", async () => {
+  for (const apiVersion of [1, 2] as const) {
+    const cluster = await Playground.start({ apiVersion, mode: "txn" });
+    const client = await connect(cluster, {
+      mode: "txn",
+      ...(apiVersion === 1 ? { apiVersion: 2 } : { apiVersion: 1 }),
+    });
+    await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
+    assert.equal(cluster.calls.get("EventFeedV2"), 0);
+    await client.close();
+    await cluster.close();
+  }
+});
+
+test("a signal and the end of the client end the reading", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    const controller = new AbortController();
+    const reason = new Error("enough");
+    const reading = assert.rejects(
+      take(client.changes({ prefix: "a" }, { signal: controller.signal }), 1),
+      reason,
+    );
+    await sleep(500);
+    controller.abort(reason);
+    await reading;
+    const other = await connect(cluster);
+    const ending = assert.rejects(take(other.changes({ prefix: "a" }), 1), hasKind("closed"));
+    await sleep(500);
+    await other.close();
+    await ending;
+  });
+});
+
+test("a reader that is stopped while it begins fails with the reason, and holds no history", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    cluster.faults.add({ method: "SetGCBarrier" }, fault.delay(200));
+    const reason = new Error("enough");
+    const controller = new AbortController();
+    const { signal } = controller;
+    const readers = [
+      client.changes({ prefix: "a" }, { signal }),
+      client.with({ signal }).changes({ prefix: "a" }),
+      client.watch(["a"], { signal }),
+    ].map((reader) => assert.rejects(reader[Symbol.asyncIterator]().next(), reason));
+    await sleep(100);
+    controller.abort(reason);
+    await Promise.all(readers);
+    await sleep(1_000);
+    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+  });
+});
+
+test("a reader that leaves while it begins does not wait for PD either", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    cluster.faults.add({ method: "SetGCBarrier" }, fault.delay(900));
+    const ended: unknown[] = [];
+    for (const reader of [client.changes({ prefix: "a" }), client.watch(["a"])]) {
+      const iterator = reader[Symbol.asyncIterator]();
+      void iterator.next().then(({ done }) => ended.push(done));
+      await sleep(100);
+      void iterator.return?.().then(({ done }) => ended.push(done));
+    }
+    await sleep(10);
+    assert.deepEqual(ended, [true, true, true, true]);
+    await sleep(1_000);
+    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+  });
+});
+
+test("a watch that is left while it reads what is there reads no further", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    await put(client, { a: "1" });
+    cluster.faults.add({ method: ["KvScan", "KvBatchGet", "KvGet"] }, fault.delay(900));
+    const ended: unknown[] = [];
+    for (const target of [["a", "b"], { prefix: "a" }]) {
+      const iterator = client.watch(target)[Symbol.asyncIterator]();
+      void iterator.next().then(({ done }) => ended.push(done));
+      await sleep(500);
+      await iterator.return?.();
+    }
+    await sleep(10);
+    assert.deepEqual(ended, [true, true]);
+  });
+});
+
+test("whoever stops reading does not wait for PD to hear of it", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    const controller = new AbortController();
+    const changes = client.changes({ prefix: "a" }, { signal: controller.signal, historyTtlMs: 10_000 });
+    const iterator = changes[Symbol.asyncIterator]();
+    // Only the last reader of a client deletes the barrier.
+    await using other = await connect(cluster);
+    const left = other.changes({ prefix: "b" })[Symbol.asyncIterator]();
+    await Promise.all([iterator.next(), left.next()]);
+    const isAway = cluster.faults.add({ method: ["SetGCBarrier", "DeleteGCBarrier"] }, fault.delay(60_000));
+    for (let i = 0; i < 4; i++) await iterator.next(); // PD is told how far it is, and does not answer
+    const ended: string[] = [];
+    const reading = assert.rejects(async () => {
+      for (;;) await iterator.next();
+    }, controller.signal.reason).then(() => ended.push("aborted"));
+    const leaving = left.return?.().then(() => ended.push("left"));
+    controller.abort();
+    await sleep(10);
+    assert.deepEqual(ended, ["aborted"]);
+    await sleep(1_000);
+    assert.deepEqual(ended, ["aborted", "left"]);
+    isAway.remove();
+    await Promise.all([reading, leaving]);
+  });
+});
+
+test("what does not fit into memory is read again, and nothing is lost", async () => {
+  await withScene(async ({ client }) => {
+    const { ts } = await client.snapshot();
+    for (let i = 0; i < 40; i++) {
+      await put(client, { [`a${i % 7}`]: `${i}-${"x".repeat(500)}`, m: String(i) });
+    }
+    const events = await take(client.changes({ end: "p" }, { since: ts, maxBufferedBytes: 5_000 }), 40);
+    const seen = events.map(({ changes }) => utf8Decode(changes.at(-1)?.value ?? new Uint8Array()));
+    assert.deepEqual(seen, Array.from({ length: 40 }, (_, i) => String(i)));
+  }, { splitKeys: ["b"] });
+});
+
+test("a region that is looked for while memory is short loses nothing", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    const iterator = client.changes({ end: "p" }, { maxBufferedBytes: 4_000 })[Symbol.asyncIterator]();
+    await iterator.next();
+    const storeId = cluster.regionOf("n").leader?.storeId ?? 0n;
+    for (let i = 0; i < 2; i++) await put(client, { a: `${i}${"x".repeat(500)}` });
+    await sleep(1_100); // they wait for the reader
+    const slow = cluster.faults.add({ method: ["GetRegion", "BatchScanRegions"] }, fault.delay(600));
+    cluster.cutStore(storeId);
+    await sleep(300);
+    for (let i = 2; i < 4; i++) await put(client, { a: `${i}${"x".repeat(500)}` });
+    await sleep(400);
+    slow.remove();
+    await put(client, { n: "1" });
+    await sleep(5);
+    const seen: string[] = [];
+    while (!seen.includes("a:end")) {
+      const { changes } = (await iterator.next()).value as ChangeEvent;
+      seen.push(
+        ...changes.map(({ key, value }) => `${utf8Decode(key)}:${utf8Decode(value ?? key).slice(0, 3)}`),
+      );
+      if (seen.length === 3) await put(client, { a: "end" });
+    }
+    assert.ok(seen.includes("n:1"), seen.join());
+    await iterator.return?.();
+  }, { splitKeys: ["m"] });
+});
+
+test("a region that waits for the scan of another is not forgotten when memory runs short", async () => {
+  await withScene(async ({ cluster, client, sleep }) => {
+    await cluster.moveLeader("a", 1n);
+    await cluster.moveLeader("n", 2n);
+    const iterator = client.changes({ end: "p" }, { maxBufferedBytes: 4_000 })[Symbol.asyncIterator]();
+    await iterator.next();
+    const isAway = cluster.faults.add(
+      { method: "EventFeedV2", storeId: 2n },
+      fault.grpcStatus(GRPC.UNAVAILABLE),
+    );
+    cluster.cutStore(2n);
+    for (let i = 0; i < 2; i++) await put(client, { a: `${i}${"x".repeat(700)}` });
+    await sleep(1_500); // these are there, and wait for the other region
+    cluster.troubleFeeds({ scanMs: 6_000 });
+    cluster.cutStore(1n);
+    for (let i = 2; i < 5; i++) await put(client, { a: `${i}${"x".repeat(700)}` });
+    isAway.remove();
+    const seen: string[] = [];
+    const reading = (async () => {
+      while (seen.length < 5) {
+        const { changes } = (await iterator.next()).value as ChangeEvent;
+        seen.push(...changes.map(({ value }) => utf8Decode(value ?? new Uint8Array()).slice(0, 1)));
+      }
+    })();
+    await Promise.race([reading, sleep(300_000)]);
+    assert.equal(seen.join(), "0,1,2,3,4");
+    await iterator.return?.();
+  }, { splitKeys: ["m"] });
+});
+
+test("watch() gives the latest state of some keys, now and after each change", async () => {
+  await withScene(async ({ client }) => {
+    await put(client, { a: "1", b: "1", c: "1" });
+    const seen: string[] = [];
+    for await (const { entries, changed } of client.watch(["b", "a", "x"], { value: codec.utf8 })) {
+      seen.push(`${changed.map(utf8Decode)}: ${entries.get("a")} ${entries.get("b")} ${entries.get("x")}`);
+      if (seen.length === 1) await put(client, { a: undefined, c: "2" });
+      else if (seen.length === 2) await put(client, { b: "2", x: "1" });
+      else break;
+    }
+    assert.deepEqual(seen, ["a,b: 1 1 undefined", "a: undefined 1 undefined", "b,x: undefined 2 1"]);
+    for await (const { entries } of client.watch({ prefix: "c" })) {
+      assert.equal(entries.size, 1);
+      break;
+    }
+    assert.throws(() => client.watch("a"), TypeError);
+    assert.throws(() => client.watch([]), RangeError);
+  });
+});

@@ -1,0 +1,187 @@
+// SPDX-License-Identifier: Apache-2.0
+// The change feed that stores of the embedded cluster serve, as TiKV's do (`components/cdc`).
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { create } from "@bufbuild/protobuf";
+import { ChangeDataRequest_DeregisterSchema, Event_LogType, type Event_Row } from "../../../gen/cdcpb_pb.ts";
+import { type Client, connect } from "../../../mod.ts";
+import { utf8Decode } from "../../../src/bytes/utf8.ts";
+import { Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
+import { ManualClock } from "../../../src/testing/manual_clock.ts";
+import { SeededRandom } from "../../../src/testing/seeded_random.ts";
+import { openFeed } from "../../helpers/feed_stream.ts";
+
+interface Scene {
+  readonly clock: ManualClock;
+  readonly cluster: Playground;
+  readonly client: Client;
+}
+
+async function withScene(
+  work: (scene: Scene) => Promise<void>,
+  options: PlaygroundOptions = {},
+): Promise<void> {
+  const clock = new ManualClock();
+  const environment = { clock, random: new SeededRandom(1) };
+  const cluster = await clock.run(Playground.start({ stores: 3, environment, ...options }));
+  const client = await clock.run(connect(cluster));
+  try {
+    await work({ clock, cluster, client });
+  } finally {
+    await clock.run(client.close());
+    await clock.run(cluster.close());
+  }
+}
+
+function told({ type, key, value, oldValue }: Event_Row): string {
+  const name = Object.entries(Event_LogType).find(([, number]) => number === type)?.[0];
+  return `${name} ${utf8Decode(key)} ${utf8Decode(oldValue)}>${utf8Decode(value)}`;
+}
+
+async function put({ clock, client }: Scene, pairs: Readonly<Record<string, string>>): Promise<void> {
+  await clock.run(client.transaction((txn) => {
+    for (const [key, value] of Object.entries(pairs)) txn.put(key, value);
+  }));
+}
+
+test("a feed begins with what was committed after its start, the newest first, and goes on live", async () => {
+  await withScene(async (scene) => {
+    const { clock, cluster } = scene;
+    await put(scene, { a: "1" });
+    await put(scene, { a: "2", b: "1" });
+    const feed = openFeed(cluster);
+    feed.register("a");
+    await clock.advance(10);
+    assert.deepEqual(feed.rows.map(told), [
+      "COMMITTED a 1>2",
+      "COMMITTED a >1",
+      "COMMITTED b >1",
+      "INITIALIZED  >",
+    ]);
+    await put(scene, { b: "2" });
+    await clock.advance(10);
+    assert.equal(told(feed.rows.at(-1) as Event_Row), "COMMITTED b 1>2");
+    assert.equal(feed.resolved.length, 0);
+    await clock.advance(1_000);
+    const last = feed.rows.at(-1)?.commitTs ?? 0n;
+    assert.ok((feed.resolved.at(-1)?.ts ?? 0n) > last);
+    assert.equal(feed.resolved.at(-1)?.requestId, 1n);
+  });
+});
+
+test("a lock is told with its values, its commit without, and holds the resolved timestamp back", async () => {
+  await withScene(async (scene) => {
+    const { clock, cluster, client } = scene;
+    await clock.run(cluster.split("m"));
+    await put(scene, { a: "1" });
+    const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
+    feed.register("a");
+    await clock.advance(10);
+    const txn = await clock.run(client.begin({ mode: "pessimistic" }));
+    await clock.run(txn.getForUpdate("a"));
+    txn.put("a", "2");
+    txn.put("z", "x".repeat(300));
+    await clock.run(txn.commit());
+    await clock.advance(1_010);
+    assert.deepEqual(feed.rows.slice(2).map(told), ["PREWRITE a 1>2", "COMMIT a >2"]);
+    assert.equal(feed.rows[2]?.startTs, txn.startTs);
+  });
+});
+
+test("splits, merges and other leaders end the feed of a region, each with its error", async () => {
+  await withScene(async ({ clock, cluster }) => {
+    const storeId = cluster.regionOf("a").leader?.storeId;
+    const feed = openFeed(cluster, { storeId });
+    feed.register("a");
+    await clock.advance(10);
+    await cluster.split("m");
+    await clock.advance(10);
+    feed.register("a");
+    feed.register("z");
+    await clock.advance(10);
+    await cluster.merge("m");
+    await clock.advance(10);
+    feed.register("a");
+    await clock.advance(10);
+    await cluster.moveLeader("a");
+    await clock.advance(10);
+    feed.register("a");
+    await clock.advance(10);
+    assert.deepEqual(feed.errors.map(({ name }) => name), [
+      "epochNotMatch",
+      "epochNotMatch",
+      "epochNotMatch",
+      "notLeader",
+      "notLeader",
+    ]);
+  });
+});
+
+test("requests are refused that no store could serve, and a version before 4.0.8 hears of no progress", async () => {
+  await withScene(async ({ clock, cluster }) => {
+    const storeId = cluster.regionOf("a").leader?.storeId;
+    const feed = openFeed(cluster, { storeId });
+    feed.register("a");
+    feed.register("a");
+    feed.register("a", { requestId: 2n });
+    feed.register("a", { requestId: 3n, header: { clusterId: 1n, ticdcVersion: "8.5.0" } });
+    feed.register("a", { requestId: 4n, kvApi: 2 });
+    feed.register("a", { requestId: 5n, regionId: 99n });
+    feed.send({
+      requestId: 2n,
+      request: { case: "deregister", value: create(ChangeDataRequest_DeregisterSchema) },
+    });
+    await clock.advance(10);
+    assert.deepEqual(feed.errors.map(({ requestId, name }) => `${requestId} ${name}`), [
+      "1 duplicateRequest",
+      "3 clusterIdMismatch",
+      "4 compatibility",
+      "5 regionNotFound",
+      "2 regionNotFound",
+    ]);
+    const old = openFeed(cluster, { storeId, version: "v8.5.0" });
+    old.register("a");
+    const other = openFeed(cluster, { storeId, metadata: { features: "stream-multiplexing,speed" } });
+    await clock.advance(2_000);
+    assert.equal(old.rows.length, 1);
+    assert.equal(old.resolved.length, 0);
+    assert.equal(other.status?.code, 12);
+    assert.equal(other.status?.message, "speed");
+  });
+});
+
+test("raw data under a feed of API version 1 ends the store", async () => {
+  await withScene(async ({ clock, cluster, client }) => {
+    const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
+    feed.register("a");
+    await clock.advance(10);
+    await clock.run(client.raw.put("a-long-key", "1"));
+    assert.equal(cluster.crashes.length, 0);
+    await clock.run(client.raw.put("short", "1").catch(() => {}));
+    assert.equal(cluster.crashes.length > 0, true);
+  });
+});
+
+test("feeds have the trouble that they are told to have", async () => {
+  await withScene(async (scene) => {
+    const { clock, cluster } = scene;
+    const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
+    await put(scene, { a: "1", b: "1" });
+    cluster.troubleFeeds({ scanMs: 100 });
+    feed.register("a");
+    await clock.advance(40);
+    await put(scene, { c: "1" });
+    await clock.advance(200);
+    assert.deepEqual(feed.rows.map(told).at(-1), "INITIALIZED  >");
+    assert.ok(feed.rows.map(told).indexOf("COMMITTED c >1") < 3);
+    cluster.troubleFeeds({ freezes: 1 });
+    await clock.advance(3_000);
+    assert.equal(feed.resolved.length, 0);
+    cluster.troubleFeeds({ busy: 1 });
+    feed.register("a", { requestId: 2n });
+    cluster.troubleFeeds({ congestions: 1 });
+    await clock.advance(1_000);
+    assert.throws(() => cluster.troubleFeeds({ busy: 2 }), RangeError);
+  });
+});

@@ -1,0 +1,255 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, codec, type Reader } from "../../../mod.ts";
+import { defineCollection } from "../../../src/collection/mod.ts";
+import { live, type LiveResult } from "../../../src/live/mod.ts";
+import { fault } from "../../../src/playground/mod.ts";
+import { inVirtualTime } from "../../helpers/virtual_world.ts";
+
+const ALL = { prefix: "k/" };
+const text = (reader: Reader) => reader.sub("k/", { key: codec.utf8, value: codec.utf8 });
+
+/** Applies `"a=1"` and `"-a"` in one transaction. */
+function write(client: Client, ...changes: string[]): Promise<void> {
+  return client.transaction((txn) => {
+    for (const [key = "", value] of changes.map((change) => change.split("="))) {
+      if (value === undefined) txn.delete(`k/${key.slice(1)}`);
+      else txn.put(`k/${key}`, value);
+    }
+  });
+}
+
+/** Collects results in the background, until the client closes. */
+function collect<T>(query: AsyncIterable<LiveResult<T>>): { values: T[]; error?: unknown } {
+  const seen: { values: T[]; error?: unknown } = { values: [] };
+  (async () => {
+    for await (const { value } of query) seen.values.push(value);
+  })().catch((error) => seen.error = error);
+  return seen;
+}
+
+const READS: readonly [string, (reader: Reader) => Promise<unknown>, ignored: string[], noticed: string[]][] =
+  [
+    ["get()", (r) => text(r).get("b"), ["b=1", "c=2", "a=1"], ["b=2", "-b", "b=1"]],
+    ["get() of an absent key", (r) => text(r).get("x"), ["-x", "x0=1"], ["x=1"]],
+    ["has()", (r) => text(r).has("b"), ["b=2"], ["-b"]],
+    ["batchGet()", (r) => text(r).batchGet(["b", "x"]), ["c=2"], ["x=1", "b=2"]],
+    ["a limited scan", (r) => text(r).scan({}, { limit: 2 }).toArray(), ["d=2", "c0=1", "b=1", "-a"], [
+      "c=2",
+      "a=1",
+      "-b",
+    ]],
+    ["a reverse scan", (r) => text(r).scan({}, { limit: 1, reverse: true }).toArray(), ["c=2"], [
+      "z=1",
+      "-z",
+      "-d",
+    ]],
+    ["an empty scan", (r) => text(r).scan({ prefix: "x" }).toArray(), ["y=1"], ["x1=1"]],
+    ["scanKeys()", (r) => text(r).scanKeys({}).toArray(), ["b=2", "-x"], ["x=1", "-b"]],
+    ["count()", (r) => text(r).count({ end: "d" }), ["b=2", "e=1"], ["a=1", "-b"]],
+  ];
+
+for (const [name, read, ignored, noticed] of READS) {
+  test(`live: a query of ${name} reruns only when what it read changes`, () =>
+    inVirtualTime({ splitKeys: ["k/c"] }, async ({ client, sleep }) => {
+      await write(client, "b=1", "c=1", "d=1");
+      let runs = 0;
+      collect(live(client, ALL, (reader) => (runs++, read(reader))));
+      await sleep(100);
+      for (const change of ignored) await write(client, change);
+      await sleep(3_000);
+      assert.equal(runs, 1);
+      for (const [index, change] of noticed.entries()) {
+        await write(client, change);
+        await sleep(60);
+        assert.equal(runs, 2 + index, change);
+      }
+    }));
+}
+
+test("live: the top of a collection's index ignores records outside its page, in a keyspace", () =>
+  inVirtualTime({ apiVersion: 2 }, async ({ client, sleep }) => {
+    const scores = defineCollection({
+      prefix: "score/",
+      key: codec.utf8,
+      value: codec.json<number>(),
+      indexes: { byPoints: (points) => points },
+    });
+    const put = async (name: string, points: number): Promise<void> => {
+      await client.transaction((txn) => scores.in(txn).put(name, points));
+      await sleep(100);
+    };
+    const top = async (reader: Reader): Promise<unknown> =>
+      (await scores.in(reader).byPoints.scan({}, { reverse: true, limit: 1 }).toArray())[0]?.key;
+    await put("ada", 5);
+    const seen = collect(live(client, [{ prefix: "score/" }, { prefix: "index/score/" }], top));
+    const withoutIndex = collect(live(client, { prefix: "score/" }, top));
+    await put("bob", 1);
+    await put("bob", 2);
+    await put("bob", 9);
+    assert.deepEqual(seen, { values: ["ada", "bob"] });
+    assert.match(String(withoutIndex.error), /^RangeError.*outside the range.*index prefix/);
+  }));
+
+test("live: a read outside the range fails the query even if the callback catches it", () =>
+  inVirtualTime({}, async ({ client }) => {
+    const reads = [
+      (reader: Reader) => reader.get("l"),
+      (reader: Reader) => reader.batchGet(["k/a", "l"]),
+      (reader: Reader) => reader.scan({ start: "k/" }, { limit: 1 }).toArray(),
+      (reader: Reader) => reader.count({}),
+    ];
+    for (const read of reads) {
+      const query = live(
+        client,
+        ALL,
+        (reader) => Promise.resolve(reader).then(read as never).catch(() => "fallback"),
+      );
+      await assert.rejects(query[Symbol.asyncIterator]().next(), RangeError);
+    }
+  }));
+
+test("live: a result computed despite a failed read is discarded and retried", () =>
+  inVirtualTime({}, async ({ client, cluster, warnings, sleep }) => {
+    await write(client, "a=1");
+    const outage = cluster.faults.add({ method: "KvScan" }, fault.dropRequest());
+    const read = (reader: Reader) =>
+      text(reader).scanKeys({}, { timeoutMs: 500 }).toArray().catch(() => "fallback");
+    const seen = collect(live(client, ALL, read));
+    await sleep(2_000);
+    outage.remove();
+    await sleep(10_000);
+    assert.deepEqual(seen, { values: [["a"]] });
+    assert.match(warnings.join(), /A live query failed and will be retried/);
+  }));
+
+for (const [name, filler] of [["few", 0], ["too many to keep", 5]] as const) {
+  test(`live: commits during a run are judged by that run's reads, when they are ${name}`, () =>
+    inVirtualTime({}, async ({ client, sleep }) => {
+      await write(client, "pointer=a", "a=1", "b=1");
+      let runs = 0;
+      const seen = collect(live(client, ALL, async (reader) => {
+        const key = await text(reader).get("pointer") ?? "";
+        const value = await text(reader).get(key);
+        if (++runs > 1) {
+          for (let i = 0; i < filler; i++) await write(client, `filler=${"x".repeat(500_000)}`);
+          await write(client, runs === 2 ? "b=2" : "a=2");
+          await sleep(10);
+        }
+        return `${key}=${value}`;
+      }));
+      await sleep(100);
+      await write(client, "pointer=b");
+      await sleep(3_000);
+      assert.deepEqual(seen, { values: ["a=1", "b=1", "b=2"] });
+    }));
+}
+
+test("live: 1,000 subscribers, by object or by key, cost one run per change", () =>
+  inVirtualTime({}, async ({ client, sleep }) => {
+    let runs = 0;
+    const read = (reader: Reader) => (runs++, text(reader).get("a"));
+    const shared = live(client, ALL, read, { key: "a" });
+    const all = Array.from(
+      { length: 1_000 },
+      (_, i) => collect(i % 2 ? shared : live(client, ALL, read, { key: "a" })),
+    );
+    await sleep(100);
+    await write(client, "a=1");
+    await sleep(100);
+    const late = collect(shared);
+    const other = collect(live(client, { prefix: "k/a" }, read, { key: "a" }));
+    await sleep(100);
+    assert.equal(runs, 2);
+    for (const seen of all) assert.deepEqual(seen, { values: [undefined, "1"] });
+    assert.deepEqual(late, { values: ["1"] });
+    assert.match(String(other.error), /in use with another range/);
+  }));
+
+test("live: reruns are rate-limited, and a slow consumer gets the latest result", () =>
+  inVirtualTime({}, async ({ client, sleep }) => {
+    let runs = 0;
+    const query = live(client, ALL, (reader) => (runs++, text(reader).get("a")), { minIntervalMs: 500 });
+    const slow = query[Symbol.asyncIterator]();
+    await slow.next();
+    for (let i = 1; i <= 90; i++) {
+      await write(client, `a=${i}`);
+      await sleep(10);
+    }
+    await sleep(1_000);
+    assert.deepEqual([(await slow.next()).value.value, runs], ["90", 3]);
+    await slow.return?.();
+  }));
+
+test("live: a query stops with its last subscriber, and starts again with the next", () =>
+  inVirtualTime({}, async ({ client, sleep }) => {
+    let runs = 0;
+    const read = (reader: Reader) => (runs++, text(reader).get("a"));
+    const stop = new AbortController();
+    const idle = live(client, ALL, read, { key: "a", signal: stop.signal })[Symbol.asyncIterator]();
+    const waiting = live(client, ALL, read, { key: "a" })[Symbol.asyncIterator]();
+    await Promise.all([idle.next(), waiting.next()]);
+    const pending = waiting.next();
+    await sleep(100);
+    await waiting.return?.();
+    assert.equal((await pending).done, true);
+    stop.abort(new Error("stop"));
+    await write(client, "a=1");
+    await sleep(100);
+    assert.equal(runs, 1);
+    await assert.rejects(idle.next(), /stop/);
+    const again = collect(live(client, ALL, read, { key: "a" }));
+    await sleep(100);
+    await client.close();
+    await sleep(1);
+    assert.deepEqual([again.values, (again.error as { kind: string }).kind], [["1"], "closed"]);
+  }));
+
+test("live: an error from the callback ends every iteration with that error", () =>
+  inVirtualTime({}, async ({ client, sleep }) => {
+    const error = new Error("bad record");
+    const query = live(client, ALL, async (reader) => await text(reader).get("a") && Promise.reject(error));
+    const all = [collect(query), collect(query)];
+    await sleep(100);
+    await write(client, "a=1");
+    await sleep(100);
+    for (const seen of all) assert.ok(seen.error === error && seen.values.length === 1);
+  }));
+
+test("live: while the feed is stalled, the reads are repeated and the callback runs only after a change", () =>
+  inVirtualTime({}, async ({ client, cluster, sleep }) => {
+    cluster.troubleFeeds({ busy: 1 });
+    const seen = collect(live(client, ALL, (reader) => text(reader).scanKeys({}).toArray()));
+    await sleep(15_000);
+    await write(client, "a=1");
+    await sleep(5_000);
+    assert.deepEqual(seen, { values: [[], ["a"]] });
+  }));
+
+test("live: invalid arguments are rejected at the call, and an unsupported range at the first read", () =>
+  inVirtualTime({}, async ({ client }) => {
+    assert.throws(() => live({} as never, ALL, () => 1), TypeError);
+    assert.throws(() => live(client, "k/" as never, () => 1), TypeError);
+    assert.throws(() => live(client, [], () => 1), RangeError);
+    assert.throws(() => live(client, ALL, undefined as never), TypeError);
+    assert.throws(() => live(client, ALL, () => 1, { minIntervalMs: -1 }), RangeError);
+    await assert.rejects(live(client, {}, () => 1)[Symbol.asyncIterator]().next(), { kind: "unsupported" });
+  }));
+
+test("live: a query outlasts a flashback of its range and a long idle period", () =>
+  inVirtualTime({ splitKeys: ["k/m"] }, async ({ client, cluster, open, sleep }) => {
+    await write(client, "a=old", "z=old");
+    const { ts } = await client.snapshot();
+    await write(client, "a=new", "z=new");
+    const read = async (reader: Reader) => [...(await text(reader).batchGet(["a", "z"])).values()].join();
+    const seen = collect(live(await open(), ALL, read));
+    await sleep(2_000);
+    cluster.faults.add({ method: "KvFlashbackToVersion", times: 1 }, fault.delay(2_000));
+    await client.ranges.flashback(ALL, { to: ts });
+    await sleep(90_000);
+    await write(client, "a=last");
+    await sleep(100);
+    assert.deepEqual(seen, { values: ["new,new", "old,old", "last,old"] });
+  }));

@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { CallOptions, Client } from "../../../mod.ts";
+import { fault } from "../../../src/playground/mod.ts";
+import { startScene } from "../txn/call_fixture.ts";
+
+/** A signal as polyfills and other realms have it. */
+class ForeignSignal extends EventTarget {
+  aborted = false;
+  reason: unknown;
+
+  abort(reason: unknown): void {
+    this.aborted = true;
+    this.reason = reason;
+    this.dispatchEvent(new Event("abort"));
+  }
+}
+
+const CALLS: Readonly<Record<string, (client: Client, options: CallOptions) => Promise<unknown>>> = {
+  "raw.get": (client, options) => client.raw.get("k", options),
+  "raw.scan": (client, options) => client.raw.scan({}, options).toArray(),
+  "snapshot": async (client, options) => await (await client.snapshot(options)).get("k"),
+  "snapshot.scan": async (client, options) => await (await client.snapshot()).scan({}, options).toArray(),
+  "transaction": (client, options) => client.transaction((txn) => txn.get("k"), options),
+  "txn.scan": (client, options) => client.transaction((txn) => txn.scan({}, options).toArray()),
+  "view": (client, options) => client.with(options).raw.get("k"),
+};
+
+test("a signal of another realm ends every call, with its own reason", async () => {
+  for (const [name, call] of Object.entries(CALLS)) {
+    await using scene = await startScene({ mode: "mixed" }, { stores: 1, mode: undefined });
+    scene.cluster.faults.add({ storeId: 1n }, fault.dropReply());
+    const signal = new ForeignSignal();
+    const calling = call(scene.client, { signal: signal as unknown as AbortSignal });
+    const reason = new Error("enough");
+    const ended = assert.rejects(calling, (error) => error === reason, name);
+    await scene.clock.advance(50);
+    signal.abort(reason);
+    await scene.run(ended);
+    await assert.rejects(
+      scene.run(call(scene.client, { signal: signal as unknown as AbortSignal })),
+      reason,
+      name,
+    );
+  }
+});

@@ -1,0 +1,269 @@
+// SPDX-License-Identifier: Apache-2.0
+// A client without calls drops its timers and streams, and resumes with the next call.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, type ClientEvent, codec, connect, type ConnectOptions } from "../../../mod.ts";
+import type { Clock, Timer } from "../../../src/async/clock.ts";
+import { Pd } from "../../../src/pd/mod.ts";
+import { ManualClock, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
+import type { Transport } from "../../../src/rpc/transport.ts";
+import { SeededRandom } from "../../../src/testing/seeded_random.ts";
+
+const IDLE_MS = 20_000;
+const TEXT = { value: codec.utf8 };
+
+interface World extends AsyncDisposable {
+  readonly clock: ManualClock;
+  readonly cluster: Playground;
+  readonly client: Client;
+  readonly options: Pick<ConnectOptions, "environment" | "transport" | "idleCloseMs">;
+  readonly events: ClientEvent[];
+  /** The client's pending timers and open streams. */
+  held(): number;
+  /** Waits out the quiet period, and asserts that nothing is left. */
+  rest(): Promise<void>;
+  put(key: string, value: string): Promise<unknown>;
+  get(key: string): Promise<string | undefined>;
+}
+
+async function start(own: ConnectOptions = {}, layout: PlaygroundOptions = {}): Promise<World> {
+  const clock = new ManualClock();
+  const random = new SeededRandom(1);
+  const cluster = await clock.run(
+    Playground.start({ stores: 3, pdMembers: 3, mode: "txn", environment: { clock, random }, ...layout }),
+  );
+  const held = new Set<unknown>();
+  const counted: Clock = {
+    now: () => clock.now(),
+    wallNow: () => clock.wallNow(),
+    pauseFor: (work) => clock.pauseFor(work),
+    timer: (ms, callback): Timer => {
+      const timer = clock.timer(ms, () => (held.delete(timer), callback()));
+      held.add(timer);
+      return { cancel: () => (held.delete(timer), timer.cancel()) };
+    },
+  };
+  const inner = cluster.connectOptions().transport;
+  const transport: Transport = {
+    unary: (...args) => inner.unary(...args),
+    connect: (...args) => inner.connect(...args),
+    closeAddress: (...args) => inner.closeAddress(...args),
+    close: () => inner.close(),
+    stream: (endpoint, path, handlers, options) => {
+      const onClose: typeof handlers.onClose = (status) => (held.delete(stream), handlers.onClose(status));
+      const onMessage = handlers.onMessage.bind(handlers);
+      const stream = inner.stream(endpoint, path, { onMessage, onClose }, options);
+      held.add(stream);
+      return stream;
+    },
+  };
+  const events: ClientEvent[] = [];
+  const options = { environment: { clock: counted, random }, transport, idleCloseMs: IDLE_MS };
+  const client = await clock.run(
+    connect(cluster, { ...options, observe: (e) => void events.push(e), ...own }),
+  );
+  return {
+    clock,
+    cluster,
+    client,
+    options,
+    events,
+    held: () => held.size,
+    async rest(): Promise<void> {
+      await clock.advance(IDLE_MS + 5_000);
+      assert.equal(held.size, 0);
+    },
+    put: (key, value) => clock.run(client.transaction((txn) => txn.put(key, value))),
+    get: (key) => clock.run(client.transaction((txn) => txn.sub("", TEXT).get(key))),
+    async [Symbol.asyncDispose](): Promise<void> {
+      await clock.run(client.close());
+      await clock.run(cluster.close());
+    },
+  };
+}
+
+for (const [name, layout] of [["PD", {}], ["PD microservices", { services: {} }]] as const) {
+  test(`an idle client of ${name} holds nothing and sends nothing, and the next call works`, async () => {
+    await using world = await start({ hungRequestMs: 1_000 }, layout);
+    for (const value of ["1", "2"]) {
+      await world.put("k", value);
+      await world.clock.advance(IDLE_MS - 1_000);
+      assert.ok(world.held() > 0);
+      await world.rest();
+      world.events.length = 0;
+      await world.clock.advance(600_000);
+      assert.deepEqual(world.events, []);
+      assert.equal(await world.get("k"), value);
+      assert.deepEqual(world.events.filter(({ type }) => type === "retry" || type === "warning"), []);
+    }
+  });
+}
+
+test("a raw client, a client that was never used and a PD client become idle", async () => {
+  await using world = await start({}, { mode: "raw" });
+  await world.rest();
+  await world.clock.run(world.client.raw.put("k", "v"));
+  const pd = await world.clock.run(Pd.connect(world.cluster.pdAddresses, world.options));
+  const before = await world.clock.run(pd.timestamp());
+  await world.rest();
+  assert.ok(await world.clock.run(pd.timestamp()) > before);
+  assert.equal((await world.clock.run(world.client.raw.get("k")))?.length, 1);
+  await world.clock.run(pd.close());
+});
+
+test("a call that starts just before, as or just after the client becomes idle succeeds without a retry", async () => {
+  await using world = await start();
+  for (const offsetMs of [-2, -1, -0.1, 0, 0.1, 1, 2]) {
+    await world.get("k");
+    await world.clock.advance(IDLE_MS + offsetMs);
+    await world.put("k", `${offsetMs}`);
+    assert.equal(await world.get("k"), `${offsetMs}`);
+  }
+  assert.deepEqual(world.events.filter(({ type }) => type === "retry" || type === "warning"), []);
+});
+
+test("the first call after regions, stores and the PD leader have changed reads current data", async () => {
+  await using world = await start();
+  const { clock, cluster } = world;
+  await world.put("z", "old");
+  await world.rest();
+  await clock.run(cluster.split("m"));
+  await clock.run(cluster.moveLeader("z"));
+  for (const { id } of cluster.stores()) await clock.run(cluster.readdressStore(id));
+  const former = cluster.pdLeader ?? assert.fail();
+  await clock.run(cluster.movePdLeader());
+  await clock.run(cluster.stopPd(former));
+  const other = await clock.run(connect(cluster));
+  await clock.run(other.transaction((txn) => txn.put("z", "new")));
+  await clock.run(other.close());
+  assert.equal(await world.get("z"), "new");
+});
+
+test("a region whose TTL expired while the client was idle is loaded again before it is used", async () => {
+  await using world = await start({ regionCacheTtlMs: 60_000 }, { mode: "raw" });
+  await world.clock.run(world.client.raw.put("k", "v"));
+  await world.clock.advance(120_000);
+  await world.clock.run(world.cluster.moveLeader("k"));
+  await world.clock.run(world.client.raw.get("k"));
+  assert.deepEqual(world.events.filter(({ type }) => type === "retry"), []);
+});
+
+test("a client becomes idle while a store is down, and uses it again after it has returned", async () => {
+  await using world = await start({}, { stores: 1 });
+  const { clock, cluster, client } = world;
+  await world.put("k", "v");
+  const { id } = cluster.stores()[0] ?? assert.fail();
+  await clock.run(cluster.stopStore(id));
+  await assert.rejects(clock.run(client.transaction((txn) => txn.get("k"), { timeoutMs: 3_000 })));
+  await world.rest();
+  await clock.run(cluster.startStore(id));
+  assert.equal(await world.get("k"), "v");
+});
+
+test("a snapshot that GC passed while the client was idle is rejected", async () => {
+  await using world = await start();
+  const { clock, cluster, client } = world;
+  await world.put("k", "v");
+  const snapshot = await clock.run(client.snapshot());
+  await clock.run(snapshot.get("k"));
+  await world.rest();
+  const other = await clock.run(connect(cluster));
+  await clock.run(other.gc(await clock.run(other.pd.timestamp())));
+  await clock.run(other.close());
+  await assert.rejects(clock.run(snapshot.get("other")), { kind: "snapshot-too-old" });
+});
+
+test("an open transaction keeps the client awake and its locks alive", async () => {
+  await using world = await start();
+  const { clock, client } = world;
+  for (const mode of ["optimistic", "pessimistic"] as const) {
+    const txn = await clock.run(client.begin({ mode }));
+    if (mode === "pessimistic") await clock.run(txn.getForUpdate("k"));
+    await clock.advance(3 * IDLE_MS);
+    assert.ok(world.held() > 0);
+    if (mode === "pessimistic") {
+      const blocked = client.transaction((other) => other.getForUpdate("k"), { mode, timeoutMs: 1_000 });
+      await assert.rejects(clock.run(blocked));
+    }
+    txn.put("k", mode);
+    await clock.run(txn.commit());
+    await world.rest();
+    assert.equal(await world.get("k"), mode);
+  }
+});
+
+test("a background commit that outlasts the quiet period finishes", async () => {
+  await using world = await start({ idleCloseMs: 100 }, { stores: 1 });
+  const { clock, cluster, client } = world;
+  await clock.run(cluster.split("m"));
+  const { id } = cluster.stores()[0] ?? assert.fail();
+  const txn = await clock.run(client.begin({ onBackground: () => void cluster.stopStore(id) }));
+  for (const key of ["a", "z"]) txn.put(key, "v");
+  await clock.run(txn.commit());
+  await clock.advance(3_000);
+  const outcomes = (): unknown[] => world.events.flatMap((e) => e.type === "background" ? [e.isError] : []);
+  assert.deepEqual(outcomes(), []);
+  await clock.run(cluster.startStore(id));
+  await world.rest();
+  assert.deepEqual(outcomes(), [false]);
+});
+
+test("a change feed and a PD watch keep the client awake until they are closed", async () => {
+  await using world = await start();
+  const { clock, client } = world;
+  const watches = [
+    (signal: AbortSignal) => client.watch({ prefix: "k" }, { signal }),
+    (signal: AbortSignal) => client.pd.storage.watch({ prefix: "/idle/" }, { signal }),
+  ];
+  for (const watch of watches) {
+    const stop = new AbortController();
+    const ended = Array.fromAsync<unknown>(watch(stop.signal)).catch(() => {});
+    await clock.advance(3 * IDLE_MS);
+    world.events.length = 0;
+    await clock.advance(61_000);
+    assert.ok(world.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
+    stop.abort();
+    await clock.run(ended);
+    await clock.advance(IDLE_MS);
+    await world.rest();
+  }
+});
+
+test("a client of a resource group becomes idle, and acquires tokens again afterwards", async () => {
+  await using world = await start({ resourceControl: true, resourceGroup: "default" });
+  await world.put("k", "v");
+  await world.rest();
+  await world.clock.advance(600_000);
+  world.events.length = 0;
+  await world.put("k", "w");
+  await world.clock.advance(6_000);
+  assert.ok(world.events.some((event) => event.type === "rpc" && event.method === "AcquireTokenBuckets"));
+});
+
+test("scheduled work keeps the client awake", async () => {
+  for (
+    const options of [{ regionsRefreshMs: 100_000 }, { gc: { keepMs: 600_000 } }]
+  ) {
+    await using world = await start(options);
+    await world.put("k", "v");
+    await world.clock.advance(3 * IDLE_MS);
+    world.events.length = 0;
+    await world.clock.advance(61_000);
+    assert.ok(world.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
+  }
+});
+
+test("held history keeps the client awake, so that renewals follow changes of the PD members", async () => {
+  await using world = await start();
+  const { clock, client } = world;
+  for (const end of ["release", "detach"] as const) {
+    const held = await clock.run(client.holdHistory({ name: end }));
+    await clock.advance(3 * IDLE_MS);
+    world.events.length = 0;
+    await clock.advance(61_000);
+    assert.ok(world.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
+    await clock.run(held[end]());
+    await world.rest();
+  }
+});

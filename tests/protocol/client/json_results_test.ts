@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+// What the client gives out can be written as JSON: 64-bit numbers as text, bytes as hex. Programs see
+// the same values as before.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  type ClientEvent,
+  codec,
+  type CommitInfo,
+  connect,
+  KeySet,
+  Kv,
+  ReadDetails,
+  TransactionDetails,
+} from "../../../mod.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+
+/** What a program reads that is sent the value. */
+function sent(value: unknown): unknown {
+  return JSON.parse(JSON.stringify(value));
+}
+
+test("JSON.stringify() writes health, stores, members and regions, as a whole and in parts", async () => {
+  await using cluster = await Playground.start({ stores: 3 });
+  await using client = await connect(cluster);
+  const health = await client.health();
+  const [store] = health.stores;
+  assert.equal(typeof store?.id, "bigint");
+  assert.deepEqual(sent({ health }), {
+    health: {
+      pd: { isReachable: true, leader: health.pd.leader, members: 1 },
+      stores: health.stores.map((one) => ({ ...one, id: String(one.id) })),
+      cachedRegions: health.cachedRegions,
+      cachedRegionBytes: health.cachedRegionBytes,
+    },
+  });
+  assert.deepEqual(sent(health.stores.slice(0, 1)), [{ ...store, id: String(store?.id) }]);
+  const [first] = await client.pd.stores();
+  assert.deepEqual(sent(first), { ...first, id: String(first?.id), labels: { host: "store-1" } });
+  const members = await client.pd.members();
+  assert.deepEqual(sent(members), members.map((member) => ({ ...member, id: String(member.id) })));
+  await client.raw.get("a");
+  await client.pd.split(["m"]);
+  const region = await client.pd.region("a");
+  const { end, peers, id } = sent(region) as Record<string, unknown>;
+  assert.deepEqual([end, id], ["6d", String(region?.id)]);
+  assert.deepEqual(peers, sent(region?.peers));
+  assert.deepEqual(sent(region?.leader), {
+    ...region?.leader,
+    id: String(region?.leader?.id),
+    storeId: String(region?.leader?.storeId),
+  });
+});
+
+test("JSON.stringify() writes the maps of batch reads as lists of entries", async () => {
+  await using cluster = await Playground.start();
+  await using client = await connect(cluster, { mode: "txn" });
+  const codecs = { key: codec.utf8, value: codec.json<{ age: number }>() };
+  await client.transaction((txn) => txn.sub("user/", codecs).put("ada", { age: 36 }));
+  const snapshot = await client.snapshot();
+  assert.deepEqual(sent(await snapshot.sub("user/", codecs).batchGet(["ada", "bob"])), [["ada", {
+    age: 36,
+  }]]);
+  assert.deepEqual(sent(await snapshot.sub("user/").batchGet(["ada"])), [["616461", "7b22616765223a33367d"]]);
+  assert.deepEqual(sent(new KeySet(["a"])), ["61"]);
+});
+
+test("what can be written as JSON is compared, printed and copied as before", async () => {
+  await using cluster = await Playground.start();
+  await using client = await connect(cluster);
+  const [store] = await client.pd.stores();
+  assert.ok(store !== undefined);
+  assert.deepEqual(store, { ...store });
+  assert.deepEqual(structuredClone(store), store);
+  assert.ok(!Object.keys(store).includes("toJSON"));
+});
+
+test("JSON.stringify() writes what transactions, snapshots, locks and plans give out", async () => {
+  await using cluster = await Playground.start();
+  await using client = await connect(cluster, { mode: "txn" });
+  const infos: CommitInfo[] = [];
+  const details = new TransactionDetails();
+  const txn = await client.begin({ details, onCommit: (info) => infos.push(info) });
+  await txn.get("a");
+  txn.put("a", "1");
+  const result = await txn.commit();
+  const commitTs = String(result.commitTs);
+  assert.deepEqual(sent(result), { commitTs, path: result.path });
+  assert.deepEqual([(sent(infos) as CommitInfo[])[0]?.commitTs], [commitTs]);
+  const fate = await client.locks.endOf({ startTs: txn.startTs, primary: "a" });
+  assert.deepEqual(sent(fate), { state: "committed", commitTs });
+  const collected = await client.gc({ keepMs: 0 }, { waitMs: 0 });
+  const safePoint = String(collected.safePoint);
+  assert.deepEqual(sent(collected), { safePoint, locks: 0, regions: 1 });
+  const state = { txnSafePoint: safePoint, gcSafePoint: safePoint, barriers: [] };
+  assert.deepEqual(sent(await client.pd.gc.state()), state);
+  const reads = new ReadDetails();
+  const snapshot = await client.snapshot({ details: reads });
+  assert.deepEqual(sent(await snapshot.getVersioned("a")), { value: "31", commitTs });
+  assert.deepEqual((sent(reads) as ReadDetails).requests, sent(Object.fromEntries(reads.requests)));
+  const { requests, attempts, reads: ofTxn } = sent(details) as Record<string, Record<string, unknown>>;
+  assert.equal(attempts, 1);
+  assert.deepEqual(Object.keys(requests ?? {}), ["KvPrewrite"]);
+  assert.deepEqual(ofTxn?.["scan"], {
+    processedVersions: "0",
+    processedBytes: "0",
+    totalVersions: "0",
+    blockReads: "0",
+    blockReadBytes: "0",
+    blockCacheHits: "0",
+    skippedKeys: "0",
+    skippedDeletes: "0",
+  });
+  const replies = await client.plan(Kv.mvccGetByKey, {})
+    .toKeys(["a"], ([key = new Uint8Array(0)]) => ({ key })).run();
+  assert.match(JSON.stringify(replies), new RegExp(commitTs));
+});
+
+test("[REG-058] [REG-061] [OBS-006] [OBS-052] JSON.stringify() writes every event that an observer gets", async () => {
+  await using cluster = await Playground.start({ stores: 3 });
+  const lines: string[] = [];
+  const events: ClientEvent[] = [];
+  await using client = await connect(cluster, {
+    observe: (event) => {
+      events.push(event);
+      lines.push(JSON.stringify(event));
+    },
+  });
+  cluster.faults.add({ method: "RawGet", times: 1 }, fault.staleCommand());
+  await client.raw.get("a");
+  assert.equal(lines.length, events.length);
+  const retry = events.findIndex((event) => event.type === "retry");
+  const { regionId, storeId, ...rest } = events[retry] as ClientEvent & { readonly type: "retry" };
+  assert.deepEqual(JSON.parse(lines[retry] ?? "{}"), {
+    ...rest,
+    regionId: String(regionId),
+    storeId: String(storeId),
+  });
+});

@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+// What calls keep in memory: bytes, not milliseconds, so that a busy machine changes nothing.
+
+import assert from "node:assert/strict";
+import process from "node:process";
+import { test } from "node:test";
+import { setImmediate } from "node:timers";
+import { type Client, connect } from "../../../mod.ts";
+import { Playground } from "../../../src/playground/mod.ts";
+import { freeHeap } from "../../helpers/heap.ts";
+
+const ROWS = 20_000;
+const NAMES: readonly string[] = Array.from({ length: ROWS }, (_, i) => `key-${String(i).padStart(8, "0")}`);
+
+interface Scene extends AsyncDisposable {
+  readonly client: Client;
+}
+
+async function start(): Promise<Scene> {
+  const cluster = await Playground.start();
+  const client = await connect(cluster, { mode: "mixed" });
+  const value = "v".repeat(40);
+  await client.raw.batchPut(NAMES.map((name) => [name, value]));
+  return {
+    client,
+    async [Symbol.asyncDispose](): Promise<void> {
+      await client.close();
+      await cluster.close();
+    },
+  };
+}
+
+/** What is in use once everything is freed that can be. */
+async function usedBytes(): Promise<number> {
+  for (let turn = 0; turn < 3; turn++) {
+    await new Promise<void>((resolve) => void setImmediate(resolve));
+    freeHeap();
+  }
+  return process.memoryUsage().heapUsed;
+}
+
+test("a scanned row keeps its entry and two arrays", async () => {
+  await using scene = await start();
+  const scan = (): Promise<unknown[]> => scene.client.raw.scan({}).toArray();
+  // Once before, so that what is made on first use is there; held, so that nothing is freed in between.
+  const first = await scan();
+  const before = await usedBytes();
+  const rows = await scan();
+  const each = (await usedBytes() - before) / rows.length;
+  assert.deepEqual([first.length, rows.length], [ROWS, ROWS]);
+  // 230 in JavaScriptCore, 260 in V8.
+  assert.ok(each > 100 && each < 340, `a row has ${each} bytes`);
+});
+
+test("calls that are over keep nothing", async () => {
+  await using scene = await start();
+  const { raw } = scene.client;
+  const calls = async (): Promise<void> => {
+    for (let round = 0; round < 100; round++) {
+      const gets = Array.from({ length: 25 }, () => raw.get("none"));
+      const scans = Array.from({ length: 25 }, () => raw.scan({}, { limit: 2 }).toArray());
+      await Promise.all([...gets, ...scans]);
+    }
+  };
+  await calls();
+  const before = await usedBytes();
+  await calls();
+  const each = (await usedBytes() - before) / 5_000;
+  // One object that is forgotten somewhere has more.
+  assert.ok(each < 40, `a call keeps ${each} bytes`);
+});

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+// The most common errors and log lines name the condition first, then its cause.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect } from "../../../mod.ts";
+import { Playground } from "../../../src/playground/playground.ts";
+import { ManualClock } from "../../../src/testing/manual_clock.ts";
+
+interface Scene {
+  readonly cluster: Playground;
+  readonly client: Client;
+  readonly log: readonly string[];
+}
+
+async function inScene(body: (scene: Scene) => Promise<void>): Promise<void> {
+  const clock = new ManualClock();
+  const log: string[] = [];
+  const write = (line: string): number => log.push(line);
+  const logger = { debug: write, info: write, warn: write, error: write };
+  const cluster = await Playground.start({ clock, stores: 1 });
+  const client = await clock.run(connect(cluster, { logger }));
+  try {
+    await clock.run(body({ cluster, client, log }));
+  } finally {
+    await clock.run(client.close());
+    await clock.run(cluster.close());
+  }
+}
+
+test("a write conflict names both timestamps and redacts the key", () =>
+  inScene(async ({ client }) => {
+    const loser = await client.begin();
+    await loser.get("a");
+    await client.transaction((txn) => txn.put("a", "1"));
+    loser.put("a", "2");
+    await assert.rejects(loser.commit(), {
+      kind: "write-conflict",
+      message: new RegExp(
+        `^Write conflict on key <redacted> \\(1 byte\\): startTs ${loser.startTs}, conflicting commitTs \\d+ `,
+      ),
+    });
+  }));
+
+test("a deadlock names the other transaction", () =>
+  inScene(async ({ client }) => {
+    const first = await client.begin({ mode: "pessimistic" });
+    const second = await client.begin({ mode: "pessimistic" });
+    await first.getForUpdate("a");
+    await second.getForUpdate("b");
+    const waiting = first.getForUpdate("b");
+    await assert.rejects(second.getForUpdate("a"), {
+      kind: "deadlock",
+      message: `Deadlock with transaction ${first.startTs} while locking key <redacted> (1 byte)`,
+    });
+    await second.rollback();
+    await waiting;
+    await first.rollback();
+  }));
+
+test("the error and the log name an unreachable store", () =>
+  inScene(async ({ cluster, client, log }) => {
+    await client.raw.get("a");
+    const id = cluster.regionOf("a").leader?.storeId ?? 0n;
+    await cluster.stopStore(id);
+    await assert.rejects(client.raw.get("a"), {
+      message: new RegExp(`^raw\\.get timed out after \\d+ retries: store ${id} is unreachable`),
+    });
+    assert.match(log.join("\n"), new RegExp(`^tikv: store ${id} is unreachable at \\S+$`, "m"));
+  }));
+
+test('a scan at "latest" asks for a fixed timestamp', () =>
+  inScene(async ({ client }) => {
+    const snapshot = await client.snapshot({ ts: "latest" });
+    await assert.rejects(async () => await snapshot.scan({}).toArray(), {
+      kind: "misuse",
+      message: 'Cannot scan at "latest": a consistent result needs a fixed timestamp',
+    });
+  }));

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+// Addresses at which a store of another cluster answers.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Client } from "../../../src/client/client.ts";
+import { connect } from "../../../src/client/connect.ts";
+import { Playground } from "../../../src/playground/mod.ts";
+import { GRPC } from "../../../src/rpc/grpc_status.ts";
+import type { Transport } from "../../../src/rpc/transport.ts";
+import { ManualClock } from "../../../src/testing/mod.ts";
+import { rejectsKind } from "../../helpers/error_kind.ts";
+import { ScriptedStore } from "../../helpers/scripted_store.ts";
+
+/** A client of one cluster, some of whose addresses lead to the stores of another. */
+class World implements AsyncDisposable {
+  readonly clock = new ManualClock();
+  /** The addresses that do. */
+  readonly foreign = new Set<string>();
+  readonly #clusters: Playground[] = [];
+  #client: Client | undefined;
+
+  static async start(): Promise<World> {
+    const world = new World();
+    const { clock } = world;
+    for (const clusterId of [7n, 8n]) {
+      world.#clusters.push(await Playground.start({ clock, clusterId, seed: 1, stores: 2 }));
+    }
+    const [own, other] = world.#clusters.map((cluster) => cluster.connectOptions().transport);
+    const to = (address: string): Transport => (world.foreign.has(address) ? other : own) as Transport;
+    const transport: Transport = {
+      unary: (endpoint, ...rest) => to(endpoint.address).unary(endpoint, ...rest),
+      stream: (endpoint, ...rest) => to(endpoint.address).stream(endpoint, ...rest),
+      connect: (endpoint, deadline) => to(endpoint.address).connect(endpoint, deadline),
+      closeAddress: (...args) => {
+        own?.closeAddress(...args);
+        other?.closeAddress(...args);
+      },
+      close: async () => {
+        await own?.close();
+        await other?.close();
+      },
+    };
+    world.#client = await clock.run(connect(world.cluster, { transport }));
+    return world;
+  }
+
+  get cluster(): Playground {
+    return this.#clusters[0] ?? assert.fail("there is no cluster");
+  }
+
+  get client(): Client {
+    return this.#client ?? assert.fail("there is no client");
+  }
+
+  run<T>(promise: Promise<T>): Promise<T> {
+    return this.clock.run(promise);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.run(this.client.close());
+    for (const cluster of this.#clusters) await cluster.close();
+  }
+}
+
+test("a store of another cluster is told at once, and nothing is in doubt, batched or not", async () => {
+  await using world = await World.start();
+  const { client, cluster } = world;
+  for (const { address } of cluster.stores()) world.foreign.add(address);
+  const before = world.clock.now();
+  const calls: readonly Promise<unknown>[] = [
+    client.raw.get("k"),
+    client.raw.put("k", "v"),
+    client.raw.atomic().put("k", "v"),
+    client.raw.atomic().putIfAbsent("k", "v"),
+    client.raw.batchPut([["a", "1"], ["z", "2"]]),
+  ];
+  for (const call of calls) call.catch(() => {});
+  for (const call of calls) await rejectsKind(world.run(call), "cluster-mismatch");
+  assert.ok(world.clock.now() - before < 100, `it took ${world.clock.now() - before} ms`);
+});
+
+test("a store whose old address another cluster has is found at its new one", async () => {
+  await using world = await World.start();
+  const { client, cluster } = world;
+  await world.run(client.raw.put("k", "1"));
+  const { leader } = cluster.regionOf("k");
+  const storeId = leader?.storeId ?? assert.fail("there is no leader");
+  const address = cluster.stores().find(({ id }) => id === storeId)?.address ?? "";
+  await cluster.readdressStore(storeId);
+  world.foreign.add(address);
+  await world.run(client.raw.put("k", "2", { timeoutMs: 2_000 }));
+  assert.notEqual(await world.run(client.raw.get("k")), undefined);
+});
+
+for (const status of [{ code: GRPC.CANCELLED, message: "" }, { code: GRPC.INVALID_ARGUMENT, message: "x" }]) {
+  const { code } = status;
+  test(`a batch that a store of another cluster ends with status ${code} fails with the reason that a single command gets`, async () => {
+    for (const isForeign of [true, false]) {
+      const store = new ScriptedStore({
+        refuses: status,
+        unary: (call, message) => {
+          assert.equal(call.path, "/tikvpb.Tikv/RawGet");
+          // The same context, and no key.
+          assert.deepEqual([...message], [0x0a, 2, 0x30, 1]);
+          if (isForeign) call.end({ code: GRPC.INVALID_ARGUMENT, message: MISMATCH });
+          else (call.send(new Uint8Array()), call.end());
+        },
+      });
+      const context = new Uint8Array([0x30, 1]);
+      const calls = [
+        store.send("RawGet", { key: new Uint8Array([1]) }, { context }),
+        store.send("RawPut", { key: new Uint8Array([1]), value: new Uint8Array([1]) }, { context }),
+      ];
+      for (const call of calls) {
+        const error = await rejectsKind(call, isForeign ? "cluster-mismatch" : "connection");
+        assert.equal((error as { isMaybeExecuted?: boolean }).isMaybeExecuted, !isForeign);
+      }
+      assert.equal(store.singles.length, 1);
+    }
+  });
+}
+
+const MISMATCH = "the cluster id of the request does not match the TiKV cluster";

@@ -1,0 +1,319 @@
+// SPDX-License-Identifier: Apache-2.0
+// Options and hooks whose details are tested in their layers: here each is reached through `connect()`.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { fromBinary } from "@bufbuild/protobuf";
+import { type PrewriteRequest, PrewriteRequestSchema } from "../../../gen/kvrpcpb_pb.ts";
+import {
+  type Client,
+  compareBytes,
+  connect,
+  type ConnectOptions,
+  type Interceptor,
+  keyAfter,
+  logicalOf,
+  physicalMsOf,
+  prefixEnd,
+  ReadDetails,
+  timestampOf,
+  type Transport,
+} from "../../../mod.ts";
+import { createMetrics } from "../../../src/metrics/mod.ts";
+import { fault, ManualClock, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
+
+interface Scene extends AsyncDisposable {
+  readonly clock: ManualClock;
+  readonly cluster: Playground;
+  readonly client: Client;
+  /** The unary calls and streams that the client gave to its transport. */
+  readonly wire: readonly { readonly path: string; readonly lane: unknown; readonly body: unknown }[];
+  /** The sum of the samples of a metric whose labels contain `labels`. */
+  readonly metric: (name: string, labels?: string) => number;
+}
+
+async function start(options: ConnectOptions = {}, ofCluster: PlaygroundOptions = {}): Promise<Scene> {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ clock, ...ofCluster });
+  const metrics = createMetrics({ prefix: "" });
+  const wire: Scene["wire"][number][] = [];
+  const inner = cluster.connectOptions().transport;
+  const transport = new Proxy(inner, {
+    get(_, name: keyof Transport): unknown {
+      const member = inner[name];
+      if (typeof member !== "function") return member;
+      return (...args: [{ lane?: number }, string, unknown]) => {
+        if (name === "unary" || name === "stream") {
+          wire.push({ path: args[1], lane: args[0].lane, body: args[2] });
+        }
+        return Reflect.apply(member, inner, args);
+      };
+    },
+  });
+  const client = await clock.run(connect(cluster, { transport, observe: metrics.observe, ...options }));
+  return {
+    clock,
+    cluster,
+    client,
+    wire,
+    metric: (name, labels = "") =>
+      metrics.text().split("\n").filter((line) => line.split(/[{ ]/)[0] === name && line.includes(labels))
+        .reduce((sum, line) => sum + Number(line.split(" ").at(-1)), 0),
+    async [Symbol.asyncDispose](): Promise<void> {
+      await clock.run(client.close());
+      await cluster.close();
+    },
+  };
+}
+
+function getMany({ clock, client }: Scene, length: number): Promise<unknown> {
+  return clock.run(Promise.all(Array.from({ length }, (_, index) => client.raw.get(`k${index}`))));
+}
+
+/** The prewrites of a client that does not batch. */
+function prewritesOf({ wire }: Scene): PrewriteRequest[] {
+  return wire.filter(({ path }) => path.endsWith("/KvPrewrite"))
+    .map(({ body }) => fromBinary(PrewriteRequestSchema, body as Uint8Array));
+}
+
+function text(bytes: Uint8Array | undefined): string {
+  return new TextDecoder().decode(bytes);
+}
+
+test("[CFG-009] [RPC-009] [RPC-014] maxBatchSize limits the commands of a batch, and 0 sends unary calls", async () => {
+  for (const [maxBatchSize, batches, unary] of [[128, 1, 0], [4, 3, 0], [0, 0, 12]] as const) {
+    await using scene = await start({ maxBatchSize });
+    await getMany(scene, 1);
+    const [before, from] = [scene.metric("batch_requests_count"), scene.wire.length];
+    await getMany(scene, 12);
+    assert.equal(scene.metric("batch_requests_count") - before, batches);
+    assert.equal(scene.wire.slice(from).filter(({ path }) => path.endsWith("/RawGet")).length, unary);
+  }
+});
+
+test("[CFG-001] [RPC-002] a busy client uses up to connectionsPerStore connections", async () => {
+  for (const connectionsPerStore of [1, 3]) {
+    await using scene = await start({ connectionsPerStore });
+    scene.cluster.faults.add({ method: "RawGet" }, fault.delay(5));
+    // A connection is full with 1,024 requests.
+    await getMany(scene, 2_100);
+    const lanes = scene.wire.filter(({ path }) => path.endsWith("/BatchCommands")).map(({ lane }) => lane);
+    assert.equal(new Set(lanes).size, connectionsPerStore);
+  }
+});
+
+test("[CFG-022] a request to PD is repeated after pdTimeoutMs", async () => {
+  await using scene = await start({ pdTimeoutMs: 700 });
+  const { clock, cluster, client } = scene;
+  cluster.calls.clear();
+  cluster.faults.add({ method: "GetRegion", times: 1 }, fault.dropRequest());
+  const region = client.pd.region("k");
+  await clock.advance(699);
+  assert.equal(cluster.calls.get("GetRegion"), 1);
+  await clock.advance(600);
+  assert.equal(cluster.calls.get("GetRegion"), 2);
+  assert.ok(await clock.run(region));
+});
+
+test("[CFG-012] [REG-001] [REG-005] a cached region is looked up again once it was idle for regionCacheTtlMs", async () => {
+  await using scene = await start({ regionCacheTtlMs: 10_000 });
+  const lookUpsAfter = async (idleMs: number): Promise<number> => {
+    await scene.clock.advance(idleMs);
+    await getMany(scene, 1);
+    return scene.metric("load_region_cache_seconds_count");
+  };
+  assert.deepEqual([await lookUpsAfter(0), await lookUpsAfter(5_000), await lookUpsAfter(60_000)], [1, 1, 2]);
+});
+
+test("[CFG-014] [REG-034] the health check of a silent store ends after storeLivenessTimeoutMs", async () => {
+  await using scene = await start({ storeLivenessTimeoutMs: 250, attemptTimeoutMs: 100 });
+  const { clock, cluster, client, metric } = scene;
+  await getMany(scene, 1);
+  cluster.network.setLink(cluster.stores()[0]?.address ?? "", "silent");
+  await assert.rejects(clock.run(client.raw.get("k", { timeoutMs: 500 })));
+  assert.equal(metric("kv_status_api_duration_sum") / metric("kv_status_api_duration_count"), 0.25);
+});
+
+test("[RPC-029] [KS-004] [TXN-017] [TXN-020] [OBS-053] [OBS-067] [OBS-068] [RC-015] [REG-053] options reach the context of a request", async () => {
+  await using scene = await start({
+    maxBatchSize: 0,
+    attemptTimeoutMs: 700,
+    resourceControl: true,
+    requestTrace: { id: "0a0b", log: ["writes"] },
+  }, { apiVersion: 2 });
+  const { clock, client } = scene;
+  await clock.run(client.pd.resourceGroups.add("reports", { unitsPerSecond: 1_000, priority: 3 }));
+  const options = { requestSource: "nightly", resourceGroup: "reports", resourceGroupTag: Uint8Array.of(7) };
+  // The first request loads the group, and with it the priority.
+  for (const key of "ab") await clock.run(client.transaction((txn) => txn.put(key, "v"), options));
+  const context = prewritesOf(scene)[1]?.context ?? assert.fail("no prewrite");
+  assert.deepEqual([context.apiVersion, context.keyspaceName], [2, "DEFAULT"]);
+  assert.equal(context.maxExecutionDurationMs, 700n);
+  assert.deepEqual([[...context.traceId], context.traceControlFlags], [[10, 11], 4n]);
+  assert.deepEqual([context.requestSource, [...context.resourceGroupTag]], ["leader_nightly", [7]]);
+  const { resourceGroupName, overridePriority } = context.resourceControlContext ?? {};
+  assert.deepEqual([resourceGroupName, overridePriority], ["reports", 3n]);
+});
+
+test("[TXN-035] [TXN-074] [TXN-097] an async prewrite names the first key as primary, and lists the others once", async () => {
+  await using scene = await start({ maxBatchSize: 0, mode: "txn" }, { splitKeys: ["m"] });
+  const txn = await scene.clock.run(scene.client.begin());
+  for (const key of ["z", "a", "b"]) txn.put(key, "v");
+  await scene.clock.run(txn.commit());
+  const sent = prewritesOf(scene).map(({ mutations, primaryLock, secondaries, startVersion }) => [
+    mutations.map(({ key }) => text(key)),
+    text(primaryLock),
+    secondaries.map(text),
+    startVersion,
+  ]);
+  assert.deepEqual(sent.sort(), [[["a", "b"], "a", ["b", "z"], txn.startTs], [["z"], "a", [], txn.startTs]]);
+});
+
+test("[CFG-031] [OBS-043] [TXN-021] [TXN-040] [TXN-072] each commit protocol has its requests, timestamps and callbacks", async () => {
+  const rows = [
+    ["1pc", "a", ["KvPrewrite"], []],
+    ["async", "az", ["KvPrewrite", "KvPrewrite", "KvCommit", "KvCommit"], ["commit"]],
+    ["2pc", "az", ["KvPrewrite", "KvPrewrite", "KvCommit", "KvCommit"], ["commit"]],
+  ] as const;
+  for (const [commit, keys, requests, tasks] of rows) {
+    const [sent, paths, kinds, done]: [string[], string[], string[], Promise<void>[]] = [[], [], [], []];
+    const record: Interceptor = (call, next) => (sent.push(call.method), next(call));
+    await using scene = await start({ interceptors: [record], mode: "txn" }, { splitKeys: ["m"] });
+    await scene.clock.run(scene.client.transaction((txn) => [...keys].forEach((key) => txn.put(key, "v")), {
+      commit,
+      onCommit: ({ path }) => paths.push(path),
+      onBackground: (task) => (kinds.push(task.kind), done.push(task.done)),
+    }));
+    await scene.clock.run(Promise.all(done));
+    assert.deepEqual([sent, paths, kinds], [requests, [commit], tasks]);
+    assert.equal(scene.cluster.calls.get("Tso"), 2);
+  }
+});
+
+test("[RPC-020] the first interceptor is the outermost", async () => {
+  const steps: string[] = [];
+  const named = (name: string): Interceptor => async (call, next) => {
+    steps.push(`${name} in`);
+    const reply = await next(call);
+    steps.push(`${name} out`);
+    return reply;
+  };
+  await using scene = await start({ interceptors: [named("a"), named("b")] });
+  await getMany(scene, 1);
+  assert.deepEqual(steps, ["a in", "b in", "b out", "a out"]);
+});
+
+test("[OBS-076] [CFG-028] logger gets a line for a retry, and tracer a span for its call", async () => {
+  const [lines, spans]: [string[], string[]] = [[], []];
+  const log = (line: string): number => lines.push(line);
+  await using scene = await start({
+    logger: { debug: log, info: log, warn: log, error: log },
+    tracer: {
+      startSpan: (name) => ({ setAttribute: () => {}, end: () => void spans.push(name) }),
+    },
+  });
+  scene.cluster.faults.add({ method: "RawGet", times: 1 }, fault.serverIsBusy());
+  await getMany(scene, 1);
+  assert.ok(lines.some((line) => /raw\.get.*tikvServerBusy/.test(line)), lines.join("\n"));
+  assert.deepEqual(spans.filter((name) => name === "raw.get"), ["raw.get"]);
+});
+
+test("[OBS-002] [OBS-004] [OBS-007] [OBS-019] [OBS-033] [OBS-038] [RPC-027] [RPC-035] [REG-020] a read with retries is measured", async () => {
+  await using scene = await start({ zone: "a" });
+  const { clock, cluster, client, metric } = scene;
+  for (const { id } of cluster.stores()) {
+    cluster.labelStore(id, { zone: "a" });
+    cluster.setSlowScore(id, 100);
+  }
+  await clock.run(client.transaction((txn) => txn.put("k", "v")));
+  cluster.faults.add({ method: "KvGet", times: 1 }, fault.cutStream());
+  cluster.faults.add({ method: "KvGet", times: 1 }, fault.serverIsBusy());
+  const snapshot = await clock.run(
+    client.snapshot({ requestSource: "report", replicaRead: "prefer-leader" }),
+  );
+  await clock.run(snapshot.get("k"));
+  // A slow store is asked for its score when the last report is old.
+  await clock.advance(16_000);
+  await clock.run(snapshot.get("other"));
+  await clock.advance(1_000);
+  const samples = [
+    ["backoff_seconds_count", "serverBusy"],
+    ["source_request_seconds_count", "report"],
+    ["rpc_err_total"],
+    ["batch_request_stage_duration_seconds_count"],
+    ["health_feedback_ops_counter"],
+    ["read_request_bytes_sum", "leader"],
+    ["load_region_total"],
+  ] as const;
+  assert.deepEqual(samples.filter(([name, labels]) => metric(name, labels) === 0), []);
+});
+
+test("[OBS-005] the network latency is measured when a store reports its own time", async () => {
+  // On the system clock, because no virtual time passes inside a store.
+  await using cluster = await Playground.start();
+  const metrics = createMetrics({ prefix: "" });
+  await using client = await connect(cluster, { observe: metrics.observe });
+  await (await client.snapshot()).get("k");
+  assert.match(metrics.text(), /^rpc_net_latency_seconds_count\{.*\} [1-9]/m);
+});
+
+test("[OBS-061] [OBS-064] [OBS-065] [RPC-025] details have the requests of a snapshot and what stores report", async () => {
+  await using scene = await start();
+  await scene.clock.run(scene.client.transaction((txn) => txn.put("a", "v")));
+  const details = new ReadDetails();
+  const snapshot = await scene.clock.run(scene.client.snapshot({ details }));
+  scene.cluster.faults.add({ method: "KvGet" }, fault.delay(25));
+  for (const key of ["a", "b"]) await scene.clock.run(snapshot.get(key));
+  assert.match(String(details), /^requests: 2 KvGet in 50 ms;.* versions: 1 of 1;/);
+});
+
+test("[TXN-169] [TXN-171] client.locks shows a lock and who waits for it", async () => {
+  await using scene = await start();
+  const { clock, client } = scene;
+  const holder = await clock.run(client.begin({ mode: "pessimistic" }));
+  const waiter = await clock.run(client.begin({ mode: "pessimistic" }));
+  await clock.run(holder.lock(["k"]));
+  const locking = waiter.lock(["k"]);
+  await clock.advance(1_500);
+  const shown = client.locks.waiting().map(({ callerTs, lockTs, key }) => [callerTs, lockTs, text(key)]);
+  assert.deepEqual(shown, [[waiter.startTs, holder.startTs, "k"]]);
+  const [lock] = await clock.run(Array.fromAsync(client.locks.scan({})));
+  assert.deepEqual([text(lock?.primaryLock), lock?.lockVersion], ["k", holder.startTs]);
+  await clock.run(holder.rollback());
+  await clock.run(locking);
+  assert.deepEqual(client.locks.waiting(), []);
+  await clock.run(waiter.rollback());
+});
+
+test("[TXN-133] [TXN-136] a pipelined transaction pauses by writeThrottleRatio, and broadcasts its end", async () => {
+  const virtualMs = async (writeThrottleRatio: number): Promise<number> => {
+    await using scene = await start();
+    const { clock, cluster, client } = scene;
+    cluster.faults.add({ method: "KvFlush" }, fault.delay(100));
+    await clock.run(client.transaction(async (txn) => {
+      for (const key of "abc") {
+        txn.put(key, "v");
+        await txn.ready();
+      }
+    }, { pipelined: { flushBytes: 1, writeThrottleRatio } }));
+    const elapsedMs = clock.now();
+    await clock.advance(1_000);
+    assert.ok(cluster.calls.get("BroadcastTxnStatus") > 0);
+    return elapsedMs;
+  };
+  assert.ok(await virtualMs(0.75) >= await virtualMs(0) + 300);
+});
+
+test("[TXN-006] [TXN-156] [TXN-060] the exported key and timestamp helpers fit the client's values", async () => {
+  await using scene = await start();
+  const txn = await scene.clock.run(scene.client.begin());
+  assert.equal(timestampOf(BigInt(physicalMsOf(txn.startTs)), BigInt(logicalOf(txn.startTs))), txn.startTs);
+  assert.equal(txn.isReadOnly, true);
+  for (const key of ["b", "a", "a\0", "ab"]) txn.put(key, "v");
+  assert.equal(txn.isReadOnly, false);
+  const a = Uint8Array.of(0x61);
+  const keys = await scene.clock.run(txn.scanKeys({ start: keyAfter(a), end: prefixEnd(a) }).toArray());
+  assert.deepEqual(keys.map(text), ["a\0", "ab"]);
+  assert.deepEqual(keys.toReversed().sort(compareBytes), keys);
+  await scene.clock.run(txn.rollback());
+});

@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+// Whoever reads the stack of an error finds the line of the program that made the call, with the ten
+// frames that runtimes keep: an error is made deep in the library, and often in another turn.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, codec, Kv, TikvError, type Transaction } from "../../../mod.ts";
+import { fault } from "../../../src/playground/mod.ts";
+import { type CallScene, startScene } from "../txn/call_fixture.ts";
+
+type Call = (client: Client) => Promise<unknown>;
+
+const SHORT = { timeoutMs: 50 };
+
+async function each(entries: AsyncIterable<unknown>): Promise<void> {
+  for await (const _ of entries) { /* until it fails */ }
+}
+
+/** The line in the body is the one that is looked for, and the one that runs the transaction as well. */
+async function inBody(client: Client, call: (txn: Transaction) => Promise<unknown>): Promise<void> {
+  async function readStock(txn: Transaction): Promise<void> {
+    await call(txn);
+  }
+  try {
+    await client.transaction(readStock);
+  } catch (error) {
+    assert.match((error as Error).stack ?? "", /readStock[^]*loadOrders/);
+    throw error;
+  }
+}
+
+/** Calls whose every request to a store or to PD fails in the way that the test has set up. */
+const CALLS: Readonly<Record<string, Call>> = {
+  "raw.get": (client) => client.raw.get("k", SHORT),
+  "raw.put": (client) => client.raw.put("k", "v", SHORT),
+  "raw.batchGet": (client) => client.raw.batchGet(["k", "l"], SHORT),
+  "raw.batchPut": (client) => client.raw.batchPut([["k", "v"], ["l", "w"]], SHORT),
+  "raw.compareAndSwap": (client) => client.raw.atomic().putIfAbsent("k", "v", SHORT),
+  "raw.deleteRange": (client) => client.raw.deleteRange({}, SHORT),
+  "raw.scan": (client) => each(client.raw.scan({}, SHORT)),
+  "raw.scan().pages": (client) => each(client.raw.scan({}, SHORT).pages()),
+  "raw.scan().toArray": (client) => client.raw.scan({}, SHORT).toArray(),
+  "snapshot.get": async (client) => await (await client.snapshot()).get("k", SHORT),
+  "snapshot.batchGet": async (client) => await (await client.snapshot()).batchGet(["k", "l"], SHORT),
+  "snapshot.scan": async (client) => await each((await client.snapshot()).scan({}, SHORT)),
+  "txn.get": (client) => inBody(client, (txn) => txn.get("k", SHORT)),
+  "txn.getForUpdate": (client) => inBody(client, (txn) => txn.getForUpdate("k", SHORT)),
+  "txn.scan": (client) => inBody(client, (txn) => each(txn.scan({}, SHORT))),
+  "txn.scan().toArray": (client) => inBody(client, (txn) => txn.scan({}, SHORT).toArray()),
+  "txn.commit": async (client) => {
+    await using txn = await client.begin();
+    txn.put("k", "v");
+    await txn.commit(SHORT);
+  },
+  "transaction": (client) => client.transaction((txn) => txn.put("k", "v"), SHORT),
+  "plan": (client) => client.plan(Kv.kvScanLock, {}).toRegionsOf({}, () => ({})).run(SHORT),
+};
+
+const FAULTS = {
+  "a store that is always busy": fault.serverIsBusy(),
+  "answers that are lost": fault.dropReply(),
+  "a region that has moved": fault.staleCommand(),
+} as const;
+
+/** The stack of what the call fails with, made by a function of a name that can be looked for. */
+async function stackOf(scene: CallScene, call: Call): Promise<string> {
+  async function loadOrders(): Promise<void> {
+    await call(scene.client);
+  }
+  const error = await scene.run(
+    loadOrders().then(() => assert.fail("it worked"), (reason) => reason as unknown),
+  );
+  assert.ok(TikvError.is(error), `${error}`);
+  return error.stack ?? "";
+}
+
+for (const [what, injected] of Object.entries(FAULTS)) {
+  test(`the stack of an error names the caller's function: ${what}`, async () => {
+    await using scene = await startScene({ mode: "mixed" }, { stores: 1, mode: undefined });
+    scene.cluster.faults.add({ storeId: 1n }, injected);
+    const missing: string[] = [];
+    for (const [name, call] of Object.entries(CALLS)) {
+      const stack = await stackOf(scene, call);
+      if (!stack.includes("loadOrders")) missing.push(name);
+    }
+    assert.deepEqual(missing, []);
+  });
+}
+
+test("a conflict, a key that exists and a lost commit name the caller's function", async () => {
+  await using scene = await startScene();
+  const { client, cluster, run } = scene;
+  await run(client.transaction((txn) => txn.put("k", "v")));
+  const conflict: Call = async () => {
+    const txn = await client.begin();
+    txn.put("k", "1");
+    await client.transaction((other) => other.put("k", "2"));
+    await txn.commit();
+  };
+  const insert: Call = () => client.transaction((txn) => txn.insert("k", "v"));
+  for (const call of [conflict, insert]) assert.match(await stackOf(scene, call), /loadOrders/);
+  cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
+  const lost: Call = () => client.transaction((txn) => txn.put("k", "v"), SHORT);
+  assert.match(await stackOf(scene, lost), /^UndeterminedError: [^]*loadOrders/);
+});
+
+test("the stack of a value that does not decode names the caller's function", async () => {
+  await using scene = await startScene({ mode: "raw" }, { mode: "raw" });
+  await scene.run(scene.client.raw.put("k", "no json"));
+  const view = scene.client.raw.sub("", { value: codec.json() });
+  const calls: readonly Call[] = [
+    () => view.get("k"),
+    () => each(view.scan({})),
+    () => view.scan({}).toArray(),
+  ];
+  for (const call of calls) assert.match(await stackOf(scene, call), /^DecodeError: [^]*loadOrders/);
+});
+
+test("calls that end together, with the client, have an error and a stack each", async () => {
+  await using scene = await startScene({ mode: "raw" }, { mode: "raw" });
+  const { client, cluster, run } = scene;
+  cluster.faults.add({ method: ["RawGet", "RawPut"] }, fault.serverIsBusy());
+  async function readOne(): Promise<void> {
+    await client.raw.get("a");
+  }
+  async function writeOne(): Promise<void> {
+    await client.raw.put("b", "1");
+  }
+  const ending = Promise.allSettled([readOne(), writeOne()]);
+  await scene.clock.advance(100);
+  await run(client.close());
+  const [read, written] = (await run(ending)).map((one) =>
+    (one as PromiseRejectedResult).reason as TikvError
+  );
+  assert.deepEqual([read?.kind, read?.context.operation], ["closed", "raw.get"]);
+  assert.deepEqual([written?.kind, written?.context.operation], ["closed", "raw.put"]);
+  assert.match(read?.stack ?? "", /readOne/);
+  assert.doesNotMatch(read?.stack ?? "", /writeOne/);
+  assert.match(written?.stack ?? "", /writeOne/);
+});
+
+test("the caller's own errors come out as they went in, stack included", async () => {
+  await using scene = await startScene();
+  const own = new TikvError("server", "the caller's own");
+  const { stack } = own;
+  const controller = new AbortController();
+  controller.abort(own);
+  const { client, cluster, run } = scene;
+  await assert.rejects(
+    run(client.transaction(() => {}, { signal: controller.signal })),
+    (error) => error === own,
+  );
+  const late = new AbortController();
+  cluster.faults.add({ method: "KvGet" }, fault.dropReply());
+  const reading = client.snapshot().then((snapshot) => snapshot.get("k", { signal: late.signal }));
+  await scene.clock.advance(10);
+  late.abort(own);
+  await assert.rejects(run(reading), (error) => error === own);
+  assert.equal(own.stack, stack);
+});

@@ -1,0 +1,199 @@
+// SPDX-License-Identifier: Apache-2.0
+// Where the time of calls goes: told when one is slow, while a request hangs, and by errors.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, type ClientEvent, connect, type ConnectOptions, TikvError } from "../../../mod.ts";
+import { Pd } from "../../../src/pd/mod.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { ManualClock } from "../../../src/testing/mod.ts";
+
+type EventOf<T extends ClientEvent["type"]> = Extract<ClientEvent, { type: T }>;
+
+interface Scene extends AsyncDisposable {
+  readonly clock: ManualClock;
+  readonly cluster: Playground;
+  readonly client: Client;
+  told<T extends ClientEvent["type"]>(type: T): EventOf<T>[];
+}
+
+async function scene(options: ConnectOptions = {}): Promise<Scene> {
+  const clock = new ManualClock(1_700_000_000_000);
+  const cluster = await Playground.start({ stores: 3, clock });
+  const events: ClientEvent[] = [];
+  const client = await clock.run(connect(cluster, { observe: (event) => events.push(event), ...options }));
+  return {
+    clock,
+    cluster,
+    client,
+    told: <T extends ClientEvent["type"]>(type: T) =>
+      events.filter((event): event is EventOf<T> => event.type === type),
+    async [Symbol.asyncDispose](): Promise<void> {
+      await clock.run(client.close());
+      await cluster.close();
+    },
+  };
+}
+
+test("[REG-059] a call that was slow and went well tells where its time went, without keys", async () => {
+  await using world = await scene({ slowCallMs: 300 });
+  const { clock, cluster, client, told } = world;
+  await clock.run(client.raw.put("secret", "1"));
+  assert.deepEqual(told("slow-call"), []);
+
+  using _slow = cluster.faults.add({ method: "RawGet", times: 1 }, fault.delay(400));
+  using _busy = cluster.faults.add({ method: "RawGet", times: 1 }, fault.notLeader());
+  assert.ok(await clock.run(client.raw.get("secret")));
+
+  const [slow, ...more] = told("slow-call");
+  assert.deepEqual(more, []);
+  assert.ok(slow !== undefined && slow.durationMs >= 400);
+  assert.equal(slow.operation, "raw.get");
+  assert.equal(slow.error, undefined);
+  const [request] = slow.requests;
+  assert.equal(request?.method, "RawGet");
+  assert.ok(request !== undefined && request.totalMs >= 400 && request.count === 2);
+  assert.equal(typeof request.storeId, "bigint");
+  assert.equal(typeof request.regionId, "bigint");
+  assert.ok(slow.waits.every(({ waitedMs }) => waitedMs > 0));
+  assert.doesNotMatch(JSON.stringify({ slow }), /secret|736563/);
+});
+
+test("[REG-059] [OBS-066] a slow transaction tells of all its calls, and of its timestamps", async () => {
+  await using world = await scene({ slowCallMs: 300 });
+  const { clock, cluster, client, told } = world;
+  await clock.run(client.transaction((txn) => txn.put("k", "0")));
+  using _slow = cluster.faults.add({ method: "KvGet" }, fault.delay(100));
+  cluster.stallTso(50);
+  await clock.run(client.transaction(async (txn) => {
+    for (const key of ["a", "b", "c"]) await txn.get(key);
+    txn.put("k", "1");
+  }));
+  const [slow] = told("slow-call");
+  assert.equal(slow?.operation, "transaction");
+  assert.deepEqual(slow.requests.map(({ method, totalMs }) => [method, totalMs >= 300])[0], ["KvGet", true]);
+  assert.ok((slow.steps.timestamp ?? 0) >= 50);
+  assert.equal(told("slow-call").length, 1, "none of its calls was slow");
+});
+
+test("[REG-059] [OBS-008] each page of a scan is a call; one that nobody waits for any more is none", async () => {
+  await using world = await scene({ slowCallMs: 300 });
+  const { clock, cluster, client, told } = world;
+  await clock.run(Promise.all([1, 2, 3, 4].map((key) => client.raw.put(`k${key}`, "1"))));
+  const calls = (): unknown[] =>
+    told("call").flatMap(({ operation, error }) => operation === "raw.scan" ? [error] : []);
+  using _slow = cluster.faults.add({ method: "RawScan", times: 1 }, fault.delay(400));
+  const range = { start: "k1", end: "k5" };
+  assert.equal((await clock.run(client.raw.scan(range, { batchSize: 2, limit: 4 }).toArray())).length, 4);
+  assert.deepEqual(calls(), [undefined, undefined]);
+  assert.deepEqual(told("slow-call").map(({ operation, requests }) => [operation, requests[0]?.method]), [
+    ["raw.scan", "RawScan"],
+  ]);
+  using _lost = cluster.faults.add({ method: "RawScan", times: 1 }, fault.dropRequest());
+  cluster.faults.add({ method: "RawScan" }, fault.delay(1));
+  const left = (async () => {
+    for await (const _ of client.raw.scan(range, { batchSize: 1 })) break;
+  })();
+  await clock.run(left);
+  await clock.advance(10);
+  assert.ok(!calls().includes("other"), "leaving early is no failure");
+});
+
+test("[RPC-034] a request that hangs is told while it hangs, and again when it has waited for twice as long", async () => {
+  await using world = await scene({ hungRequestMs: 1_000, attemptTimeoutMs: 60_000, timeoutMs: 10_000 });
+  const { clock, cluster, client, told } = world;
+  await clock.run(client.raw.put("k", "1"));
+  using _lost = cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
+  const reads = Promise.allSettled([client.raw.get("k"), client.raw.get("k")]);
+  await clock.advance(1_600);
+  const [hung, ...more] = told("hung-request");
+  assert.deepEqual(more, []);
+  assert.ok(hung !== undefined && hung.waitedMs >= 1_000);
+  const { method, requests, operation } = hung;
+  assert.deepEqual({ method, requests, operation }, { method: "RawGet", requests: 2, operation: "raw.get" });
+  assert.equal(typeof hung.storeId, "bigint");
+  await clock.run(reads);
+  const waits = told("hung-request").map(({ waitedMs }) => waitedMs);
+  assert.ok(waits.length >= 3 && waits.length <= 4, `${waits}`);
+});
+
+test("[ORA-012] [PD-082] timestamps tell how long they took, and slow ones are a warning, once a minute", async () => {
+  await using world = await scene();
+  const { clock, cluster, client, told } = world;
+  await clock.run(client.pd.timestamp());
+  assert.deepEqual(told("slow-timestamp"), []);
+  for (let round = 0; round < 3; round++) {
+    cluster.stallTso(45);
+    await clock.run(Promise.all([client.pd.timestamp(), client.pd.timestamp()]));
+  }
+  assert.deepEqual(told("slow-timestamp").map(({ requests }) => requests), [1]);
+  const last = told("timestamps").at(-1);
+  assert.equal(last?.waitsMs.length, 2);
+  assert.ok(last.durationMs >= 45 && last.waitsMs.every((ms) => ms >= 45));
+  await clock.advance(60_000);
+  cluster.stallTso(45);
+  await clock.run(client.pd.timestamp());
+  assert.deepEqual(told("slow-timestamp").map(({ requests }) => requests), [1, 3]);
+});
+
+test("[REG-059] with slowCallMs, an error has the whole account of its call, whoever listens", async () => {
+  await using world = await scene({ observe: undefined, slowCallMs: 60_000, timeoutMs: 3_000 });
+  const { clock, cluster, client } = world;
+  await clock.run(client.transaction((txn) => txn.put("k", "1")));
+  using _slow = cluster.faults.add({ method: "KvGet" }, fault.delay(50));
+  const refused = client.transaction(async (txn) => {
+    await txn.get("k");
+    txn.insert("k", "2");
+  });
+  const error = await clock.run(refused.then(() => undefined, (error: unknown) => error));
+  assert.ok(TikvError.is(error) && error.kind === "key-exists");
+  const answered = error.context.requests?.find(({ method }) => method === "KvGet");
+  assert.ok(answered !== undefined && answered.errors === 0 && answered.totalMs >= 50);
+});
+
+test("[REG-059] an error tells which stores its time went to, also without an observer", async () => {
+  await using world = await scene({ observe: undefined, timeoutMs: 3_000, attemptTimeoutMs: 1_000 });
+  const { clock, cluster, client } = world;
+  await clock.run(client.raw.put("k", "1"));
+  using _lost = cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
+  const error = await clock.run(client.raw.get("k").then(() => undefined, (error: unknown) => error));
+  assert.ok(TikvError.is(error));
+  const { requests = [], attempts } = error.context;
+  assert.equal(requests.reduce((sum, { count }) => sum + count, 0), attempts);
+  assert.ok(requests.every(({ method, errors, count }) => method === "RawGet" && errors === count));
+  assert.ok(requests.reduce((sum, { totalMs }) => sum + totalMs, 0) >= 2_000);
+});
+
+test("a PD call emits call, and slow-call if it exceeds slowCallMs", async () => {
+  await using world = await scene({ slowCallMs: 50 });
+  const { clock, cluster, client, told } = world;
+  await clock.run(client.pd.timestamp());
+  assert.deepEqual(told("slow-call"), []);
+  using _slow = cluster.faults.add({ method: "GetAllStores" }, fault.delay(252));
+  await clock.run(client.pd.stores());
+  await assert.rejects(clock.run(client.pd.stores({ timeoutMs: 100 })), { kind: "timeout" });
+
+  const calls = [["pd.stores", 252, undefined], ["pd.stores", 100, "timeout"]];
+  const summary = ({ operation, durationMs, error }: EventOf<"call" | "slow-call">) => [
+    operation,
+    Math.round(durationMs),
+    error,
+  ];
+  assert.deepEqual(told("call").map(summary), [["pd.timestamp", 0, undefined], ...calls]);
+  assert.deepEqual(told("slow-call").map(summary), calls);
+  const requests = told("slow-call")[0]?.requests.map(({ method, totalMs }) => [method, totalMs]);
+  assert.deepEqual(requests, [["GetAllStores", 252]]);
+});
+
+test("Pd.connect() accepts slowCallMs", async () => {
+  await using world = await scene();
+  const { clock, cluster } = world;
+  const { pd: endpoints, ...options } = cluster.connectOptions();
+  const slow: string[] = [];
+  const observe = (event: ClientEvent) => void (event.type === "slow-call" && slow.push(event.operation));
+  const { transport, environment } = options;
+  const pd = await clock.run(Pd.connect([...endpoints], { transport, environment, observe, slowCallMs: 50 }));
+  using _slow = cluster.faults.add({ method: "GetAllStores" }, fault.delay(100));
+  await clock.run(pd.stores().finally(() => pd.close()));
+  assert.deepEqual(slow, ["pd.stores"]);
+});

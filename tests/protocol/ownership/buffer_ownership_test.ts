@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+// The rule of docs/data.md#buffer-ownership: a caller that reuses its buffers reads and stores the same data as
+// one that leaves them alone.
+
+import assert from "node:assert/strict";
+import { createRequire } from "node:module";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { build } from "rolldown";
+import { type Client, connect, TikvError } from "../../../mod.ts";
+import { systemClock } from "../../../src/async/clock.ts";
+import { ManualClock, Playground } from "../../../src/playground/mod.ts";
+import { Caller, type Habit } from "./caller.ts";
+import * as table from "./calls.ts";
+
+const CAREFUL: Habit = { input: "Uint8Array", after: "keep" };
+const HABITS: readonly Habit[] = [
+  { input: "Buffer", after: "overwrite" },
+  { input: "Uint8Array", after: "transfer" },
+  { input: "pooled Buffer", after: "overwrite" },
+  { input: "subarray", after: "overwrite" },
+  { input: "other realm", after: "overwrite" },
+];
+
+/** The last sizes on the fast paths of src/bytes, the snapshot cache and the write buffer. */
+const THRESHOLDS = [24, 48, 64, 128, 256, 512, 1_024, 2_048, 65_536, 262_143];
+/** The calls that those paths belong to; the others are built on the same code. */
+const HAS_FAST_PATHS =
+  /^(raw\.(put|load|get|scan)|snapshot\.(get|batchGet)|(txn|pipelined)\.put|codec\.structured)$/;
+
+const { output: [{ code }] } = await build({
+  input: fileURLToPath(new URL("ownership/calls.ts", import.meta.url)),
+  platform: "node",
+  write: false,
+  output: { format: "cjs", codeSplitting: false },
+});
+const evaluate = new Function("exports", "require", code);
+
+/** The table with its own copy of the library, whose module-level state is that of a new process. */
+function coldTable(): typeof table {
+  const exports = {};
+  evaluate(exports, createRequire(import.meta.url));
+  return exports as typeof table;
+}
+
+async function reset(client: Client, mode: "raw" | "txn", size: number): Promise<void> {
+  // Transactions reject empty values.
+  const c = new Caller(CAREFUL, mode === "txn" ? Math.max(size, 1) : size);
+  const entries = Array.from("abcde", (letter) => [c.key(letter), c.value(letter.toUpperCase())] as const);
+  if (mode === "raw") {
+    await client.raw.batchDelete(await client.raw.scanKeys({}).toArray());
+    return await client.raw.batchPut(entries);
+  }
+  await client.transaction(async (txn) => {
+    for (const key of await txn.scanKeys({}).toArray()) txn.delete(key);
+    for (const [key, value] of entries) txn.put(key, value);
+  });
+}
+
+for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as const) {
+  for (const name of Object.keys(table[group])) {
+    test(`buffer ownership: ${name}`, { timeout: 120_000 }, async () => {
+      const clock = new ManualClock();
+      // API V2 would hide a missing copy: it builds each key anew, behind the keyspace prefix.
+      const apiVersion = mode === "raw" ? "v1ttl" : "v1";
+      await using cluster = await Playground.start({ mode, apiVersion, clock, splitKeys: ["d", "e"] });
+      await using warm = await connect(cluster);
+
+      const observe = async (habit: Habit, size: number, library = table): Promise<unknown[]> => {
+        await reset(warm, mode, size);
+        await using cold = library === table ? undefined : await library.connect(cluster);
+        const c = new Caller(habit, size);
+        try {
+          await c.read(library[group][name]?.(c, cold ?? warm));
+        } catch (error) {
+          // Some calls reject empty input; they must do so for every caller.
+          if (size > 0) {
+            throw new Error(`${JSON.stringify(habit)}, ${size} bytes: ${error}`, { cause: error });
+          }
+          c.log.push((error as Error).name);
+        }
+        // The KV database, which stores versionstamps, is behind "z".
+        await c.read((mode === "raw" ? warm.raw : await warm.snapshot()).scan({ end: "z" }));
+        return c.log;
+      };
+      const compare = async (size: number, habits: readonly Habit[]): Promise<void> => {
+        const expected = await clock.run(observe(CAREFUL, size));
+        for (const habit of habits) {
+          const actual = await clock.run(observe(habit, size));
+          assert.deepEqual({ habit, size, log: actual }, { habit, size, log: expected });
+        }
+      };
+
+      await compare(3, HABITS);
+      const hasFastPaths = HAS_FAST_PATHS.test(name);
+      await compare(0, hasFastPaths ? HABITS : HABITS.slice(1, 2));
+      for (const size of hasFastPaths ? THRESHOLDS.flatMap((last) => [last, last + 1]) : []) {
+        await compare(size, HABITS.slice(0, 2));
+      }
+      // As the first call of a process, with an empty key and value.
+      for (const input of hasFastPaths ? ["string", "Buffer"] as const : ["Buffer"] as const) {
+        const habit: Habit = { input, after: "keep" };
+        assert.deepEqual(await clock.run(observe(habit, 0, coldTable())), await clock.run(observe(habit, 0)));
+      }
+    });
+  }
+}
+
+test("a batch that is encoded in time slices copies its bytes before it returns", async () => {
+  let now = 0;
+  await using cluster = await Playground.start({ clock: { ...systemClock, now: () => now += 5 } });
+  await using client = await connect(cluster, { timeoutMs: 1e6, attemptTimeoutMs: 1e6 });
+  const c = new Caller({ input: "Buffer", after: "overwrite" }, 1);
+  const names = Array.from({ length: 100 }, (_, i) => `k${i}`);
+  await c.call(
+    client.raw.batchPut(
+      names.map((key, i) =>
+        i < 50
+          ? [key, key] as const
+          : i % 2 === 0
+          ? [c.bytes(key), key] as const
+          : { key, value: c.bytes(key) }
+      ),
+    ),
+  );
+  c.take((await c.call(client.raw.batchGet(names.map((key) => c.bytes(key))))).values());
+  assert.deepEqual(c.log, names);
+});
+
+test("a detached array is rejected instead of being read as empty", async () => {
+  await using cluster = await Playground.start();
+  await using client = await connect(cluster);
+  await client.raw.put("a", "1");
+  const detached = Uint8Array.of(0x78);
+  structuredClone(detached.buffer, { transfer: [detached.buffer] });
+  await assert.rejects(client.raw.put("a", detached), /detached/);
+  await assert.rejects(client.raw.deleteRange({ end: detached }), /detached/);
+  assert.deepEqual(await client.raw.get("a"), Uint8Array.of(0x31));
+});
+
+test("raw.coprocessor() copies its request", async () => {
+  await using cluster = await Playground.start();
+  const c = new Caller({ input: "Buffer", after: "overwrite" }, 1);
+  await using client = await connect(cluster, {
+    interceptors: [(call, next) => {
+      if (call.method === "RawCoprocessor") c.take(structuredClone(call.request));
+      return next(call);
+    }],
+  });
+  const request = { version: "*", ranges: [c.range()], data: c.value("X") };
+  await assert.rejects(c.call(client.raw.coprocessor("none", request)), TikvError);
+  assert.deepEqual(c.log, ["a", "f", "X"]);
+});

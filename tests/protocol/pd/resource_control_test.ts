@@ -1,0 +1,343 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import test from "node:test";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { ContextSchema } from "../../../gen/kvrpcpb_pb.ts";
+import { MetaStorage } from "../../../gen/meta_storagepb_pb.ts";
+import { ConsumptionSchema } from "../../../gen/resource_manager_pb.ts";
+import { type Client, type ClientOptions, connect, TransactionDetails } from "../../../mod.ts";
+import type { Operation } from "../../../src/async/operation.ts";
+import { GroupBudget } from "../../../src/pd/resource_control/group_budget.ts";
+import { DEFAULT_WEIGHTS } from "../../../src/pd/resource_control/request_units.ts";
+import type { ResourceBudgets } from "../../../src/pd/resource_control/resource_budgets.ts";
+import { budgetedSender } from "../../../src/plan/resource_group.ts";
+import type { Region } from "../../../src/region/cache/region.ts";
+import type { RegionRequest } from "../../../src/region/request.ts";
+import { COMMANDS } from "../../../src/rpc/commands/table.ts";
+import { resolveSettings } from "../../../src/config/settings.ts";
+import type { Version2Weights } from "../../../src/config/client_options.ts";
+import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
+import { encodeFields } from "../../../src/rpc/commands/context.ts";
+import { rejectsKind } from "../../helpers/error_kind.ts";
+import { unary } from "../../helpers/gen_client.ts";
+
+interface Scene {
+  readonly client: Client;
+  readonly cluster: Playground;
+  readonly clock: ManualClock;
+}
+
+/** A client that keeps to a group of 100 units a second, on a clock that is moved by hand. */
+async function inGroup(options: ClientOptions, body: (scene: Scene) => Promise<void>): Promise<void> {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ stores: 1, clock });
+  const admin = await clock.run(connect(cluster));
+  await clock.run(admin.pd.resourceGroups.add("slow", { unitsPerSecond: 100 }));
+  const client = await clock.run(connect(cluster, { resourceControl: true, ...options }));
+  try {
+    await body({ client, cluster, clock });
+  } finally {
+    await clock.run(client.close());
+    await clock.run(admin.close());
+    await clock.run(cluster.close());
+    assert.equal(clock.pendingTimers, 0);
+  }
+}
+
+/** Writes of 1 KiB with their keys, one after the other; each costs 2.7 units. */
+async function putMany({ client, clock }: Scene, count: number): Promise<number> {
+  const value = new Uint8Array(1_020);
+  const beganAt = clock.now();
+  for (let i = 0; i < count; i++) {
+    await clock.run(client.raw.put(String(1_000 + i), value, { timeoutMs: 600_000 }));
+  }
+  return clock.now() - beganAt;
+}
+
+test("[RC-005] [RC-009] [RC-010] a group that has used up its units goes on as fast as it gets new ones", async () => {
+  await inGroup({ resourceGroup: "slow" }, async (scene) => {
+    const tookMs = await putMany(scene, 1_000);
+    // 2700 units, of which the first second's are there at once.
+    assert.ok(tookMs > 15_000 && tookMs < 35_000, `${tookMs} ms`);
+  });
+});
+
+test("[RC-001] [KV-018] requests that name no group wait for nothing, and ask PD for nothing", async () => {
+  await inGroup({}, async (scene) => {
+    assert.equal(await putMany(scene, 500), 0);
+    assert.equal(scene.cluster.calls.get("AcquireTokenBuckets"), 0);
+  });
+});
+
+test("[RC-003] [RC-004] [RC-006] PD hears what a group has used, of raw data as well", async () => {
+  await inGroup({}, async ({ client, clock }) => {
+    const raw = client.raw.with({ resourceGroup: "slow" });
+    await clock.run(raw.put("key", new Uint8Array(1_021)));
+    await clock.run(raw.get("key"));
+    await clock.advance(30_000);
+    const group = await clock.run(client.pd.resourceGroups.get("slow", { consumption: true }));
+    const { readUnits, writeUnits, ...counts } = group?.consumption ?? assert.fail("there is none");
+    const others = { otherZoneBytes: 0, version2Units: 0 };
+    assert.deepEqual(counts, {
+      readBytes: 1_021,
+      writeBytes: 1_024,
+      cpuMs: 0,
+      reads: 1,
+      writes: 1,
+      ...others,
+    });
+    // A write: 1 and 0.7 for its batch, and 1 for 1 KiB. A read: 1/8 and 0.7 of 1/2, and 1 for 64 KiB.
+    assert.equal(writeUnits.toFixed(6), "2.700000");
+    assert.equal(readUnits.toFixed(6), (0.475 + 1_021 / 65_536).toFixed(6));
+  });
+});
+
+test("[RC-006] [RC-013] the weights are those that PD has", async () => {
+  await inGroup({ resourceGroup: "slow" }, async ({ client, cluster, clock }) => {
+    const config = { "request-unit": { "write-base-cost": 10, "write-per-batch-base-cost": 0 } };
+    const { put } = MetaStorage.method;
+    const key = new TextEncoder().encode("resource_group/controller");
+    const value = new TextEncoder().encode(JSON.stringify(config));
+    const { transport } = cluster.connectOptions();
+    await clock.run(unary(transport, "pd-1.playground:2379", put, { key, value }));
+    await clock.run(client.raw.delete(""));
+    await clock.advance(30_000);
+    const group = await clock.run(client.pd.resourceGroups.get("slow", { consumption: true }));
+    assert.equal(group?.consumption?.writeUnits, 10);
+  });
+});
+
+test("[RC-003] [RC-006] [REG-052] what goes to other zones is reported: requests, answers, and the copies of writes", async () => {
+  await inGroup({ resourceGroup: "slow", zone: "a" }, async ({ client, cluster, clock }) => {
+    const [first] = cluster.stores();
+    cluster.labelStore(first?.id ?? 0n, { zone: "b" });
+    await clock.run(client.raw.put("key", new Uint8Array(997)));
+    await clock.run(client.raw.get("key"));
+    await clock.advance(30_000);
+    const group = await clock.run(client.pd.resourceGroups.get("slow", { consumption: true }));
+    const bytes = group?.consumption?.otherZoneBytes ?? 0;
+    // The value went there and came back; there is one copy only.
+    assert.ok(bytes > 2_000 && bytes < 2_500, `${bytes}`);
+  });
+});
+
+test("[RPC-026] [RC-007] [CFG-019] units of version 2 follow what stores count, and hold nobody back", async () => {
+  const version2 = { scale: 10, key: 1, write: 0, writeByte: 0 };
+  await inGroup({ resourceControl: { version2 } }, async ({ client, cluster, clock }) => {
+    const details = new TransactionDetails();
+    const options = { resourceGroup: "slow", details };
+    await clock.run(client.transaction(async (txn) => {
+      await txn.get("a");
+      txn.put("a", "1");
+    }, options));
+    assert.equal(details.reads.units.version2, 10);
+    assert.equal(details.units.version2, 0);
+    await clock.advance(30_000);
+    const { resourceGroups } = client.pd;
+    const group = await clock.run(resourceGroups.get("slow", { consumption: true }));
+    assert.equal(group?.consumption?.version2Units, 10);
+
+    assert.equal(await clock.run(resourceGroups.unitVersion()), 1);
+    const config = { "ru-version-policy": { default: 2, overrides: { 7: 1 } } };
+    const { put } = MetaStorage.method;
+    const key = new TextEncoder().encode("resource_group/controller");
+    const value = new TextEncoder().encode(JSON.stringify(config));
+    await clock.run(unary(cluster.connectOptions().transport, "pd-1.playground:2379", put, { key, value }));
+    assert.equal(await clock.run(resourceGroups.unitVersion()), 2);
+  });
+  await assert.rejects(connect("127.0.0.1:1", { resourceControl: { version2: { key: -1 } } }), RangeError);
+});
+
+test("[RC-007] a read and a write cost in version 2 what client-go takes for them", async () => {
+  await inGroup({}, async ({ client, clock }) => {
+    const details = new TransactionDetails();
+    await clock.run(client.transaction(async (txn) => {
+      await txn.get("a");
+      txn.put("a", new Uint8Array(1_000));
+    }, { resourceGroup: "slow", details }));
+    assert.equal(details.reads.units.version2.toFixed(6), (2.1 * 0.01416829).toFixed(6));
+    // One request, and some more than the value in the log.
+    const bytes = (details.units.version2 / 2.1 - 0.09642181) / 0.000061;
+    assert.ok(bytes > 1_000 && bytes < 1_200, `${bytes}`);
+  });
+});
+
+test("[RC-016] use that is no request of the client is added to that of a group", async () => {
+  await inGroup({}, async ({ client, clock }) => {
+    const { resourceGroups } = client.pd;
+    await clock.run(resourceGroups.report("slow", { readUnits: 5, cpuMs: 2.5 }));
+    await clock.run(resourceGroups.report("slow", { readUnits: 1, version2Units: 3, otherZoneBytes: 10 }));
+    const group = await clock.run(resourceGroups.get("slow", { consumption: true }));
+    const { readUnits, cpuMs, version2Units, otherZoneBytes } = group?.consumption ?? assert.fail("none");
+    assert.deepEqual([readUnits, cpuMs, version2Units, otherZoneBytes], [6, 2.5, 3, 10]);
+    await rejectsKind(clock.run(resourceGroups.report("nobody", { readUnits: 1 })), "misuse");
+    await assert.rejects(clock.run(resourceGroups.report("slow", { readUnits: -1 })), RangeError);
+    await assert.rejects(clock.run(resourceGroups.report("slow", { units: 1 } as object)), TypeError);
+  });
+});
+
+test("[RC-015] a store is told what the group has used at others since it was asked last", async () => {
+  const clock = new ManualClock();
+  const group = {
+    name: "g",
+    unitsPerSecond: 1,
+    burst: "unlimited",
+    priority: 8,
+    backgroundJobs: [],
+  } as const;
+  const budget = new GroupBudget(group, { clock, onLow: () => {} });
+  const told: [bigint, number | undefined][] = [];
+  const sender = budgetedSender({
+    request: () => assert.fail("nothing is made here"),
+    send: (region, { penalty }) => {
+      const used = penalty === undefined ? undefined : fromBinary(ConsumptionSchema, penalty);
+      told.push([region.leader.storeId, used?.writeBytes]);
+      return Promise.resolve({} as never);
+    },
+  }, {
+    find: () => budget,
+    load: () => Promise.resolve(budget),
+    isExempt: () => false,
+    weights: DEFAULT_WEIGHTS,
+  } as unknown as ResourceBudgets, {
+    version2: resolveSettings({ resourceControl: { version2: {} } }).resourceControl as Version2Weights,
+  });
+  const operation = { environment: { clock } } as unknown as Operation;
+  const put = async (storeId: bigint): Promise<void> => {
+    const region = { peers: [], leader: { storeId, store: { labels: new Map() } } } as unknown as Region;
+    const request = { command: COMMANDS.RawPut, body: { key: new Uint8Array(1), value: new Uint8Array(9) } };
+    const options = { context: { resourceGroup: "g" } };
+    await sender.send(
+      region,
+      { ...request, options } as unknown as RegionRequest<unknown, unknown>,
+      operation,
+    );
+  };
+  for (const storeId of [1n, 2n, 1n, 1n, 2n]) await put(storeId);
+  // The first request to a store tells nothing, and a store knows its own part.
+  assert.deepEqual(told, [[1n, undefined], [2n, undefined], [1n, 10], [1n, undefined], [2n, 20]]);
+
+  const fields = {
+    resourceGroup: "g",
+    resourceGroupPenalty: toBinary(ConsumptionSchema, create(ConsumptionSchema, { wRU: 3 })),
+  };
+  const { resourceControlContext: sent } = fromBinary(ContextSchema, encodeFields(fields));
+  assert.equal(sent?.penalty?.wRU, 3);
+});
+
+test("[OBS-063] [RC-005] details tell what transactions cost their group, and how long they waited for it", async () => {
+  await inGroup({}, async ({ client, clock }) => {
+    const details = new TransactionDetails();
+    const options = { resourceGroup: "slow", details, timeoutMs: 600_000 };
+    for (let i = 0; i < 100; i++) {
+      await clock.run(client.transaction(async (txn) => {
+        await txn.get("a");
+        txn.put("a", new Uint8Array(10_000));
+      }, options));
+    }
+    const { units, reads } = details;
+    // 1.7 and some for 10 kB each.
+    assert.ok(units.write > 1_100 && units.write < 1_300, `${units.write}`);
+    assert.ok(reads.units.read > 47.5 && reads.units.read < 80, `${reads.units.read}`);
+    assert.ok(units.waitMs + reads.units.waitMs > 1_000, `${units.waitMs} ms`);
+    assert.deepEqual(JSON.parse(JSON.stringify(details)).units, units);
+  });
+});
+
+test("[RC-012] [RC-017] a group that PD does not know is a mistake of the program", async () => {
+  await inGroup({ mode: "mixed" }, async ({ client, clock }) => {
+    const raw = client.raw.with({ resourceGroup: "nobody" });
+    await rejectsKind(clock.run(raw.put("a", "1")), "misuse");
+    await rejectsKind(
+      clock.run(client.transaction((txn) => txn.put("a", "1"), { resourceGroup: "nobody" })),
+      "misuse",
+    );
+  });
+});
+
+test("[RC-009] [RC-017] a call that cannot get its turn in time fails at once, and costs nothing", async () => {
+  await inGroup({ resourceGroup: "slow" }, async (scene) => {
+    const { client, cluster, clock } = scene;
+    await putMany(scene, 500);
+    // Of 200 KiB: more than the group gets in two seconds.
+    await clock.run(client.raw.put("large", new Uint8Array(1_000_000), { timeoutMs: 600_000 }));
+    const [before, writes] = [clock.now(), cluster.calls.get("RawPut")];
+    await rejectsKind(clock.run(client.raw.put("small", "1", { timeoutMs: 1_000 })), "overloaded");
+    assert.deepEqual([clock.now(), cluster.calls.get("RawPut")], [before, writes]);
+  });
+});
+
+test("[RC-011] a group goes on with its own rate while PD cannot be asked", async () => {
+  await inGroup({ resourceGroup: "slow" }, async (scene) => {
+    await putMany(scene, 10);
+    const rule = scene.cluster.faults.add({ method: "AcquireTokenBuckets" }, fault.dropRequest());
+    const tookMs = await putMany(scene, 1_000);
+    assert.ok(tookMs > 15_000 && tookMs < 45_000, `${tookMs} ms`);
+    assert.ok(rule.hits > 0);
+  });
+});
+
+test("[RC-002] [RC-014] background work does not wait, nor what TiDB does for itself", async () => {
+  await inGroup({}, async ({ client, cluster, clock }) => {
+    await clock.run(client.pd.resourceGroups.change("default", { backgroundJobs: ["report"] }));
+    const beganAt = clock.now();
+    for (let i = 0; i < 50; i++) {
+      const requestSource = i % 2 === 0 ? "external_report" : "internal_others";
+      const options = { resourceGroup: "slow", requestSource };
+      await clock.run(client.transaction((txn) => txn.put("a", new Uint8Array(100_000)), options));
+    }
+    assert.equal(clock.now(), beganAt);
+    await clock.advance(30_000);
+    const group = await clock.run(client.pd.resourceGroups.get("slow", { consumption: true }));
+    assert.equal(group?.consumption?.writes, 0);
+    assert.ok(cluster.calls.get("KvPrewrite") >= 50);
+  });
+});
+
+test("[RC-005] requests that wait for units end with their signal, and with the client", async () => {
+  await inGroup({ resourceGroup: "slow" }, async (scene) => {
+    const { client, clock } = scene;
+    await putMany(scene, 500);
+    await clock.run(client.raw.put("large", new Uint8Array(1_000_000), { timeoutMs: 600_000 }));
+    const controller = new AbortController();
+    const reason = new Error("enough");
+    const call = { timeoutMs: 600_000 };
+    const aborted = client.raw.put("a", "1", { ...call, signal: controller.signal }).catch((error) => error);
+    const closed = client.raw.put("b", "1", call).catch((error) => error);
+    await clock.advance(1_000);
+    controller.abort(reason);
+    assert.equal(await clock.run(aborted), reason);
+    await clock.run(client.close({ timeoutMs: 1 }));
+    assert.equal((await clock.run(closed)).kind, "closed");
+  });
+});
+
+test("[RC-012] [RC-013] a client in work hears of changed weights, and that its group was deleted", async () => {
+  await inGroup({ resourceGroup: "slow" }, async (scene) => {
+    const { client, cluster, clock } = scene;
+    await putMany(scene, 1);
+    const { put } = MetaStorage.method;
+    const key = new TextEncoder().encode("resource_group/controller");
+    const value = new TextEncoder().encode(JSON.stringify({ "request-unit": { "write-cost-per-byte": 0 } }));
+    const { transport } = cluster.connectOptions();
+    await clock.run(unary(transport, "pd-1.playground:2379", put, { key, value }));
+    await clock.advance(60_000);
+    const { resourceGroups } = client.pd;
+    const before = await clock.run(resourceGroups.get("slow", { consumption: true }));
+    await putMany(scene, 1);
+    await clock.advance(60_000);
+    const after = await clock.run(resourceGroups.get("slow", { consumption: true }));
+    const units = (after?.consumption?.writeUnits ?? 0) - (before?.consumption?.writeUnits ?? 0);
+    assert.equal(units.toFixed(6), "1.700000");
+    await clock.run(resourceGroups.delete("slow"));
+    await clock.advance(60_000);
+    await rejectsKind(clock.run(client.raw.put("a", "1")), "misuse");
+  });
+});
+
+test("[RC-015] requests carry the priority of their group", () => {
+  const fields = { resourceGroup: "slow", resourceGroupPriority: 16 };
+  const { resourceControlContext: sent } = fromBinary(ContextSchema, encodeFields(fields));
+  assert.deepEqual([sent?.resourceGroupName, sent?.overridePriority], ["slow", 16n]);
+});

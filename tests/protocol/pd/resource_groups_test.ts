@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import test from "node:test";
+import { GroupMode, ResourceManager, RunawayAction } from "../../../gen/resource_manager_pb.ts";
+import { connect } from "../../../mod.ts";
+import type { Pd } from "../../../src/pd/mod.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { unary } from "../../helpers/gen_client.ts";
+
+async function withGroups(
+  body: (groups: Pd["resourceGroups"], cluster: Playground) => Promise<void>,
+): Promise<void> {
+  const cluster = await Playground.start({ stores: 1 });
+  const client = await connect(cluster);
+  try {
+    await body(client.pd.resourceGroups, cluster);
+  } finally {
+    await client.close();
+    await cluster.close();
+  }
+}
+
+test("[PD-076] a group that was deleted while the answer was lost counts as deleted", async () => {
+  await withGroups(async (groups, cluster) => {
+    await groups.add("reports", { unitsPerSecond: 100 });
+    cluster.faults.add({ method: "DeleteResourceGroup", times: 1 }, fault.cutStream({ isExecuted: true }));
+    assert.equal(await groups.delete("reports"), true);
+    assert.equal(cluster.calls.get("DeleteResourceGroup"), 2);
+  });
+});
+
+test("[PD-076] change() gives back what it does not name, and adds no tokens", async () => {
+  await withGroups(async (groups, cluster) => {
+    const { transport } = cluster.connectOptions();
+    const address = "pd-1.playground:2379";
+    const { addResourceGroup, getResourceGroup } = ResourceManager.method;
+    const group = {
+      name: "sql",
+      mode: GroupMode.RUMode,
+      priority: 3,
+      rUSettings: { rU: { tokens: 70, settings: { fillRate: 100n, burstLimit: 900n, maxTokens: 5 } } },
+      runawaySettings: { action: RunawayAction.Kill, rule: { execElapsedTimeMs: 60_000n } },
+      backgroundSettings: { jobTypes: ["br"], utilizationLimit: 30n },
+    };
+    await unary(transport, address, addResourceGroup, { group });
+    const load = async () =>
+      (await unary(transport, address, getResourceGroup, { resourceGroupName: "sql" })).group;
+    const before = await load();
+    assert.equal(before?.rUSettings?.rU?.tokens, 70);
+    await groups.change("sql", {});
+    assert.deepEqual(await load(), before);
+    await groups.change("sql", { unitsPerSecond: 200, backgroundJobs: ["ddl"] });
+    const after = await load();
+    const limits = after?.rUSettings?.rU?.settings;
+    assert.deepEqual([limits?.fillRate, limits?.burstLimit, limits?.maxTokens], [200n, 900n, 5]);
+    assert.deepEqual(after?.runawaySettings, before?.runawaySettings);
+    const { jobTypes, utilizationLimit } = after?.backgroundSettings ?? {};
+    assert.deepEqual([jobTypes, utilizationLimit], [["ddl"], 30n]);
+  });
+});
+
+test("[PD-076] each keyspace has groups of its own", async () => {
+  const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
+  const one = await connect(cluster, { keyspace: "one" });
+  const two = await connect(cluster, { keyspace: "two" });
+  try {
+    assert.equal(await two.pd.resourceGroups.get("reports"), undefined);
+    await one.pd.resourceGroups.add("reports", { unitsPerSecond: 100 });
+    assert.equal(await two.pd.resourceGroups.get("reports"), undefined);
+    const names = async ({ pd }: typeof one) => (await pd.resourceGroups.list()).map(({ name }) => name);
+    assert.deepEqual([await names(one), await names(two)], [["default", "reports"], ["default"]]);
+  } finally {
+    await one.close();
+    await two.close();
+    await cluster.close();
+  }
+});
+
+test("[PD-076] what cannot be a group is refused before PD is asked", async () => {
+  await withGroups(async (groups, cluster) => {
+    const ok = { unitsPerSecond: 1 };
+    const wrong: readonly [() => Promise<unknown>, typeof RangeError | typeof TypeError][] = [
+      [() => groups.add("", ok), RangeError],
+      [() => groups.add("ä".repeat(17), ok), RangeError],
+      [() => groups.get(7 as unknown as string), TypeError],
+      [() => groups.add("a", {} as typeof ok), TypeError],
+      [() => groups.add("a", { unitsPerSecond: 0 }), RangeError],
+      [() => groups.add("a", { unitsPerSecond: 1.5 }), RangeError],
+      [() => groups.add("a", { ...ok, burst: "endless" as "unlimited" }), RangeError],
+      [() => groups.add("a", { ...ok, burst: -1 }), RangeError],
+      [() => groups.change("a", { priority: 17 }), RangeError],
+      [() => groups.change("a", { backgroundJobs: "br" as unknown as string[] }), TypeError],
+      [() => groups.change("a", { rate: 1 } as object), TypeError],
+      [() => groups.get("a", { stats: true } as object), TypeError],
+      [() => groups.delete("default"), RangeError],
+    ];
+    for (const [call, type] of wrong) await assert.rejects(call(), type, String(call));
+    for (
+      const method of ["GetResourceGroup", "AddResourceGroup", "ModifyResourceGroup", "DeleteResourceGroup"]
+    ) {
+      assert.equal(cluster.calls.get(method), 0, method);
+    }
+  });
+});

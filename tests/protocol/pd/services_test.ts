@@ -1,0 +1,412 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../../mod.ts";
+import { Deadline } from "../../../src/async/deadline.ts";
+import { v2Codec } from "../../../src/codec/keyspace.ts";
+import type { ClientEvent } from "../../../src/observe/events.ts";
+import { Pd, type PdOptions } from "../../../src/pd/mod.ts";
+import { fault, ManualClock, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
+import { SeededRandom } from "../../../src/testing/mod.ts";
+import type { Timestamp } from "../../../src/types.ts";
+import { rejectsKind } from "../../helpers/error_kind.ts";
+
+interface Scene {
+  readonly clock: ManualClock;
+  readonly cluster: Playground;
+  readonly pd: Pd;
+  readonly events: readonly ClientEvent[];
+  /** Takes a timestamp, and checks that it is larger than all before it. */
+  take(): Promise<Timestamp>;
+  /** Who answered how many requests for timestamps since the last look. */
+  answers(): Record<string, number>;
+}
+
+/** Runs a test with a client of a cluster whose PD leaves work to others, and checks that nothing is left. */
+async function withServices(
+  body: (scene: Scene) => Promise<void>,
+  { seed = 1, cluster: more, pd: options }: {
+    readonly seed?: number;
+    readonly cluster?: PlaygroundOptions;
+    readonly pd?: PdOptions;
+  } = {},
+): Promise<void> {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ clock, pdMembers: 3, services: {}, ...more });
+  const { transport, pd: addresses } = cluster.connectOptions();
+  const events: ClientEvent[] = [];
+  const environment = { clock, random: new SeededRandom(seed) };
+  const observe = (event: ClientEvent): void => void events.push(event);
+  const pd = await clock.run(Pd.connect(addresses, { transport, environment, observe, ...options }));
+  let last = 0n;
+  await body({
+    clock,
+    cluster,
+    pd,
+    events,
+    take: async () => {
+      const timestamp = await clock.run(pd.timestamp());
+      assert.ok(timestamp > last, `${timestamp} after ${last}`);
+      last = timestamp;
+      return timestamp;
+    },
+    answers: () => {
+      const names = [...cluster.members(), ...cluster.services.servers()].map(({ name }) => name);
+      const counts = names.map((name) => [name, cluster.calls.get("Tso", name)] as const);
+      cluster.calls.clear();
+      return Object.fromEntries(counts.filter(([, count]) => count > 0));
+    },
+  });
+  await clock.run(pd.close());
+  await cluster.close();
+  assert.equal(clock.pendingTimers, 0);
+}
+
+test("[PD-014] [PD-015] [PD-030] timestamps come from the primary of the service, without a detour over PD", () =>
+  withServices(async ({ clock, cluster, pd, take, answers }) => {
+    const { serviceModes, tsoUrls } = await clock.run(pd.clusterInfo());
+    assert.deepEqual([serviceModes, tsoUrls.length], [["api"], 2]);
+    // PD passes the first ones on, so that nobody waits until it is known who has them.
+    for (let i = 0; i < 4; i++) await take();
+    answers();
+    await take();
+    assert.deepEqual(answers(), { "tso-1": 1 });
+
+    const before = clock.now();
+    await cluster.services.movePrimary();
+    await take();
+    await cluster.services.stop("tso-2");
+    await take();
+    await cluster.services.start("tso-2");
+    cluster.services.cut("tso-1");
+    await take();
+    assert.equal(clock.now(), before, "nobody waited");
+    answers();
+    await take();
+    assert.deepEqual(answers(), { "tso-1": 1 });
+  }));
+
+test("[PD-015] an election is waited for, and the leader of PD may go without a call noticing", () =>
+  withServices(async ({ clock, cluster, take, answers }) => {
+    for (let i = 0; i < 4; i++) await take();
+    const stopped = cluster.services.stop("tso-1", { electionMs: 3_000 });
+    const before = clock.now();
+    await take();
+    const waited = clock.now() - before;
+    assert.ok(waited >= 3_000 && waited <= 3_500, `${waited} ms`);
+    await stopped;
+    await clock.advance(10_000);
+    await take();
+    await cluster.stopPd(cluster.pdLeader ?? "");
+    answers();
+    for (let i = 0; i < 3; i++) await take();
+    assert.deepEqual(answers(), { "tso-2": 3 });
+  }));
+
+test("[PD-015] a primary that only this client cannot reach is reached through PD, and later directly again", () =>
+  withServices(async ({ clock, cluster, take, answers }) => {
+    for (let i = 0; i < 4; i++) await take();
+    const address = addressOf(cluster, "tso-1");
+    cluster.network.setLink(address, "refusing");
+    cluster.services.cut("tso-1");
+    answers();
+    for (let i = 0; i < 3; i++) await take();
+    assert.deepEqual(answers(), { "pd-1": 3 });
+    // PD passes them on until the primary has answered by itself.
+    await clock.advance(10_000);
+    for (let i = 0; i < 3; i++) await take();
+    assert.deepEqual(answers(), { "pd-1": 3 });
+    cluster.network.setLink(address, "up");
+    await clock.advance(10_000);
+    await take();
+    answers();
+    await take();
+    assert.deepEqual(answers(), { "tso-1": 1 });
+  }));
+
+test("[PD-015] nobody waits for a primary that has been silent, whoever is it by now", () =>
+  withServices(async ({ clock, cluster, take, answers }) => {
+    for (let i = 0; i < 4; i++) await take();
+    cluster.network.setLink(addressOf(cluster, "tso-1"), "silent");
+    let before = clock.now();
+    await take();
+    // One request, and one look for another primary.
+    assert.equal(clock.now() - before, 4_000);
+    await cluster.services.movePrimary();
+    before = clock.now();
+    for (let i = 0; i < 30; i++) {
+      await clock.advance(1_000);
+      await take();
+    }
+    assert.equal(clock.now() - before, 30_000);
+    answers();
+    await take();
+    assert.deepEqual(answers(), { "tso-2": 1 });
+  }));
+
+test("[PD-043] timestamps go on increasing while they move from PD to a service and back, and no call is lost", () =>
+  withServices(async ({ clock, cluster, pd, take, answers }) => {
+    const { services } = cluster;
+    const rounds: Record<string, number>[] = [];
+    for (let round = 0; round < 3; round++) {
+      for (const name of ["tso-1", "tso-2"]) await services.stop(name);
+      const waiting = Promise.all(Array.from({ length: 50 }, () => pd.timestamp()));
+      assert.equal(new Set(await clock.run(waiting)).size, 50);
+      await take();
+      answers();
+      await take();
+      rounds.push(answers());
+      for (const name of ["tso-1", "tso-2"]) await services.start(name);
+      // PD says so when it is asked next, and passes requests on until then.
+      await take();
+      await clock.advance(60_000);
+      for (let i = 0; i < 3; i++) await take();
+      answers();
+      await take();
+      rounds.push(answers());
+    }
+    const [own, served] = [{ "pd-1": 1 }, { "tso-1": 1 }];
+    assert.deepEqual(rounds, [own, served, own, served, own, served]);
+  }));
+
+test("[PD-043] a service that takes over with a clock that is behind is waited for", () =>
+  withServices(async ({ clock, cluster, pd, take }) => {
+    for (const name of ["tso-1", "tso-2"]) await cluster.services.stop(name);
+    await take();
+    cluster.jumpTso(2_000);
+    await take();
+    cluster.jumpTso(-2_000);
+    for (const name of ["tso-1", "tso-2"]) await cluster.services.start(name);
+    await clock.run(pd.clusterInfo());
+    await clock.advance(60_000);
+    await take();
+  }));
+
+test("[PD-015] a keyspace has the timestamps of its group, through splits, moves and merges", () =>
+  withServices(async ({ clock, cluster, pd, answers }) => {
+    const view = pd.with({ keys: v2Codec("txn", cluster.createKeyspace("shop").id) });
+    let last = 0n;
+    const take = async (): Promise<void> => {
+      const timestamp = await clock.run(view.timestamp());
+      assert.ok(timestamp > last);
+      last = timestamp;
+    };
+    // PD would pass it on to the first group, so the group is looked for first.
+    await take();
+    assert.deepEqual(answers(), { "tso-1": 1 });
+
+    const groupId = cluster.services.splitGroup(["shop"]);
+    const group = cluster.services.groups().find(({ id }) => id === groupId);
+    assert.deepEqual([group?.members, group?.primary], [["tso-2", "tso-3"], "tso-2"]);
+    for (let i = 0; i < 3; i++) await take();
+    answers();
+    await take();
+    assert.deepEqual(answers(), { "tso-2": 1 });
+
+    // Who is none of the group knows its members, but not who of them serves.
+    await cluster.services.movePrimary(groupId);
+    await take();
+    await cluster.services.stop("tso-2");
+    await take();
+    answers();
+    await take();
+    assert.deepEqual(answers(), { "tso-3": 1 });
+
+    const merged = cluster.services.mergeGroup(groupId, { mergeMs: 2_000 });
+    const before = clock.now();
+    await take();
+    assert.ok(clock.now() - before >= 2_000);
+    await merged;
+    answers();
+    await take();
+    assert.deepEqual(answers(), { "tso-1": 1 });
+  }, { cluster: { apiVersion: "v2", services: { tso: 3 } } }));
+
+test("[PD-015] a keyspace with a group of its own gets no timestamps of PD when its servers are away", () =>
+  withServices(async ({ clock, cluster, pd }) => {
+    const view = pd.with({ keys: v2Codec("txn", cluster.createKeyspace("shop").id) });
+    cluster.services.splitGroup(["shop"]);
+    for (const { address, kind } of cluster.services.servers()) {
+      if (kind === "tso") cluster.network.setLink(address, "refusing");
+    }
+    const error = await rejectsKind(clock.run(view.timestamp({ timeoutMs: 5_000 })), "timeout");
+    assert.match(String((error.cause as Error).message), /refused/);
+    assert.equal(cluster.calls.get("Tso"), 0);
+  }, { cluster: { apiVersion: "v2" } }));
+
+test("[PD-043] a keyspace that rests while it gets a group of its own takes no timestamp of another one", () =>
+  withServices(async ({ clock, cluster, pd }) => {
+    const names = ["tso-1", "tso-2"];
+    for (const name of names) await cluster.services.stop(name);
+    const view = pd.with({ keys: v2Codec("txn", cluster.createKeyspace("shop").id) });
+    await clock.run(view.timestamp());
+    assert.equal(cluster.calls.get("Tso", "pd-1"), 1);
+    for (const name of names) await cluster.services.start(name);
+    cluster.services.splitGroup(["shop"]);
+    await clock.advance(3_600_000);
+    await clock.run(view.timestamp());
+    assert.equal(cluster.calls.get("Tso", "pd-1"), 1);
+  }, { cluster: { apiVersion: "v2" } }));
+
+test("[PD-016] questions about regions go to the servers that answer them, and to PD when those fail", () =>
+  withServices(async ({ clock, cluster, pd }) => {
+    const ask = (leaderOnly: boolean) =>
+      clock.run(pd.meta().regionByKey(new Uint8Array(1), { deadline: deadlineOf(clock), leaderOnly }));
+    const asked = (): number[] => {
+      const counts = ["pd-1", "router-1", "router-2"].map((name) => cluster.calls.get("GetRegion", name));
+      cluster.calls.clear();
+      return counts;
+    };
+    await clock.run(pd.storage.put(`/ms/${cluster.clusterId}/router/registry/a`, "no JSON"));
+    // Nobody waits for the look at who there is.
+    for (let i = 0; i < 3; i++) await ask(false);
+    asked();
+    for (let i = 0; i < 4; i++) assert.equal((await ask(false))?.id, cluster.regions()[0]?.id);
+    assert.deepEqual(asked(), [0, 2, 2]);
+    await ask(true);
+    await clock.run(pd.region("a"));
+    assert.deepEqual(asked(), [2, 0, 0], "who must not get an old answer asks the leader");
+
+    cluster.faults.add({ method: "GetRegion", member: "router-1" }, fault.grpcStatus());
+    await cluster.services.stop("router-2");
+    for (let i = 0; i < 4; i++) assert.equal((await ask(false))?.id, cluster.regions()[0]?.id);
+    assert.deepEqual(asked(), [4, 1, 0]);
+  }, { cluster: { services: { routers: 2 } } }));
+
+test("[PD-016] one question finds out that a server is silent, and PD has time to answer it", () =>
+  withServices(async ({ clock, cluster, pd }) => {
+    const keys = [new Uint8Array(1), new Uint8Array(2)];
+    /** How long questions took that were asked at the same time. */
+    const ask = (count: number): Promise<number[]> =>
+      clock.run(Promise.all(Array.from({ length: count }, async () => {
+        const deadline = Deadline.after(clock, 3_000);
+        assert.equal((await pd.meta().regionsByKeys(keys, { deadline, leaderOnly: false })).length, 1);
+        return deadline.elapsedMs();
+      })));
+    for (let i = 0; i < 4; i++) await ask(1);
+    cluster.network.setLink(addressOf(cluster, "router-1"), "silent");
+    assert.deepEqual(await ask(1), [1_500]);
+    assert.deepEqual(await ask(3), [0, 0, 0]);
+    await clock.advance(10_000);
+    assert.deepEqual(await ask(3), [1_500, 0, 0]);
+  }, { cluster: { services: { routers: 1 } } }));
+
+test("[PD-017] request units come from the servers that hand them out, and settings from PD", async () => {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ clock, services: { resourceManagers: 2 } });
+  const client = await clock.run(connect(cluster, { resourceControl: true }));
+  await clock.run(client.pd.resourceGroups.add("slow", { unitsPerSecond: 1_000 }));
+  const raw = client.raw.with({ resourceGroup: "slow" });
+  /** Who was asked for units while the group was in use for a minute. */
+  const asked = async (): Promise<string[]> => {
+    cluster.calls.clear();
+    for (let i = 0; i < 60; i++) {
+      await clock.run(raw.put("key", "value"));
+      await clock.advance(1_000);
+    }
+    const names = ["pd-1", "resource-manager-1", "resource-manager-2"];
+    return names.filter((name) => cluster.calls.get("AcquireTokenBuckets", name) > 0);
+  };
+  await asked();
+  assert.deepEqual(await asked(), ["resource-manager-1"]);
+  await cluster.services.stop("resource-manager-1");
+  await asked();
+  assert.deepEqual(await asked(), ["resource-manager-2"]);
+  const group = await clock.run(client.pd.resourceGroups.get("slow", { consumption: true }));
+  assert.ok((group?.consumption?.writes ?? 0) > 200, "both have told PD what was used");
+  await clock.run(client.close());
+  await cluster.close();
+  assert.equal(clock.pendingTimers, 0);
+});
+
+test("[PD-017] request units come from PD when the server that hands them out is silent", async () => {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ clock, services: { resourceManagers: 1 } });
+  const client = await clock.run(connect(cluster, { resourceControl: true }));
+  await clock.run(client.pd.resourceGroups.add("slow", { unitsPerSecond: 1_000 }));
+  const raw = client.raw.with({ resourceGroup: "slow" });
+  const use = async (): Promise<void> => {
+    for (let i = 0; i < 60; i++) {
+      await clock.run(raw.put("key", "value"));
+      await clock.advance(1_000);
+    }
+  };
+  await use();
+  cluster.network.setLink(addressOf(cluster, "resource-manager-1"), "silent");
+  cluster.calls.clear();
+  await use();
+  assert.ok(cluster.calls.get("AcquireTokenBuckets", "pd-1") > 0);
+  await clock.run(client.close());
+  await cluster.close();
+  assert.equal(clock.pendingTimers, 0);
+});
+
+test("[PD-017] PD is asked for the units of a group that the servers have not heard of", async () => {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ clock, services: {} });
+  const client = await clock.run(connect(cluster, { resourceControl: true }));
+  await clock.run(client.pd.resourceGroups.add("slow", { unitsPerSecond: 1_000 }));
+  cluster.faults.add(
+    { method: "AcquireTokenBuckets", member: "resource-manager-1" },
+    fault.grpcStatus(2, "it knows nothing"),
+  );
+  const raw = client.raw.with({ resourceGroup: "slow" });
+  for (let i = 0; i < 120; i++) {
+    await clock.run(raw.put("key", "value"));
+    await clock.advance(1_000);
+  }
+  const asked = ["resource-manager-1", "pd-1"].map((name) => cluster.calls.get("AcquireTokenBuckets", name));
+  assert.ok(asked.every((count) => count > 4), String(asked));
+  await clock.run(client.close());
+  await cluster.close();
+});
+
+test("[PD-043] [PD-015] timestamps increase through any order of elections, stops, cuts and switches", async () => {
+  for (let seed = 1; seed <= 40; seed++) {
+    const random = new SeededRandom(seed);
+    await withServices(async ({ clock, cluster, pd }) => {
+      const { services, network } = cluster;
+      const got: Timestamp[] = [];
+      const ends: Promise<void>[] = [];
+      const names = ["tso-1", "tso-2", "tso-3"];
+      const actions = [
+        () => services.movePrimary(0, undefined, { electionMs: random.int(2_000) }),
+        () => services.stop(random.pick(names), { electionMs: random.int(3_000) }),
+        () => services.start(random.pick(names)),
+        () => services.start(random.pick(names)),
+        () => cluster.movePdLeader(undefined, { electionMs: random.int(500) }),
+        () => services.cut(random.pick(names)),
+        () =>
+          network.setLink(`${random.pick(names)}.playground:3379`, random.pick(["silent", "refusing", "up"])),
+      ] as const;
+      for (let step = 0; step < 40; step++) {
+        ends.push(pd.timestamp({ timeoutMs: 60_000 }).then((timestamp) => void got.push(timestamp)));
+        // What cannot be done now is left out: nobody can lead when all are stopped.
+        Promise.resolve().then(random.pick(actions)).catch(() => {});
+        await clock.advance(random.int(600));
+      }
+      for (const name of names) network.setLink(`${name}.playground:3379`, "up");
+      await clock.run(Promise.all(ends));
+      got.forEach((timestamp, index) => {
+        const before = got[index - 1] ?? 0n;
+        assert.ok(timestamp > before, `seed ${seed}: ${timestamp} after ${before}`);
+      });
+      assert.equal(got.length, 40, `seed ${seed}`);
+    }, {
+      seed,
+      cluster: { services: { tso: 3 } },
+      pd: { parallelTimestampRequests: seed % 2 === 0 ? 1 : 4 },
+    });
+  }
+});
+
+function addressOf(cluster: Playground, name: string): string {
+  const server = cluster.services.servers().find((one) => one.name === name);
+  assert.ok(server !== undefined);
+  return server.address;
+}
+
+function deadlineOf(clock: ManualClock): Deadline {
+  return Deadline.after(clock, 10_000);
+}

@@ -1,0 +1,218 @@
+// SPDX-License-Identifier: Apache-2.0
+// The storage of PD, and the watches of it and of the global configuration.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect } from "../../../mod.ts";
+import { PdCompactedError } from "../../../src/pd/mod.ts";
+import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
+import { hasKind, rejectsKind } from "../../helpers/error_kind.ts";
+
+const text = (bytes: Uint8Array | undefined): string | undefined =>
+  bytes === undefined ? undefined : new TextDecoder().decode(bytes);
+
+interface Setup extends AsyncDisposable {
+  readonly cluster: Playground;
+  readonly clock: ManualClock;
+  readonly client: Client;
+}
+
+async function start(): Promise<Setup> {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ clock, pdMembers: 3 });
+  const client = await clock.run(connect(cluster));
+  return {
+    cluster,
+    clock,
+    client,
+    [Symbol.asyncDispose]: async () => {
+      await clock.run(client.close());
+      await cluster.close();
+    },
+  };
+}
+
+/** The next one of an iterable, with its changes as text. */
+async function told(
+  iterator: AsyncIterator<{ revision: bigint; changes: readonly { value?: Uint8Array | undefined }[] }>,
+): Promise<unknown[]> {
+  const { value } = await iterator.next();
+  return value.changes.map((
+    { key, name, value, previous }: Record<string, Uint8Array | undefined> & { name?: string },
+  ) => [name ?? text(key), text(value), ...(previous === undefined ? [] : [text(previous)])]);
+}
+
+test("[PD-077] keys of PD's storage are read, listed, written and deleted", async () => {
+  await using setup = await start();
+  const { clock, client: { pd: { storage } } } = setup;
+  assert.equal(await clock.run(storage.get("/a")), undefined);
+  const first = await clock.run(storage.put("/a", "1", { withPrevious: true }));
+  assert.deepEqual(first, { revision: first.revision, previous: undefined });
+  const second = await clock.run(storage.put("/a", "2", { withPrevious: true }));
+  assert.deepEqual([second.revision > first.revision, text(second.previous)], [true, "1"]);
+  await clock.run(storage.put("/a/b", new Uint8Array([0, 255])));
+  const { revision } = await clock.run(storage.put("/b", ""));
+  assert.equal(text(await clock.run(storage.get("/a"))), "2");
+  assert.equal(text(await clock.run(storage.get("/a", { revision: first.revision }))), "1");
+
+  const keys = async (...about: Parameters<typeof storage.list>) => {
+    const { entries, hasMore, revision } = await clock.run(storage.list(...about));
+    return [entries.map(({ key }) => text(key)), hasMore, revision];
+  };
+  assert.deepEqual(await keys({}), [["/a", "/a/b", "/b"], false, revision]);
+  assert.deepEqual(await keys({ prefix: "/a" }), [["/a", "/a/b"], false, revision]);
+  assert.deepEqual(await keys({ start: "/a/" }, { limit: 1 }), [["/a/b"], true, revision]);
+  assert.deepEqual(await keys({ start: "/a", end: "/a" }), [[], false, revision]);
+  assert.deepEqual(await keys({}, { revision: first.revision }), [["/a"], false, revision]);
+
+  const gone = await clock.run(storage.delete("/a", { withPrevious: true }));
+  assert.deepEqual(gone, { revision: revision + 1n, previous: new TextEncoder().encode("2") });
+  const again = await clock.run(storage.delete("/a", { withPrevious: true }));
+  assert.deepEqual(again, { revision: revision + 1n, previous: undefined });
+  assert.equal(await clock.run(storage.get("/a")), undefined);
+});
+
+test("[PD-077] what PD's storage refuses fails at once, and says why", async () => {
+  await using setup = await start();
+  const { clock, cluster, client: { pd: { storage } } } = setup;
+  const { revision } = await clock.run(storage.put("/a", "1"));
+  await clock.run(storage.put("/a", "2"));
+  cluster.compactPdStorage();
+  cluster.calls.clear();
+  await assert.rejects(clock.run(storage.get("/a", { revision })), PdCompactedError);
+  await assert.rejects(clock.run(storage.list({}, { revision })), PdCompactedError);
+  await rejectsKind(clock.run(storage.list({}, { revision: revision + 9n })), "server");
+  await rejectsKind(clock.run(storage.put("/a", "3", { leaseId: 7n })), "server");
+  assert.deepEqual([cluster.calls.get("Get"), cluster.calls.get("Put")], [3, 1], "none is tried again");
+  await assert.rejects(clock.run(storage.get("")), RangeError);
+  await assert.rejects(clock.run(storage.list({}, { limit: 0 })), RangeError);
+  await assert.rejects(clock.run(storage.get("/a", { revision: 1 as never })), TypeError);
+  assert.throws(() => storage.watch({ start: "a", end: "a" }), RangeError);
+  assert.throws(() => storage.watch({}, { afterRevision: -1n }), RangeError);
+  assert.equal(text(await clock.run(storage.get("/a"))), "2");
+});
+
+test("[PD-077] a write whose first answer was lost does not pass its own value for the previous one", async () => {
+  await using setup = await start();
+  const { clock, cluster, client: { pd: { storage } } } = setup;
+  await clock.run(storage.put("/a", "1"));
+  cluster.faults.add({ method: "Put", times: 1 }, fault.dropReply());
+  await rejectsKind(clock.run(storage.put("/a", "2", { withPrevious: true })), "undetermined");
+  cluster.faults.add({ method: "Put", times: 1 }, fault.dropReply());
+  const { revision } = await clock.run(storage.put("/a", "3"));
+  assert.equal((await clock.run(storage.list({}))).revision, revision);
+});
+
+test("[PD-077] a watch tells each change once while PD's leader moves, stops, and is away", async () => {
+  await using setup = await start();
+  const { clock, cluster, client: { pd: { storage } } } = setup;
+  const { revision } = await clock.run(storage.put("/w/0", "old"));
+  await clock.run(storage.put("/w/1", "missed"));
+  const changes = storage.watch({ prefix: "/w/" }, { afterRevision: revision, withPrevious: true })
+    [Symbol.asyncIterator]();
+  assert.deepEqual(await clock.run(told(changes)), [["/w/1", "missed"]]);
+  await clock.run(storage.put("/elsewhere", "x"));
+
+  let next = told(changes);
+  await cluster.movePdLeader();
+  await clock.run(storage.put("/w/1", "moved"));
+  assert.deepEqual(await clock.run(next), [["/w/1", "moved", "missed"]]);
+
+  await cluster.stopPd(cluster.pdLeader ?? "");
+  await clock.run(storage.put("/w/1", "stopped"));
+  await clock.run(storage.delete("/w/0"));
+  assert.deepEqual(await clock.run(told(changes)), [["/w/1", "stopped", "moved"]]);
+  assert.deepEqual(await clock.run(told(changes)), [["/w/0", undefined, "old"]]);
+
+  next = told(changes);
+  for (const { name } of cluster.members()) cluster.cutPd(name);
+  await clock.run(cluster.movePdLeader(undefined, { electionMs: 90_000 }));
+  await clock.run(storage.put("/w/2", "back"));
+  assert.deepEqual(await clock.run(next), [["/w/2", "back"]]);
+  await changes.return?.();
+});
+
+test("[PD-077] a watch ends with its signal, its loop and its client, and leaves nothing behind", async () => {
+  const { clock, cluster, client } = await start();
+  const { storage } = client.pd;
+  const controller = new AbortController();
+  const first = (signal?: AbortSignal) =>
+    storage.watch({ prefix: "/quiet" }, { signal })[Symbol.asyncIterator]().next();
+  const endings = [first(controller.signal), first()].map((one) => one.then(() => assert.fail(), (e) => e));
+  const looped = (async () => {
+    for await (const { changes } of storage.watch({})) return changes.length;
+    return 0;
+  })();
+  await clock.advance(100);
+  controller.abort("enough");
+  assert.equal(await clock.run(endings[0] as Promise<unknown>), "enough");
+  await clock.run(storage.put("/a", "1"));
+  assert.equal(await clock.run(looped), 1);
+  assert.equal(await clock.run(first(AbortSignal.abort("before")).catch((e) => e)), "before");
+
+  const late = storage.watch({})[Symbol.asyncIterator]();
+  await clock.run(client.close());
+  hasKind("closed")(await clock.run(endings[1] as Promise<unknown>));
+  await rejectsKind(clock.run(late.next()), "closed");
+  await cluster.close();
+  await clock.advance(0);
+  assert.equal(clock.pendingTimers, 0);
+});
+
+test("[PD-077] a reader that stays far behind gets every change all the same", async () => {
+  await using setup = await start();
+  const { clock, cluster, client: { pd: { storage } } } = setup;
+  const { revision } = await clock.run(storage.put("/w/0", "first"));
+  const changes = storage.watch({ prefix: "/w/" }, { afterRevision: revision - 1n })[Symbol.asyncIterator]();
+  await clock.run(changes.next());
+  // More than may wait for a reader (64 MiB).
+  const names = Array.from({ length: 18 }, (_, index) => `/w/${index + 1}`);
+  const value = new Uint8Array(4_000_000);
+  for (const name of names) await clock.run(storage.put(name, value));
+  await clock.advance(100);
+  const seen: (string | undefined)[] = [];
+  for (const _ of names) seen.push(text((await clock.run(changes.next())).value?.changes[0]?.key));
+  assert.deepEqual(seen, names);
+  assert.equal(cluster.calls.get("Watch"), 2, "the first stream was given up");
+  await changes.return?.();
+});
+
+test("[PD-077] a watch that is behind what PD keeps says so, and a quiet one is not behind", async () => {
+  await using setup = await start();
+  const { clock, cluster, client: { pd: { storage } } } = setup;
+  const { revision } = await clock.run(storage.put("/w/1", "1"));
+  const watch = (afterRevision?: bigint) =>
+    storage.watch({ prefix: "/w/" }, { afterRevision })[Symbol.asyncIterator]();
+  const quiet = watch(revision);
+  const next = told(quiet);
+  await clock.advance(1_000);
+  await clock.run(storage.put("/elsewhere", "1"));
+  await clock.run(storage.put("/elsewhere", "2"));
+  await clock.advance(3_600_000);
+  cluster.compactPdStorage();
+  const { revision: oldestRevision } = await clock.run(storage.list({}));
+  await assert.rejects(clock.run(watch(revision).next()), { name: "PdCompactedError", oldestRevision });
+  await cluster.stopPd(cluster.pdLeader ?? "");
+  await clock.advance(5_000);
+  await clock.run(storage.put("/w/1", "2"));
+  assert.deepEqual(await clock.run(next), [["/w/1", "2"]]);
+  await quiet.return?.();
+});
+
+test("[PD-078] a watch of the global configuration tells what is stored at once together", async () => {
+  await using setup = await start();
+  const { clock, cluster, client: { pd: { config } } } = setup;
+  const value = new TextEncoder().encode("1");
+  await clock.run(config.store("/global/config", [{ name: "a", value }]));
+  const { revision } = await clock.run(config.load("/global/config"));
+  const changes = config.watch("/global/config/", { afterRevision: revision })[Symbol.asyncIterator]();
+  await clock.run(config.store("/global/config", [{ name: "b", value }, { name: "a" }]));
+  assert.deepEqual(await clock.run(told(changes)), [["b", "1"], ["a", undefined]]);
+  const next = told(changes);
+  await cluster.stopPd(cluster.pdLeader ?? "");
+  await clock.run(config.store("/global/config-of-others", [{ name: "a", value }]));
+  await clock.run(config.store("/global/config", [{ name: "c/d", value }]));
+  assert.deepEqual(await clock.run(next), [["c/d", "1"]]);
+  await changes.return?.();
+  assert.throws(() => config.watch("global"), TypeError);
+});

@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+// What GC barriers and resource groups send to PD over time, and how barriers survive races.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect, type ConnectOptions } from "../../../mod.ts";
+import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
+import { rejectsKind } from "../../helpers/error_kind.ts";
+// Loading these lazily takes real time, during which virtual time must not pass.
+import "../../../src/changes/feed_streams.ts";
+import "../../../src/changes/reader.ts";
+
+async function withClock(
+  work: (client: Client, cluster: Playground, sleep: (ms: number) => Promise<void>) => Promise<void>,
+  options: ConnectOptions = {},
+): Promise<void> {
+  const clock = new ManualClock();
+  await using cluster = await Playground.start({ stores: 1, mode: "txn", clock, seed: 1 });
+  const sleep = (ms: number): Promise<void> => new Promise((resolve) => void clock.timer(ms, resolve));
+  const client = await clock.run(connect(cluster, options));
+  try {
+    await clock.run(work(client, cluster, sleep), 7_200_000);
+  } finally {
+    await clock.run(client.close());
+  }
+}
+
+const NOW = { waitMs: 0 };
+
+test("300 feeds share one barrier and their safe point queries", () =>
+  withClock(async (client, { calls }) => {
+    const feeds = Array.from(
+      { length: 300 },
+      (_, i) => client.changes({ prefix: `a${i}` })[Symbol.asyncIterator](),
+    );
+    await Promise.all(feeds.map((feed) => feed.next()));
+    for (const feed of feeds) await feed.return?.();
+    assert.deepEqual([calls.get("SetGCBarrier"), calls.get("DeleteGCBarrier")], [1, 1]);
+    assert.ok(calls.get("GetGCState") <= 5, `${calls.get("GetGCState")} queries`);
+  }));
+
+test("advance() reaches PD with the next renewal, even with a long TTL", () =>
+  withClock(async (client, _, sleep) => {
+    const history = await client.holdHistory({ ttlMs: 86_400_000 });
+    const first = history.ts;
+    const ts = await client.pd.timestamp();
+    history.advance(ts);
+    history.advance(first);
+    await sleep(61_000);
+    assert.deepEqual((await client.pd.gc.state()).barriers.map(({ ts }) => ts), [ts]);
+    await assert.rejects(history.detach(), TypeError);
+  }));
+
+test("a hold that is too old does not affect the others on its barrier", () =>
+  withClock(async (client) => {
+    const ts = await client.pd.timestamp();
+    await client.gc(await client.pd.timestamp(), NOW);
+    const history = await client.holdHistory();
+    await rejectsKind(client.holdHistory({ ts }), "snapshot-too-old");
+    assert.equal(history.signal.aborted, false);
+    assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, history.ts);
+  }));
+
+test("a hold taken while the barrier moves past it pulls the barrier back", () =>
+  withClock(async (client, cluster, sleep) => {
+    const first = await client.holdHistory();
+    await client.holdHistory();
+    const slow = cluster.faults.add({ method: "SetGCBarrier", times: 1 }, fault.delay(100));
+    const releasing = first.release();
+    await sleep(50);
+    assert.equal(slow.hits, 1);
+    await Promise.all([client.holdHistory({ ts: first.ts }), releasing]);
+    assert.deepEqual((await client.pd.gc.state()).barriers.map(({ ts }) => ts), [first.ts]);
+  }));
+
+test("a hold that times out leaves no barrier", () =>
+  withClock(async (client, cluster, sleep) => {
+    cluster.faults.add({ method: "SetGCBarrier" }, fault.dropReply());
+    await rejectsKind(client.holdHistory({ timeoutMs: 500 }), "undetermined");
+    await sleep(100);
+    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+  }));
+
+test("gc() keeps an expired barrier that its owner renews during the cleanup", () =>
+  withClock(async (client, cluster, sleep) => {
+    const ts = await client.pd.timestamp();
+    for (let i = 0; i < 130; i++) await client.pd.gc.setBarrier({ name: `b${i}`, ts, ttlMs: 1_000 });
+    await sleep(5_000);
+    const slow = cluster.faults.add({ method: "DeleteGCBarrier" }, fault.delay(100));
+    const collecting = client.gc({ keepMs: 0 }, NOW);
+    await sleep(50);
+    assert.ok(slow.hits > 0);
+    await client.pd.gc.setBarrier({ name: "b0", ts, ttlMs: 60_000 });
+    assert.equal((await collecting).safePoint, ts);
+  }));
+
+test("locks.scan() fetches a timestamp, so it includes a transaction that has just begun", () =>
+  withClock(async (client, cluster) => {
+    await client.snapshot();
+    await using other = await connect(cluster);
+    await using txn = await other.begin({ mode: "pessimistic" });
+    await txn.lock(["a"]);
+    const locks = await Array.fromAsync(client.locks.scan({}));
+    assert.deepEqual(locks.map(({ lockVersion }) => lockVersion), [txn.startTs]);
+  }));
+
+test("a split whose response is lost is undetermined", () =>
+  withClock(async (client, cluster) => {
+    cluster.faults.add({ method: "SplitRegions" }, fault.dropReply());
+    await rejectsKind(client.pd.split(["k"], { timeoutMs: 500 }), "undetermined");
+  }));
+
+test("an idle resource group stops asking PD for tokens, and resumes when it is used", () =>
+  withClock(async (client, { calls }, sleep) => {
+    await client.pd.resourceGroups.add("reports", { unitsPerSecond: 500 });
+    const use = () => client.transaction((txn) => txn.put("a", "1"), { resourceGroup: "reports" });
+    await use();
+    await sleep(400_000);
+    const requests = calls.get("AcquireTokenBuckets");
+    await sleep(400_000);
+    assert.equal(calls.get("AcquireTokenBuckets"), requests);
+    await use();
+    await sleep(1_000);
+    assert.ok(calls.get("AcquireTokenBuckets") > requests);
+  }, { resourceControl: true }));

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+// Regions of gigabytes have buckets, by which work that reads them is cut.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect } from "../../../mod.ts";
+import { utf8Decode } from "../../../src/bytes/utf8.ts";
+import { ManualClock, Playground } from "../../../src/playground/mod.ts";
+
+interface Scene {
+  readonly client: Client;
+  readonly cluster: Playground;
+  readonly clock: ManualClock;
+}
+
+/** Two regions, of which the first has three buckets. */
+async function withBuckets(mode: "raw" | "txn", work: (scene: Scene) => Promise<void>): Promise<void> {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ stores: 1, clock, mode, splitKeys: ["m"] });
+  await cluster.cutBuckets("a", ["c", "f"]);
+  const client = await clock.run(connect(cluster, { mode }));
+  try {
+    await work({ client, cluster, clock });
+  } finally {
+    await clock.run(client.close());
+    await clock.run(cluster.close());
+  }
+}
+
+const KEYS = ["a", "c", "d", "f", "k", "m", "z"];
+
+test("[REG-015] a checksum of raw data asks for each bucket, and is that of the whole", async () => {
+  await withBuckets("raw", async ({ client, cluster, clock }) => {
+    await clock.run(client.raw.batchPut(KEYS.map((key) => [key, `of ${key}`] as const)));
+    const cut = await clock.run(client.raw.checksum({ start: "b", end: "n" }));
+    assert.equal(cluster.calls.get("RawChecksum"), 4);
+    assert.equal(cut.totalKeys, 5n);
+    const other = await clock.run(connect(cluster, { mode: "raw" }));
+    await cluster.cutBuckets("a", []);
+    const whole = await clock.run(other.raw.checksum({ start: "b", end: "n" }));
+    assert.equal(cluster.calls.get("RawChecksum"), 6);
+    assert.deepEqual(whole, cut);
+    await clock.run(other.close());
+  });
+});
+
+test("[REG-015] [KS-010] work over a range has a task for each bucket if it wants to, and the regions once", async () => {
+  await withBuckets("txn", async ({ client, clock }) => {
+    const seen: string[] = [];
+    const work = ({ range: { start, end } }: { range: { start: Uint8Array; end: Uint8Array } }): void => {
+      seen.push(`${utf8Decode(start)}-${utf8Decode(end)}`);
+    };
+    const done = await clock.run(client.ranges.run({ start: "b" }, work, { byBuckets: true }));
+    assert.deepEqual(seen, ["b-c", "c-f", "f-m", "m-"]);
+    assert.deepEqual([done.tasks, done.regions], [4, 2]);
+    seen.length = 0;
+    await clock.run(client.ranges.run({ start: "b" }, work));
+    assert.deepEqual(seen, ["b-m", "m-"]);
+    const both = { byBuckets: true, regionsPerTask: 2 };
+    await assert.rejects(clock.run(client.ranges.run({}, work, both)), TypeError);
+  });
+});
+
+test("[REG-015] answers keep the buckets of a region fresh", async () => {
+  await withBuckets("txn", async ({ client, cluster, clock }) => {
+    await clock.run(client.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1"))));
+    const asked = async (): Promise<number> => {
+      const before = cluster.calls.get("Coprocessor");
+      assert.equal((await clock.run(client.ranges.checksum({}))).keys, KEYS.length);
+      return cluster.calls.get("Coprocessor") - before;
+    };
+    assert.equal(await asked(), 4);
+    // The store knows newer ones, refuses what was cut by the old ones, and sends them along.
+    await cluster.cutBuckets("a", ["c"]);
+    assert.ok(await asked() > 3);
+    assert.equal(await asked(), 3);
+    // Of these the client knows nothing, so that it is not refused: the region is loaded again in time.
+    await cluster.cutBuckets("z", ["p", "r"]);
+    assert.equal(await asked(), 3);
+    await clock.advance(2_000);
+    assert.equal(await asked(), 5);
+  });
+});
+
+test("[PD-050] [PD-053] [KS-010] pd.region() and regions() return buckets with withBuckets", async () => {
+  await withBuckets("txn", async ({ client: { pd }, clock }) => {
+    for (const [withBuckets, keys] of [[false, undefined], [true, ["", "c", "f", "m"]]] as const) {
+      const one = await clock.run(pd.region("a", { withBuckets }));
+      const [first] = await clock.run(Array.fromAsync(pd.regions({}, { withBuckets })));
+      for (const region of [one, first]) {
+        assert.deepEqual(region?.buckets?.keys.map((key) => utf8Decode(key)), keys);
+      }
+    }
+  });
+});

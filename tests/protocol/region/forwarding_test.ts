@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+// A network that is cut in part: the leader of a region lives, and this client cannot reach it.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect, TikvError } from "../../../mod.ts";
+import { MemoryNetwork, Playground } from "../../../src/playground/mod.ts";
+import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
+
+for (const allowForwarding of [true, false]) {
+  const what = allowForwarding ? "is asked through another one with" : "stays out of reach without";
+  test(`[RPC-012] [CFG-029] [REG-073] a store that cannot be reached ${what} "allowForwarding"`, async () => {
+    const clock = new ManualClock();
+    const network = new MemoryNetwork({ clock, random: new SeededRandom(1) });
+    await using cluster = await Playground.start({ clock, seed: 1, stores: 3, network });
+    const client = await clock.run(connect(cluster, { allowForwarding, timeoutMs: 8_000 }));
+    await clock.run(client.raw.put("key", "1"));
+    const leader = cluster.regionOf("key").leader?.storeId;
+    network.isolate(`store-${leader}.playground:20160`);
+    const read = client.raw.get("key").then((value) => value, (error) => error);
+    const found = await clock.run(read);
+    if (allowForwarding) {
+      assert.deepEqual(found, new TextEncoder().encode("1"));
+      await clock.run(client.raw.put("key", "2"));
+      assert.deepEqual(await clock.run(client.raw.get("key")), new TextEncoder().encode("2"));
+    } else {
+      assert.ok(TikvError.is(found), `expected an error, got ${found}`);
+    }
+    assert.equal(cluster.regionOf("key").leader?.storeId, leader);
+    await clock.run(client.close());
+  });
+}

@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+// What comes back before a call's time is up is used, however long the wait for it would have been; and a call
+// whose time is up says what it waited for.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect, TikvError, TimeoutError } from "../../../mod.ts";
+import { fault, type FaultEffect, type FaultMatch, Playground } from "../../../src/playground/mod.ts";
+import { ManualClock } from "../../../src/testing/mod.ts";
+
+interface Scene extends AsyncDisposable {
+  readonly clock: ManualClock;
+  readonly cluster: Playground;
+  readonly client: Client;
+  /** Lets another transaction have a key. */
+  hold(key: string): Promise<{ readonly startTs: bigint; release(): Promise<void> }>;
+}
+
+async function scene(
+  options: { readonly revealKeys?: boolean; readonly seed?: number } = {},
+): Promise<Scene> {
+  const { seed = 1, ...own } = options;
+  const clock = new ManualClock(1_700_000_000_000);
+  const cluster = await Playground.start({ stores: 3, clock, seed });
+  const client = await clock.run(connect(cluster, { timeoutMs: 4_000, ...own }));
+  const others = await clock.run(connect(cluster));
+  return {
+    clock,
+    cluster,
+    client,
+    async hold(key): Promise<{ readonly startTs: bigint; release(): Promise<void> }> {
+      const txn = await clock.run(others.begin({ mode: "pessimistic" }));
+      await clock.run(txn.getForUpdate(key));
+      return { startTs: txn.startTs, release: () => txn.rollback() };
+    },
+    async [Symbol.asyncDispose](): Promise<void> {
+      await clock.run(Promise.all([client.close(), others.close()]));
+      await cluster.close();
+    },
+  };
+}
+
+async function failureOf(clock: ManualClock, work: Promise<unknown>): Promise<TikvError> {
+  const error: unknown = await clock.run(work.then(() => undefined, (error) => error));
+  assert.ok(error instanceof TikvError, `expected a TikvError, got ${error}`);
+  return error;
+}
+
+for (const mode of ["optimistic", "pessimistic"] as const) {
+  for (let seed = 1; seed <= 5; seed++) {
+    test(`[TXN-014] five ${mode} writers get a key that is free after 3 of their 4 seconds (seed ${seed})`, async () => {
+      await using world = await scene({ seed });
+      const { clock, client } = world;
+      const { release } = await world.hold("k");
+      clock.timer(3_000, () => void release());
+      const writers = [1, 2, 3, 4, 5].map((writer) =>
+        client.transaction(async (txn) => {
+          if (mode === "pessimistic") await txn.getForUpdate("k");
+          txn.put("k", `${writer}`);
+          return writer;
+        }, { mode })
+      );
+      assert.deepEqual(await clock.run(Promise.all(writers)), [1, 2, 3, 4, 5]);
+    });
+  }
+}
+
+const TROUBLES: Readonly<Record<string, readonly [FaultMatch, FaultEffect]>> = {
+  "a busy store": [{ method: "RawPut" }, fault.serverIsBusy()],
+  "a full disk": [{ method: "RawPut" }, fault.diskFull()],
+  "a region without a leader": [{ method: "RawPut" }, fault.notLeader()],
+  "a region that recovers": [{ method: "RawPut" }, fault.recoveryInProgress()],
+  "PD without regions": [{ method: ["GetRegion", "ScanRegions", "BatchScanRegions"] }, fault.grpcStatus()],
+};
+
+for (const [name, [match, effect]] of Object.entries(TROUBLES)) {
+  test(`a write gets through ${name} that is over after 3 of its 4 seconds`, async () => {
+    await using world = await scene();
+    const { clock, client, cluster } = world;
+    const rule = cluster.faults.add(match, effect);
+    clock.timer(3_000, () => rule.remove());
+    await clock.run(client.raw.put("k", "v"));
+    assert.ok(rule.hits > 0);
+  });
+}
+
+test("a transaction begins when PD is back after 3 of its 4 seconds", async () => {
+  await using world = await scene();
+  const { clock, client, cluster } = world;
+  await cluster.stopPd("pd-1");
+  clock.timer(3_000, () => void cluster.startPd("pd-1"));
+  await clock.run(client.transaction((txn) => txn.put("k", "v")));
+});
+
+test("a commit whose time is up says whose lock it waited for, and since when that one runs", async () => {
+  await using world = await scene();
+  const { clock, client } = world;
+  const { startTs, release } = await world.hold("secret");
+  const error = await failureOf(clock, client.transaction((txn) => txn.put("secret", "v")));
+  assert.ok(error instanceof TimeoutError);
+  const since = new Date(Number(startTs >> 18n)).toISOString();
+  const whose = `locked by transaction ${startTs} (${since})`;
+  assert.ok(
+    error.message.endsWith(
+      `Key <redacted> (6 bytes) is ${whose}: the prewrite is blocked [backoff: txnLock]`,
+    ),
+    error.message,
+  );
+  await clock.run(release());
+});
+
+test("a body whose time is up says which lock it waits for; the key only if keys may be shown", async () => {
+  for (const [revealKeys, shown] of [[false, "<redacted> (1 byte)"], [true, "6b"]] as const) {
+    await using world = await scene({ revealKeys });
+    const { clock, client } = world;
+    const { startTs, release } = await world.hold("k");
+    const error = await failureOf(
+      clock,
+      client.transaction((txn) => txn.getForUpdate("k"), { mode: "pessimistic", timeoutMs: 2_000 }),
+    );
+    const since = new Date(Number(startTs >> 18n)).toISOString();
+    assert.equal(
+      error.message,
+      "Timed out after 2000 ms trying to run the transaction; " +
+        `it is waiting for key ${shown}, locked by transaction ${startTs} (${since})`,
+    );
+    await clock.run(release());
+  }
+});
+
+test("a body that waits for another transaction on a key that it has locked is told so", async () => {
+  await using world = await scene();
+  const { clock, client } = world;
+  let inner = 0n;
+  const error = await failureOf(
+    clock,
+    client.transaction(async (txn) => {
+      await txn.getForUpdate("k");
+      await client.transaction(async (nested) => {
+        inner = nested.startTs;
+        await nested.getForUpdate("k");
+      }, { mode: "pessimistic" });
+    }, { mode: "pessimistic" }),
+  );
+  const since = new Date(Number(inner >> 18n)).toISOString();
+  assert.equal(
+    error.message,
+    "Timed out after 4000 ms trying to run the transaction; it holds the lock on key <redacted> (1 byte), " +
+      `which transaction ${inner} (${since}) in this client is waiting for; ` +
+      "the callback must not await that transaction",
+  );
+});
+
+test("a commit within the body of a transaction that has its key locked says whose the lock is", async () => {
+  await using world = await scene();
+  const { clock, client } = world;
+  let outer = 0n;
+  const error = await failureOf(
+    clock,
+    client.transaction(async (txn) => {
+      outer = txn.startTs;
+      await txn.getForUpdate("k");
+      await client.transaction((nested) => nested.put("k", "v"));
+    }, { mode: "pessimistic" }),
+  );
+  assert.match(error.message, new RegExp(`locked by transaction ${outer} `));
+});
+
+test("a body whose time is up says which calls had not ended, or that it had not", async () => {
+  await using world = await scene();
+  const { clock, client, cluster } = world;
+  cluster.faults.add({ method: "KvGet" }, fault.dropRequest());
+  const reading = await failureOf(clock, client.transaction((txn) => txn.get("k"), { timeoutMs: 1_000 }));
+  assert.equal(
+    reading.message,
+    'Timed out after 1000 ms trying to run the transaction; "txn.get" had not finished',
+  );
+  const idle = await failureOf(clock, client.transaction(() => new Promise(() => {}), { timeoutMs: 1_000 }));
+  assert.equal(
+    idle.message,
+    "Timed out after 1000 ms trying to run the transaction; its callback had not finished",
+  );
+});
+
+test("[REG-059] [BO-007] a request whose time is up says what it had waited for before", async () => {
+  await using world = await scene();
+  const { clock, client, cluster } = world;
+  cluster.faults.add({ method: "RawGet", times: 2 }, fault.serverIsBusy({ reason: "compaction" }));
+  cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
+  const error = await failureOf(clock, client.raw.get("k"));
+  assert.ok(error instanceof TimeoutError);
+  assert.match(error.message, /Timed out after 4000 ms trying to .*; the last error was: .*serverIsBusy/);
+});

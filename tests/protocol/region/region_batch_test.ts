@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, type ClientEvent, connect } from "../../../mod.ts";
+import { utf8Decode } from "../../../src/bytes/utf8.ts";
+import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
+
+const KEYS = Array.from({ length: 60 }, (_, i) => `key-${String(i).padStart(2, "0")}`);
+
+async function readAll(clock: ManualClock, { raw }: Client): Promise<void> {
+  const values = await clock.run(Promise.all(KEYS.map((key) => raw.get(key))));
+  assert.deepEqual(values.map((value) => value === undefined ? undefined : utf8Decode(value)), KEYS);
+}
+
+/** Reads all keys at once with a new client, and returns how many questions about regions PD got. */
+async function coldReads(clock: ManualClock, cluster: Playground): Promise<Record<string, number>> {
+  const client = await clock.run(connect(cluster));
+  cluster.calls.clear();
+  await readAll(clock, client);
+  await clock.run(client.close());
+  return Object.fromEntries(
+    ["GetRegion", "QueryRegion"].map((method) => [method, cluster.calls.get(method)]),
+  );
+}
+
+async function filled(clock: ManualClock, pdMembers: 1 | 3): Promise<Playground> {
+  const cluster = await Playground.start({ clock, pdMembers, stores: 3, mode: "raw", splitKeys: KEYS });
+  const client = await clock.run(connect(cluster));
+  await clock.run(client.raw.batchPut(KEYS.map((key) => [key, key] as const)));
+  await clock.run(client.close());
+  return cluster;
+}
+
+test("[PD-051] a client that knows no region asks for those of all its reads with two questions", async () => {
+  const clock = new ManualClock();
+  const cluster = await filled(clock, 1);
+  assert.deepEqual(await coldReads(clock, cluster), { GetRegion: 1, QueryRegion: 1 });
+  await cluster.close();
+});
+
+test("[PD-051] [PD-002] where PD does not take several keys, or fails at it, each region is asked for", async () => {
+  const clock = new ManualClock();
+  const cluster = await filled(clock, 1);
+  const faults = [
+    [fault.grpcStatus(12, "unknown method QueryRegion for service pdpb.PD"), 1],
+    [fault.grpcStatus(), undefined],
+    [fault.cutStream(), undefined],
+    [fault.corrupt(), undefined],
+    [fault.pdError(2, "cluster is not bootstrapped"), undefined],
+    [fault.dropReply(), undefined],
+  ] as const;
+  for (const [effect, asked] of faults) {
+    const rule = cluster.faults.add({ method: "QueryRegion" }, effect);
+    const { GetRegion: apart = 0, QueryRegion: together = 0 } = await coldReads(clock, cluster);
+    assert.ok(apart >= KEYS.length, `${effect.type}: ${apart}`);
+    if (asked !== undefined) assert.equal(together, asked, effect.type);
+    rule.remove();
+  }
+  await cluster.close();
+});
+
+test("[PD-051] a member that has lost the lead answers too, with regions as they were", async () => {
+  const clock = new ManualClock();
+  const cluster = await filled(clock, 3);
+  const client = await clock.run(connect(cluster));
+  await clock.run(client.raw.get("a"));
+  await clock.run(cluster.movePdLeader());
+  cluster.freezePdRegions(true);
+  for (const key of KEYS) await cluster.merge(key);
+  clock.timer(50, () => cluster.freezePdRegions(false));
+  await readAll(clock, client);
+  await clock.run(client.close());
+  await cluster.close();
+});
+
+test("[OBS-066] [PD-051] the wait for a question about many regions is in the account of each call", async () => {
+  const clock = new ManualClock();
+  const cluster = await filled(clock, 1);
+  cluster.faults.add({ method: "QueryRegion" }, fault.delay(100));
+  const waits: (number | undefined)[] = [];
+  const observe = (event: ClientEvent): void =>
+    void (event.type === "slow-call" && waits.push(event.steps.region));
+  const client = await clock.run(connect(cluster, { slowCallMs: 50, observe }));
+  await readAll(clock, client);
+  assert.deepEqual(waits, KEYS.slice(1).map(() => 100));
+  await clock.run(client.close());
+  await cluster.close();
+});

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect, type ConnectOptions } from "../../../mod.ts";
+import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
+
+interface Setup {
+  readonly clock: ManualClock;
+  readonly cluster: Playground;
+  readonly client: Client;
+  readonly warnings: string[];
+}
+
+const KEYS = Array.from({ length: 20 }, (_, index) => `k${String(index).padStart(2, "0")}`);
+const LOOKUPS = ["GetRegion", "GetPrevRegion", "GetRegionByID", "ScanRegions", "BatchScanRegions"];
+
+async function withClient(options: ConnectOptions, work: (setup: Setup) => Promise<void>): Promise<void> {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ clock, stores: 3 });
+  const warnings: string[] = [];
+  const observe: ConnectOptions["observe"] = (event) =>
+    void (event.type === "warning" && warnings.push(event.message));
+  const client = await clock.run(connect(cluster, { observe, ...options }));
+  await work({ clock, cluster, client, warnings });
+  await clock.run(client.close());
+  await cluster.close();
+  await clock.advance(0);
+  assert.equal(clock.pendingTimers, 0);
+}
+
+function lookups({ calls }: Playground): number {
+  return LOOKUPS.reduce((sum, name) => sum + calls.get(name), 0);
+}
+
+/** Reads every key, and tells how many requests to stores and questions to PD that took. */
+async function readAll({ clock, cluster, client }: Setup): Promise<[reads: number, lookups: number]> {
+  cluster.calls.clear();
+  for (const key of KEYS) await clock.run(client.raw.get(key));
+  return [cluster.calls.get("RawGet"), lookups(cluster)];
+}
+
+test("[REG-018] [CFG-027] with regionsRefreshMs no call meets a region that was split or moved since", async () => {
+  for (const regionsRefreshMs of [10_000, undefined]) {
+    await withClient({ regionsRefreshMs }, async (setup) => {
+      const { clock, cluster, client } = setup;
+      await clock.run(client.raw.put("k", "v"));
+      for (const key of KEYS) await clock.run(cluster.split(key));
+      for (const key of KEYS) await clock.run(cluster.moveLeader(key));
+      await clock.advance(11_000);
+      const [reads, asked] = await readAll(setup);
+      if (regionsRefreshMs === undefined) assert.ok(reads > KEYS.length || asked > 0, `${reads}, ${asked}`);
+      else assert.deepEqual([reads, asked], [KEYS.length, 0]);
+    });
+  }
+});
+
+test("[REG-018] regions that are refreshed live longer than regionCacheTtlMs", async () => {
+  await withClient({ regionsRefreshMs: 10_000, regionCacheTtlMs: 1_000 }, async (setup) => {
+    await setup.clock.run(setup.client.warmUp());
+    await setup.clock.advance(65_000);
+    assert.deepEqual(await readAll(setup), [KEYS.length, 0]);
+  });
+});
+
+test("[REG-018] a refresh waits until a region was used, and gets over a PD that does not answer", async () => {
+  await withClient({ regionsRefreshMs: 10_000 }, async ({ clock, cluster, client, warnings }) => {
+    cluster.calls.clear();
+    await clock.advance(30_000);
+    assert.equal(lookups(cluster), 0);
+    await clock.run(client.raw.put("k", "v"));
+    const away = cluster.faults.add({ method: LOOKUPS }, fault.dropReply());
+    await clock.advance(30_000);
+    assert.ok(warnings.includes("Failed to refresh the region cache"));
+    assert.equal((await clock.run(client.raw.get("k")))?.length, 1);
+    away.remove();
+    warnings.length = 0;
+    await clock.run(cluster.split("k"));
+    await clock.advance(30_000);
+    assert.deepEqual(warnings, []);
+    assert.equal((await clock.run(client.health())).cachedRegions, 2);
+  });
+});
+
+test("[REG-018] a refresh does not push out what is used when not all regions fit", async () => {
+  await withClient({ regionsRefreshMs: 10_000, regionCacheBytes: 3_000 }, async (setup) => {
+    const { clock, cluster, client, warnings } = setup;
+    for (const key of KEYS) await clock.run(cluster.split(key));
+    await clock.run(client.raw.get("k19"));
+    await clock.advance(11_000);
+    assert.equal(warnings.length, 1);
+    const { cachedRegions, cachedRegionBytes } = await clock.run(client.health());
+    assert.ok(cachedRegions > 1 && cachedRegions < KEYS.length && cachedRegionBytes <= 3_000);
+    cluster.calls.clear();
+    await clock.run(client.raw.get("k19"));
+    assert.equal(lookups(cluster), 0);
+  });
+});

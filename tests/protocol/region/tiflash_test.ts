@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+// A cluster with copies for analytics, on stores that take none of the requests of this client.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../../src/client/connect.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { GRPC } from "../../../src/rpc/grpc_status.ts";
+import { ManualClock } from "../../../src/testing/mod.ts";
+
+test("[REG-033] stores of TiFlash are asked for nothing: reads of replicas, nor writes while there is no leader", async () => {
+  const clock = new ManualClock();
+  await using cluster = await Playground.start({ clock, seed: 1, stores: 3, mode: "txn" });
+  const flash = await cluster.addStore({ isEmpty: true });
+  cluster.labelStore(flash, { engine: "tiflash" });
+  const { id } = cluster.regionOf("k");
+  await cluster.addPeer(id, flash, "learner");
+  const refusal = cluster.faults.add({ storeId: flash }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+  const client = await clock.run(connect(cluster));
+  await clock.run(client.transaction((txn) => txn.put("k", "1")));
+  await clock.advance(3_000);
+  for (const replicaRead of ["mixed", "follower", "learner", "prefer-leader"] as const) {
+    for (let round = 0; round < 20; round++) {
+      const snapshot = await clock.run(client.snapshot({ replicaRead }));
+      assert.notEqual(await clock.run(snapshot.get("k")), undefined);
+    }
+  }
+  const past = await clock.run(client.snapshot({ staleMs: 1_000 }));
+  for (let round = 0; round < 20; round++) await clock.run(past.batchGet(["k", String(round)]));
+  await cluster.dropLeader(id);
+  const writing = client.transaction((txn) => txn.put("k", "2"));
+  writing.catch(() => {});
+  await clock.advance(500);
+  await cluster.moveLeader(id);
+  await clock.run(writing);
+  assert.equal(refusal.hits, 0);
+  await clock.run(client.close());
+});

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+// A client that says which zone it is in: who answers it, and what goes to other zones.
+
+import assert from "node:assert/strict";
+import test from "node:test";
+import {
+  type Client,
+  type ClientEvent,
+  type ClientOptions,
+  connect,
+  ReadDetails,
+  TransactionDetails,
+} from "../../../mod.ts";
+import { ManualClock, Playground } from "../../../src/playground/mod.ts";
+
+interface Scene {
+  readonly client: Client;
+  readonly clock: ManualClock;
+  /** Requests to stores. */
+  readonly sent: Extract<ClientEvent, { type: "rpc" }>[];
+}
+
+/** Stores in the zones `a`, `b` and `c`; the one in `a` leads. */
+async function inZones(options: ClientOptions, body: (scene: Scene) => Promise<void>): Promise<void> {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ stores: 3, clock });
+  for (const [index, { id }] of cluster.stores().entries()) {
+    cluster.labelStore(id, { zone: ["a", "b", "c"][index] ?? "" });
+  }
+  const sent: Scene["sent"] = [];
+  const observe = (event: ClientEvent) => event.type === "rpc" && event.peer === "store" && sent.push(event);
+  const client = await clock.run(connect(cluster, { ...options, observe }));
+  try {
+    await body({ client, clock, sent });
+  } finally {
+    await clock.run(client.close());
+    await clock.run(cluster.close());
+  }
+}
+
+const value = new Uint8Array(1_000);
+
+test("[CFG-033] [REG-060] reads of the closest replicas stay in the zone, and the others are counted", async () => {
+  await inZones({ zone: "b" }, async ({ client, clock, sent }) => {
+    await clock.run(client.transaction((txn) => txn.put("key", value)));
+    sent.length = 0;
+    const near = new ReadDetails();
+    const snapshot = await clock.run(client.snapshot({ replicaRead: "closest", details: near }));
+    assert.equal((await clock.run(snapshot.get("key")))?.length, 1_000);
+    assert.deepEqual(sent.map(({ storeId, isSameZone }) => [storeId, isSameZone]), [[2n, true]]);
+    assert.ok(near.traffic.receivedBytes > 1_000 && near.traffic.receivedBytes < 1_200);
+    assert.ok(near.traffic.sentBytes > 20 && near.traffic.sentBytes < 200);
+    assert.deepEqual([near.traffic.otherZoneReceivedBytes, near.traffic.otherZoneSentBytes], [0, 0]);
+
+    const far = new ReadDetails();
+    const atLeader = await clock.run(client.snapshot({ details: far }));
+    await clock.run(atLeader.get("key"));
+    assert.equal(sent.at(-1)?.isSameZone, false);
+    const { receivedBytes, sentBytes, otherZoneReceivedBytes, otherZoneSentBytes } = far.traffic;
+    assert.ok(receivedBytes > 1_000);
+    assert.deepEqual([otherZoneReceivedBytes, otherZoneSentBytes], [receivedBytes, sentBytes]);
+    near.merge(far);
+    assert.equal(near.traffic.otherZoneSentBytes, sentBytes);
+    assert.deepEqual(JSON.parse(JSON.stringify(near)).traffic, near.traffic);
+  });
+});
+
+test("[OBS-060] details of transactions have the bytes of their writes, and those of their reads apart", async () => {
+  await inZones({ labels: { zone: "a" } }, async ({ client, clock }) => {
+    const details = new TransactionDetails();
+    await clock.run(client.transaction(async (txn) => {
+      await txn.get("other");
+      txn.put("key", value);
+    }, { details }));
+    assert.ok(details.traffic.sentBytes > 1_000 && details.traffic.sentBytes < 1_300);
+    assert.ok(details.traffic.receivedBytes < 200);
+    assert.equal(details.traffic.otherZoneSentBytes, 0);
+    assert.ok(details.reads.traffic.sentBytes > 20 && details.reads.traffic.sentBytes < 200);
+  });
+});
+
+test("[REG-060] without a zone nothing is taken for another one", async () => {
+  await inZones({}, async ({ client, clock }) => {
+    const details = new ReadDetails();
+    const snapshot = await clock.run(client.snapshot({ details }));
+    await clock.run(snapshot.get("key"));
+    assert.ok(details.traffic.sentBytes > 0);
+    assert.equal(details.traffic.otherZoneSentBytes, 0);
+  });
+});
+
+test("[CFG-033] a zone that is none, or two of them, are refused", async () => {
+  const refused = (options: object, kind: typeof TypeError | typeof RangeError): Promise<void> =>
+    assert.rejects(connect("127.0.0.1:1", options), kind);
+  await refused({ zone: "" }, RangeError);
+  await refused({ zone: 1 }, TypeError);
+  await refused({ zone: "a", labels: { zone: "b" } }, TypeError);
+});

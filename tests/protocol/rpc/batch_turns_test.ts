@@ -1,0 +1,142 @@
+// SPDX-License-Identifier: Apache-2.0
+// Large calls let others have their turn: they are worked on in slices, whatever the machine.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, codec, connect, type ConnectOptions, type Raw } from "../../../mod.ts";
+import { nextTurn } from "../../../src/async/clock.ts";
+import { Playground } from "../../../src/playground/mod.ts";
+import { hasKind } from "../../helpers/error_kind.ts";
+import { workEnvironment } from "../../helpers/work_clock.ts";
+
+const ROWS = 4_000;
+const NAMES: readonly string[] = Array.from({ length: ROWS }, (_, i) => `k${String(i).padStart(5, "0")}`);
+
+interface Scene extends AsyncDisposable {
+  readonly client: Client;
+  /** The requests that went out, by name. */
+  readonly sent: string[];
+}
+
+async function start(options: ConnectOptions = {}): Promise<Scene> {
+  const cluster = await Playground.start({ splitKeys: ["k01000", "k02000"] });
+  const sent: string[] = [];
+  const client = await connect(cluster, {
+    mode: "mixed",
+    // On such a clock most of the time is that of the looks at it.
+    timeoutMs: 10_000_000,
+    attemptTimeoutMs: 1_000_000,
+    environment: workEnvironment(),
+    interceptors: [(call, next) => {
+      sent.push(call.method);
+      return next(call);
+    }],
+    ...options,
+  });
+  return {
+    client,
+    sent,
+    async [Symbol.asyncDispose](): Promise<void> {
+      await client.close();
+      await cluster.close();
+    },
+  };
+}
+
+/** Does something large, and asks for one key as soon as the program gets to it. */
+async function besideOf<T>({ client, sent }: Scene, large: () => Promise<T>): Promise<T> {
+  sent.length = 0;
+  const [done] = await Promise.all([large(), nextTurn().then(() => client.raw.get("other"))]);
+  const at = sent.indexOf("RawGet");
+  assert.ok(at >= 0 && at < sent.length - 1, `the other call was number ${at} of ${sent.length}`);
+  return done;
+}
+
+test("[RAW-005] [RAW-008] [RAW-010] another call goes out in the middle of a large batch", async () => {
+  await using scene = await start();
+  const { raw } = scene.client;
+  await besideOf(scene, () => raw.batchPut(NAMES.map((name) => [name, name] as const)));
+  const found = await besideOf(scene, () => raw.batchGet(NAMES));
+  assert.equal(found.size, ROWS);
+  const texts = Array.from(found.values(), (value) => new TextDecoder().decode(value));
+  assert.deepEqual(texts, NAMES);
+  await besideOf(scene, () => raw.batchDelete(NAMES));
+  assert.equal((await raw.batchGet(NAMES)).size, 0);
+});
+
+test("[TXN-071] [TXN-142] another call goes out in the middle of a large commit, and of a large read", async () => {
+  await using scene = await start();
+  const { client } = scene;
+  for (const mode of ["optimistic", "pessimistic"] as const) {
+    const txn = await client.begin({ mode });
+    for (const name of NAMES) txn.put(name, `${mode} ${name}`);
+    await besideOf(scene, () => txn.commit());
+    const snapshot = await client.snapshot();
+    const found = await besideOf(scene, () => snapshot.batchGet(NAMES));
+    const texts = Array.from(found.values(), (value) => new TextDecoder().decode(value));
+    assert.deepEqual(texts, NAMES.map((name) => `${mode} ${name}`));
+  }
+});
+
+test("very many calls at once leave room for others, and all of them are answered", async () => {
+  await using scene = await start();
+  const { client, sent } = scene;
+  await client.raw.batchPut(NAMES.map((name) => [name, name] as const));
+  sent.length = 0;
+  const all = Promise.all(NAMES.map((name) => client.raw.get(name)));
+  await nextTurn();
+  assert.ok(sent.length > 0 && sent.length < ROWS / 2, `${sent.length} of them were sent in one go`);
+  assert.deepEqual((await all).map((value) => new TextDecoder().decode(value)), NAMES);
+});
+
+test("[RAW-008] nothing of a large batch is sent when its last entry is a bad one", async () => {
+  await using scene = await start({ maxEntryBytes: 100 });
+  const { client: { raw }, sent } = scene;
+  await raw.get("warm");
+  sent.length = 0;
+  const good = NAMES.map((name): [string, string] => [name, "v"]);
+  await assert.rejects(raw.batchPut([...good, ["last", 7 as unknown as string]]), TypeError);
+  await assert.rejects(raw.batchPut([...good, ["last", "\ud800"]]), TypeError);
+  await assert.rejects(raw.batchPut([...good, ["last", "é".repeat(50)]]), hasKind("too-large"));
+  await assert.rejects(raw.batchDelete([...NAMES, undefined as unknown as string]), TypeError);
+  assert.deepEqual(sent, []);
+});
+
+test("[RAW-008] a large batch is what was given, whatever becomes of the list afterwards", async () => {
+  await using scene = await start();
+  const raw: Raw = scene.client.raw;
+  const list = NAMES.map((name) => [name, "list"] as const);
+  const map = new Map(NAMES.map((name) => [`map/${name}`, "map"]));
+  const writing = [raw.batchPut(list), raw.batchPut(map)];
+  list.length = 0;
+  map.clear();
+  const one: [string, string] = ["", ""];
+  const generated = function* (): Generator<[string, string]> {
+    for (const name of NAMES) {
+      // The same array each time.
+      one[0] = `generated/${name}`;
+      one[1] = name;
+      yield one;
+    }
+  };
+  await Promise.all([...writing, raw.batchPut(generated())]);
+  assert.equal((await raw.batchGet(NAMES)).size, ROWS);
+  assert.equal((await raw.scanKeys({ prefix: "map/" }).toArray()).length, ROWS);
+  const texts = raw.sub("generated/", { key: codec.utf8, value: codec.utf8 });
+  assert.deepEqual([...await texts.batchGet(NAMES)], NAMES.map((name) => [name, name]));
+});
+
+test("a large batch ends soon after its signal was aborted", async () => {
+  await using scene = await start();
+  const { client: { raw }, sent } = scene;
+  const reason = new Error("enough");
+  for (const wait of [0, 3]) {
+    sent.length = 0;
+    const leave = new AbortController();
+    const batch = raw.batchGet(NAMES, { signal: leave.signal });
+    for (let turn = 0; turn < wait; turn++) await nextTurn();
+    leave.abort(reason);
+    await assert.rejects(batch, (error) => error === reason);
+    assert.ok(sent.length < 20, `${sent.length} requests were sent`);
+  }
+});

@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../../mod.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { ManualClock } from "../../../src/testing/mod.ts";
+
+test("[RPC-016] [REG-040] [CFG-013] [CFG-017] requests of high priority pass by a store that has as many as it may have", async () => {
+  const clock = new ManualClock();
+  await using cluster = await Playground.start({ clock, seed: 1, stores: 1 });
+  const client = await clock.run(connect(cluster, { maxInFlightRequests: 1 }));
+  const snapshotOf = (priority: "high" | "normal") => clock.run(client.snapshot({ priority }));
+  const [slow, normal, high] = [
+    await snapshotOf("normal"),
+    await snapshotOf("normal"),
+    await snapshotOf("high"),
+  ];
+  // Whatever was asked of the store before.
+  for (const snapshot of [normal, high]) await clock.run(snapshot.get("warm"));
+  cluster.faults.add({ method: "KvGet", key: "slow", times: 1 }, fault.delay(1_000));
+  const ended: string[] = [];
+  const note = (name: string) => (): void => void ended.push(name);
+  const all = Promise.all([
+    slow.get("slow").then(note("slow")),
+    normal.get("a").then(note("normal")),
+    high.get("b").then(note("high")),
+  ]);
+  await clock.run(all);
+  assert.deepEqual(ended, ["high", "slow", "normal"]);
+  await clock.run(client.close());
+});

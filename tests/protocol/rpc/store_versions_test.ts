@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+// Clusters with older stores, alone and during a rolling upgrade.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, type ClientOptions, connect } from "../../../mod.ts";
+import { utf8Encode } from "../../../src/bytes/utf8.ts";
+import { Kv } from "../../../src/plan/mod.ts";
+import { ManualClock, Playground } from "../../../src/playground/mod.ts";
+import { rejectsKind } from "../../helpers/error_kind.ts";
+
+interface Stores extends AsyncDisposable {
+  readonly clock: ManualClock;
+  readonly cluster: Playground;
+  open(options?: ClientOptions): Promise<Client>;
+}
+
+/** Three stores of these versions. Store 1 leads the only region. */
+async function start(versions: readonly string[]): Promise<Stores> {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ stores: 3, clock, seed: 1 });
+  for (const [index, version] of versions.entries()) cluster.setStoreVersion(BigInt(index + 1), version);
+  await cluster.moveLeader("a", 1n);
+  const stack = new AsyncDisposableStack();
+  stack.defer(() => clock.run(cluster.close()));
+  const open = async (options: ClientOptions = {}) => {
+    const client = await clock.run(connect(cluster, options));
+    stack.defer(() => clock.run(client.close()));
+    return client;
+  };
+  return { clock, cluster, open, [Symbol.asyncDispose]: () => stack.disposeAsync() };
+}
+
+const OLD_AND_NEW = [
+  [["7.5.7", "7.5.7", "7.5.7"], false],
+  [["8.5.7", "7.5.7", "8.5.7"], false],
+  [["", "", ""], false],
+  [["7.6.0", "8.1.2", "8.5.7"], true],
+] as const;
+
+for (const [versions, isRegionWide] of OLD_AND_NEW) {
+  for (const mode of ["optimistic", "pessimistic"] as const) {
+    const form = isRegionWide ? "for the whole region" : "by key";
+    test(`${mode} writers roll back abandoned pessimistic locks ${form} on stores "${versions}"`, async () => {
+      await using world = await start(versions);
+      const { clock, cluster } = world;
+      let isCrashed = false;
+      const crashing = await world.open({
+        interceptors: [(call, next) => isCrashed ? Promise.reject(new Error("crashed")) : next(call)],
+      });
+      const abandoned = await clock.run(crashing.begin({ mode: "pessimistic" }));
+      await clock.run(abandoned.lock(["a"]));
+      await clock.run(abandoned.lock(["b", "c"]));
+      isCrashed = true;
+      await clock.advance(60_000);
+      const keyCounts: number[] = [];
+      const client = await world.open({
+        interceptors: [(call, next) => {
+          if (call.method === "KVPessimisticRollback") {
+            keyCounts.push((call.request as { keys: [] }).keys.length);
+          }
+          return next(call);
+        }],
+      });
+      await clock.run(client.transaction((txn) => ["b", "c"].forEach((key) => txn.put(key, "1")), { mode }));
+      assert.deepEqual(cluster.crashes, []);
+      assert.deepEqual(new Set(keyCounts), new Set([isRegionWide ? 0 : 1]));
+    });
+  }
+}
+
+for (const versions of [["8.5.5", "8.5.5", "8.5.5"], ["8.5.7", "8.5.7", "8.5.5"]]) {
+  test(`a shared lock is unsupported without a request on stores "${versions}"`, async () => {
+    await using world = await start(versions);
+    const { clock, cluster } = world;
+    const client = await world.open();
+    const txn = await clock.run(client.begin({ mode: "pessimistic" }));
+    await clock.run(txn.lock(["a"]));
+    const before = cluster.calls.get("KvPessimisticLock");
+    const error = await rejectsKind(clock.run(txn.lock(["b"], { shared: true })), "unsupported");
+    assert.match(error.message, /8\.5\.6.*runs 8\.5\.5/);
+    assert.equal(cluster.calls.get("KvPessimisticLock"), before);
+    txn.put("a", "1");
+    await clock.run(txn.commit());
+  });
+}
+
+test("a connected client uses shared locks once the last replica is upgraded", async () => {
+  await using world = await start(["8.5.7", "8.5.7", "8.1.2"]);
+  const { clock, cluster } = world;
+  const client = await world.open();
+  const share = () =>
+    clock.run(client.transaction(async (txn) => {
+      await txn.lock(["a"]);
+      await txn.lock(["b"], { shared: true });
+    }, { mode: "pessimistic" }));
+  await rejectsKind(share(), "unsupported");
+  cluster.setStoreVersion(3n, "8.5.7");
+  await clock.advance(60_000);
+  await share();
+});
+
+test("getVersioned() depends on the version of the store that serves it", async () => {
+  await using world = await start(["8.5.7", "8.5.5", "8.5.5"]);
+  const { clock, cluster } = world;
+  const client = await world.open();
+  await clock.run(client.transaction((txn) => txn.put("a", "1")));
+  const read = async () => await (await client.snapshot()).getVersioned("a");
+  const readMany = async () => await (await client.snapshot()).batchGetVersioned(["a", "b"]);
+  assert.ok(((await clock.run(read()))?.commitTs ?? 0n) > 0n);
+  await cluster.moveLeader("a", 2n);
+  assert.match(
+    (await rejectsKind(clock.run(read()), "unsupported")).message,
+    /8\.5\.6.*store 2 runs 8\.5\.5/,
+  );
+  assert.match((await rejectsKind(clock.run(readMany()), "unsupported")).message, /8\.5\.6/);
+});
+
+for (
+  const [versions, isSupported] of [[["8.5.7", "7.5.7", "8.5.7"], false], [
+    ["8.1.2", "8.1.2", "8.5.7"],
+    true,
+  ]] as const
+) {
+  test(`a pipelined transaction ${isSupported ? "commits" : "is unsupported"} on stores "${versions}"`, async () => {
+    await using world = await start(versions);
+    const { clock } = world;
+    const client = await world.open();
+    const writing = clock.run(client.transaction(async (txn) => {
+      txn.put("a", "1");
+      await txn.ready();
+      txn.put("b", "1");
+    }, { pipelined: { flushBytes: 1 } }));
+    if (isSupported) await writing;
+    else assert.match((await rejectsKind(writing, "unsupported")).message, /8\.1.*store 2 runs 7\.5\.7/);
+    const snapshot = await clock.run(client.snapshot());
+    assert.equal(await clock.run(snapshot.count({})), isSupported ? 2 : 0);
+  });
+}
+
+test("a store before 8.2 that is slow gets no slow score request, and causes no warning", async () => {
+  await using world = await start(["8.1.2", "8.1.2", "8.1.2"]);
+  const { clock, cluster } = world;
+  const problems: unknown[] = [];
+  const client = await world.open({ observe: (event) => event.type === "warning" && problems.push(event) });
+  cluster.setSlowScore(1n, 100);
+  for (let read = 0; read < 5; read++) {
+    const snapshot = await clock.run(client.snapshot({ replicaRead: "prefer-leader" }));
+    await clock.run(snapshot.get("a"));
+    await clock.advance(20_000);
+  }
+  assert.deepEqual([problems, cluster.calls.get("GetHealthFeedback")], [[], 0]);
+});
+
+test("low-level requests that an older store would misread or crash on are not sent", async () => {
+  await using world = await start(["7.5.7", "7.5.7", "7.5.7"]);
+  const { clock, cluster } = world;
+  const client = await world.open({ mode: "mixed" });
+  const key = utf8Encode("a");
+  await clock.run(client.raw.put(key, "1"));
+  const swap = client.plan(Kv.rawCompareAndSwap, { key, previousValue: utf8Encode("1"), delete: true });
+  await rejectsKind(clock.run(swap.toKeys([key], () => ({})).run()), "unsupported");
+  const rollback = client.plan(Kv.kvPessimisticRollback, { startVersion: 1n, forUpdateTs: 1n });
+  await rejectsKind(clock.run(rollback.toKeys([key], () => ({})).run()), "unsupported");
+  assert.deepEqual([await clock.run(client.raw.get(key)), cluster.crashes], [utf8Encode("1"), []]);
+});

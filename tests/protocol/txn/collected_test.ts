@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+// Transactions that garbage collection has passed: stores know nothing of them any more.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { PD } from "../../../gen/pdpb_pb.ts";
+import type { UndeterminedError } from "../../../mod.ts";
+import { utf8Encode } from "../../../src/bytes/utf8.ts";
+import { fault } from "../../../src/playground/mod.ts";
+import { unary } from "../../helpers/gen_client.ts";
+import { type CallScene, startScene } from "./call_fixture.ts";
+
+const NULL_KEYSPACE = 0xffff_ffff;
+
+/** Collects all that is older than now. */
+async function collect({ cluster, client, run }: CallScene): Promise<void> {
+  const { pd: [address = ""], transport } = cluster.connectOptions();
+  const request = {
+    header: { clusterId: client.clusterId },
+    keyspaceScope: { keyspace: { case: "keyspaceId", value: NULL_KEYSPACE } } as const,
+    target: await run(client.pd.timestamp()),
+  };
+  await run(unary(transport, address, PD.method.advanceTxnSafePoint, request));
+  await run(unary(transport, address, PD.method.advanceGCSafePoint, request));
+}
+
+test("[TXN-160] of a transaction that was collected nobody says that it was rolled back", async () => {
+  for (const isCollected of [false, true]) {
+    await using scene = await startScene();
+    const { client, cluster, run } = scene;
+    const txn = await run(client.begin({ commit: "2pc" }));
+    txn.put("k", "1");
+    using _lost = cluster.faults.add({ method: "KvCommit" }, fault.dropReply());
+    const error = await run(txn.commit({ timeoutMs: 3_000 })).then(
+      () => assert.fail("it was answered"),
+      (reason) => reason as UndeterminedError,
+    );
+    assert.equal(error.kind, "undetermined");
+    _lost.remove();
+    await run(client.transaction((other) => other.put("k", "2")));
+    if (isCollected) await collect(scene);
+    // A client that has not heard of it, as after a restart.
+    const later = await scene.open();
+    const wanted = isCollected ? "unknown" : "committed";
+    assert.equal((await run(error.resolve())).state, wanted);
+    const asked = { startTs: txn.startTs, primary: "k" };
+    assert.equal((await run(later.locks.endOf(asked))).state, wanted);
+    // The question leaves a record behind, which must not count as knowledge.
+    assert.equal((await run(later.locks.endOf(asked))).state, wanted);
+    const never = await run(client.pd.timestamp());
+    assert.deepEqual(await run(later.locks.endOf({ startTs: never, primary: "k" })), {
+      state: "rolled-back",
+    });
+  }
+});
+
+test("[TXN-160] while PD is away, what it has said last decides", async () => {
+  await using scene = await startScene();
+  const { client, cluster, run, clock } = scene;
+  await run(client.transaction((txn) => txn.put("k", "1")));
+  const startTs = await run(client.pd.timestamp());
+  using _away = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
+  const beganAt = clock.now();
+  assert.deepEqual(await run(client.locks.endOf({ startTs, primary: "k" })), { state: "rolled-back" });
+  assert.ok(clock.now() - beganAt <= 1_100);
+});
+
+test("[TXN-160] what became of a new transaction is told without a safe point as well", async () => {
+  await using scene = await startScene();
+  const { cluster, run, clock } = scene;
+  using _silent = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
+  const client = await scene.open();
+  const txn = await run(client.begin({ commit: "2pc" }));
+  txn.put("k", "1");
+  const lost = cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
+  const error = await run(txn.commit({ timeoutMs: 3_000 })).then(
+    () => assert.fail("it was answered"),
+    (reason) => reason as UndeterminedError,
+  );
+  assert.equal(error.kind, "undetermined");
+  lost.remove();
+  const beganAt = clock.now();
+  assert.deepEqual(await run(error.resolve()), { state: "rolled-back" });
+  assert.ok(clock.now() - beganAt <= 2_100);
+});
+
+for (const mode of ["optimistic", "pessimistic"] as const) {
+  test(`[TXN-012] [TXN-083] who began before the safe point does not write over a deletion (${mode})`, async () => {
+    for (const isOlder of [false, true]) {
+      await using scene = await startScene();
+      const { client, run, clock } = scene;
+      await run(client.transaction((txn) => txn.put("licence", "valid")));
+      const moment = await run(client.snapshot());
+      const txn = await run(client.begin({ mode, startTs: isOlder ? moment.ts : undefined }));
+      assert.deepEqual(await run(txn.get("licence")), utf8Encode("valid"));
+      await clock.advance(2_000);
+      await run(client.transaction((other) => other.delete("licence")));
+      await collect(scene);
+      txn.put("licence", "valid, and used");
+      await assert.rejects(run(txn.commit()), { kind: "snapshot-too-old", ts: txn.readTs });
+      assert.equal(txn.state, "rolled-back");
+      assert.equal(await scene.valueOf("licence"), undefined);
+      await clock.advance(0);
+      assert.deepEqual(await scene.lockedKeys(), []);
+    }
+  });
+}
+
+test("[TXN-012] [TXN-083] who has slept since it began does not write over a deletion", async () => {
+  await using scene = await startScene();
+  const { client, run, clock } = scene;
+  await run(client.transaction((txn) => txn.put("licence", "valid")));
+  const other = await scene.open();
+  const txn = await run(client.begin());
+  assert.deepEqual(await run(txn.get("licence")), utf8Encode("valid"));
+  // The clock that never goes back stands still meanwhile.
+  clock.jumpWall(3_600_000);
+  await run(other.transaction((of) => of.delete("licence")));
+  await collect(scene);
+  txn.put("licence", "valid, and used");
+  await assert.rejects(run(txn.commit()), { kind: "snapshot-too-old", ts: txn.readTs });
+  assert.equal(await scene.valueOf("licence"), undefined);
+});
+
+test("[KV-005] [TXN-012] short transactions do not ask PD for the safe point, each long one does", async () => {
+  await using scene = await startScene();
+  const { client, cluster, run, clock } = scene;
+  await run(client.transaction((txn) => txn.put("k", "1")));
+  cluster.calls.clear();
+  for (let index = 0; index < 5; index++) {
+    await run(client.transaction((txn) => txn.put("k", "1")));
+    await clock.advance(100);
+  }
+  assert.equal(cluster.calls.get("GetGCState"), 0);
+  const txn = await run(client.begin());
+  await clock.advance(4_000);
+  txn.put("k", "1");
+  await run(txn.commit());
+  assert.equal(cluster.calls.get("GetGCState"), 1);
+});
+
+test("[KV-005] [TXN-012] while PD does not tell the safe point, what it has said last is good for a long one", async () => {
+  await using scene = await startScene();
+  const { client, cluster, run, clock } = scene;
+  const txn = await run(client.begin());
+  assert.equal(await run(txn.get("k")), undefined);
+  await clock.advance(2_000);
+  using slow = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
+  txn.put("k", "1");
+  const beganAt = clock.now();
+  await run(txn.commit());
+  assert.ok(clock.now() - beganAt <= 1_100);
+  slow.remove();
+  assert.equal(await scene.valueOf("k"), "1");
+});
+
+test("[TXN-012] a short transaction that only writes does without the safe point", async () => {
+  await using scene = await startScene();
+  const { client, cluster, run, clock } = scene;
+  using silent = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
+  const beganAt = clock.now();
+  await run(client.transaction((txn) => txn.put("k", "1")));
+  assert.ok(clock.now() - beganAt < 100);
+  silent.remove();
+  assert.equal(await scene.valueOf("k"), "1");
+});

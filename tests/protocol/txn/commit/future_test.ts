@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+// Timestamps that the cluster has not reached: a store that is asked with one ends its process.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { RequestOrigin } from "../../../../gen/kvrpcpb_pb.ts";
+import { Kv, type Timestamp } from "../../../../mod.ts";
+import { CommitWorld } from "../../../helpers/commit_world.ts";
+import { startScene } from "../call_fixture.ts";
+
+const HOUR_MS = 3_600_000;
+
+test("[ORA-009] [TXN-010] what begins, asks or plans with a timestamp of the future is refused, and no store hears of it", async () => {
+  await using scene = await startScene();
+  const { clock, client, cluster } = scene;
+  const future = await clock.run(client.pd.timestamp()) + (BigInt(HOUR_MS) << 18n) as Timestamp;
+  cluster.calls.clear();
+  await assert.rejects(clock.run(client.begin({ startTs: future })), RangeError);
+  await assert.rejects(clock.run(client.snapshot({ ts: future })), RangeError);
+  await assert.rejects(clock.run(client.locks.endOf({ startTs: future, primary: "a" })), RangeError);
+  await assert.rejects(clock.run(client.locks.resolve([], { readTs: future })), RangeError);
+  for (const maxVersion of [future, 0x7fff_ffff_ffff_ffffn]) {
+    const plan = client.plan(Kv.kvScanLock, { maxVersion, limit: 10 }).toRegionsOf({}, () => ({}));
+    await assert.rejects(clock.run(plan.run()), { kind: "misuse" });
+  }
+  const write = client.plan(Kv.kvBatchRollback, { startVersion: future })
+    .toKeys(["a"], (keys) => ({ keys: [...keys] }));
+  // Of a write, too, it is certain that it did not happen.
+  await assert.rejects(clock.run(write.run()), { kind: "misuse" });
+  const heard = ["KvGet", "KvCheckTxnStatus", "KvScanLock", "KvBatchRollback"].map((name) =>
+    cluster.calls.get(name)
+  );
+  assert.deepEqual([heard, cluster.crashes], [[0, 0, 0, 0], []]);
+});
+
+test("a lock of the future is waited for, and no store is asked about it before its time", async () => {
+  await using scene = await startScene();
+  const { clock, cluster } = scene;
+  const stray = await scene.open();
+  // A client that took its timestamp from a clock of its own does the same to a cluster.
+  cluster.jumpTso(HOUR_MS);
+  const lost = await clock.run(stray.begin({ mode: "pessimistic" }));
+  await clock.run(lost.lock(["a"]));
+  cluster.jumpTso(-HOUR_MS);
+  const asked: bigint[] = [];
+  const client = await scene.open({
+    interceptors: [(call, next) => {
+      if (call.method === "KvCheckTxnStatus") asked.push((call.request as { lockTs: bigint }).lockTs);
+      return next(call);
+    }],
+  });
+  const txn = await clock.run(client.begin({ mode: "pessimistic" }));
+  await assert.rejects(clock.run(txn.lock(["a"], { waitMs: 5_000 })), { kind: "lock-wait-timeout" });
+  assert.deepEqual(asked, []);
+  await clock.run(txn.rollback());
+  cluster.jumpTso(HOUR_MS + 60_000);
+  const later = await clock.run(client.begin({ mode: "pessimistic" }));
+  await clock.run(later.lock(["a"]));
+  assert.deepEqual([asked, cluster.crashes], [[lost.startTs], []]);
+  await clock.run(later.rollback());
+});
+
+test("[RPC-032] questions about locks say that they come from TiDB, so that no store asks PD in the midst of them", async () => {
+  await using world = await CommitWorld.start();
+  const startTs = await world.world.ts();
+  await world.world.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 1n });
+  await world.settle(10);
+  await world.run(world.txns.run((txn) => txn.put("s", "1")));
+  const origins = (name: "CheckTxnStatus" | "CheckSecondaryLocks" | "Prewrite"): number[] => [
+    ...new Set(world.contexts(name).map(({ requestOrigin }) => requestOrigin)),
+  ];
+  assert.deepEqual([origins("CheckTxnStatus"), origins("CheckSecondaryLocks"), origins("Prewrite")], [
+    [RequestOrigin.RequestOriginTiDB],
+    [RequestOrigin.RequestOriginTiDB],
+    [RequestOrigin.RequestOriginUnknown],
+  ]);
+});

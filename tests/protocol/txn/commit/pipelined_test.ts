@@ -1,0 +1,653 @@
+// SPDX-License-Identifier: Apache-2.0
+// Transactions that write to stores while they still run.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Deadline } from "../../../../src/async/deadline.ts";
+import { Operation } from "../../../../src/async/operation.ts";
+import { type ClientEvent, codec, connect } from "../../../../mod.ts";
+import { defineCollection, UniqueIndexError } from "../../../../src/collection/mod.ts";
+import { fault, Playground } from "../../../../src/playground/mod.ts";
+import type { ClientParts } from "../../../../src/client/layers.ts";
+import type { ClientOptions } from "../../../../src/config/client_options.ts";
+import { type ErrorKind, KeyExistsError, UndeterminedError } from "../../../../src/errors.ts";
+import type { BeginOptions, CommitInfo } from "../../../../src/txn/transaction/options.ts";
+import type { Transaction } from "../../../../src/txn/transaction/api.ts";
+import type { Transactions } from "../../../../src/txn/transactions.ts";
+import { timestampOf } from "../../../../src/types.ts";
+import { utf8Decode } from "../../../../src/bytes/utf8.ts";
+import { SeededRandom } from "../../../../src/testing/mod.ts";
+import { hasKind, rejectsKind, throwsKind } from "../../../helpers/error_kind.ts";
+import { freeHeap } from "../../../helpers/heap.ts";
+import { until } from "../../../helpers/until.ts";
+import { lockedKeys, startWorld, type World } from "../../../helpers/txn_world.ts";
+
+/** Each write goes to the stores at once. */
+const EACH = { pipelined: { flushBytes: 1 } } as const satisfies BeginOptions;
+
+interface Scene extends World {
+  readonly parts: ClientParts;
+  readonly txns: Transactions;
+  /** Reads everything, as somebody who comes now. */
+  all(): Promise<Record<string, string>>;
+  run<T>(work: Promise<T>): Promise<T>;
+}
+
+async function startScene(options: ClientOptions = {}, splitKeys = ["m"]): Promise<Scene> {
+  const world = await startWorld({ splitKeys });
+  const { parts, txns } = await world.open(options);
+  const run = <T>(work: Promise<T>): Promise<T> => world.clock.run(work, 120_000);
+  return {
+    ...world,
+    parts,
+    txns,
+    run,
+    all: async () => await run(txns.run(allOf, { timeoutMs: 60_000 })),
+    [Symbol.asyncDispose]: () => world[Symbol.asyncDispose](),
+  };
+}
+
+async function allOf(txn: Transaction): Promise<Record<string, string>> {
+  const entries = await txn.scan({}).toArray();
+  return Object.fromEntries(entries.map(({ key, value }) => [utf8Decode(key), utf8Decode(value)]));
+}
+
+/** Writes, and waits until all of it is in the stores. */
+async function flushed(scene: Scene, txn: Transaction, write: () => void): Promise<void> {
+  const before = scene.cluster.calls.get("KvFlush");
+  write();
+  // A read is answered behind the flush that is on its way.
+  await scene.run((async () => {
+    while (scene.cluster.calls.get("KvFlush") === before || txn.memoryBytes > 0) {
+      await new Promise<void>((resolve) => scene.clock.timer(1, resolve));
+    }
+  })());
+}
+
+test("[TXN-130] [TXN-131] [TXN-134] what was flushed is committed as a whole, with what was not", async () => {
+  await using scene = await startScene();
+  const infos: CommitInfo[] = [];
+  const txn = await scene.run(scene.txns.begin({ ...EACH, onCommit: (info) => void infos.push(info) }));
+  await flushed(scene, txn, () => txn.put("a", "1"));
+  assert.deepEqual(await lockedKeys(scene, scene.parts), ["a"]);
+  assert.deepEqual([txn.keyCount, txn.sizeBytes, txn.isReadOnly], [1, 2, false]);
+  await flushed(scene, txn, () => txn.put("z", "2"));
+  txn.put("b", "3");
+  txn.put("y", "4");
+  const { commitTs, path } = await scene.run(txn.commit());
+  assert.ok(commitTs !== undefined && commitTs > txn.startTs);
+  assert.equal(path, "2pc");
+  assert.deepEqual(infos.map((info) => [info.commitTs, info.path, info.error]), [[
+    commitTs,
+    "2pc",
+    undefined,
+  ]]);
+  assert.deepEqual(await scene.all(), { a: "1", b: "3", y: "4", z: "2" });
+  await scene.clock.advance(1_000);
+  assert.deepEqual(await lockedKeys(scene, scene.parts), []);
+  assert.equal(scene.cluster.calls.get("KvPrewrite"), 0);
+  // Just the primary: the others are committed by their range.
+  assert.equal(scene.cluster.calls.get("KvCommit"), 1);
+});
+
+test("[TXN-131] what fits into one flush is committed like any other transaction", async () => {
+  await using scene = await startScene();
+  const txn = await scene.run(scene.txns.begin({ pipelined: true }));
+  txn.put("a", "1");
+  await scene.run(txn.ready());
+  assert.equal((await scene.run(txn.commit())).path, "1pc");
+  assert.equal(scene.cluster.calls.get("KvFlush"), 0);
+  assert.deepEqual(await scene.all(), { a: "1" });
+});
+
+test("[TXN-131] [TXN-143] [T-59] it reads what it has flushed, deletes included, over what was there", async () => {
+  await using scene = await startScene();
+  await scene.run(scene.txns.run((txn) => ["a", "b", "c", "x"].forEach((key) => txn.put(key, "old"))));
+  const txn = await scene.run(scene.txns.begin(EACH));
+  await flushed(scene, txn, () => txn.put("a", "new"));
+  await flushed(scene, txn, () => txn.delete("b"));
+  await flushed(scene, txn, () => txn.put("y", "new"));
+  const text = async (key: string): Promise<string | undefined> => {
+    const value = await scene.run(txn.get(key));
+    return value && utf8Decode(value);
+  };
+  assert.deepEqual([await text("a"), await text("b"), await text("c"), await text("y")], [
+    "new",
+    undefined,
+    "old",
+    "new",
+  ]);
+  const many = await scene.run(txn.batchGet(["x", "y", "b", "a", "nowhere"]));
+  assert.deepEqual([...many].map(([key, value]) => [utf8Decode(key), utf8Decode(value)]), [
+    ["x", "old"],
+    ["y", "new"],
+    ["a", "new"],
+  ]);
+  txn.put("a", "newer");
+  assert.equal(await text("a"), "newer");
+  assert.deepEqual(await scene.run(allOf(txn)), { a: "newer", c: "old", x: "old", y: "new" });
+  const limited = await scene.run(txn.scan({ start: "a" }, { limit: 2, batchSize: 1 }).toArray());
+  assert.deepEqual(limited.map(({ key }) => utf8Decode(key)), ["a", "c"]);
+  const keys = await scene.run(txn.scanKeys({}).toArray());
+  assert.deepEqual(keys.map((key) => utf8Decode(key)), ["a", "c", "x", "y"]);
+  // Nobody else sees any of it, nor has to wait for it.
+  assert.deepEqual(await scene.all(), { a: "old", b: "old", c: "old", x: "old" });
+  await scene.run(txn.commit());
+  assert.deepEqual(await scene.all(), { a: "newer", c: "old", x: "old", y: "new" });
+});
+
+test("[TXN-131] [TXN-132] the newest of many writes of a key counts, whichever flush it is in", async () => {
+  await using scene = await startScene();
+  const txn = await scene.run(scene.txns.begin(EACH));
+  for (let round = 0; round < 20; round++) {
+    txn.put("a", `${round}`);
+    txn.put("z", `${round}`);
+    if (round % 3 === 0) await scene.run(txn.ready());
+  }
+  txn.delete("z");
+  await scene.run(txn.commit());
+  assert.deepEqual(await scene.all(), { a: "19" });
+});
+
+test("[TXN-132] an insert finds what is there, in the cluster and in its own flushes, and not what it has deleted", async () => {
+  await using scene = await startScene();
+  await scene.run(scene.txns.run((txn) => ["a", "b"].forEach((key) => txn.put(key, "old"))));
+  const fails = async (
+    write: (txn: Transaction) => void,
+    first?: (txn: Transaction) => void,
+  ): Promise<void> => {
+    const txn = await scene.run(scene.txns.begin(EACH));
+    if (first !== undefined) await flushed(scene, txn, () => first(txn));
+    write(txn);
+    const error = await rejectsKind(scene.run(txn.commit()), "key-exists");
+    assert.ok(error instanceof KeyExistsError);
+    assert.deepEqual([error.key, error.value].map((bytes) => bytes && utf8Decode(bytes)), ["a", "again"]);
+    assert.equal(txn.state, "rolled-back");
+  };
+  await fails((txn) => txn.insert("a", "again"));
+  await scene.run(scene.txns.run((txn) => txn.delete("a")));
+  await fails((txn) => txn.insert("a", "again"), (txn) => txn.put("a", "mine"));
+
+  const txn = await scene.run(scene.txns.begin(EACH));
+  await flushed(scene, txn, () => txn.delete("b"));
+  await flushed(scene, txn, () => txn.insert("b", "new"));
+  await flushed(scene, txn, () => txn.delete("b"));
+  await flushed(scene, txn, () => txn.insert("b", "newest"));
+  await scene.run(txn.commit());
+  assert.deepEqual(await scene.all(), { b: "newest" });
+});
+
+test("[TXN-132] a conflict ends it: every call says so, and nothing is left", async () => {
+  await using scene = await startScene();
+  const txn = await scene.run(scene.txns.begin(EACH));
+  await flushed(scene, txn, () => txn.put("a", "1"));
+  await scene.run(scene.txns.run((other) => other.put("z", "other")));
+  await flushed(scene, txn, () => txn.put("z", "1"));
+  for (const call of [() => txn.get("a"), () => txn.ready(), () => txn.scan({}).toArray()]) {
+    await rejectsKind(scene.run((async () => await call())()), "write-conflict");
+  }
+  assert.throws(() => txn.put("b", "1"), hasKind("write-conflict"));
+  await rejectsKind(scene.run(txn.commit()), "write-conflict");
+  assert.equal(txn.state, "rolled-back");
+  await scene.clock.advance(1_000);
+  assert.deepEqual(await lockedKeys(scene, scene.parts), []);
+  assert.deepEqual(await scene.all(), { z: "other" });
+});
+
+test("[TXN-132] client.transaction() runs the body again after conflicts in flushes, however many", async () => {
+  await using scene = await startScene();
+  let runs = 0;
+  await scene.run(scene.txns.run(async (txn) => {
+    txn.put("a", `${++runs}`);
+    if (runs <= 4) await scene.txns.run((other) => other.put("z", "other"));
+    txn.put("z", `${runs}`);
+    await txn.ready();
+  }, EACH));
+  assert.equal(runs, 5);
+  assert.deepEqual(await scene.all(), { a: "5", z: "5" });
+});
+
+test("[TXN-132] locks of somebody who is gone are resolved, and those of who lives are waited for", async () => {
+  await using scene = await startScene();
+  const other = await scene.run(scene.txns.begin({ mode: "pessimistic" }));
+  await scene.run(other.lock(["a"]));
+  const txn = await scene.run(scene.txns.begin(EACH));
+  txn.put("a", "1");
+  const committing = txn.commit({ timeoutMs: 60_000 });
+  await scene.clock.advance(2_000);
+  assert.equal(txn.state, "committing");
+  await scene.run(other.rollback());
+  await scene.run(committing);
+  assert.deepEqual(await scene.all(), { a: "1" });
+});
+
+test("[TXN-132] of two that wait for each other the pipelined one gives up", async () => {
+  await using scene = await startScene();
+  const other = await scene.run(scene.txns.begin({ mode: "pessimistic", timeoutMs: 60_000 }));
+  await scene.run(other.lock(["b"]));
+  const txn = await scene.run(scene.txns.begin(EACH));
+  await flushed(scene, txn, () => txn.put("a", "mine"));
+  txn.put("b", "mine");
+  const beganAt = scene.clock.now();
+  const committing = rejectsKind(txn.commit({ timeoutMs: 120_000 }), "write-conflict");
+  await scene.run(other.lock(["a"], { timeoutMs: 60_000 }));
+  assert.ok(scene.clock.now() - beganAt < 30_000);
+  await scene.run(committing);
+  other.put("a", "other");
+  await scene.run(other.commit());
+  assert.deepEqual(await scene.all(), { a: "other" });
+});
+
+test("[TXN-133] with a throttle it waits before it flushes again", async () => {
+  const waited = async (writeThrottleRatio: number): Promise<number> => {
+    await using scene = await startScene();
+    const txn = await scene.run(scene.txns.begin({ pipelined: { flushBytes: 1, writeThrottleRatio } }));
+    scene.cluster.faults.add({ method: "KvFlush" }, fault.delay(100));
+    for (const key of ["a", "b", "c"]) {
+      txn.put(key, "1");
+      await scene.run(txn.ready());
+    }
+    const beganAt = scene.clock.now();
+    await scene.run(txn.commit());
+    return scene.clock.now() - beganAt;
+  };
+  assert.ok(await waited(0.75) >= await waited(0) + 300);
+});
+
+test("[TXN-134] [T-63] a lost answer to the commit is undetermined, and its fate can be asked", async () => {
+  for (const effect of [fault.dropReply(), fault.dropRequest()]) {
+    await using scene = await startScene();
+    const txn = await scene.run(scene.txns.begin(EACH));
+    await flushed(scene, txn, () => txn.put("a", "1"));
+    await flushed(scene, txn, () => txn.put("z", "1"));
+    scene.cluster.faults.add({ method: "KvCommit" }, effect);
+    const error = await scene.run(txn.commit({ timeoutMs: 5_000 }).catch((error) => error));
+    assert.ok(error instanceof UndeterminedError, `${error}`);
+    assert.equal(txn.state, "undetermined");
+    scene.cluster.faults.clear();
+    const { state } = await scene.run(error.resolve({ timeoutMs: 60_000 }));
+    assert.deepEqual(await scene.all(), state === "committed" ? { a: "1", z: "1" } : {});
+  }
+});
+
+test("[TXN-134] a reader that has pushed the primary makes the commit take a later timestamp", async () => {
+  await using scene = await startScene();
+  const txn = await scene.run(scene.txns.begin(EACH));
+  await flushed(scene, txn, () => txn.put("a", "1"));
+  await scene.clock.advance(25_000);
+  const before = await scene.all();
+  const { commitTs } = await scene.run(txn.commit());
+  assert.deepEqual(before, {});
+  assert.ok(commitTs !== undefined);
+  assert.deepEqual(await scene.all(), { a: "1" });
+});
+
+test("[TXN-134] a commit that the caller refuses, or that comes too late, leaves nothing", async () => {
+  const refusals: readonly (readonly [BeginOptions, kind: ErrorKind])[] = [
+    [{ acceptsCommitTs: () => false }, "txn-aborted"],
+    [{ commitWait: { untilTs: timestampOf(BigInt(Date.UTC(2200, 0)), 0n), timeoutMs: 0 } }, "timeout"],
+  ];
+  for (const [options, kind] of refusals) {
+    await using scene = await startScene();
+    const errors: unknown[] = [];
+    const onCommit = ({ error }: CommitInfo): void => void errors.push(error);
+    const txn = await scene.run(scene.txns.begin({ ...EACH, ...options, onCommit }));
+    await flushed(scene, txn, () => ["a", "z"].forEach((key) => txn.put(key, "1")));
+    const error = await rejectsKind(scene.run(txn.commit()), kind);
+    assert.deepEqual([errors, txn.state], [[error], "rolled-back"]);
+    await scene.clock.advance(1_000);
+    assert.deepEqual(await lockedKeys(scene, scene.parts), []);
+    assert.deepEqual(await scene.all(), {});
+  }
+});
+
+test("[TXN-135] [T-62] a rollback takes every lock away: of a single key, and of a region that begins with the last", async () => {
+  for (const keys of [["a"], ["a", "m"], ["m"], ["a", "b", "m", "z"]]) {
+    await using scene = await startScene();
+    const txn = await scene.run(scene.txns.begin(EACH));
+    for (const key of keys) await flushed(scene, txn, () => txn.put(key, "1"));
+    assert.deepEqual(await lockedKeys(scene, scene.parts), keys);
+    await scene.run(txn.rollback());
+    await scene.clock.advance(1_000);
+    assert.deepEqual(await lockedKeys(scene, scene.parts), [], `${keys}`);
+    assert.deepEqual(await scene.all(), {});
+  }
+});
+
+test("[TXN-135] [T-62] a commit reaches the region that begins with the last key", async () => {
+  for (const keys of [["m"], ["a", "m"]]) {
+    await using scene = await startScene();
+    const txn = await scene.run(scene.txns.begin(EACH));
+    for (const key of keys) await flushed(scene, txn, () => txn.put(key, "1"));
+    await scene.run(txn.commit());
+    await scene.clock.advance(1_000);
+    assert.deepEqual(await lockedKeys(scene, scene.parts), [], `${keys}`);
+  }
+});
+
+test("[TXN-123] [TXN-136] it is kept alive, and stores hear of it", async () => {
+  await using scene = await startScene();
+  const txn = await scene.run(scene.txns.begin(EACH));
+  // Its lock counts from its start: it is not over when it is written.
+  await scene.clock.advance(30_000);
+  await flushed(scene, txn, () => txn.put("a", "1"));
+  await scene.clock.advance(4_000_000);
+  assert.ok(scene.cluster.calls.get("KvTxnHeartBeat") > 100);
+  assert.ok(scene.cluster.calls.get("BroadcastTxnStatus") >= 3 * 100);
+  assert.deepEqual(await scene.all(), {});
+  await scene.run(txn.commit());
+  assert.deepEqual(await scene.all(), { a: "1" });
+});
+
+test("[T-61] a transaction that was rolled back by somebody else flushes no more", async () => {
+  await using scene = await startScene();
+  const txn = await scene.run(scene.txns.begin(EACH));
+  await flushed(scene, txn, () => txn.put("a", "1"));
+  // As garbage collection ends it, whether it lives or not.
+  assert.equal(await scene.run(endNow(scene, txn)), "rolled-back");
+  await scene.clock.advance(15_000);
+  const flushes = scene.cluster.calls.get("KvFlush");
+  assert.throws(() => txn.put("b", "1"), hasKind("txn-aborted"));
+  await rejectsKind(scene.run(txn.commit()), "txn-aborted");
+  assert.equal(scene.cluster.calls.get("KvFlush"), flushes);
+  assert.deepEqual(await scene.all(), {});
+});
+
+async function endNow({ parts, clock }: Scene, txn: Transaction): Promise<string> {
+  const { locks, session } = parts.txn();
+  const { environment } = session.settings;
+  const operation = new Operation("test", { deadline: Deadline.after(clock, 60_000), environment });
+  const primary = new TextEncoder().encode("a");
+  return (await locks.endOf({ startTs: txn.startTs, primary, isGivenUp: true }, operation)).state;
+}
+
+test("a body that throws, is aborted or runs out of time leaves nothing in the stores", async () => {
+  const ends: readonly ((caller: AbortController) => Promise<void> | void)[] = [
+    () => Promise.reject(new Error("enough")),
+    (caller) => caller.abort(new Error("enough")),
+    () => new Promise(() => {}),
+  ];
+  for (const end of ends) {
+    await using scene = await startScene();
+    const caller = new AbortController();
+    const running = scene.txns.run(async (txn) => {
+      for (const key of ["a", "m", "z"]) {
+        txn.put(key, "1");
+        await txn.ready();
+      }
+      await txn.get("a");
+      await end(caller);
+      await txn.get("a");
+    }, { ...EACH, signal: caller.signal, timeoutMs: 60_000 });
+    await assert.rejects(scene.run(running), /enough|60000 ms/);
+    await scene.clock.advance(1_000);
+    assert.deepEqual(await lockedKeys(scene, scene.parts), []);
+    assert.deepEqual(await scene.all(), {});
+  }
+});
+
+test("a closed client takes the locks of a pipelined transaction away", async () => {
+  await using scene = await startScene();
+  const { parts, txns } = await scene.open();
+  const txn = await scene.run(txns.begin(EACH));
+  await flushed(scene, txn, () => ["a", "z"].forEach((key) => txn.put(key, "1")));
+  await scene.run(parts.close());
+  assert.deepEqual(await lockedKeys(scene, scene.parts), []);
+  assert.equal(txn.state, "rolled-back");
+});
+
+test("[TXN-130] what nobody can commit any more is undone, and what somebody can is not", async () => {
+  await using cluster = await Playground.start({ stores: 1 });
+  const warnings: string[] = [];
+  const observe = (event: ClientEvent): void =>
+    void (event.type === "warning" && warnings.push(event.message));
+  const client = await connect(cluster, { mode: "txn", observe });
+  const owners = async (): Promise<bigint[]> => {
+    const found = await Array.fromAsync(client.locks.scan({}));
+    return found.map(({ lockVersion }) => lockVersion);
+  };
+  const flush = async (key: string): Promise<Transaction> => {
+    const txn = await client.begin(EACH);
+    txn.put(key, "1");
+    await until(() => txn.memoryBytes === 0, "the flush arrives");
+    return txn;
+  };
+  const kept = (await flush("a")).sub("b");
+  const forgotten = await (async () => (await flush("c")).startTs)();
+  assert.deepEqual(await owners(), [kept.startTs, forgotten]);
+  await until(async () => {
+    freeHeap();
+    return (await owners()).length < 2;
+  }, "the forgotten transaction is undone");
+  assert.deepEqual(await owners(), [kept.startTs]);
+  assert.ok(warnings.some((message) => message.includes(String(forgotten))), warnings.join());
+  kept.put("", "2");
+  await kept.commit();
+  const keys = await (await client.snapshot()).scanKeys({}).toArray();
+  assert.deepEqual(keys.map((key) => utf8Decode(key)), ["a", "b"]);
+  await client.close();
+});
+
+test("updates of a key that run at the same time do not lose each other over a flush", async () => {
+  await using scene = await startScene();
+  const txn = await scene.run(scene.txns.begin(EACH));
+  const add = () =>
+    txn.update("n", async (value) => {
+      const next = Number(value === undefined ? "0" : utf8Decode(value)) + 1;
+      await new Promise<void>((resolve) => scene.clock.timer(next * 7 % 5, resolve));
+      return `${next}`;
+    });
+  await scene.run(Promise.all(Array.from({ length: 8 }, add)));
+  await scene.run(add());
+  await scene.run(txn.commit());
+  assert.deepEqual(await scene.all(), { n: "9" });
+});
+
+test("an update sees what a scan or a flush has taken out of the buffer meanwhile", async () => {
+  await using scene = await startScene();
+  const txn = await scene.run(scene.txns.begin(EACH));
+  const one = txn.update("n", async () => {
+    await new Promise<void>((resolve) => scene.clock.timer(50, resolve));
+    return `${Number(utf8Decode(await txn.get("n") ?? new Uint8Array([48]))) + 1}`;
+  });
+  txn.put("n", "5");
+  await scene.run(txn.ready());
+  await scene.run(txn.scan({}).toArray());
+  await scene.run(one);
+  assert.equal(utf8Decode(await scene.run(txn.get("n")) ?? new Uint8Array()), "6");
+});
+
+test("[TXN-131] it sees its own writes wherever they are, like one that keeps them in memory", async () => {
+  for (let seed = 1; seed <= 6; seed++) {
+    await using scene = await startScene({}, ["2", "5"]);
+    const random = new SeededRandom(seed);
+    const key = (): string => `${random.int(100)}`;
+    const truth = new Map<string, string>();
+    await scene.run(scene.txns.run((txn) => {
+      for (let at = 0; at < 30; at++) {
+        const there = key();
+        truth.set(there, "old");
+        txn.put(there, "old");
+      }
+    }));
+    // Each write by itself, some twenty, some sixty.
+    const flushBytes = [1, 2_500, 3_500][seed % 3] ?? 1;
+    const txn = await scene.run(scene.txns.begin({ pipelined: { flushBytes } }));
+    const write = (): void => {
+      const [name, value] = [key(), `${random.int(1_000)}`];
+      if (random.int(3) === 0) {
+        txn.delete(name);
+        truth.delete(name);
+      } else {
+        txn.put(name, value);
+        truth.set(name, value);
+      }
+    };
+    const sorted = (start = "", end = "~"): [string, string][] =>
+      [...truth].filter(([name]) => name >= start && name < end).sort(([a], [b]) => a < b ? -1 : 1);
+    for (let step = 0; step < 60; step++) {
+      const what = `seed ${seed}, step ${step}`;
+      const kind = random.int(8);
+      if (kind < 3) { for (let count = random.int(6); count >= 0; count--) write(); }
+      else if (kind === 3) await scene.run(txn.ready());
+      else if (kind === 4) {
+        const name = key();
+        const value = await scene.run(txn.get(name));
+        assert.equal(value && utf8Decode(value), truth.get(name), what);
+      } else if (kind === 5) {
+        const names = Array.from({ length: 10 }, key);
+        const found = await scene.run(txn.batchGet(names));
+        for (const name of names) {
+          const value = found.get(name);
+          assert.equal(value && utf8Decode(value), truth.get(name), what);
+        }
+      } else if (kind === 6) {
+        const [start, limit] = [key(), 1 + random.int(20)];
+        const found = await scene.run(txn.scan({ start }, { limit }).toArray());
+        const texts = found.map(({ key, value }) => [utf8Decode(key), utf8Decode(value)]);
+        assert.deepEqual(texts, sorted(start).slice(0, limit), what);
+      } else {
+        // Writes that are made on the way change nothing of what is further on.
+        const seen: string[] = [];
+        await scene.run((async () => {
+          for await (const { key: at, value } of txn.scan({}, { batchSize: 3 })) {
+            const name = utf8Decode(at);
+            assert.equal(utf8Decode(value), truth.get(name), `${what} at ${name}`);
+            seen.push(name);
+            if (random.int(3) > 0) continue;
+            txn.put(name, "passed");
+            truth.set(name, "passed");
+          }
+        })());
+        assert.deepEqual(seen, [...seen].sort(), what);
+      }
+    }
+    await scene.run(txn.commit());
+    assert.deepEqual(await scene.all(), Object.fromEntries(sorted()), `seed ${seed}`);
+  }
+});
+
+test("[TXN-086] what is said of a key counts for a write that comes after the next flush", async () => {
+  await using scene = await startScene();
+  const txn = await scene.run(scene.txns.begin({ ...EACH, assertions: "strict" }));
+  txn.assertExists("z");
+  txn.put("a", "1");
+  await scene.run(txn.get("a"));
+  txn.put("z", "1");
+  await rejectsKind(scene.run(txn.commit()), "assertion-failed");
+});
+
+test("[TXN-130] what a pipelined transaction cannot do is refused at once, and says why", async () => {
+  await using scene = await startScene();
+  const refused: readonly [BeginOptions, RegExp][] = [
+    [{ pipelined: true, mode: "pessimistic" }, /"pipelined" together with "mode/],
+    [{ pipelined: true, startTs: 1n as never }, /"startTs"/],
+    [{ pipelined: true, filter: () => true }, /"filter"/],
+    [{ pipelined: true, commit: "1pc" }, /"commit: /],
+    [{ pipelined: 1 as never }, /expected true, or an object/],
+    [{ pipelined: { flushByte: 1 } as never }, /did you mean "flushBytes"/],
+    [{ pipelined: { flushBytes: 0 } }, /flushBytes/],
+    [{ pipelined: { writeThrottleRatio: 1 } }, /never write/],
+  ];
+  for (const [options, message] of refused) {
+    await assert.rejects(scene.run(scene.txns.begin(options)), message);
+  }
+  await assert.rejects(
+    scene.run(scene.txns.run(() => {}, { pipelined: true, pessimisticAfter: 1 })),
+    /"pessimisticAfter"/,
+  );
+  const txn = await scene.run(scene.txns.begin({ pipelined: true }));
+  const calls: readonly (() => unknown)[] = [
+    () => txn.statement(() => {}),
+    () => txn.lock(["a"]),
+    () => txn.getForUpdate("a"),
+    () => txn.hasForUpdate("a"),
+    () => txn.batchGetForUpdate(["a"]),
+    () => txn.scanForUpdate({}, { limit: 1 }),
+  ];
+  for (const call of calls) {
+    await assert.rejects(scene.run((async () => await call())()), /begun with "pipelined"/, `${call}`);
+  }
+  assert.deepEqual(await scene.run(txn.scan({}, { reverse: true }).toArray()), []);
+  txn.put("a", "1");
+  await assert.rejects(scene.run(txn.scan({}, { reverse: true }).toArray()), /only be scanned forwards/);
+  await scene.run(txn.commit());
+  assert.deepEqual(await scene.all(), { a: "1" });
+});
+
+test("[TXN-131] what was written without a wait can be taken back, what has been flushed since cannot", async () => {
+  await using scene = await startScene();
+  const txn = await scene.run(scene.txns.begin(EACH));
+  txn.put("a", "1");
+  const savepoint = txn.savepoint();
+  txn.put("a", "2");
+  txn.delete("b");
+  txn.rollbackTo(savepoint);
+  await flushed(scene, txn, () => txn.put("c", "1"));
+  assert.throws(() => txn.rollbackTo(savepoint), /flushed its writes/);
+  await scene.run(txn.commit());
+  assert.deepEqual(await scene.all(), { a: "1", c: "1" });
+});
+
+test("a collection keeps its indexes in a pipelined transaction", async () => {
+  await using scene = await startScene();
+  const cars = defineCollection({
+    prefix: "car/",
+    key: codec.utf8,
+    value: codec.json<{ plate: string }>(),
+    indexes: {},
+    unique: { byPlate: (car) => car.plate },
+  });
+  const txn = await scene.run(scene.txns.begin(EACH));
+  const own = cars.in(txn);
+  for (let id = 0; id < 20; id++) await scene.run(own.insert(`${id}`, { plate: `A${id}` }));
+  await scene.run(own.put("3", { plate: "B" }));
+  await assert.rejects(scene.run(own.put("4", { plate: "B" })), UniqueIndexError);
+  await scene.run(txn.commit());
+  await scene.run(scene.txns.run(async (next) => {
+    const [b, a3, a4] = await Promise.all(["B", "A3", "A4"].map((plate) => cars.in(next).byPlate.get(plate)));
+    assert.deepEqual([b?.key, a3, a4?.key], ["3", undefined, "4"]);
+  }));
+});
+
+test("[TXN-131] [T-34] a scan finds its writes behind keys that others have locked in share mode", async () => {
+  await using scene = await startScene();
+  for (let reader = 0; reader < 3; reader++) {
+    const other = await scene.run(scene.txns.begin({ mode: "pessimistic" }));
+    await scene.run(other.lock([`own${reader}`]));
+    await scene.run(other.lock(["b"], { shared: true }));
+  }
+  const txn = await scene.run(scene.txns.begin(EACH));
+  await flushed(scene, txn, () => ["a", "c", "d"].forEach((key) => txn.put(key, "1")));
+  for (const batchSize of [1, 2, 3, 4, undefined]) {
+    const keys = await scene.run(txn.scanKeys({}, { batchSize }).toArray());
+    assert.deepEqual(keys.map((key) => utf8Decode(key)), ["a", "c", "d"], `${batchSize}`);
+  }
+  await scene.run(txn.rollback());
+});
+
+test("[TXN-051] a transaction that is full says how it can be larger, if it can", async () => {
+  await using scene = await startScene();
+  const messageOf = async (mode: "optimistic" | "pessimistic"): Promise<string> => {
+    const txn = await scene.run(scene.txns.begin({ mode, maxKeys: 1 }));
+    txn.put("a", "1");
+    return String(throwsKind(() => txn.put("b", "1"), "too-large"));
+  };
+  assert.match(await messageOf("optimistic"), /{ pipelined: true }/);
+  assert.doesNotMatch(await messageOf("pessimistic"), /pipelined/);
+});
+
+test("writes that come faster than stores take them are refused with the way out", async () => {
+  await using scene = await startScene();
+  const txn = await scene.run(scene.txns.begin({ pipelined: { flushBytes: 100 }, maxKeys: 50 }));
+  const write = () => {
+    for (let id = 0; id < 60; id++) txn.put(`${id}`, "1");
+  };
+  assert.throws(write, /at most 50 keys; await txn\.ready\(\)/);
+  for (let id = 0; id < 60; id++) {
+    await scene.run(txn.ready());
+    txn.put(`${id}`, "2");
+  }
+  await scene.run(txn.commit());
+  assert.equal(Object.values(await scene.all()).filter((value) => value === "2").length, 60);
+});

@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+// What is told of one key: who has written it, when, and who has locked it.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect, Kv, type Transaction } from "../../../mod.ts";
+import { EMPTY } from "../../../src/bytes/concat.ts";
+import { utf8Encode } from "../../../src/bytes/utf8.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
+import { ManualClock } from "../../../src/testing/mod.ts";
+import { hasKind } from "../../helpers/error_kind.ts";
+
+interface Scene extends AsyncDisposable {
+  readonly cluster: Playground;
+  readonly client: Client;
+  /** Moves the clock until the promise is settled. */
+  run<T>(promise: Promise<T>): Promise<T>;
+}
+
+async function scene(apiVersion: 1 | 2 = 1): Promise<Scene> {
+  const clock = new ManualClock();
+  const cluster = await Playground.start({ stores: 1, clock, seed: 1, apiVersion });
+  const client = await clock.run(connect(cluster, { mode: "txn" }));
+  return {
+    cluster,
+    client,
+    run: (promise) => clock.run(promise),
+    async [Symbol.asyncDispose](): Promise<void> {
+      await clock.run(client.close());
+      await cluster.close();
+    },
+  };
+}
+
+for (const apiVersion of [1, 2] as const) {
+  test(`[TXN-188] keyHistory() has every version, the newest first (API version ${apiVersion})`, async () => {
+    await using world = await scene(apiVersion);
+    const { client, run } = world;
+    const done: unknown[] = [];
+    const write = async (
+      kind: string,
+      work: (txn: Transaction) => Promise<void> | void,
+      value?: Uint8Array,
+    ): Promise<void> => {
+      const txn = await run(client.begin({ mode: "pessimistic" }));
+      await run(Promise.resolve(work(txn)));
+      const { commitTs } = await run(txn.commit());
+      done.unshift({ kind, startTs: txn.startTs, commitTs, value });
+    };
+    // A long value is kept apart from the record of its version.
+    for (const value of [Uint8Array.of(1), new Uint8Array(1_000).fill(7)]) {
+      await write("put", (txn) => txn.put("k", value), value);
+    }
+    await write("delete", (txn) => txn.delete("k"));
+    await write("lock", async (txn) => {
+      await txn.lock(["k"]);
+      txn.put("other", "1");
+    });
+    const { versions, lock } = await run(client.keyHistory("k"));
+    assert.deepEqual(versions.map((version) => ({ ...version })), done);
+    assert.equal(lock, undefined);
+    assert.deepEqual({ ...await run(client.keyHistory("nobody")) }, { versions: [], lock: undefined });
+  });
+}
+
+test("[TXN-188] keyHistory() has the lock, with what it is about to write", async () => {
+  await using world = await scene();
+  const { client, cluster, run } = world;
+  const open = await run(client.begin({ mode: "pessimistic" }));
+  await run(open.lock(["first", "k"]));
+  const { lock: held } = await run(client.keyHistory("k"));
+  const primary = utf8Encode("first");
+  assert.deepEqual({ ...held }, { kind: "pessimistic", startTs: open.startTs, primary, value: undefined });
+  await run(open.rollback());
+
+  cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
+  const txn = await run(client.begin({ commit: "2pc" }));
+  txn.put("first", "1");
+  txn.put("k", "2");
+  await assert.rejects(run(txn.commit({ timeoutMs: 300 })), hasKind("undetermined"));
+  const { lock, versions } = await run(client.keyHistory("k"));
+  assert.deepEqual({ ...lock }, { kind: "put", startTs: txn.startTs, primary, value: utf8Encode("2") });
+  assert.deepEqual(versions, []);
+});
+
+test("[TXN-188] keyHistory() has rollbacks, also one that shares its place with a version", async () => {
+  await using world = await scene();
+  const { client, run } = world;
+  const txn = await run(client.begin());
+  txn.put("k", "1");
+  const { commitTs } = await run(txn.commit());
+  assert.ok(commitTs !== undefined);
+  let later = commitTs;
+  while (later <= commitTs) later = await run(client.pd.timestamp());
+  // As if these transactions had failed; one of them began at the moment when the first was committed.
+  for (const startVersion of [commitTs, later]) {
+    const asked = client.plan(Kv.kvCleanup, { startVersion }).toKeys(["k"], ([key = EMPTY]) => ({ key }));
+    await run(asked.run());
+  }
+  const { versions } = await run(client.keyHistory("k"));
+  const rollback = { kind: "rollback", commitTs: undefined, value: undefined };
+  assert.deepEqual(versions.map((version) => ({ ...version })), [
+    { ...rollback, startTs: later },
+    { ...rollback, startTs: commitTs },
+    { kind: "put", startTs: txn.startTs, commitTs, value: utf8Encode("1") },
+  ]);
+});
+
+test("[TXN-188] keyHistory() can be written as JSON, follows its region, and refuses bad input", async () => {
+  await using world = await scene();
+  const { client, cluster, run } = world;
+  await run(client.transaction((txn) => txn.put("k", "1")));
+  cluster.faults.add({ method: "MvccGetByKey", times: 2 }, fault.epochNotMatch());
+  const history = JSON.parse(JSON.stringify(await run(client.keyHistory("k"))));
+  assert.equal(history.versions[0].value, "31");
+  await assert.rejects(client.keyHistory("x".repeat(9_000)), hasKind("too-large"));
+  await assert.rejects(client.keyHistory(5 as never), TypeError);
+  await assert.rejects(client.keyHistory("k", { limit: 1 } as never), TypeError);
+  cluster.faults.add({ method: "MvccGetByKey" }, fault.requestError("the disk is gone"));
+  await assert.rejects(run(client.keyHistory("k")), hasKind("server"));
+});
+
+test("[TXN-188] plan() asks stores who waits for locks, and for a key of a transaction", async () => {
+  await using world = await scene();
+  const { client, run } = world;
+  const holder = await run(client.begin({ mode: "pessimistic" }));
+  await run(holder.lock(["k"]));
+  const waiter = await run(client.begin({ mode: "pessimistic" }));
+  const waiting = run(waiter.lock(["k"], { waitMs: 500 }));
+  const waits = (async () => {
+    for (;;) {
+      const [reply] = await client.plan(Kv.getLockWaitInfo, {}).toStores().run();
+      const [entry] = reply?.entries ?? [];
+      if (entry !== undefined) return [entry.txn, entry.waitForTxn];
+      await Promise.resolve();
+    }
+  })();
+  assert.deepEqual(await run(waits), [waiter.startTs, holder.startTs]);
+  await assert.rejects(waiting, hasKind("lock-wait-timeout"));
+  holder.put("k", "1");
+  const { commitTs } = await run(holder.commit());
+  const body = { startTs: holder.startTs };
+  const [found] = await run(client.plan(Kv.mvccGetByStartTs, body).toRegionsOf({}, () => ({})).run());
+  assert.deepEqual([found?.key, found?.info?.writes[0]?.commitTs], [utf8Encode("k"), commitTs]);
+  await run(waiter.rollback());
+});

@@ -1,0 +1,233 @@
+// SPDX-License-Identifier: Apache-2.0
+// Callers that give a lock call up, while its request goes on: it may get the lock all the same.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { TikvError, TimeoutError, UndeterminedError } from "../../../../src/errors.ts";
+import { fault } from "../../../../src/playground/mod.ts";
+import { rejectsKind } from "../../../helpers/error_kind.ts";
+import {
+  begin,
+  locksIn,
+  openWatched,
+  seed,
+  text,
+  valueOf,
+  type Watched,
+} from "../../../helpers/lock_world.ts";
+import { startWorld, type World } from "../../../helpers/txn_world.ts";
+
+for (const fairLocking of [true, false]) {
+  const how = fairLocking ? "in line" : "by races";
+
+  for (const moment of ["before", "while"] as const) {
+    test(`what others write ${moment} a lock call is given up is not overwritten (${how})`, async () => {
+      await using world = await startWorld();
+      const { clock, cluster } = world;
+      const client = await openWatched(world);
+      const other = await openWatched(world);
+      await seed(world, other, { a: "0" });
+      const txn = await begin(world, client, { fairLocking });
+      const before = Number(text(await clock.run(txn.get("a"))));
+      if (moment === "before") await seed(world, other, { a: "100" });
+      cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(300));
+      await assert.rejects(clock.run(txn.getForUpdate("a", { timeoutMs: 100 })), TimeoutError);
+      if (moment === "while") await seed(world, other, { a: "100" });
+      // By then the lock is there, and nobody has said so.
+      await clock.advance(500);
+      txn.put("a", String(before + 1));
+      const error = await clock.run(txn.commit()).catch((error) => error);
+      assert.equal(error.retry, "transaction");
+      assert.equal(await valueOf(world, other, "a"), "100");
+    });
+
+    test(`an insert does not replace what is written ${moment} a lock call is given up (${how})`, async () => {
+      await using world = await startWorld();
+      const { clock, cluster } = world;
+      const client = await openWatched(world);
+      const other = await openWatched(world);
+      const txn = await begin(world, client, { fairLocking });
+      if (moment === "before") await seed(world, other, { a: "theirs" });
+      cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(300));
+      await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 100 })), TimeoutError);
+      if (moment === "while") await seed(world, other, { a: "theirs" });
+      await clock.advance(500);
+      txn.insert("a", "mine");
+      await assert.rejects(clock.run(txn.commit()));
+      assert.equal(await valueOf(world, other, "a"), "theirs");
+    });
+  }
+}
+
+interface Scene {
+  readonly world: World;
+  /** Who gives up. */
+  readonly client: Watched;
+}
+
+const OPTIONS = { mode: "pessimistic" } as const;
+const SOON = { ...OPTIONS, timeoutMs: 100 };
+
+/** How lock calls are given up while their request needs another 100 ms to its store. */
+const WAYS: Readonly<Record<string, (scene: Scene, fairLocking: boolean) => Promise<void>>> = {
+  "a transaction that runs out of time": ({ client: { txns } }, fairLocking) =>
+    txns.run((txn) => txn.getForUpdate("a"), { ...SOON, fairLocking }).then(() => {}),
+  "a transaction that is aborted": ({ world, client: { txns } }, fairLocking) => {
+    const controller = new AbortController();
+    world.clock.timer(100, () => controller.abort(new TikvError("misuse", "of the caller")));
+    return txns.run((txn) => txn.lock(["a", "b"]), { ...OPTIONS, fairLocking, signal: controller.signal });
+  },
+  "a commit that locks what was written": ({ client: { txns } }, fairLocking) =>
+    txns.run((txn) => txn.put("a", "1"), { ...SOON, fairLocking }),
+  "a statement on current data": ({ client: { txns } }, fairLocking) =>
+    txns.run((txn) =>
+      txn.statement(async () => {
+        await txn.get("a");
+        await txn.lock(["a"]);
+      }, { current: true }), { ...SOON, fairLocking }),
+  "a call in a transaction that is rolled back": async ({ client: { txns } }, fairLocking) => {
+    const txn = await txns.begin({ ...OPTIONS, fairLocking });
+    const error = await txn.lock(["a"], { timeoutMs: 100 }).catch((error) => error);
+    await txn.rollback();
+    throw error;
+  },
+  "a call in a transaction that commits something else": async ({ client: { txns } }, fairLocking) => {
+    const txn = await txns.begin({ ...OPTIONS, fairLocking });
+    const error = await txn.lock(["a"], { timeoutMs: 100 }).catch((error) => error);
+    await txn.lock(["x"]);
+    txn.put("x", "1");
+    await txn.commit();
+    throw error;
+  },
+  "a client that is closed": async ({ client }, fairLocking) => {
+    const running = client.txns.run((txn) => txn.lock(["a"]), { ...SOON, fairLocking });
+    const error = await running.then(() => undefined, (error) => error);
+    await client.parts.close();
+    throw error;
+  },
+};
+
+for (const [way, giveUp] of Object.entries(WAYS)) {
+  for (const fairLocking of [true, false]) {
+    test(`${way} does not keep others from the key (${fairLocking ? "in line" : "by races"})`, async () => {
+      // Free and late; asked for in vain, and then handed over to nobody; or so late that no answer is heard.
+      for (const [isHeld, delayMs] of [[false, 200], [true, 0], [false, 12_000]] as const) {
+        await using world = await startWorld();
+        const { clock, cluster } = world;
+        const other = await openWatched(world);
+        await seed(world, other, { a: "0" });
+        const client = await openWatched(world);
+        await clock.run(client.txns.run((txn) => txn.get("a")));
+        const holder = isHeld ? await begin(world, other) : undefined;
+        await clock.run(holder?.lock(["a"]) ?? Promise.resolve());
+        if (delayMs > 0) {
+          cluster.faults.add({ method: "KvPessimisticLock", key: "a", times: 1 }, fault.delay(delayMs));
+        }
+        await assert.rejects(clock.run(giveUp({ world, client }, fairLocking)));
+        // The holder leaves when the request of whoever gave up may still be in line.
+        await clock.run(holder?.rollback() ?? Promise.resolve());
+        await clock.advance(delayMs > 5_000 ? delayMs : 50);
+        const what = `${isHeld ? "held" : "free"}, ${delayMs} ms late`;
+        const beganAt = clock.now();
+        await clock.run(other.txns.run(async (txn) => {
+          txn.put("a", text(await txn.getForUpdate("a")) + "1");
+        }, OPTIONS));
+        assert.ok(clock.now() - beganAt < 500, `${what}: it took ${clock.now() - beganAt} ms`);
+        assert.equal(await valueOf(world, other, "a"), "01", what);
+        await clock.advance(1_000);
+        assert.deepEqual(await locksIn(world, other), [], what);
+      }
+    });
+  }
+}
+
+test("a key that many give up without an answer is free when their requests come", async () => {
+  await using world = await startWorld();
+  const { clock, cluster } = world;
+  const other = await openWatched(world);
+  cluster.faults.add({ method: "KvPessimisticLock" }, fault.delay(12_000));
+  for (let i = 0; i < 3; i++) {
+    // Each leaves a record that it was rolled back. None of them may hide the one before.
+    await assert.rejects(
+      clock.run(
+        WAYS["a client that is closed"]?.({ world, client: await openWatched(world) }, true) as Promise<void>,
+      ),
+    );
+  }
+  cluster.faults.clear();
+  await clock.advance(12_000);
+  assert.deepEqual(await locksIn(world, other), []);
+});
+
+for (const commit of ["1pc", "async", "2pc"] as const) {
+  test(`a commit without an answer does not keep others from the keys that it has not written (${commit})`, async () => {
+    await using world = await startWorld();
+    const { clock, cluster } = world;
+    const client = await openWatched(world);
+    const other = await openWatched(world);
+    await seed(world, other, { a: "0" });
+    const txn = await begin(world, client, { commit });
+    await clock.run(txn.getForUpdate("a"));
+    txn.put("a", "mine");
+    cluster.faults.add({ method: "KvPrewrite" }, fault.dropRequest());
+    const error = await rejectsKind(clock.run(txn.commit({ timeoutMs: 300 })), "undetermined", "timeout");
+    cluster.faults.clear();
+    const beganAt = clock.now();
+    await clock.run(other.txns.run(async (one) => {
+      one.put("a", text(await one.getForUpdate("a")) + "1");
+    }, OPTIONS));
+    assert.ok(clock.now() - beganAt < 500, `it took ${clock.now() - beganAt} ms`);
+    assert.equal(await valueOf(world, other, "a"), "01");
+    if (error instanceof UndeterminedError) {
+      assert.deepEqual(await clock.run(error.resolve()), { state: "rolled-back" });
+    }
+  });
+
+  test(`a commit that comes late is not stopped by its own end (${commit})`, async () => {
+    await using world = await startWorld();
+    const { clock, cluster } = world;
+    const client = await openWatched(world);
+    await seed(world, client, { a: "0" });
+    const txn = await begin(world, client, { commit });
+    await clock.run(txn.getForUpdate("a"));
+    txn.put("a", "mine");
+    cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(500));
+    const error = await rejectsKind(clock.run(txn.commit({ timeoutMs: 300 })), "undetermined", "timeout");
+    await clock.advance(1_000);
+    const isCommitted = await valueOf(world, await openWatched(world), "a") === "mine";
+    // In two phases it is the client that commits, and that has left.
+    assert.equal(isCommitted, commit !== "2pc");
+    if (error instanceof UndeterminedError) {
+      assert.equal((await clock.run(error.resolve())).state, "committed");
+    }
+  });
+}
+
+for (const fairLocking of [true, false]) {
+  test(`who gives a lock up and writes the key all the same is not in the way of itself (${fairLocking})`, async () => {
+    await using world = await startWorld();
+    const { clock, cluster } = world;
+    const client = await openWatched(world);
+    const txn = await begin(world, client, { fairLocking });
+    cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(150));
+    // The late request comes between the lock that the commit takes and its prewrite.
+    cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(200));
+    await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 100 })), TimeoutError);
+    txn.put("a", "1");
+    await clock.run(txn.commit());
+    assert.equal(await valueOf(world, client, "a"), "1");
+  });
+}
+
+test("a store that owes an answer for long does not hold up the next lock of the key", async () => {
+  await using world = await startWorld();
+  const { clock, cluster } = world;
+  const client = await openWatched(world);
+  const txn = await begin(world, client);
+  cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(9_000));
+  await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 100 })), TimeoutError);
+  const beganAt = clock.now();
+  await clock.run(txn.lock(["a"]));
+  assert.ok(clock.now() - beganAt < 1_500, `it took ${clock.now() - beganAt} ms`);
+  await clock.run(txn.rollback());
+});

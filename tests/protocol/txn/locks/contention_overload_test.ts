@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+// client.transaction() on a hot key with slow callbacks, and with more callers than the key can serve in time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, codec, type TikvError } from "../../../../mod.ts";
+import { fault } from "../../../../src/playground/mod.ts";
+import { startScene } from "../call_fixture.ts";
+
+interface Load {
+  readonly clients: number;
+  readonly callers: number;
+  readonly calls: number;
+  readonly callbackMs: number;
+  /** Also the period over which the callers start. */
+  readonly timeoutMs?: number;
+}
+
+/** Increments one key, and returns the errors' kinds and the commit rate relative to one caller. */
+async function run(
+  { clients, callers, calls, callbackMs, timeoutMs }: Load,
+): Promise<{ failures: string[]; ofSerial: number }> {
+  await using scene = await startScene();
+  const { clock, cluster } = scene;
+  const sleep = (ms: number) => new Promise<void>((resolve) => clock.timer(ms, resolve));
+  const opened: Client[] = [];
+  while (opened.length < clients) opened.push(await scene.open());
+  cluster.faults.add({ method: ["KvGet", "KvPrewrite", "KvPessimisticLock"] }, fault.delay(2));
+  const failures: string[] = [];
+  const startedAt = clock.now();
+  let left = calls;
+  await scene.run(Promise.all(
+    Array(callers / clients).fill(opened).flat().map(async (client: Client, caller) => {
+      await sleep(caller * (timeoutMs ?? 0) / callers);
+      while (left-- > 0) {
+        await client.transaction(async (txn) => {
+          await txn.sub("", { value: codec.int64 }).increment("hot");
+          await sleep(callbackMs);
+        }, { timeoutMs }).catch((error: TikvError) => failures.push(error.kind));
+      }
+    }),
+  ));
+  return { failures, ofSerial: (calls - failures.length) * (callbackMs + 4) / (clock.now() - startedAt) };
+}
+
+for (const clients of [1, 2]) {
+  test(`callbacks of over a second all commit at about the serial rate (clients: ${clients})`, async () => {
+    const { failures, ofSerial } = await run({ clients, callers: 8, calls: 24, callbackMs: 1_200 });
+    assert.deepEqual(failures, []);
+    assert.ok(ofSerial > 0.8, `${ofSerial} of the serial rate`);
+  });
+
+  test(`a queue that is longer than the timeout keeps committing (clients: ${clients})`, async () => {
+    const load = { clients, callers: 60, calls: 300, callbackMs: 50, timeoutMs: 1_000 };
+    const { failures, ofSerial } = await run(load);
+    assert.ok(ofSerial > 0.7, `${ofSerial} of the serial rate`);
+    assert.ok(failures.includes("timeout"));
+    assert.ok(failures.filter((kind) => kind !== "timeout").length <= 3, failures.join());
+  });
+}

@@ -1,0 +1,254 @@
+// SPDX-License-Identifier: Apache-2.0
+// client.transaction() on hot keys, in virtual time: bounds on time and attempts, and what queueing must not change.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { p99Of, rateOf, runVirtual } from "../../../../bench/contention_run.ts";
+import {
+  type Call,
+  CODECS,
+  type Pick,
+  PLANS,
+  SERIALIZABLE,
+  VARIANTS,
+} from "../../../../bench/contention_workloads.ts";
+import { type Client, KeyExistsError, type Transaction, type TransactionOptions } from "../../../../mod.ts";
+import { fault } from "../../../../src/playground/mod.ts";
+import { rejectsKind } from "../../../helpers/error_kind.ts";
+import { type CallScene, startScene } from "../call_fixture.ts";
+
+const LOAD = { callers: 32, calls: 96, clients: 1, regions: 2, seed: 1 } as const;
+const transfer = (variant: keyof typeof VARIANTS) => (pick: Pick): Call =>
+  VARIANTS[variant](PLANS.transfer(pick));
+
+test("transfers among eight accounts keep up with hand-ordered locking", async () => {
+  const ordered = rateOf(await runVirtual(transfer("hand-ordered"), LOAD));
+  for (const [variant, least] of [["default", 0.8], ["batchGetForUpdate", 0.9]] as const) {
+    const rate = rateOf(await runVirtual(transfer(variant), LOAD));
+    assert.ok(rate >= least * ordered, `${variant}: ${rate} against ${ordered} commits per second`);
+  }
+});
+
+for (
+  const [name, next] of Object.entries({
+    counter: () => VARIANTS.default(PLANS.counter()),
+    tpcc: (pick: Pick) => VARIANTS.default(PLANS.tpcc(pick)),
+    append: SERIALIZABLE.append,
+    "read 4, write 1": SERIALIZABLE["read 4, write 1"],
+    "scan 8, write 1": SERIALIZABLE["scan 8, write 1"],
+  })
+) {
+  test(`${name}: contending callers keep the serial rate, with bounded attempts and latency`, async () => {
+    const serial = rateOf(await runVirtual(next, { ...LOAD, callers: 1, calls: 12 }));
+    for (const [clients, least] of [[1, 0.9], [4, 0.6]] as const) {
+      const result = await runVirtual(next, { ...LOAD, clients });
+      const figures = `${clients} clients: ${rateOf(result) / serial} of serial, p99 ${p99Of(result)} ms`;
+      assert.equal(result.failures, 0);
+      assert.ok(result.attempts <= 2.5 * LOAD.calls, `${result.attempts} attempts`);
+      assert.ok(rateOf(result) >= least * serial && p99Of(result) <= 3_000 * LOAD.callers / serial, figures);
+    }
+  });
+}
+
+test("overlapping scans from eight clients keep the p99 within three times that of a FIFO queue", async () => {
+  const next = SERIALIZABLE["scan any 8, write 1"];
+  const serial = rateOf(await runVirtual(next, { ...LOAD, callers: 1, calls: 80 }));
+  const result = await runVirtual(next, { ...LOAD, callers: 64, calls: 320, clients: 8 });
+  assert.equal(result.failures, 0);
+  assert.ok(rateOf(result) >= 0.9 * serial, `${rateOf(result) / serial} of serial`);
+  assert.ok(p99Of(result) <= 3_000 * 64 / serial, `p99 ${p99Of(result)} ms`);
+});
+
+function sleep({ clock }: CallScene, ms: number): Promise<void> {
+  return new Promise((resolve) => clock.timer(ms, resolve));
+}
+
+function increment(client: Client, options?: TransactionOptions): Promise<bigint> {
+  return client.transaction((txn) => txn.sub("", CODECS).increment("hot"), options);
+}
+
+/** Runs `work` while two clients keep the key "hot" contended, and checks that they lost no update. */
+async function whileHot(work: (scene: CallScene) => Promise<bigint | void>): Promise<void> {
+  await using scene = await startScene({}, { splitKeys: ["m"] });
+  scene.cluster.faults.add({ method: ["KvGet", "KvPrewrite", "KvPessimisticLock"] }, fault.delay(20));
+  const clients = [scene.client, await scene.open()];
+  let [isDone, count] = [false, 0n];
+  const workers = [...clients, ...clients, ...clients].map(async (client) => {
+    for (; !isDone; count++) await increment(client);
+  });
+  const [added] = await scene.run(
+    Promise.all([sleep(scene, 400).then(() => work(scene)).finally(() => isDone = true), ...workers]),
+  );
+  assert.equal(await scene.run(increment(scene.client)), count + (added ?? 0n) + 1n);
+  await scene.run(sleep(scene, 100));
+  assert.deepEqual(await scene.lockedKeys(), []);
+}
+
+/** Increments "hot", and runs `body` in the attempts that have locked it ahead. */
+async function lockedAhead(
+  { client }: CallScene,
+  body: (txn: Transaction) => unknown,
+  options?: TransactionOptions,
+): Promise<bigint> {
+  await client.transaction(async (txn) => {
+    if (txn.readTs > txn.startTs) await body(txn);
+    if (txn.state === "active") await txn.sub("", CODECS).increment("hot");
+  }, options);
+  return 1n;
+}
+
+test("an attempt that has locked ahead is optimistic to its callback", () =>
+  whileHot(async (scene) => {
+    let seen: unknown;
+    await lockedAhead(scene, async (txn) => {
+      seen = [txn.mode, txn.isReadOnly, txn.keyCount];
+      await rejectsKind(txn.statement(() => {}, { current: true }), "misuse");
+      const savepoint = txn.savepoint();
+      txn.insert("hot", "fails only at commit");
+      txn.rollbackTo(savepoint);
+    }, { maxKeys: 1 });
+    assert.deepEqual(seen, ["optimistic", true, 0]);
+    return 1n;
+  }));
+
+test("an attempt that has locked ahead detects a lost update of a key that it reads and then locks", () =>
+  whileHot(async (scene) => {
+    let runs = 0;
+    await lockedAhead(scene, async (txn) => {
+      const view = txn.sub("", CODECS);
+      const before = await view.get("other") ?? 0n;
+      if (++runs === 1) await scene.client.transaction((rival) => rival.sub("", CODECS).put("other", 10n));
+      await view.lock(["other"]);
+      view.put("other", before + 1n);
+    });
+    assert.deepEqual([runs, await (await scene.client.snapshot()).sub("", CODECS).get("other")], [2, 11n]);
+    return 1n;
+  }));
+
+test("an insert of an existing key that was locked ahead fails the commit, also if it is deleted again", () =>
+  whileHot(async (scene) => {
+    for (const isDeleted of [false, true]) {
+      const inserting = lockedAhead(scene, (txn) => {
+        txn.insert("hot", "x");
+        if (isDeleted) txn.delete("hot");
+        return txn.commit();
+      });
+      await assert.rejects(inserting, KeyExistsError);
+    }
+  }));
+
+test("an attempt that has locked ahead and writes nothing commits nothing", () =>
+  whileHot(async (scene) => {
+    let result: unknown;
+    await lockedAhead(scene, async (txn) => result = (await txn.commit()).path);
+    assert.equal(result, "none");
+  }));
+
+test("a callback that awaits another transaction on its hot key does not deadlock", () =>
+  whileHot(async (scene) => {
+    let runs = 0;
+    await lockedAhead(scene, () => ++runs === 1 && increment(scene.client));
+    assert.equal(runs, 2);
+    return 2n;
+  }));
+
+test("a call that waits in the queue ends with its signal or timeout, and the queue moves on", () =>
+  whileHot(async (scene) => {
+    const controller = new AbortController();
+    const aborted = increment(scene.client, { signal: controller.signal });
+    await sleep(scene, 30);
+    controller.abort(new RangeError("no longer needed"));
+    await assert.rejects(aborted, RangeError);
+    await rejectsKind(increment(scene.client, { timeoutMs: 30 }), "timeout");
+  }));
+
+test('calls with mode "optimistic" or a single attempt neither queue nor lock', () =>
+  whileHot(async (scene) => {
+    let added = 0n;
+    for (const options of [{ mode: "optimistic", maxAttempts: 3 }, { maxAttempts: 1 }] as const) {
+      added += await lockedAhead(scene, () => assert.fail("locked ahead"), { ...options, onLock: "conflict" })
+        .catch((error) => (assert.match(error.message, /^Write conflict(?!.*queued)/), 0n));
+    }
+    return added;
+  }));
+
+test("after contention has ended, a call runs once and sends the requests of an uncontended one", async () => {
+  await using scene = await startScene();
+  const clients = [scene.client, await scene.open()];
+  await scene.run(
+    Promise.all(Array.from({ length: 12 }, (_, at) => increment(clients[at % 2] ?? scene.client))),
+  );
+  scene.calls.length = 0;
+  assert.equal(await scene.run(increment(scene.client)), 13n);
+  assert.deepEqual(scene.calls.map(({ method }) => method).filter((name) => name.startsWith("Kv")), [
+    "KvGet",
+    "KvPrewrite",
+  ]);
+});
+
+test("keys that a pessimistic retry has only read are not locked beyond maxKeys", async () => {
+  await using scene = await startScene();
+  const rival = await scene.open();
+  let runs = 0;
+  await scene.run(scene.client.transaction(async (txn) => {
+    await txn.batchGet([..."abcdef"]);
+    txn.put("total", "1");
+    // The second conflict is on a key that the retry has not locked, so the third attempt wants them all.
+    const key = ["a", "total"][runs++];
+    if (key !== undefined) await rival.transaction((other) => other.put(key, "changed"));
+  }, { isolation: "serializable", maxKeys: 2, pessimisticAfter: 1 }));
+  assert.equal(await scene.valueOf("total"), "1");
+});
+
+test("a lock call that waits for a key holds no later key", async () => {
+  await using scene = await startScene({}, { splitKeys: ["h", "p"] });
+  const { client, run } = scene;
+  const [holder, waiter] = [
+    await run(client.begin({ mode: "pessimistic" })),
+    await run(client.begin({ mode: "pessimistic" })),
+  ];
+  await run(holder.lock(["j"]));
+  const waiting = waiter.lock(["q", "r", "j", "i", "k", "b", "a"]);
+  await run(sleep(scene, 100));
+  assert.deepEqual(await scene.lockedKeys(), ["a", "b", "i", "j"]);
+  await run(holder.lock(["k", "r"], { waitMs: 0 }));
+  await run(Promise.all([holder.rollback(), waiting]));
+  assert.deepEqual(await scene.lockedKeys(), ["a", "b", "i", "j", "k", "q", "r"]);
+  await run(waiter.rollback());
+});
+
+test("a serializable commit whose lazy insert waits for a reader of its writes fails with a conflict", async () => {
+  await using scene = await startScene({}, { splitKeys: ["m"] });
+  const { client, clock, run } = scene;
+  const writer = await run(client.begin({ mode: "pessimistic", isolation: "serializable" }));
+  await run(writer.get("c"));
+  writer.put("a", "1");
+  writer.insert("z", "1", { lazy: true });
+  const reader = await run(client.begin({ mode: "pessimistic" }));
+  await run(reader.lock(["z"]));
+  const startedAt = clock.now();
+  const failing = rejectsKind(writer.commit(), "write-conflict");
+  const [, value] = await run(Promise.all([failing, sleep(scene, 50).then(() => reader.get("a"))]));
+  assert.equal(value, undefined);
+  assert.ok(clock.now() - startedAt < 3_000);
+  await run(reader.rollback());
+});
+
+test("a reader does not wait for the TTL of a lock that is gone while its primary has no record", async () => {
+  await using scene = await startScene({}, { splitKeys: ["m"] });
+  const { client, cluster, clock, run } = scene;
+  const [loser, next] = [await run(client.begin()), await run(client.begin())];
+  await run(client.transaction((txn) => txn.put("a", "winner")));
+  for (const [txn, key] of [[loser, "z"], [next, "y"]] as const) {
+    for (const each of ["a", key]) txn.put(each, "lost");
+  }
+  // The reader meets the lock on "z", and reaches the primary after the second rollback has collapsed the first.
+  cluster.faults.add({ method: "KvBatchRollback" }, fault.delay(10));
+  cluster.faults.add({ method: "KvCheckTxnStatus", times: 1 }, fault.delay(100));
+  const startedAt = clock.now();
+  const failing = rejectsKind(loser.commit(), "write-conflict")
+    .then(() => sleep(scene, 10)).then(() => rejectsKind(next.commit(), "write-conflict"));
+  await run(Promise.all([failing, sleep(scene, 5).then(async () => (await client.snapshot()).get("z"))]));
+  assert.ok(cluster.calls.get("KvCheckTxnStatus") > 1, "the primary had no record");
+  assert.ok(clock.now() - startedAt < 500, `${clock.now() - startedAt} ms`);
+});

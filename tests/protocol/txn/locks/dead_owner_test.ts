@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../../../mod.ts";
+import { Playground } from "../../../../src/playground/mod.ts";
+import { ManualClock, SeededRandom } from "../../../../src/testing/mod.ts";
+
+test("who comes right after a client has died gets its locks within the usual time of a call", async () => {
+  const clock = new ManualClock();
+  const cluster = await clock.run(Playground.start({ environment: { clock, random: new SeededRandom(1) } }));
+  let isDead = false;
+  const dead = await clock.run(connect(cluster, {
+    interceptors: [async (call, next) => isDead ? await new Promise<never>(() => {}) : await next(call)],
+  }));
+  const client = await clock.run(connect(cluster));
+  await clock.run((async () => {
+    const left = await dead.begin({ mode: "pessimistic" });
+    await left.lock(["a"]);
+    isDead = true;
+    await client.transaction((txn) => txn.put("a", "1"));
+    await client.transaction(async (txn) => txn.put("a", await txn.getForUpdate("a") ?? "?"));
+    assert.equal(await (await client.snapshot()).has("a"), true);
+  })());
+  await clock.run(Promise.all([client.close(), dead.close(), cluster.close()]));
+});

@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+// What a transaction reads of keys that it has locked: nobody can have written them since.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Transaction } from "../../../../src/txn/mod.ts";
+import { begin, openWatched, seed, text, valueOf } from "../../../helpers/lock_world.ts";
+import { startWorld, type World } from "../../../helpers/txn_world.ts";
+
+const READS = {
+  get: async (txn, key) => text(await txn.get(key)),
+  has: async (txn, key) => await txn.has(key) ? "there" : undefined,
+  batchGet: async (txn, key) => text((await txn.batchGet([key, "other"])).get(key)),
+  scan: async (txn, key) => {
+    const found = await txn.scan({ start: "a", end: "z" }).toArray();
+    return text(found.find((entry) => text(entry.key) === key)?.value);
+  },
+  scanKeys: async (txn, key) => {
+    const found = await txn.scanKeys({ start: "a", end: "z" }, { reverse: true }).toArray();
+    return found.some((one) => text(one) === key) ? "there" : undefined;
+  },
+} as const satisfies Record<string, (txn: Transaction, key: string) => Promise<string | undefined>>;
+
+for (const [name, read] of Object.entries(READS)) {
+  test(`txn.${name}() shows a locked key as of its lock, and others as of the start`, async () => {
+    await using world = await startWorld();
+    const { clock } = world;
+    const client = await openWatched(world);
+    await seed(world, client, { changed: "old", deleted: "old", other: "old", unlocked: "old" });
+    const txn = await begin(world, client);
+    const others = await openWatched(world);
+    await seed(world, others, { changed: "new", made: "new", unlocked: "new", "made/unlocked": "new" });
+    await clock.run(others.txns.run((one) => one.delete("deleted")));
+    await clock.run(txn.lock(["changed", "deleted", "made"]));
+    const seen: Record<string, string | undefined> = {};
+    for (const key of ["changed", "deleted", "made", "unlocked", "made/unlocked"]) {
+      seen[key] = await clock.run(read(txn, key));
+    }
+    const [fresh, old] = name === "has" || name === "scanKeys" ? ["there", "there"] : ["new", "old"];
+    assert.deepEqual(seen, {
+      changed: fresh,
+      deleted: undefined,
+      made: fresh,
+      unlocked: old,
+      "made/unlocked": undefined,
+    });
+    await clock.run(txn.rollback());
+  });
+}
+
+test("an update of a key that was locked and then read is not lost", async () => {
+  await using world = await startWorld();
+  const { clock } = world;
+  const client = await openWatched(world);
+  await seed(world, client, { stock: "1" });
+  const txn = await begin(world, client);
+  await seed(world, await openWatched(world), { stock: "100" });
+  await clock.run(txn.lock(["stock"]));
+  txn.put("stock", String(Number(text(await clock.run(txn.get("stock")))) + 1));
+  await clock.run(txn.commit());
+  assert.equal(await valueOf(world, client, "stock"), "101");
+});
+
+test("what the transaction has written is what it sees of a locked key", async () => {
+  await using world = await startWorld();
+  const { clock } = world;
+  const client = await openWatched(world);
+  const txn = await begin(world, client);
+  await seed(world, await openWatched(world), { a: "new", b: "new" });
+  await clock.run(txn.lock(["a", "b"]));
+  txn.put("a", "mine");
+  txn.delete("b");
+  assert.deepEqual(await entriesOf(world, txn), ["a=mine"]);
+  assert.equal(text(await clock.run(txn.get("a"))), "mine");
+  assert.equal(await clock.run(txn.get("b")), undefined);
+  await clock.run(txn.rollback());
+});
+
+test("a scan with a limit counts what locked keys have become", async () => {
+  await using world = await startWorld();
+  const { clock } = world;
+  const client = await openWatched(world);
+  const keys = ["a", "c", "e", "g", "i"];
+  await seed(world, client, Object.fromEntries(keys.map((key) => [key, "old"])));
+  const txn = await begin(world, client);
+  const others = await openWatched(world);
+  await clock.run(others.txns.run((one) => {
+    one.delete("a");
+    one.delete("c");
+    one.put("d", "new");
+    one.put("x", "new");
+  }));
+  await clock.run(txn.lock(["a", "c", "d", "x"]));
+  const range = { start: "a", end: "z" };
+  for (const batchSize of [1, 2, 100]) {
+    const first = await clock.run(txn.scan(range, { limit: 3, batchSize }).toArray());
+    assert.deepEqual(first.map(({ key }) => text(key)), ["d", "e", "g"]);
+    const last = await clock.run(txn.scan(range, { limit: 3, batchSize, reverse: true }).toArray());
+    assert.deepEqual(last.map(({ key }) => text(key)), ["x", "i", "g"]);
+  }
+  await clock.run(txn.rollback());
+});
+
+test("in an optimistic transaction a lock is one of the commit, and reads stay as of the start", async () => {
+  await using world = await startWorld();
+  const { clock } = world;
+  const client = await openWatched(world);
+  await seed(world, client, { a: "old" });
+  const txn = await begin(world, client, { mode: "optimistic" });
+  await seed(world, await openWatched(world), { a: "new" });
+  await clock.run(txn.lock(["a"]));
+  assert.equal(text(await clock.run(txn.get("a"))), "old");
+  await clock.run(txn.rollback());
+});
+
+async function entriesOf({ clock }: World, txn: Transaction): Promise<string[]> {
+  const entries = await clock.run(txn.scan({ start: "a", end: "z" }).toArray());
+  return entries.map(({ key, value }) => `${text(key)}=${text(value)}`);
+}

@@ -1,0 +1,304 @@
+// SPDX-License-Identifier: Apache-2.0
+// Plays a scenario. First comes trouble, and nothing that anybody is told may be wrong. Then the trouble ends:
+// what still runs has to end soon, and after that everything has to work.
+
+import assert from "node:assert/strict";
+import { TikvError } from "../../../src/errors.ts";
+import type { BeginOptions } from "../../../src/txn/transaction/options.ts";
+import type { RawOperation } from "../../checkers/porcupine.ts";
+import { act as actRaw, countWrites, read as readRaw } from "../../checkers/raw_workload.ts";
+import { actOnce, actPipelined, type Scope } from "../actions.ts";
+import { Follower, troubleFeeds } from "../follower.ts";
+import { History } from "../history.ts";
+import { Nemesis } from "../nemesis.ts";
+import { type RecordedTxn, runCall, runSnapshot, runTxn, settleFates } from "../recorded.ts";
+import { SimClient, simulate, type Simulation } from "../simulation.ts";
+import { anyOptions, anyReplica, someOf, Tally } from "../workers.ts";
+import { playMaintenance } from "./maintenance.ts";
+import type { Feature, Scenario } from "./scenario.ts";
+import { serverTroubles } from "./server_troubles.ts";
+import { Trace } from "./trace.ts";
+
+/** What came of a scenario in which nothing was wrong. */
+export interface Played {
+  readonly tally: Tally;
+  readonly history: History;
+  /** For a judge of raw data. */
+  readonly raw: readonly RawOperation[];
+  readonly trace: string;
+  readonly requests: number;
+  /** How long it took by the clock of the cluster. */
+  readonly virtualMs: number;
+  /** The longest time that something took which still ran when the trouble ended. */
+  readonly longestMs: number;
+}
+
+/**
+ * Plays a scenario; rejects when something was wrong. A run is full of errors that clients get over, and to
+ * trace where each was made takes a tenth of its time: only `hasStacks` does so.
+ */
+export async function play(
+  scenario: Scenario,
+  { hasStacks = false }: { readonly hasStacks?: boolean | undefined } = {},
+): Promise<Played> {
+  const { stackTraceLimit } = Error;
+  if (!hasStacks) Error.stackTraceLimit = 0;
+  try {
+    return await playOnce(scenario);
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit;
+  }
+}
+
+async function playOnce(scenario: Scenario): Promise<Played> {
+  const { seed, data, apiVersion, stores, clients, skewMs, troubles } = scenario;
+  const trace = new Trace();
+  const sent = new Map<string, number>();
+  let run: Run | undefined;
+  let virtualMs = 0;
+  await simulate(seed, {
+    mode: data,
+    clients,
+    hasTrouble: false,
+    limitMs: LIMIT_MS,
+    hasBrokenAnswers: troubles.includes("broken-answers"),
+    interceptors: [trace.interceptor, countWrites(sent)],
+    skewMs: (sim) => Math.round(skewMs * (2 * sim.random.next() - 1)),
+    cluster: { stores, pdMembers: 3, apiVersion, spreadsRegions: true },
+  }, async (sim) => {
+    const startMs = sim.clock.now();
+    const running = run = new Run(sim, scenario, sent);
+    await running.work();
+    return async () => {
+      await running.judge();
+      if (scenario.maintenanceRounds > 0) await playMaintenance(sim, scenario);
+      virtualMs = sim.clock.now() - startMs;
+    };
+  });
+  assert.ok(run !== undefined);
+  const { tally, history, raw, longestMs } = run;
+  return { tally, history, raw, longestMs, virtualMs, trace: trace.digest(), requests: trace.requests };
+}
+
+class Run {
+  readonly tally: Tally = new Tally();
+  readonly history: History = new History();
+  readonly raw: RawOperation[] = [];
+  longestMs = 0;
+  readonly #sim: Simulation;
+  readonly #scenario: Scenario;
+  readonly #sent: ReadonlyMap<string, number>;
+  readonly #seen = new Map<number, Map<string, string | undefined>>();
+  readonly #steps: readonly StepFeature[];
+  readonly #background: Promise<unknown>[] = [];
+  readonly #state = { isOver: false };
+  #keeper: SimClient | undefined;
+  #follower: Follower | undefined;
+  #healedAt = Infinity;
+  #values = 0;
+
+  constructor(sim: Simulation, scenario: Scenario, sent: ReadonlyMap<string, number>) {
+    this.#sim = sim;
+    this.#scenario = scenario;
+    this.#sent = sent;
+    this.#steps = scenario.features.filter(isStep);
+  }
+
+  /** The trouble ends when the first worker is done, so that others are in the middle of something. */
+  async work(): Promise<void> {
+    const { troubles, meanMs, workers, features } = this.#scenario;
+    const sim = this.#sim;
+    if (features.includes("garbage-collection") || features.includes("change-feed")) {
+      // It does not vanish, as nobody would go on with what it does.
+      this.#keeper = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
+      if (features.includes("change-feed")) this.#follow(this.#keeper);
+      if (features.includes("garbage-collection")) this.#background.push(this.#collect(this.#keeper));
+    }
+    const nemesis = new Nemesis(sim, {
+      clientsVanish: true,
+      more: serverTroubles(sim),
+      chosen: new Set(troubles),
+      meanMs,
+    });
+    const stop = nemesis.start();
+    const working = Array.from({ length: workers }, (_, worker) => this.#worker(worker));
+    try {
+      await Promise.race(working);
+    } finally {
+      await stop();
+    }
+    this.#healedAt = sim.clock.now();
+    await Promise.all(working);
+    this.#state.isOver = true;
+  }
+
+  /** When all is quiet, everything works, and what was told has to be true. */
+  async judge(): Promise<void> {
+    const { data, features } = this.#scenario;
+    const sim = this.#sim;
+    sim.cluster.troubleFeeds({});
+    if (data !== "raw") await settleFates(sim, this.history);
+    else await sim.sleep(40_000);
+    const startMs = sim.clock.now();
+    const client = await sim.addClient();
+    if (data !== "raw") {
+      for (const body of [this.#writeAll, this.#writeAll]) {
+        const outcome = await runCall(sim, this.history, { client, body });
+        assert.equal(outcome, "committed", "the trouble is over, and a transaction fails");
+      }
+      for (let way = 0; way < 4; way++) {
+        const body = async (reads: Pick<RecordedTxn, "read">): Promise<void> =>
+          void await reads.read(KEYS, way);
+        const outcome = await runSnapshot(sim, this.history, { client, body });
+        assert.equal(outcome, "committed", "the trouble is over, and a snapshot cannot be read");
+      }
+      this.history.check();
+    }
+    if (data !== "txn") {
+      for (const key of RAW_KEYS) {
+        const found = await readRaw({ sim, client, sent: this.#sent, seen: new Map() }, key);
+        assert.equal(found.length, 1, "the trouble is over, and raw data cannot be read");
+        this.raw.push(...found);
+      }
+    }
+    const tookMs = sim.clock.now() - startMs;
+    assert.ok(tookMs < QUIET_MS, `the trouble is over, and a few calls take ${tookMs} ms`);
+    if (this.#follower !== undefined) {
+      const { ts } = await client.client.snapshot();
+      await this.#follower.reach(ts);
+    }
+    await Promise.all(this.#background);
+    if (features.includes("garbage-collection")) {
+      await client.client.gc({ keepMs: 0 });
+      for await (const lock of client.client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
+    }
+    await this.#keeper?.client.close();
+  }
+
+  readonly #writeAll = async (txn: RecordedTxn): Promise<void> => {
+    await txn.read(KEYS, 0);
+    for (const key of KEYS) txn.put(key, this.#next());
+  };
+
+  readonly #next = (): string => String(++this.#values);
+
+  async #worker(worker: number): Promise<void> {
+    const { steps, pauseMs } = this.#scenario;
+    const { clock, random } = this.#sim;
+    for (let i = 0; i < steps; i++) {
+      const startMs = clock.now();
+      const feature = random.pick(this.#steps);
+      await this.#step(feature, worker);
+      const endMs = clock.now();
+      if (endMs > this.#healedAt) {
+        const tookMs = endMs - Math.max(startMs, this.#healedAt);
+        this.longestMs = Math.max(this.longestMs, tookMs);
+        assert.ok(tookMs < BOUND_MS, `one of the ${feature} takes ${tookMs} ms after the trouble has ended`);
+      }
+      await this.#sim.sleep(pauseMs * random.next());
+    }
+  }
+
+  async #step(feature: StepFeature, worker: number): Promise<void> {
+    const sim = this.#sim;
+    const { random } = sim;
+    const client = sim.clientOf(worker);
+    const scope: Scope = { keys: KEYS, next: this.#next };
+    const givesUpOneIn = this.#scenario.givesUpOneIn || Infinity;
+    switch (feature) {
+      case "raw": {
+        const seen = this.#seen.get(worker) ?? new Map<string, string | undefined>();
+        this.#seen.set(worker, seen);
+        const step = { sim, client, sent: this.#sent, seen };
+        this.raw.push(...await actRaw(step, random.pick(RAW_KEYS), this.#next()));
+        return;
+      }
+      case "snapshots":
+      case "stale-reads": {
+        const options = feature === "snapshots" ? {} : { staleMs: 1 + random.int(5_000) };
+        const body = async (reads: Pick<RecordedTxn, "read">): Promise<void> => {
+          for (let i = random.int(3); i >= 0; i--) {
+            await reads.read(someOf(sim, KEYS, 1 + random.int(5)), random.int(4));
+          }
+        };
+        const snapshot = { client, options: { ...anyReplica(sim), ...options }, body };
+        return this.tally.add(await runSnapshot(sim, this.history, snapshot));
+      }
+      case "pipelined": {
+        const options = { pipelined: { flushBytes: random.pick([1, 30, 1_000]) } };
+        const body = repeated(sim, 8, (txn) => actPipelined(sim, txn, scope));
+        const run = random.int(3) === 0 ? runCall : runTxn;
+        return this.tally.add(await run(sim, this.history, { client, options, givesUpOneIn, body }));
+      }
+      case "calls": {
+        const options = { ...this.#options(), pessimisticAfter: random.pick([1, 2, 5, 10]) };
+        const body = repeated(sim, 5, (txn) => actOnce(sim, txn, scope));
+        return this.tally.add(await runCall(sim, this.history, { client, options, givesUpOneIn, body }));
+      }
+      default: {
+        const options = { ...this.#options(), causalConsistency: random.int(8) === 0 };
+        const body = repeated(sim, 5, (txn) => actOnce(sim, txn, scope));
+        const txn = { client, options, givesUpOneIn, readsPastOneIn: 10, body };
+        this.tally.add(await runTxn(sim, this.history, txn));
+      }
+    }
+  }
+
+  #options(): BeginOptions {
+    const { random } = this.#sim;
+    return {
+      ...anyOptions(this.#sim, this.tally),
+      replicaRead: anyReplica(this.#sim).replicaRead,
+      fairLocking: random.int(2) === 0,
+      assertions: random.pick(["off", "fast", "strict"] as const),
+      onFullDisk: random.pick(["refuse", "write-almost-full", "write-full"] as const),
+      syncLog: random.int(4) === 0,
+    };
+  }
+
+  #follow(keeper: SimClient): void {
+    this.#follower = new Follower(this.#sim, keeper, KEYS);
+    const following = this.#follower.run();
+    // It is looked at when all is done.
+    following.catch(() => {});
+    this.#background.push(following, troubleFeeds(this.#sim, this.#state));
+  }
+
+  /** Collects garbage once in a while, as close to the present as the readers let it. */
+  async #collect({ client }: SimClient): Promise<void> {
+    const { random } = this.#sim;
+    while (!this.#state.isOver) {
+      await this.#sim.sleep(this.#scenario.pauseMs * 10 * random.next());
+      try {
+        await client.gc({ keepMs: random.pick([0, 500, 20_000]) });
+      } catch (error) {
+        if (!TikvError.is(error)) throw error;
+      }
+    }
+  }
+}
+
+type StepFeature = Exclude<Feature, "garbage-collection" | "change-feed">;
+
+function isStep(feature: Feature): feature is StepFeature {
+  return feature !== "garbage-collection" && feature !== "change-feed";
+}
+
+function repeated(
+  { random }: Simulation,
+  most: number,
+  act: (txn: RecordedTxn) => Promise<void>,
+): (txn: RecordedTxn) => Promise<void> {
+  return async (txn) => {
+    for (let i = random.int(most); i >= 0; i--) await act(txn);
+  };
+}
+
+const KEYS = ["a", "b", "e", "f", "h", "j", "m", "n", "o", "q"];
+const RAW_KEYS = ["b", "g", "k", "r"];
+
+/** A step is up to ten calls, each of which may wait for what a client that vanished has locked. */
+const BOUND_MS = 120_000;
+/** For a few calls that nobody disturbs. */
+const QUIET_MS = 5_000;
+const LIMIT_MS = 3_600_000;
