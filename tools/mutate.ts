@@ -29,7 +29,7 @@ const MODULES: Readonly<Record<string, readonly string[]>> = {
 const TESTS = [
   "tests/unit/*_test.ts",
   "tests/unit/{async,bytes,client,codec,fuzz,kv,plan,raw,region,rpc,txn}/**/*_test.ts",
-  "tests/protocol/*_test.ts",
+  "tests/protocol/**/*_test.ts",
   "tests/simulation/everything_test.ts",
 ];
 /** These would take longer than all others together. */

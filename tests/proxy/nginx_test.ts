@@ -85,7 +85,7 @@ for (const [path, target] of [["/", ""], ["/kv/", "/"]]) {
     await using nginx = await startNginx(`location ${path} { proxy_pass ${server.url}${target}; }`, {
       hasTls: true,
     });
-    const program = join(import.meta.dirname ?? ".", "..", "interfaces", "kv_client.ts");
+    const program = join(import.meta.dirname ?? ".", "..", "integrations", "kv_client.ts");
     const run = (token: string): Promise<{ stdout: string }> =>
       promisify(execFile)(
         process.execPath,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Serializable transactions under faults, checked by replay. `tests/judges` adds Elle and the negative control.
+// Serializable transactions under faults, checked by replay. `tests/checkers` adds Elle and the negative control.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -41,7 +41,7 @@ test("the nightly run repeats in every runtime what the gate runs in one or two"
   const args = ["run", "-A", "tools/test_all.ts", "--full", "--list"];
   const { text } = await execute(Deno.execPath(), args, { env: { TIKV_MATRIX: "full" } });
   const halves = ["contract in memory 1/2", "contract in memory 2/2"];
-  for (const title of [...halves, "model", "simulator", "fault points", "Porcupine and Elle"]) {
+  for (const title of [...halves, "simulation", "simulator", "fault points", "Porcupine and Elle"]) {
     for (const runtime of RUNTIMES) {
       assert.ok(text.includes(`\n${title} (${runtime})`), `${title}, ${runtime}`);
     }

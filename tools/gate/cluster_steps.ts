@@ -121,8 +121,8 @@ export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
   const drills = (["v1", "v2"] as const).map((apiVersion): Step => {
     const name = `${apiVersion} backup`;
     // The guide is written for a new cluster with the default API version.
-    const first = apiVersion === "v1" ? "production_guide" : "backup_memory";
-    const files = testFiles(`tools/${first}_test.ts`, "cli/backup/drill_test.ts");
+    const first = apiVersion === "v1" ? "production_guide" : "backup/memory";
+    const files = testFiles(`cli/${first}_test.ts`, "cli/backup/drill_test.ts");
     const suites: Suite[] = [{ name: "restore drill", runtime: "deno", files }, {
       // Last, because it restarts the cluster from a copy of its disks.
       name: "backup accidents",

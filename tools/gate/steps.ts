@@ -167,8 +167,9 @@ const OWNERSHIP = testFiles("protocol/ownership/buffer_ownership_test.ts");
 const MEMORY = testFiles("protocol/client/memory_cost_test.ts");
 const SIMULATOR = testFiles("simulation/simulator_test.ts");
 const CLUSTER_TOOL = testFiles("tools/cluster_test.ts");
-const BACKUP = testFiles(...["accidents", "files", "gaps"].map((what) => `tools/backup_${what}_test.ts`));
-const CHECKERS = testFiles("tools/gate_test.ts", "tools/known_bugs_test.ts");
+const BACKUP = testFiles(...["accidents", "files", "gaps"].map((what) => `cli/backup/${what}_test.ts`));
+const CLI_COMMANDS = testFiles("cli/commands");
+const SELF_TESTS = testFiles("tools/gate_test.ts", "tools/known_bugs_test.ts");
 const HTTP2 = ["calls", "connections", "peers", "tls"].map((what) => `runtime/http2_${what}_test.ts`);
 const CONNECT = ["connect", "guard", "dashboard"].map((what) => `contract/${what}_test.ts`);
 
@@ -182,10 +183,10 @@ function layers(runtime: RuntimeName): Step[] {
       load: WAITING,
     })
   );
-  const model = suite("model", runtime, { files: except(testFiles("model"), SIMULATOR) });
+  const model = suite("simulation", runtime, { files: except(testFiles("simulation"), SIMULATOR) });
   const elsewhere = [...SWEEPS, ...OWNERSHIP, ...MEMORY, ...isWhole ? [] : LOCK_SWEEP];
   return [
-    suite("runtime", runtime, { files: testFiles("runtime"), load: MIXED }),
+    suite("runtime", runtime, { files: [...testFiles("runtime"), ...CLI_COMMANDS], load: MIXED }),
     suite("protocol", runtime, { files: except(testFiles("protocol"), elsewhere) }),
     ...isWhole ? [...contracts, model] : [],
     suite("unit", runtime, { files: testFiles("unit", "types") }),
@@ -207,7 +208,7 @@ const CHECKS: readonly Step[] = [
 const QUICK_TESTS: readonly Step[] = [
   ...layers("deno"),
   ...everywhere("smoke", { files: testFiles("compat", ...CONNECT), load: MIXED }),
-  suite("checkers", "deno", { files: CHECKERS }),
+  suite("gate self-test", "deno", { files: SELF_TESTS }),
   ...RUNTIMES.map(demo),
 ];
 
@@ -250,12 +251,12 @@ export const ALL_STEPS: readonly Step[] = [
   }),
   suite("cluster tool", "deno", { files: CLUSTER_TOOL, load: MIXED }),
   suite("tools", "deno", {
-    files: except(testFiles("tools"), [...CHECKERS, ...CLUSTER_TOOL, ...BACKUP]),
+    files: except(testFiles("tools", "cli"), [...SELF_TESTS, ...CLUSTER_TOOL, ...BACKUP, ...CLI_COMMANDS]),
     load: MIXED,
   }),
   suite("backup", "deno", { files: BACKUP, load: WAITING }),
   suite("off-site backup", "deno", { files: testFiles("offsite"), ...WITH_GO, load: WAITING }),
-  suite("interfaces", "deno", { files: testFiles("interfaces"), load: MIXED }),
+  suite("integrations", "deno", { files: testFiles("integrations"), load: MIXED }),
   ...RUNTIMES.map((runtime, index) =>
     suite("interop with client-go", runtime, {
       files: testFiles("interop").filter(sharding(shardOf(index))),
@@ -276,7 +277,7 @@ export const ALL_STEPS: readonly Step[] = [
   ...everywhere("memory", { files: MEMORY }),
   command("publish dry run", ["publish", "--dry-run", "--allow-dirty", "--quiet"]),
   command("generated code", ["task", "gen", "--check"], { prerequisites: [GO] }),
-  ...once("Porcupine and Elle", { files: testFiles("judges"), ...WITH_GO, prerequisites: [GO, CC] }),
+  ...once("Porcupine and Elle", { files: testFiles("checkers"), ...WITH_GO, prerequisites: [GO, CC] }),
   suite("benchmark", "deno", { files: testFiles("bench"), ...WITH_GO }),
   command("Deno example", ["task", "--config", "examples/deno-test/deno.json", "test"], {
     prerequisites: [JSR],

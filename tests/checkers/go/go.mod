@@ -1,4 +1,4 @@
-module tikv-client-judges
+module tikv-client-checkers
 
 go 1.24.1
 

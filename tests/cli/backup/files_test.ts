@@ -23,7 +23,7 @@ import {
 import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
-const FIXTURES = fileURLToPath(new URL("../compat/", import.meta.url));
+const FIXTURES = fileURLToPath(new URL("../../compat/", import.meta.url));
 
 test("a missing or damaged file is reported before anything is written", async () => {
   await using w = await world();

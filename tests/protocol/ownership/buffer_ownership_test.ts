@@ -29,7 +29,7 @@ const HAS_FAST_PATHS =
   /^(raw\.(put|load|get|scan)|snapshot\.(get|batchGet)|(txn|pipelined)\.put|codec\.structured)$/;
 
 const { output: [{ code }] } = await build({
-  input: fileURLToPath(new URL("ownership/calls.ts", import.meta.url)),
+  input: fileURLToPath(new URL("calls.ts", import.meta.url)),
   platform: "node",
   write: false,
   output: { format: "cjs", codeSplitting: false },
