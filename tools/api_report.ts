@@ -11,8 +11,8 @@ import { parseArgs } from "node:util";
 import { changesBetween, generatedChanges } from "./api/changes.ts";
 import { reportOf } from "./api/declarations.ts";
 import { syncFolder } from "./api/sync_folder.ts";
+import { ROOT } from "./runtimes.ts";
 
-const ROOT = join(import.meta.dirname ?? ".", "..");
 const REPORTS = join(ROOT, "tests/api");
 const CURRENT = join(REPORTS, "current");
 const RELEASED = join(REPORTS, "released");

@@ -15,9 +15,8 @@ import {
   promisedOutput,
 } from "./doc_examples.ts";
 import { brokenLinks, missingFiles } from "./doc_links.ts";
-import { CACHE_DIR } from "./runtimes.ts";
+import { CACHE_DIR, ROOT } from "./runtimes.ts";
 
-const ROOT = join(import.meta.dirname ?? ".", "..");
 const OUT = join(CACHE_DIR, "examples");
 
 /** What programs of readers have, and the client has not; at the versions that the tests use. */

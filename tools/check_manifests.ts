@@ -7,6 +7,7 @@ import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type NpmEntry, npmExports } from "./pack/manifest.ts";
+import { ROOT } from "./runtimes.ts";
 
 /** What this check reads of deno.json and jsr.json. */
 export interface Manifest {
@@ -76,43 +77,42 @@ function fieldsForNpm({ name, version, license, exports }: Manifest): Partial<Np
   return { name, version, license, exports: npmExports(exports ?? {}) } as Partial<NpmFields>;
 }
 
-async function readManifest<T>(root: string, file: string): Promise<T> {
-  return JSON.parse(await readFile(join(root, file), "utf8"));
+async function readManifest<T>(file: string): Promise<T> {
+  return JSON.parse(await readFile(join(ROOT, file), "utf8"));
 }
 
 /** Brings jsr.json and package.json up to deno.json. */
-async function writeManifests(root: string, deno: Manifest): Promise<void> {
+async function writeManifests(deno: Manifest): Promise<void> {
   const { name, version, license, exports, imports } = deno;
   const changes = {
     "jsr.json": { name, version, license, exports, imports },
     "package.json": fieldsForNpm(deno),
   };
   for (const [file, fields] of Object.entries(changes)) {
-    const manifest = { ...await readManifest<object>(root, file), ...fields };
-    await writeFile(join(root, file), `${JSON.stringify(manifest, undefined, 2)}\n`);
+    const manifest = { ...await readManifest<object>(file), ...fields };
+    await writeFile(join(ROOT, file), `${JSON.stringify(manifest, undefined, 2)}\n`);
   }
 }
 
 async function main(): Promise<void> {
-  const root = join(import.meta.dirname ?? ".", "..");
-  const deno = await readManifest<Manifest>(root, "deno.json");
-  if (Deno.args.includes("--write")) await writeManifests(root, deno);
+  const deno = await readManifest<Manifest>("deno.json");
+  if (Deno.args.includes("--write")) await writeManifests(deno);
   const problems = manifestProblems(
     deno,
-    await readManifest<Manifest>(root, "jsr.json"),
-    await readManifest<NpmFields>(root, "package.json"),
+    await readManifest<Manifest>("jsr.json"),
+    await readManifest<NpmFields>("package.json"),
   );
   for (const [name, path] of Object.entries(deno.exports ?? {})) {
-    if (!existsSync(join(root, path))) problems.push(`the entry "${name}" has no file "${path}"`);
+    if (!existsSync(join(ROOT, path))) problems.push(`the entry "${name}" has no file "${path}"`);
   }
-  if (!existsSync(join(root, "LICENSE"))) problems.push("there is no LICENSE");
+  if (!existsSync(join(ROOT, "LICENSE"))) problems.push("there is no LICENSE");
   const version = /VERSION(?:: string)? = "([^"]+)"/.exec(
-    await readFile(join(root, "src/version.ts"), "utf8"),
+    await readFile(join(ROOT, "src/version.ts"), "utf8"),
   )?.[1];
   if (version !== deno.version) {
     problems.push(`src/version.ts has "${version}", deno.json has "${deno.version}"`);
   }
-  const changelog = await readFile(join(root, "CHANGELOG.md"), "utf8");
+  const changelog = await readFile(join(ROOT, "CHANGELOG.md"), "utf8");
   if (!changelog.includes(`## ${deno.version}`)) {
     problems.push(`CHANGELOG.md has no part "## ${deno.version}"`);
   }

@@ -6,8 +6,8 @@ import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join, relative } from "node:path";
 import { parseArgs } from "node:util";
 import { idsOf, type TaggedTest, taggedTests } from "./parity/tagged_tests.ts";
+import { ROOT } from "./runtimes.ts";
 
-const ROOT = join(import.meta.dirname ?? ".", "..");
 const FILE = join(ROOT, "docs", "parity.md");
 
 /** The rows of test tools, whose public API is the playground and not a client. */

@@ -2,12 +2,14 @@
 // Generates the CLI reference page from the command declarations.
 
 import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { GLOBAL_OPTIONS, type Options } from "../cli/command.ts";
 import { COMMANDS } from "../cli/commands.ts";
 import { EXIT_CODES, usageOf } from "../cli/help.ts";
+import { ROOT } from "./runtimes.ts";
 
 /** Where the page is. */
-export const CLI_REFERENCE: URL = new URL("../docs/command-reference.md", import.meta.url);
+export const CLI_REFERENCE: string = join(ROOT, "docs/command-reference.md");
 
 /** The page, as Markdown. */
 export function cliReference(): string {

@@ -3,9 +3,8 @@
 // and moved, reads everything back and compares it byte for byte; then moves money in transactions.
 // Runs in Deno, Bun and Node.
 
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import process from "node:process";
-import { fileURLToPath } from "node:url";
 import { codec, connect } from "../mod.ts";
 import type { Client, ClientEvent, Raw } from "../mod.ts";
 import { Playground } from "../src/playground/mod.ts";
@@ -13,8 +12,8 @@ import { SeededRandom } from "../src/testing/mod.ts";
 import { LoadError, type Row, rowsOf } from "./demo_rows.ts";
 import { Progress, Report } from "./demo_report.ts";
 import { TIMEOUTS, transfers } from "./demo_transfers.ts";
+import { ROOT } from "./runtimes.ts";
 
-const ROOT = join(dirname(fileURLToPath(import.meta.url)), "..");
 const CHUNK = 256;
 const LOADERS = 8;
 const WRITERS = 16;

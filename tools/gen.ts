@@ -17,8 +17,8 @@ import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
 import { compactModule, usedNames } from "./gen_compact.ts";
 import { DefinitionError, entryModule } from "./gen_entry.ts";
+import { ROOT } from "./runtimes.ts";
 
-const ROOT = join(import.meta.dirname ?? ".", "..");
 const GO_MODULE = join(ROOT, "tools", "proto");
 const PLUGIN = join(ROOT, "node_modules", "@bufbuild", "protoc-gen-es", "bin", "protoc-gen-es");
 const PLUGIN_OPTIONS = "target=ts,import_extension=ts,erasable_syntax=true";

@@ -8,9 +8,7 @@ import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rename, rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
-import { CACHE_DIR } from "./runtimes.ts";
-
-const ROOT = join(CACHE_DIR, "..");
+import { CACHE_DIR, ROOT } from "./runtimes.ts";
 
 /** The first build compiles the protocol's Go package, which takes minutes on two cores. */
 const BUILD_LIMIT_MS = 15 * 60_000;

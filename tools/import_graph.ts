@@ -3,6 +3,7 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { ROOT } from "./runtimes.ts";
 
 /** The paths that a source text imports or re-exports, types included, as they are written. */
 export function specifiersIn(source: string): string[] {
@@ -55,6 +56,5 @@ function readImports(file: string): readonly string[] {
   return ofSource;
 }
 
-const ROOT = join(import.meta.dirname ?? ".", "..");
 const KNOWN = new Map<string, readonly string[]>();
 const IMPORT = /^(?:import|export)\s[^"';]*?(?:from\s*)?"([^"]+)"|\bimport\("([^"]+)"\)/gm;

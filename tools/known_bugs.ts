@@ -9,9 +9,8 @@ import { parseArgs } from "node:util";
 import { changed, type KnownBug } from "../tests/known_bugs/known_bug.ts";
 import { KNOWN_BUGS } from "../tests/known_bugs/all.ts";
 import { parseJunit } from "./junit.ts";
-import { CACHE_DIR } from "./runtimes.ts";
+import { CACHE_DIR, ROOT } from "./runtimes.ts";
 
-const ROOT = join(CACHE_DIR, "..");
 const SOURCES = ["mod.ts", "src", "gen", "cli", "tests", "tools"];
 const LIMIT_MS = 180_000;
 

@@ -3,6 +3,7 @@
 // (docs/contributing/architecture.md).
 
 import { resolveImport, wayBack } from "./import_graph.ts";
+import { ROOT } from "./runtimes.ts";
 
 /** The layer of each folder or file directly below `src/`. */
 const LAYER_OF: Readonly<Record<string, number>> = {
@@ -103,11 +104,8 @@ export function layerViolation(file: string, imported: string): string | undefin
   return undefined;
 }
 
-/** With forward slashes, and on Windows without one before the drive. */
-const ROOT = decodeURIComponent(new URL("..", import.meta.url).pathname).replace(/^\/(?=\w:)/, "");
-
 /** The path of a linted file relative to the root of the project. */
-export function projectPath(filename: string, root: string = ROOT): string {
+export function projectPath(filename: string, root: string = `${ROOT.replaceAll("\\", "/")}/`): string {
   const path = filename.replaceAll("\\", "/");
   // The clone itself may be in a folder named `src` or `tools`.
   if (path.startsWith(root)) return path.slice(root.length);

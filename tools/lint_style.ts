@@ -79,7 +79,7 @@ const plugin: Deno.lint.Plugin = {
         }
       },
       ExportDefaultDeclaration(node): void {
-        if (!projectPath(context.filename).startsWith("tools/lint_")) {
+        if (!projectPath(context.filename).startsWith("tools/lint")) {
           context.report({
             node,
             message: "No default exports: a name is found by search, a default is not",

@@ -11,9 +11,8 @@ import { compiling } from "./mutate/compiler.ts";
 import { isExplained } from "./mutate/explained.ts";
 import type { Job, Line, Run } from "./mutate/judge.ts";
 import { type Mutant, mutantsOf, switched } from "./mutate/mutants.ts";
-import { CACHE_DIR, runtimeBinary } from "./runtimes.ts";
+import { CACHE_DIR, ROOT, runtimeBinary } from "./runtimes.ts";
 
-const ROOT = join(CACHE_DIR, "..");
 /** Processes that run at the same time: each needs one processor. */
 const WORKERS = [0, 1];
 

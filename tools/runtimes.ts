@@ -7,8 +7,11 @@ import { mkdir, rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
+/** The root of the repository. */
+export const ROOT: string = join(import.meta.dirname ?? ".", "..");
+
 /** Folder of everything that is installed or built for development; never committed. */
-export const CACHE_DIR: string = join(import.meta.dirname ?? ".", "..", ".cache");
+export const CACHE_DIR: string = join(ROOT, ".cache");
 
 /**
  * The pinned runtimes. `node22` runs the sources; `oldestNode` is the oldest that the package for npm clients

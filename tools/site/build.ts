@@ -5,12 +5,11 @@
 import { readdir, readFile, rm } from "node:fs/promises";
 import { join, relative } from "node:path";
 import { parseArgs } from "node:util";
-import { CACHE_DIR, installPackages, runtimeBinary } from "../runtimes.ts";
+import { CACHE_DIR, installPackages, ROOT, runtimeBinary } from "../runtimes.ts";
 import { stageApiReference } from "./api_reference.ts";
 import { deadLinks } from "./links.ts";
 import { stageManual, unlistedPages } from "./manual.ts";
 
-const ROOT = join(import.meta.dirname ?? ".", "../..");
 const SITE = join(CACHE_DIR, "site");
 const TOOLS = join(CACHE_DIR, "site-tools");
 const MANUAL = join(TOOLS, "manual");
