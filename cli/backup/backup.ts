@@ -51,7 +51,7 @@ export function backup(line: CommandLine): ClientWork {
       const lostEnd = found?.faults.get(TAIL);
       if (lostEnd !== undefined) warn(`${lostEnd.message}; fetching those changes again`);
       const backup = new BackupDirectory({ directory, manifest, version: found?.version }, lock);
-      // The manifest comes first, so that a crash cannot leave a barrier that no run takes over.
+      // Save the manifest first, so that a crash cannot leave a GC barrier whose name no later run can find.
       if (found === undefined) await backup.save();
       await new BackupRun(client, { ...settings, backup, signal }).run();
       return backup;
@@ -82,7 +82,7 @@ export async function rebuildBackup(line: CommandLine, print: Print): Promise<nu
   });
 }
 
-/** Runs the work as the only writer, and prints what is restorable afterwards. */
+/** Runs `work` under the directory lock, then prints the restorable windows. */
 function withLock(
   { line, print, deadlineMs }: { line: CommandLine; print: Print; deadlineMs?: number | undefined },
   work: (lock: DirectoryLock, signal: AbortSignal) => Promise<BackupDirectory>,
@@ -110,7 +110,9 @@ function withLock(
   });
 }
 
-/** The existing manifest, if it is of this cluster and range; otherwise a new one. */
+/**
+ * Returns the existing manifest, or creates one. Throws if the existing one is for another cluster or range.
+ */
 async function manifestFor(
   client: Client,
   { line, signal, found }: { line: CommandLine; signal: AbortSignal; found: Manifest | undefined },
@@ -119,7 +121,7 @@ async function manifestFor(
   const input = rangeOf(line);
   const range = toRange(input ?? found?.range ?? {});
   if (found === undefined) {
-    // A range that cannot be followed is rejected before the directory or PD keep anything of it.
+    // Reject a range that the change feed does not support before storing anything in the directory or PD.
     await (await openFeed(client, range, { signal })).close();
     await assertTransactionalRange(client, line, range);
     const prefix = input !== undefined && isPrefixInput(input) ? toBytes(input.prefix) : EMPTY;

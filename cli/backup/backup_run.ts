@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// One run of `tikv backup`: follows the change feed into the log, and schedules snapshots and retention beside it.
+// One run of `tikv backup`: appends the change feed to the log, and runs snapshots and retention
+// concurrently.
 
 import { setTimeout as delay } from "node:timers/promises";
 import { type Client, physicalMsOf, TikvError, type Timestamp } from "../../mod.ts";
@@ -27,7 +28,6 @@ import { SnapshotWriter } from "./snapshot_writer.ts";
 import { SourceWatch } from "./source_watch.ts";
 import { allFilesOfChain, chainTo, latestTs } from "./windows.ts";
 
-/** The options of a run. */
 export interface RunSettings {
   readonly isOnce: boolean;
   readonly wantsSnapshot: boolean;
@@ -37,7 +37,7 @@ export interface RunSettings {
   readonly holdMs: number;
 }
 
-/** Opens the change feed of a range. Throws if the range cannot be followed. */
+/** Opens the change feed of a range. Throws if the feed does not support the range. */
 export async function openFeed(
   client: Client,
   range: KeyRange,
@@ -58,15 +58,15 @@ export class BackupRun {
   readonly #source: SourceWatch;
   readonly #retention: Retention;
   readonly #status = new Status();
-  /** Aborted by the failure of either the log or the task. */
+  /** Aborted when the log or the background task fails. */
   readonly #failed = new AbortController();
   readonly #signal: AbortSignal;
-  /** A snapshot or retention. */
+  /** The background task: a snapshot or retention. */
   #task: Promise<void> | undefined;
   #wantsSnapshot: boolean;
-  /** The pending snapshot has read all that it needs. */
+  /** The scan of the pending snapshot is complete, so its timestamp no longer needs GC protection. */
   #isScanned = false;
-  /** Once the log and a snapshot are past it, a single run is complete. */
+  /** With `--once`: the run is complete when the log reaches this timestamp and no snapshot is needed. */
   #goalTs: Timestamp | undefined;
   #neededTs = 0n;
   #stall: ReturnType<typeof setTimeout> | undefined;
@@ -106,7 +106,8 @@ export class BackupRun {
     } catch (error) {
       this.#failed.abort(error);
       await this.#task;
-      // The next run seals the tail if this fails. The manifest shows that its end is lost.
+      // If sealing fails, the next run seals the tail. Save the manifest so that a lost log end is
+      // detectable.
       if (hasLog) await this.#log.rotate().catch(() => this.#backup.save()).catch(() => {});
       const how = await this.#leave(hasLog);
       const { reason } = this.#signal;
@@ -117,10 +118,10 @@ export class BackupRun {
     console.error(`(${await this.#leave(true)})`);
   }
 
-  /** Frees disk space, and checks the files that new changes depend on. Neither renews the barrier. */
+  /** Frees disk space and verifies the latest snapshot and its logs. Does not renew the GC barrier. */
   async #prepare(): Promise<void> {
     const [backup, signal] = [this.#backup, this.#signal];
-    // An interrupted snapshot may predate the reason for --snapshot.
+    // Discard an interrupted snapshot: it may predate the problem that --snapshot is meant to fix.
     if (this.#wantsSnapshot) backup.set({ pendingTs: undefined });
     await backup.recover();
     await this.#retention.apply(signal);
@@ -134,7 +135,9 @@ export class BackupRun {
     throw new InputError([...faults.map(({ message }) => message), advice].join("\n"));
   }
 
-  /** Continues at the checkpoint, or starts the log now if there is none or GC has passed it. */
+  /**
+   * Resumes the log at its checkpoint, or starts it at the current time if there is none or GC has passed it.
+   */
   async #openLog(): Promise<void> {
     const [backup, signal] = [this.#backup, this.#signal];
     const { checkpointTs: fromTs, snapshots } = backup.manifest;
@@ -228,7 +231,7 @@ export class BackupRun {
     }
   }
 
-  /** The next snapshot that the log has to end a segment at. */
+  /** The next snapshot timestamp at which the log must end a segment. */
   get #nextCutTs(): Timestamp | undefined {
     const { snapshots, pendingTs, checkpointTs } = this.#backup.manifest;
     return [snapshots.at(-1)?.ts, pendingTs].find((ts) => ts !== undefined && ts > checkpointTs);
@@ -277,7 +280,7 @@ export class BackupRun {
     await this.#backup.save({ omitted: mergeNotes([manifest, { gaps: [], omitted: added }]).omitted });
   }
 
-  /** The log writer notices the loss of the tail. After the loss of another file, a new snapshot is needed. */
+  /** Requests a new snapshot if an immutable file was lost. `LogWriter` detects the loss of the tail. */
   async #checkFiles(): Promise<void> {
     if (this.#task !== undefined || performance.now() - this.#filesCheckedAt < CHECK_MS) return;
     const chain = chainTo(this.#backup.manifest, latestTs(this.#backup.manifest));
@@ -290,7 +293,7 @@ export class BackupRun {
     this.#filesCheckedAt = performance.now();
   }
 
-  /** Without a new snapshot, the changes that are logged now would not be restorable. */
+  /** Whether new changes would be unrestorable without a new snapshot. */
   get #needsSnapshot(): boolean {
     const { manifest } = this.#backup;
     const ts = manifest.snapshots.at(-1)?.ts;
@@ -301,17 +304,20 @@ export class BackupRun {
   get #isSnapshotDue(): boolean {
     const { snapshots, checkpointTs } = this.#backup.manifest;
     const ts = snapshots.at(-1)?.ts ?? checkpointTs;
-    // A single run takes at most one for this reason.
+    // With --once, take at most one periodic snapshot.
     if (this.#goalTs !== undefined && ts >= this.#goalTs) return false;
     return physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#settings.snapshotEveryMs;
   }
 
-  /** Starts the next task. The log must not advance meanwhile, so that it can be cut at a new snapshot. */
+  /**
+   * Starts the next task. The log must not advance during this call, so that a segment can end at a new
+   * snapshot.
+   */
   async #schedule(): Promise<void> {
     if (this.#task !== undefined) return;
     if (this.#retention.isDue) return this.#start(this.#retention.apply(this.#signal));
     if (this.#source.isDeleting || !(this.#needsSnapshot || this.#isSnapshotDue)) return;
-    // Never in the past: a range deletion may have erased that history.
+    // Never snapshot a past timestamp: a range deletion may have erased its history.
     const ts = this.#backup.manifest.pendingTs ?? await this.#now();
     this.#isScanned = false;
     await this.#backup.save({ pendingTs: ts });
@@ -363,7 +369,7 @@ export class BackupRun {
       onProgress: () => this.#resetStall(),
     });
     if (mismatch !== undefined) {
-      // What bypassed the log may have happened during the scan, so the snapshot is suspect too.
+      // The write that bypassed the log may have happened during the scan, so discard the snapshot too.
       await this.#record({ cause: "mismatch", ...mismatch });
       return await this.#discardSnapshot();
     }
@@ -401,7 +407,7 @@ export class BackupRun {
   }
 }
 
-/** Less than the interval of resolved timestamps, so that each of them is saved. */
+/** Shorter than the resolved-ts interval, so that every resolved timestamp is checkpointed. */
 const CHECKPOINT_MS = 500;
 const POLL_MS = 20;
 const CHECK_MS = 10_000;

@@ -4,9 +4,9 @@ import { type Client, TikvError, type Timestamp } from "../../mod.ts";
 import { showDuration } from "../duration.ts";
 import { warn } from "../warn.ts";
 
-/** The GC barrier of a backup. Only progress renews it, so a backup that fails or stalls lets it lapse. */
+/** The GC barrier of a backup. Only progress renews it, so it expires if the backup fails or stalls. */
 export class BackupBarrier {
-  /** How long it outlives the last progress. */
+  /** The TTL, counted from the last progress. */
   readonly ttlMs: number;
   readonly #client: Client;
   readonly #name: string;
@@ -24,7 +24,7 @@ export class BackupBarrier {
     this.ttlMs = this.isReleased ? LAST_RUN_TTL_MS : holdMs;
   }
 
-  /** Notes progress, and the oldest timestamp that the backup still needs. */
+  /** Records progress and the oldest timestamp that the backup still needs. */
   async advance(ts: Timestamp): Promise<void> {
     const at = performance.now();
     [this.#progress, this.#isSaved] = [{ ts, at }, false];
@@ -38,7 +38,9 @@ export class BackupBarrier {
     });
   }
 
-  /** Leaves the barrier for the next run, and says how long that may wait. */
+  /**
+   * Hands the barrier over to the next run, or releases it. Returns a message with the deadline for resuming.
+   */
   async leave(): Promise<string> {
     const unprotected = "rerun the command to resume before GC passes the end of the log";
     try {
@@ -62,7 +64,7 @@ export class BackupBarrier {
     return (this.#progress?.at ?? -Infinity) + this.ttlMs - performance.now();
   }
 
-  /** Detaching at once leaves the barrier in PD without the client's periodic renewal. */
+  /** Detaches immediately, so that the barrier stays in PD but the client does not renew it periodically. */
   #write(): Promise<void> {
     const write = async (): Promise<void> => {
       const progress = this.#progress;

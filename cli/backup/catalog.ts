@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Finds out what a directory contains. The files are the authority; the manifest saves reading them, and shows
-// which are missing. In a copy, it may be older or newer than the files.
+// Lists a backup directory. The files are authoritative; the manifest is an index that avoids reading them
+// and reveals missing ones. In a copied directory, it may be older or newer than the files.
 
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -24,13 +24,13 @@ import { FileFault } from "./segment.ts";
 import { type Scan, scanSegment } from "./segment_scan.ts";
 import type { Fault, Faults } from "./windows.ts";
 
-/** A backup with what was noticed while its directory was listed. */
+/** A backup, with the faults and warnings found while listing its directory. */
 export interface Catalog extends Backup {
-  /** Of the manifest on disk; undefined if it is missing or damaged. */
+  /** The format version of the manifest on disk; undefined if it is missing or damaged. */
   readonly version: number | undefined;
   /** Missing files, and damage to the manifest or to files that it does not list, such as the tail. */
   readonly faults: Faults;
-  /** Signs of a copy that was made while the backup ran. */
+  /** Warnings that the directory was copied while the backup was running. */
   readonly warnings: readonly string[];
 }
 
@@ -43,7 +43,7 @@ export function directoryOf({ command, operands: [directory = ""] }: CommandLine
   );
 }
 
-/** Reads an existing backup. With `trustsFiles`, what only the manifest lists is forgotten. */
+/** Reads an existing backup. With `trustsFiles`, manifest entries without a file are dropped. */
 export async function readBackup(directory: string, options: FindOptions = {}): Promise<Catalog> {
   const catalog = await findBackup(directory, options);
   if (catalog === undefined) throw new InputError(`"${directory}" is not a backup: ${MANIFEST} is missing`);
@@ -68,7 +68,7 @@ export async function findBackup(directory: string, options: FindOptions = {}): 
 }
 
 async function load(directory: string, { trustsFiles = false }: FindOptions): Promise<Catalog | undefined> {
-  // In this order, every segment that the manifest or the tail follows is in the listing.
+  // Read in this order, so that the listing has every segment that precedes the manifest or the tail.
   const [stored, fault] = await manifestIn(join(directory, MANIFEST));
   const tail = await scanSegment(join(directory, TAIL));
   const names = await namesIn(directory);
@@ -122,7 +122,9 @@ async function namesIn(directory: string): Promise<ReadonlySet<string>> {
 interface ListingOptions {
   readonly names: ReadonlySet<string>;
   readonly source: Source;
-  /** The manifest was written in this directory, so a file that only it lists was lost. */
+  /**
+   * The manifest was written in this directory (it is not a copy), so a listed file that is absent was lost.
+   */
   readonly isOriginal: boolean;
 }
 
@@ -186,7 +188,9 @@ class Listing {
     return isOwn;
   }
 
-  /** A missing file is a fault of the original. A copy is just older or shorter without it. */
+  /**
+   * In the original directory a missing file is a fault. In a copy it only shortens the restorable window.
+   */
   #present(all: Pick<Manifest, "snapshots" | "logs">): Pick<Manifest, "snapshots" | "logs"> {
     const { names, isOriginal } = this.#options;
     const missing = filesOf(all).map(({ name }) => name).filter((name) => !names.has(name));
@@ -220,7 +224,10 @@ function snapshotOf({ file, header }: Scan): SnapshotFile[] {
   return [{ ...file, entries: parts.reduce((sum, { entries }) => sum + entries, 0), ts, parts, isChecked }];
 }
 
-/** A sealed segment covers what its name says, even if it is damaged. The tail covers what is intact. */
+/**
+ * A sealed segment covers the interval in its name, even if damaged. The tail ends at its last intact
+ * checkpoint.
+ */
 function logOf({ file, header, checkpoint }: Scan): LogFile[] {
   if (header?.type !== "log") return [];
   const { fromTs } = header;

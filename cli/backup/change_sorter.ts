@@ -10,7 +10,7 @@ import { packed, unpacked } from "../export_form.ts";
 
 interface Run {
   readonly file: SpillFile;
-  /** How often its entries have been merged. */
+  /** The number of merge passes that produced the run. */
   readonly level: number;
 }
 
@@ -32,7 +32,7 @@ export class ChangeSorter {
     for (const { key, value } of entries) {
       const before = this.#buffer.get(key);
       this.#bytes += value.length + (before === undefined ? ENTRY_BYTES + 2 * key.length : -before.length);
-      // A view would keep its whole chunk of the file in memory.
+      // Copy: a view would retain its whole file chunk.
       this.#buffer.set(key, copyBytes(value));
       if (this.#bytes >= this.#maxBytes) await this.#spill();
     }
@@ -91,7 +91,7 @@ function read({ file }: Run): Pages {
 }
 
 const BUFFER_BYTES = 24 * 1024 * 1024;
-/** Heap of a buffered entry besides its bytes. */
+/** The heap overhead of a buffered entry. */
 const ENTRY_BYTES = 500;
 const FAN_IN = 8;
 const PAGE_ENTRIES = 1_024;

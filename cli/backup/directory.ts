@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A backup directory that is open for writing. A file is durable before the manifest names it.
+// A backup directory that is open for writing. A file is durable before the manifest lists it.
 
 import { mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { type Backup, filesOf, type Manifest } from "./manifest.ts";
 import { replaceFile, writeManifestFile } from "./manifest_file.ts";
 import { type DataName, FORMAT_1_MANIFEST, isFormat1, MANIFEST, parseName, snapshotName } from "./names.ts";
 
-/** Creates the directory unless it exists. Throws if it has other content than a backup. */
+/** Creates the directory if needed. Throws if it is neither empty nor a backup. */
 export async function prepareDirectory(directory: string): Promise<void> {
   if (await findBackup(directory) !== undefined) return;
   await mkdir(directory, { recursive: true, mode: 0o700 });
@@ -21,7 +21,7 @@ export async function prepareDirectory(directory: string): Promise<void> {
   throw new InputError(`"${directory}" contains "${other}" but no ${MANIFEST}: use an empty directory`);
 }
 
-/** The state of a backup, and the writes of its manifest. */
+/** Holds the manifest of a backup and serializes its writes. */
 export class BackupDirectory implements Backup {
   readonly directory: string;
   readonly lock: DirectoryLock;
@@ -45,7 +45,7 @@ export class BackupDirectory implements Backup {
     this.manifest = { ...this.manifest, ...change };
   }
 
-  /** Applies a change at once, and resolves when the manifest on disk has it. */
+  /** Applies a change in memory immediately, and resolves once it is durable. */
   save(change: Partial<Manifest> = {}): Promise<void> {
     this.set(change);
     const saved = this.#saving.then(async () => {
@@ -79,7 +79,7 @@ export class BackupDirectory implements Backup {
     return this.remove(({ type, ts }, names) => type === "part" && !names.has(snapshotName(ts)));
   }
 
-  /** Deletes what an earlier run has left unfinished. */
+  /** Deletes the temporary files and orphaned parts of an earlier run. */
   async recover(): Promise<void> {
     await this.removeOrphans();
     for (const name of await readdir(this.directory)) {
@@ -87,7 +87,7 @@ export class BackupDirectory implements Backup {
     }
   }
 
-  /** The files of format 1 stay as they are, so their description has to outlive the manifest. */
+  /** Format 1 files are not rewritten and do not describe themselves, so keep a copy of their manifest. */
   async #upgrade(): Promise<void> {
     await this.remove(({ type }) => type === "format 1");
     await replaceFile(

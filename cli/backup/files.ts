@@ -15,14 +15,13 @@ import { checkpointOf, entriesOf, readHeader } from "./payloads.ts";
 import { FileFault, type Frame, SegmentReader } from "./segment.ts";
 import type { Fault } from "./windows.ts";
 
-/** Options of reading files. */
 export interface ReadOptions {
-  /** A log is read only as far as this timestamp needs, so that later damage does not matter. */
+  /** Stop reading a log at this timestamp, so that later damage does not matter. */
   readonly untilTs?: Timestamp | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The entries of files, in their order. Throws a {@linkcode FileFault} if one is missing or damaged. */
+/** Yields the entries of the files in order. Throws a {@linkcode FileFault} if one is missing or damaged. */
 export async function* readEntries(
   backup: Backup,
   files: readonly BackupFile[],
@@ -39,7 +38,7 @@ export async function* readEntries(
   }
 }
 
-/** Reads the files, and returns what is wrong with each faulty one. */
+/** Verifies the files and returns the faults by file name. */
 export async function faultsOf(
   backup: Backup,
   files: readonly BackupFile[],
@@ -69,7 +68,7 @@ export async function faultsOf(
   return faults;
 }
 
-/** The immutable files that are missing or too short. It reads none of them. */
+/** Finds immutable files that are missing or truncated, using only `stat`. */
 export async function sizeFaultsOf(
   { directory }: Backup,
   files: readonly BackupFile[],
@@ -116,7 +115,7 @@ async function* readFrames(
   }
 }
 
-/** Returns a reader that is past the header. */
+/** Returns a reader positioned after the header. */
 async function openSegment(backup: Backup, file: BackupFile | LogFile): Promise<SegmentReader> {
   const fromTs = "fromTs" in file ? file.fromTs : undefined;
   let reader: SegmentReader | undefined;

@@ -5,7 +5,7 @@ import { showMoment } from "../duration.ts";
 import { showRange } from "../range.ts";
 import type { Gap, Manifest, Notes } from "./manifest.ts";
 
-/** The union of notes. Of two records of one gap, the longer one counts. */
+/** Merges notes. If a gap was recorded twice, the longer record wins. */
 export function mergeNotes(all: readonly Notes[]): Notes {
   const gaps = new Map<string, Gap>();
   for (const gap of all.flatMap((notes) => notes.gaps)) {
@@ -18,12 +18,12 @@ export function mergeNotes(all: readonly Notes[]): Notes {
   };
 }
 
-/** The gaps that limit what a snapshot at this timestamp restores. */
+/** The gaps that limit the restorable window of a snapshot at this timestamp. */
 export function gapsAfter({ gaps }: Pick<Notes, "gaps">, snapshotTs: bigint): Gap[] {
   return gaps.filter(({ toTs }) => toTs > snapshotTs);
 }
 
-/** A sentence with the times that a gap costs, and its cause. */
+/** Formats the unrestorable interval of a gap and its cause. */
 export function showGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">): string {
   const next = snapshots.find(({ ts }) => ts >= gap.toTs);
   const end = next === undefined ? "until the next snapshot" : `to ${showMoment(next.ts)}`;
@@ -32,7 +32,7 @@ export function showGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">): s
     (detail === undefined ? "" : ` (${detail})`);
 }
 
-/** What it means that no snapshot has confirmed a time. */
+/** The caveat for a restore time that no later snapshot has confirmed. */
 export const UNCONFIRMED =
   "a restore may not reflect a range deletion by another client, an ingestion or a late commit";
 

@@ -97,7 +97,7 @@ export async function verifyBackup(line: CommandLine, print: Print): Promise<num
   const { manifest } = before;
   const files = filesOf(manifest);
   const read = await faultsOf(before, files);
-  // The retention of a running backup may have deleted files meanwhile.
+  // A running backup may have deleted files for retention during the verification.
   const names = new Set(filesOf((await readBackup(before.directory)).manifest).map(({ name }) => name));
   const found = new Map([...[...read].filter(([name]) => names.has(name)), ...before.faults]);
   const faults = [...found.values()].map(({ message }) => message);
@@ -107,7 +107,7 @@ export async function verifyBackup(line: CommandLine, print: Print): Promise<num
     if (manifest.gaps.some(({ fromTs, toTs }) => fromTs <= hole.fromTs && hole.fromTs < toTs)) continue;
     faults.push(`The log has a gap from ${showWindows([hole])}: files are missing`);
   }
-  // A recorded gap is history once a later snapshot has closed it.
+  // A recorded gap is no longer a fault once a later snapshot has closed it.
   faults.push(...showOpenGaps(manifest));
   const isValid = faults.length === 0 && windows.length > 0;
   if (line.isJson) {

@@ -5,7 +5,9 @@ import { faultsOf } from "./files.ts";
 import type { Backup } from "./manifest.ts";
 import { type Chain, chainTo, type Fault, type Faults, filesOfChain, intactPart } from "./windows.ts";
 
-/** The verified files that restore a timestamp, from an older snapshot if necessary, and the faults on the way. */
+/**
+ * Finds a verified chain that restores `ts`, falling back to older snapshots. Also returns the faults found.
+ */
 export async function intactChain(
   backup: Backup,
   ts: Timestamp,
@@ -17,7 +19,7 @@ export async function intactChain(
     if (chain === undefined) return { chain, faults };
     const found = await faultsOf(backup, filesOfChain(chain), { untilTs: ts, signal });
     if (found.size === 0) return { chain, faults };
-    // A log that fails again is dropped whole.
+    // A log that fails verification twice is dropped entirely.
     for (const [name, fault] of found) {
       faults.set(name, faults.has(name) ? { message: fault.message } : fault);
     }

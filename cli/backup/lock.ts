@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Admits one writer to a backup directory. Each contender creates its own file and then looks for others. A holder
-// touches its file every second, because a process ID proves nothing across hosts, containers and reboots.
+// Admits one writer to a backup directory. Each contender creates a lock file, then checks for other lock
+// files. The holder touches its file every second as a heartbeat, because a process ID is meaningless across
+// hosts, containers and reboots.
 
 import { randomBytes } from "node:crypto";
 import { readdir, rm, stat, utimes, writeFile } from "node:fs/promises";
@@ -10,7 +11,6 @@ import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { InputError } from "../input.ts";
 
-/** The lock of a backup directory. */
 export class DirectoryLock {
   readonly #path: string;
   // A lost lock is reported by the next write.
@@ -67,7 +67,10 @@ function exists(pid: number): boolean {
   }
 }
 
-/** Watches for a heartbeat. It compares no clocks, since the holder's may differ. */
+/**
+ * Polls for a change of the file's mtime. Does not compare it with the local clock, which may differ from the
+ * holder's.
+ */
 async function isTouched(path: string, signal: AbortSignal): Promise<boolean> {
   const touchedAt = (): Promise<number | undefined> =>
     stat(path).then(({ mtimeMs }) => mtimeMs, () => undefined);

@@ -25,7 +25,7 @@ interface Tail {
   readonly fromTs: Timestamp;
   readonly openedAt: number;
   entries: number;
-  /** What the file has of them. */
+  /** The notes last written to the file. */
   notes: Notes;
 }
 
@@ -40,7 +40,7 @@ export class LogWriter {
     this.#backup = backup;
   }
 
-  /** Adds changes that were committed at one timestamp, not before the previous ones. */
+  /** Appends changes with one commit timestamp. Timestamps must not decrease between calls. */
   async append(commitTs: bigint, writes: readonly Write[]): Promise<void> {
     for (const { key, value } of writes) {
       const record = logRecord(commitTs, value);
@@ -54,7 +54,7 @@ export class LogWriter {
   async checkpoint(toTs: Timestamp): Promise<void> {
     const tail = await this.#flush();
     const { manifest } = this.#backup;
-    // Before the checkpoint, so that no copy has the times of a gap without the gap.
+    // Write the notes before the checkpoint, so that no copy of the file covers a gap without recording it.
     if (manifest.gaps !== tail.notes.gaps || manifest.omitted !== tail.notes.omitted) {
       await tail.writer.append("notes", jsonPayload(recentNotes(manifest)));
       tail.notes = manifest;
@@ -92,7 +92,7 @@ export class LogWriter {
     await tail?.writer.close();
   }
 
-  /** Reads the tail back, and returns where the sealed segments end. */
+  /** Seals the tail after reading it back, and returns the end timestamp of the sealed segments. */
   async #seal({ isForced }: { readonly isForced: boolean }): Promise<Timestamp> {
     const { directory, manifest } = this.#backup;
     const { fromTs, toTs } = manifest.logs.find(({ name }) => name === TAIL) ?? {};

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a backup consists of.
+// The in-memory manifest of a backup.
 
 import type { Timestamp } from "../../mod.ts";
 import type { KeyRange } from "../../src/bytes/key_range.ts";
 import type { ExportPlace } from "../export_info.ts";
 import { isFormat1 } from "./names.ts";
 
-/** A file of a backup. */
 export interface BackupFile {
   readonly name: string;
   readonly bytes: number;
@@ -18,7 +17,7 @@ export interface BackupFile {
 /** All entries at one timestamp. */
 export interface SnapshotFile extends BackupFile {
   readonly ts: Timestamp;
-  /** The files with its entries, in key order. In format 1 there are none, and the file itself has them. */
+  /** The data files, in key order. Empty in format 1, where the snapshot file holds the entries. */
   readonly parts: readonly BackupFile[];
   /** It was compared with the previous snapshot and the log, and no unexplained difference was found. */
   readonly isChecked: boolean;
@@ -35,21 +34,21 @@ export interface Gap {
   readonly cause: "gc" | "range-deletion" | "late-commit" | "source-reverted" | "mismatch" | "unknown";
   readonly fromTs: Timestamp;
   readonly toTs: Timestamp;
-  /** The only keys that are affected, if they are known. */
+  /** The affected keys, if known. */
   readonly range?: KeyRange | undefined;
   readonly detail?: string | undefined;
 }
 
-/** Keys that belong to the data of a backup, but are outside its range. */
+/** A kind of key that belongs to the backed-up data but is outside its range. */
 export type Omission = "index" | "expiry" | "queue";
 
-/** What is known to be wrong with a backup or absent from it. */
+/** The known gaps and omissions of a backup. */
 export interface Notes {
   readonly gaps: readonly Gap[];
   readonly omitted: readonly Omission[];
 }
 
-/** What is backed up. */
+/** The cluster, keyspace and range that are backed up. */
 export interface Source extends ExportPlace {
   readonly range: KeyRange;
   /** Empty unless the range was given as a prefix. */
@@ -58,7 +57,7 @@ export interface Source extends ExportPlace {
   readonly barrier: string;
 }
 
-/** What a backup contains, and where it resumes. */
+/** The files of a backup and its resume position. */
 export interface Manifest extends Source, Notes {
   /** The end of the log. */
   readonly checkpointTs: Timestamp;
@@ -66,7 +65,7 @@ export interface Manifest extends Source, Notes {
   readonly pendingTs: Timestamp | undefined;
   /** Oldest first, as are the logs. */
   readonly snapshots: readonly SnapshotFile[];
-  /** The tail is the last. */
+  /** The tail comes last. */
   readonly logs: readonly LogFile[];
 }
 
@@ -76,17 +75,15 @@ export interface Backup {
   readonly manifest: Manifest;
 }
 
-/** The files that have the entries of a snapshot. */
+/** The files that hold the entries of a snapshot. */
 export function dataFilesOf(snapshot: SnapshotFile): readonly BackupFile[] {
   return isFormat1(snapshot.name) ? [snapshot] : snapshot.parts;
 }
 
-/** Every file of these snapshots and logs. */
 export function filesOf({ snapshots, logs }: Pick<Manifest, "snapshots" | "logs">): BackupFile[] {
   return [...snapshots.flatMap((snapshot) => [snapshot, ...snapshot.parts]), ...logs];
 }
 
-/** The size of files together. */
 export function bytesOf(files: readonly BackupFile[]): number {
   return files.reduce((sum, { bytes }) => sum + bytes, 0);
 }

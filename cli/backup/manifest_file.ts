@@ -12,7 +12,7 @@ import { FileFault, renameDurably, temporaryPath } from "./segment.ts";
 import { parseStored, storedText, VERSION } from "./stored_json.ts";
 import { holesOf } from "./windows.ts";
 
-/** A manifest as it was read. */
+/** A manifest read from disk. */
 export interface StoredManifest extends Manifest {
   readonly tikvBackup: number;
   /** The {@linkcode directoryIdOf} of the directory that it was written in. */
@@ -42,7 +42,6 @@ export async function readManifestFile(path: string): Promise<StoredManifest> {
   }
 }
 
-/** Replaces the manifest. */
 export async function writeManifestFile({ directory, manifest }: Backup): Promise<void> {
   const { clusterId, keyspace, range, prefix, barrier, checkpointTs, pendingTs, gaps, omitted } = manifest;
   const text = storedText({
@@ -73,7 +72,7 @@ export async function directoryIdOf(directory: string): Promise<string> {
   return `${ino}-${Math.floor(birthtimeMs)}`;
 }
 
-/** Of the compact JSON, so that line endings and indentation do not matter. */
+/** Hashes the compact JSON, so that line endings and indentation do not matter. */
 function digestOf(text: string): string {
   return createHash("sha256").update(text).digest("hex");
 }
@@ -102,7 +101,7 @@ function fromFormat1(
     keyspace: keyspace ?? undefined,
     range: { start: parseHex(startHex), end: parseHex(endHex) },
     prefix: parseHex(prefixHex),
-    // Format 1 lists every file, and only GC made it skip a time.
+    // Format 1 lists every file, and GC was its only cause of gaps.
     gaps: holesOf({ ...stored, ...files }).map((hole): Gap => ({ ...hole, cause: "gc" })),
     omitted: [],
   };

@@ -10,10 +10,10 @@ export const FORMAT_1_MANIFEST = "manifest-1.json";
 /** The open end of the log: the only data file that changes. */
 export const TAIL = "tail.tikvseg";
 
-/** What the name of an immutable data file says. */
+/** The parsed name of an immutable data file. */
 export interface DataName {
   readonly type: "log" | "snapshot" | "part" | "format 1";
-  /** Of the snapshot, or the exclusive start of the log. */
+  /** The snapshot timestamp, or the exclusive start of a log segment. */
   readonly ts: Timestamp;
   /** The end of a log segment; otherwise `ts`. */
   readonly toTs: Timestamp;
@@ -29,7 +29,7 @@ export function snapshotName(ts: Timestamp): string {
   return `snapshot-${ts}.tikvseg`;
 }
 
-/** The name of a file with entries of a snapshot. */
+/** The name of a data file of a snapshot. */
 export function partName(ts: Timestamp, index: number): string {
   return `snapshot-${ts}-${String(index).padStart(6, "0")}.tikvseg`;
 }
@@ -44,7 +44,6 @@ export function parseName(name: string): DataName | undefined {
   return undefined;
 }
 
-/** Whether a data file has format 1. */
 export function isFormat1(name: string): boolean {
   return !name.endsWith(".tikvseg");
 }

@@ -8,14 +8,14 @@ import { toBytes } from "../../src/bytes/utf8.ts";
 import { showRange } from "../range.ts";
 import type { Omission } from "./manifest.ts";
 
-/** Where the default layouts keep such keys for the data of a range, unless the range contains them. */
+/** The ranges where the default layouts store such companion keys, except those inside `range`. */
 export function companionsOf(range: KeyRange): (readonly [Omission, KeyRange])[] {
   return (Object.keys(KINDS) as Omission[])
     .map((kind) => [kind, companionOf(kind, range)] as const)
     .filter(([, companion]) => !covers(range, companion));
 }
 
-/** The companions of a range that have keys in the cluster. */
+/** Returns the kinds of companion keys that exist in the cluster for a range. */
 export async function findOmissions(
   client: Client,
   range: KeyRange,

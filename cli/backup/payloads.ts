@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The payloads of the frames of a segment.
+// Encodes and decodes the payloads of segment frames.
 
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import type { Entry, Timestamp } from "../../mod.ts";
@@ -11,7 +11,7 @@ import type { BackupFile, Manifest, Notes, Source } from "./manifest.ts";
 import type { SegmentReader } from "./segment.ts";
 import { parseStored, storedText, VERSION } from "./stored_json.ts";
 
-/** What a segment is. */
+/** The type of a segment, with its type-specific header fields. */
 export type Content =
   | { readonly type: "log"; readonly fromTs: Timestamp }
   | { readonly type: "part"; readonly ts: Timestamp; readonly index: number }
@@ -25,14 +25,12 @@ export type Content =
 /** The first frame of a segment. */
 export type Header = Source & Notes & Content;
 
-/** Encodes a header. */
 export function headerPayload(manifest: Manifest, content: Content): Uint8Array {
   const { clusterId, keyspace, range, prefix, barrier } = manifest;
   const source = { clusterId, keyspace, range, prefix, barrier };
   return jsonPayload({ tikvBackup: VERSION, ...content, ...source, ...recentNotes(manifest) });
 }
 
-/** Reads the first frame. */
 export async function readHeader(reader: SegmentReader): Promise<Header> {
   const frame = await reader.next();
   if (frame?.kind !== "header") throw reader.damage("it has no header");
@@ -41,7 +39,7 @@ export async function readHeader(reader: SegmentReader): Promise<Header> {
   return header;
 }
 
-/** The error for a file of a later release. */
+/** The error for a file with a newer format version. */
 export function tooNew(path: string, version: number): InputError {
   return new InputError(
     `"${path}" has format version ${version}, and this release reads up to version ${VERSION}: upgrade it`,
@@ -64,14 +62,12 @@ export function parseJson<T>(payload: Uint8Array): T {
   return parseStored<T>(utf8Decode(payload));
 }
 
-/** Encodes a checkpoint. */
 export function checkpointPayload(ts: Timestamp): Uint8Array {
   const payload = new Uint8Array(8);
   viewOf(payload).setBigUint64(0, ts);
   return payload;
 }
 
-/** The timestamp of a checkpoint. */
 export function checkpointOf(payload: Uint8Array): Timestamp {
   return viewOf(payload).getBigUint64(0) as Timestamp;
 }

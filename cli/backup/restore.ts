@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv restore`: computes the state at a timestamp as a sorted stream, and writes what the target lacks of it. The
-// target is thus its own checkpoint, and the backup directory is only read.
+// `tikv restore`: computes the state at a timestamp as a sorted stream, and writes its difference from the
+// target. A restore therefore resumes without a checkpoint, and never writes to the backup directory.
 
 import type { Client, Entry } from "../../mod.ts";
 import { equalBytes, startsWith } from "../../src/bytes/compare.ts";
@@ -48,7 +48,7 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
   if (isResume && isReplace) {
     throw new UsageError("--resume cannot be combined with --replace, which resumes by itself");
   }
-  // As from an unset shell variable.
+  // An empty prefix usually comes from an unset shell variable.
   if (isReplace && line.values["to-prefix"] === "") {
     throw new UsageError("--replace with an empty --to-prefix would delete all other keys of the target");
   }
@@ -156,7 +156,7 @@ async function assertEmpty({ client, line, target, signal }: Omit<RunOptions, "c
 class RestoreRun {
   readonly #options: RunOptions;
   readonly #state: RestoredState;
-  /** What the backup lacks, and what it has outside the restored range. */
+  /** Companion keys that are not restored: missing from the backup, or outside the restored range. */
   readonly #omitted: Set<Omission>;
   #entries: number | undefined;
 
@@ -177,19 +177,19 @@ class RestoreRun {
     await this.#state.load();
     const entries = this.#entries = await this.#checkKeys();
     const isMoved = !equalBytes(source.start, target.start);
-    // The target's own indexes would describe other data after the restore.
+    // Indexes that exist in the target will be stale after the restore.
     const stale = await findOmissions(client, target, { signal });
     for (const kind of stale) warn(showOmission(kind, { range: target, what: "restored" }));
     for (const kind of this.#omitted) {
       const text = showOmission(kind, { range: source, what: "restored" });
-      // Under another prefix they would not apply anyway.
+      // Only a note: companion keys would not apply under another prefix.
       if (isMoved) console.error(`(${printable(text)})`);
       else if (!stale.includes(kind)) warn(text);
     }
     return { entries, omitted: [...this.#omitted] };
   }
 
-  /** Counts what `--replace` would do to the target. */
+  /** Counts the changes that `--replace` would make. */
   async preview(): Promise<Record<"added" | "changed" | "deleted", number>> {
     const { values: { replace, resume } } = this.#options.line;
     const differences = await compareEntries(this.#expected("inspected"), this.#actual());
@@ -227,7 +227,7 @@ class RestoreRun {
     return heldScan(client, target, { signal });
   }
 
-  /** Another prefix or keyspace can make a key invalid. Returns the number of entries. */
+  /** Validates the keys, which another prefix or keyspace can make invalid. Returns the number of entries. */
   async #checkKeys(): Promise<number> {
     const limits = await limitsOf(this.#options.line);
     let entries = 0;
@@ -242,7 +242,10 @@ class RestoreRun {
     return entries;
   }
 
-  /** Resuming only adds entries, so it cannot lose data. */
+  /**
+   * Throws unless the target is a subset of the restored state. Resuming only adds entries, so it cannot lose
+   * data.
+   */
   async #assertPartial(): Promise<void> {
     const differences = await compareEntries(this.#expected("inspected"), this.#actual());
     differences.delete("missing");
@@ -255,7 +258,7 @@ class RestoreRun {
     );
   }
 
-  /** Returns the number of puts and deletes that it took. */
+  /** Restores and verifies the target. Returns the number of puts and deletes. */
   async write(): Promise<number> {
     const { client, line, chain: { toTs }, signal } = this.#options;
     if (line.values.resume === true) await this.#assertPartial();
@@ -277,7 +280,10 @@ class RestoreRun {
     }
   }
 
-  /** The writes are copies: a sparse batch of views would keep many pages in memory. */
+  /**
+   * Yields the writes that the target needs. They are copies, because a sparse batch of views would retain
+   * many pages.
+   */
   async *#differences(): AsyncGenerator<readonly Write[], void, undefined> {
     const { line } = this.#options;
     for await (const pairs of joinEntries(this.#expected("restored"), this.#actual())) {

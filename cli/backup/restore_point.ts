@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Selects the files of a restore, or says why there are none.
+// Resolves `--until` to a timestamp and selects the files that restore it.
 
 import type { Timestamp } from "../../mod.ts";
 import { showMoment } from "../duration.ts";
@@ -36,7 +36,7 @@ export function restorePoint(
   }
   const ts = timestampFor(until, manifest);
   const rest = showRest(catalog, { ts, faults });
-  // A log that has lost its end must not pass for the latest state.
+  // If the tail is damaged, "latest" would silently restore an older state.
   if (until === "latest" && faults.has(TAIL)) throw new InputError([...messages, rest].join("\n"));
 
   const unchecked = { ...manifest, gaps: [] };
@@ -64,8 +64,8 @@ export function restorePoint(
 }
 
 /**
- * Verifies the files of a restore. Starting from an older snapshot needs `skipsDamaged`, because its log may have been
- * compared with no snapshot.
+ * Verifies the files of a restore. Falling back to an older snapshot requires `skipsDamaged`, because no
+ * snapshot may have confirmed its log.
  */
 export async function verifiedChain(
   { backup, ts }: RestorePoint,
@@ -84,7 +84,7 @@ export async function verifiedChain(
   return chain;
 }
 
-/** Names the last time before `ts` that the faults and gaps leave. */
+/** Suggests the last restorable time before `ts`, given the faults and gaps. */
 function showRest(
   { manifest }: Backup,
   { ts, faults }: { readonly ts: Timestamp; readonly faults: Faults },

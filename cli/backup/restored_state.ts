@@ -11,7 +11,6 @@ import { commitTsOf, valueOf } from "./log_record.ts";
 import { type Backup, dataFilesOf } from "./manifest.ts";
 import type { Chain } from "./windows.ts";
 
-/** Options of a {@linkcode RestoredState}. */
 export interface StateOptions {
   readonly chain: Chain;
   readonly range: KeyRange;

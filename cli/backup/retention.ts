@@ -34,7 +34,7 @@ export class Retention {
     }
   }
 
-  /** The newest snapshot that keeps the retained time restorable, if anything is older than it. */
+  /** The newest snapshot that covers the retention period; undefined if no older file can be deleted. */
   #oldestKept(): SnapshotFile | undefined {
     const { manifest } = this.#backup;
     const { snapshots, logs: [log], checkpointTs } = manifest;

@@ -4,7 +4,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { TikvError } from "../../mod.ts";
 import { warn } from "../warn.ts";
 
-/** Repeats idempotent work through outages of the cluster, as the change feed does. */
+/** Retries idempotent work through cluster outages, like the change feed. */
 export async function retrying<T>(
   work: () => Promise<T>,
   { what, signal }: { readonly what: string; readonly signal: AbortSignal },

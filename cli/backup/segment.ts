@@ -22,7 +22,7 @@ export class FileFault extends InputError {
     super(`"${path}" ${problem}`);
   }
 
-  /** For a failed system call. */
+  /** Wraps the error of a system call. */
   static of(path: string, cause: unknown): FileFault {
     const { code, message } = cause as Error & { code?: string };
     return new FileFault(path, code === "ENOENT" ? "is missing" : `is unreadable: ${message}`);
@@ -72,7 +72,7 @@ export class SegmentWriter {
     await this.#write(concatBytes(head, payload, checksum));
   }
 
-  /** Makes the frames durable, and throws if the path no longer names them. */
+  /** Syncs the file. Throws if it was deleted, replaced or resized by another process. */
   async sync(): Promise<void> {
     await this.#handle.datasync();
     const [own, found] = await Promise.all([this.#handle.stat(), stat(this.#path).catch(() => undefined)]);
@@ -80,7 +80,7 @@ export class SegmentWriter {
     throw new Error(`"${this.#path}" was deleted or modified while the backup was writing it`);
   }
 
-  /** Gives the file its name, atomically and durably. */
+  /** Renames the file to its final path, atomically and durably. */
   async publish(path: string): Promise<void> {
     await this.sync();
     await renameDurably(this.#path, path);
@@ -169,7 +169,7 @@ export class SegmentReader {
     return this.#handle.close();
   }
 
-  /** Fewer bytes at the end of the file. Offsets must not decrease. */
+  /** Returns fewer bytes at the end of the file. Offsets must not decrease. */
   async #read(offset: number, length: number): Promise<Uint8Array> {
     if (offset + length > this.#chunkOffset + this.#chunk.length) {
       const chunk = new Uint8Array(Math.min(Math.max(length, CHUNK_BYTES), this.size - offset));
@@ -187,7 +187,7 @@ export class SegmentReader {
   }
 }
 
-/** Where a file is written before it gets its name. The dot lets a copy exclude it. */
+/** The temporary name of a file. It starts with a dot, so that copy tools can exclude it. */
 export function temporaryPath(path: string): string {
   return join(dirname(path), `.${basename(path)}.new`);
 }

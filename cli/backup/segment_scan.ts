@@ -6,19 +6,19 @@ import type { BackupFile, Notes } from "./manifest.ts";
 import { checkpointOf, countOf, type Header, parseJson, readHeader } from "./payloads.ts";
 import { FileFault, SegmentReader } from "./segment.ts";
 
-/** What a segment says about itself, as far as it is intact. */
+/** The metadata read from the intact prefix of a segment. */
 export interface Scan {
   readonly file: BackupFile;
   readonly header: Header | undefined;
   readonly notes: readonly Notes[];
-  /** The last checkpoint of a log, and the file up to it. */
+  /** The last checkpoint of a log, with the size, hash and entry count up to it. */
   readonly checkpoint: (Omit<BackupFile, "name"> & { readonly ts: Timestamp }) | undefined;
   /** The end frame of a part: the key at which the next part starts, unless it is the last. */
   readonly end: { readonly start?: Uint8Array | undefined } | undefined;
   readonly fault: FileFault | undefined;
 }
 
-/** Reads a segment without a manifest. A frame that was not written completely ends it without a fault. */
+/** Reads a segment without a manifest. A torn final frame ends the scan and is not a fault. */
 export async function scanSegment(path: string): Promise<Scan> {
   const notes: Notes[] = [];
   let reader: SegmentReader | undefined;

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Compares a new snapshot with the previous one and the log, which finds whatever has bypassed the change feed.
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { Timestamp } from "../../mod.ts";
@@ -12,15 +11,17 @@ import { intactChain } from "./intact_chain.ts";
 import type { Backup, BackupFile, Gap } from "./manifest.ts";
 import { RestoredState } from "./restored_state.ts";
 
-/** The result of a check. */
 export interface Check {
-  /** The whole range was compared, and is equal. */
+  /** The whole range was compared and is equal. */
   readonly isChecked: boolean;
-  /** How the log after which snapshot differs. */
+  /** The difference found, and the timestamp of the snapshot that the log was replayed from. */
   readonly mismatch?: Pick<Gap, "fromTs" | "detail"> | undefined;
 }
 
-/** Waits until the log has reached the snapshot, and reads both from disk in bounded memory. */
+/**
+ * Compares a new snapshot with the previous one plus the replayed log, to detect writes that bypassed the
+ * change feed. Waits for the log to reach the snapshot, then reads both from disk in bounded memory.
+ */
 export async function checkSnapshot(
   backup: Backup,
   { ts, parts }: { readonly ts: Timestamp; readonly parts: readonly BackupFile[] },

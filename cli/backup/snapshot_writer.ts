@@ -14,12 +14,11 @@ import { retrying } from "./retrying.ts";
 import { SegmentWriter } from "./segment.ts";
 import { scanSegment } from "./segment_scan.ts";
 
-/** What a snapshot is written with. */
 export interface SnapshotContext {
   readonly client: Client;
   readonly backup: BackupDirectory;
   readonly signal: AbortSignal;
-  /** The longest time between two parts. */
+  /** The maximum time to keep a part open. */
   readonly partMs: number;
   /** Called after each part. */
   readonly onProgress: () => Promise<void>;
@@ -36,7 +35,7 @@ export class SnapshotWriter {
   readonly parts: BackupFile[] = [];
   readonly #context: SnapshotContext;
   readonly #ts: Timestamp;
-  /** The first key that no frame has yet; undefined once the last part is complete. */
+  /** The first key not yet written; undefined once the last part is complete. */
   #start: Uint8Array | undefined;
   #part: OpenPart | undefined;
 
@@ -98,7 +97,7 @@ export class SnapshotWriter {
     }
   }
 
-  /** After a failure, another call continues. */
+  /** Can be called again to resume after a failure. */
   async #scan(): Promise<void> {
     if (this.#start === undefined) return;
     const { client, backup, signal } = this.#context;
@@ -119,7 +118,7 @@ export class SnapshotWriter {
     } finally {
       status.end();
     }
-    // The barrier may have lapsed, and a read notices GC only with a delay. This asks PD now.
+    // Check the safe point in PD: the barrier may have expired, and reads detect GC only after a delay.
     await (await client.holdHistory({ ts: this.#ts, ttlMs: 10_000 }))[Symbol.asyncDispose]();
     this.#start = undefined;
     await this.#finishPart();
@@ -163,7 +162,7 @@ export class SnapshotWriter {
     await this.#context.onProgress();
   }
 
-  /** Of the next part. */
+  /** The path of the next part. */
   get #path(): string {
     return join(this.#context.backup.directory, partName(this.#ts, this.parts.length));
   }

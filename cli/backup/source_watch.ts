@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Keeps the backup's registration in PD up to date, and turns what PD knows into recorded gaps.
+// Keeps the backup's registration in PD up to date, and derives gaps from it.
 
 import { type Client, type Timestamp, timestampOf } from "../../mod.ts";
 import { BackupRegistry, type Deletion, type Registration } from "../../src/admin/backup_registry.ts";
@@ -10,7 +10,9 @@ import { filesOf, type Gap } from "./manifest.ts";
 import { isFormat1 } from "./names.ts";
 import { retrying } from "./retrying.ts";
 
-/** Notices range deletions, a source that went back in time, and a directory that did. */
+/**
+ * Detects range deletions, and a source cluster or backup directory that was reverted to an earlier state.
+ */
 export class SourceWatch {
   readonly #client: Client;
   readonly #backup: BackupDirectory;
@@ -18,7 +20,7 @@ export class SourceWatch {
   readonly #heldMs: number;
   /** PD has acknowledged at least this `seenTs`; 0 before the backup is registered. */
   #seenTs: Timestamp;
-  /** The latest gap that PD has, which retention may have dropped from the directory. */
+  /** The latest gap registered in PD, which retention may have dropped from the directory. */
   #knownGap: Registration["gap"];
   #syncing: Promise<unknown> = Promise.resolve();
   /** A range deletion was running at the last {@linkcode sync}. */
@@ -37,8 +39,8 @@ export class SourceWatch {
   }
 
   /**
-   * Call it after reading the source up to `readTs`, and before anything that was read becomes restorable. A deletion
-   * announces itself first, so one that this call does not see has not affected that data.
+   * Call after reading the source up to `readTs`, and before that data becomes restorable. A range deletion
+   * registers in PD before it starts, so one that this call misses cannot have affected the data.
    */
   sync(readTs: Timestamp, signal: AbortSignal): Promise<void> {
     const synced = this.#syncing.then(() =>
@@ -58,7 +60,7 @@ export class SourceWatch {
     await this.sync(this.#seenTs, signal);
   }
 
-  /** Publishes the last checkpoint. A failure only makes range deletions more cautious. */
+  /** Publishes the last checkpoint. A failure is safe: range deletions then see an older checkpoint. */
   async leave({ isReleased }: { readonly isReleased: boolean }): Promise<void> {
     await this.#syncing;
     const over = new AbortController();
@@ -95,7 +97,7 @@ export class SourceWatch {
     return [{ cause: "source-reverted", fromTs, toTs: nowTs > fromTs ? nowTs : fromTs + 1n as Timestamp }];
   }
 
-  /** Range deletions, and what a later copy of the directory knew. */
+  /** Gaps from range deletions, and gaps that PD has but this (older) copy of the directory lacks. */
   #missed(
     found: Registration | undefined,
     { deletions, nowTs }: { readonly deletions: readonly Deletion[]; readonly nowTs: Timestamp },
@@ -104,7 +106,7 @@ export class SourceWatch {
     const missed = deletions.flatMap(({ range, fromTs, untilTs }): Gap[] => {
       const gap = { cause: "range-deletion", fromTs, range } as const;
       if (untilTs <= nowTs) return [{ ...gap, toTs: untilTs }];
-      // It is extended when it has ended. No snapshot completes until then.
+      // The gap is extended when the deletion ends. No snapshot completes until then.
       const isKnown = gaps.some((known) => known.cause === gap.cause && known.fromTs === fromTs);
       return isKnown && this.isDeleting ? [] : [{ ...gap, toTs: nowTs }];
     });
@@ -116,7 +118,7 @@ export class SourceWatch {
       missed.push({ ...gap, cause: "unknown" });
     }
     if ((found?.checkpointTs ?? 0n) <= checkpointTs) return missed;
-    // A deletion has relied on a log that this directory lacks.
+    // PD has a later checkpoint than this directory, so a deletion relied on a log that is missing here.
     const later = [...gaps, ...missed].filter(({ fromTs }) => fromTs > checkpointTs);
     return [...missed, ...later.map((gap) => ({ ...gap, fromTs: checkpointTs }))];
   }

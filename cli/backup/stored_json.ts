@@ -1,15 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-// The JSON of format 2. Timestamps and the cluster ID are decimal strings, and keys are hexadecimal.
 
 import { hex, parseHex } from "../../src/bytes/hex.ts";
 
 /** The format version that is written. */
 export const VERSION = 2;
 
-/** Compact JSON. */
+/**
+ * Serializes as compact format 2 JSON: timestamps and the cluster ID are decimal strings, and keys are hex.
+ */
 export function storedText(value: object): string {
   return JSON.stringify(value, function (this: Record<string, unknown>, name, converted: unknown): unknown {
-    // The original: a `Buffer` has already converted itself.
+    // Read the original field, because `Buffer.toJSON()` has already run.
     const field = this[name];
     return field instanceof Uint8Array ? hex(field) : typeof field === "bigint" ? String(field) : converted;
   });

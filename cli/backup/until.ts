@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The `--until` option of a restore.
 
 import { physicalMsOf, type Timestamp, timestampOf } from "../../mod.ts";
 import { UsageError } from "../arguments.ts";
@@ -26,10 +25,10 @@ export function parseUntil(text: string | undefined): Until {
   return ms;
 }
 
-/** A time includes its whole millisecond, as far as the backup has it. */
+/** Resolves `--until`. A wall-clock time includes its whole millisecond, up to the end of its window. */
 export function timestampFor(until: Until, manifest: Manifest): Timestamp {
   if (typeof until === "bigint") return until;
-  // Not the end of an earlier window: that would hide a gap.
+  // Do not fall back to the end of an earlier window: that would hide a gap.
   if (until === "latest") return latestTs(manifest);
   const ends = windowsOf(manifest).map(({ toTs }) => toTs);
   return ends.findLast((ts) => physicalMsOf(ts) === until) ??

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Which timestamps a backup can restore, and which files each needs.
+// Computes the restorable windows of a backup and the files that each needs.
 
 import type { Timestamp } from "../../mod.ts";
 import { showMoment } from "../duration.ts";
@@ -25,7 +25,7 @@ export interface Chain extends Window {
   readonly logs: readonly LogFile[];
 }
 
-/** What is wrong with a file. */
+/** Damage to a file. */
 export interface Fault {
   readonly message: string;
   /** A log is intact up to this checkpoint. */
@@ -59,14 +59,17 @@ export function holesOf(
   );
 }
 
-/** The parts of the windows that no matching snapshot has confirmed, so they lack whatever has bypassed the log. */
+/**
+ * The parts of the windows that no matching snapshot has confirmed. They may lack writes that bypassed the
+ * log.
+ */
 export function unconfirmedOf(
   { snapshots, gaps }: Omit<Files, "logs">,
   windows: readonly Window[],
 ): Window[] {
   const confirmed = snapshots.flatMap(({ ts: toTs, isChecked }, at): Window[] => {
     const previousTs = snapshots[at - 1]?.ts ?? toTs;
-    // With a gap in between, it was compared with a snapshot that this copy lacks.
+    // With a gap in between, the snapshot was compared with one that this copy lacks.
     const hasGap = gapsAfter({ gaps }, previousTs).some(({ fromTs }) => fromTs < toTs);
     return isChecked ? [{ fromTs: hasGap ? toTs : previousTs, toTs }] : [];
   });
@@ -100,12 +103,12 @@ export function filesOfChain({ snapshot, logs }: Chain): BackupFile[] {
   return [...dataFilesOf(snapshot), ...logs];
 }
 
-/** With the file that lists the snapshot's parts, which a copy or a rebuilt manifest needs. */
+/** Also includes the file that lists the snapshot's parts, which a copy or a rebuilt manifest needs. */
 export function allFilesOfChain({ snapshot, logs }: Chain): BackupFile[] {
   return filesOf({ snapshots: [snapshot], logs });
 }
 
-/** What remains without the faulty snapshots, and with each faulty log cut at its last intact checkpoint. */
+/** Drops faulty snapshots, and truncates each faulty log at its last intact checkpoint. */
 export function intactPart<T extends Files>(files: T, faults: Faults): T {
   return {
     ...files,
@@ -123,7 +126,7 @@ export function showWindows(windows: readonly Window[]): string {
   return texts.join(", and ") || "nothing";
 }
 
-/** Its `toTs` is before its `fromTs` if the snapshot itself is in a gap. */
+/** The longest chain from a snapshot. `toTs` is before `fromTs` if the snapshot itself is in a gap. */
 function chainOf(snapshot: SnapshotFile, files: Files): Chain {
   const logs: LogFile[] = [];
   let toTs = snapshot.ts;
