@@ -1,35 +1,35 @@
 // SPDX-License-Identifier: Apache-2.0
-// What to do about an error that the doctor met. The kind of an error is not enough: a store that is asked for
-// PD's service and a store of another API version are both "unsupported".
+// Maps the errors of `tikv doctor` to advice. The error kind alone is not enough: a PD request sent to a
+// store and an API version mismatch are both "unsupported".
 
 import { TikvError } from "../mod.ts";
 import { isUnimplemented } from "../src/pd/pd_error.ts";
 import { codeOf } from "../src/rpc/http2/connection_lost.ts";
 
-/** What was being done, and how. */
+/** The failed step and the connection settings. */
 export interface Circumstances {
-  /** Asking PD who it is, asking the cluster something, or reading a key. */
+  /** Connecting to PD, querying cluster metadata, or reading a key. */
   readonly step: "pd" | "cluster" | "read";
-  /** Whether the port that was dialled speaks TLS, where that was looked at. */
+  /** Whether the dialled port uses TLS; undefined if unknown. */
   readonly speaksTls?: boolean | undefined;
   readonly hasTls: boolean;
   readonly hasCertificate: boolean;
   readonly hasAddressMap: boolean;
-  /** Something was wrong before, which may be why. */
+  /** An earlier check failed, which may be the cause. */
   readonly hasBadRows: boolean;
 }
 
 interface Facts extends Circumstances {
   readonly kind: TikvError["kind"] | undefined;
-  /** What the runtime or OpenSSL calls it. */
+  /** The error code of the runtime or OpenSSL. */
   readonly code: string;
-  /** The server speaks gRPC and does not know the service. */
+  /** The server returned gRPC UNIMPLEMENTED. */
   readonly isOtherService: boolean;
-  /** What was waited for in vain. */
+  /** The backoff reasons of the failed call. */
   readonly waits: readonly string[];
 }
 
-/** What to do about an error; undefined when its own message has to do. */
+/** Returns advice for an error, or undefined if there is none. */
 export function adviceOf(error: unknown, about: Circumstances): string | undefined {
   const facts: Facts = {
     ...about,
@@ -48,7 +48,7 @@ function hasCause(error: unknown, isIt: (error: unknown) => boolean): boolean {
 
 const PD_PORT = "--pd takes the client address of PD, port 2379 by default";
 
-/** The first one that fits is given. */
+/** The first match wins. */
 const ADVICE: readonly { readonly when: (facts: Facts) => boolean; readonly advice: string }[] = [
   {
     when: ({ step, isOtherService }) => step === "pd" && isOtherService,

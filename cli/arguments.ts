@@ -1,26 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-// Takes a command line apart: which words are options, which are values. What is a value is kept as typed.
+// Splits a command line into options and positional arguments. Values are kept verbatim.
 
 import { nearestName } from "../src/config/checks.ts";
 
-/** A mistake on the command line; the program ends with code 2. */
+/** Invalid usage; the process exits with code 2. */
 export class UsageError extends Error {}
 
-/** What an option takes; `list` may be given more than once. */
+/** The type of an option; a `list` option can be repeated. */
 export type OptionType = "text" | "flag" | "list";
 
-/** The words of a command line. */
 export interface Arguments {
-  /** What is no option, in order; the first one is the command. */
+  /** The positional arguments; the first is the command. */
   readonly words: readonly string[];
   readonly options: Readonly<Record<string, string | true | readonly string[]>>;
 }
 
 /**
- * Tells options from values.
+ * Separates options from positional arguments.
  *
- * A word that begins with "-" and a digit is a value, and after `--` every word is one. A `--` in front
- * of the command ends nothing: task runners put it there.
+ * Negative numbers and everything after `--` are positional. A `--` before the command is ignored, because
+ * task runners insert one.
  */
 export function parseArguments(
   args: readonly string[],
@@ -75,8 +74,7 @@ function isNumber(word: string): boolean {
   return /^-\.?\d/.test(word);
 }
 
-// A shell hands over bytes. The runtimes make this character of those that are not UTF-8, and what was
-// typed is lost.
+// Runtimes decode invalid UTF-8 in arguments to U+FFFD, which loses the original bytes.
 function assertReadable(word: string): void {
   if (!word.includes("\ufffd")) return;
   throw new UsageError(
@@ -85,7 +83,7 @@ function assertReadable(word: string): void {
   );
 }
 
-/** `, did you mean …?` when a known name is near; empty otherwise. */
+/** Returns `, did you mean …?` if a known name is similar, or an empty string. */
 export function suggestion(name: string, known: readonly string[], prefix = ""): string {
   const near = nearestName(name, new Set(known));
   return near === undefined ? "" : `, did you mean "${prefix}${near}"?`;

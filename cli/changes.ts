@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv changes`: transactions as lines of JSON, as they are committed.
+// `tikv changes`: streams committed transactions as JSON Lines.
 
 import { type Client, type Timestamp, timestampOf } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
@@ -12,7 +12,7 @@ import { rangeOf } from "./range.ts";
 import { spillDirectory } from "./spill_directory.ts";
 import type { ClientWork } from "./work.ts";
 
-/** Prints what is committed in a range until Ctrl-C, or `--limit` transactions. */
+/** Prints the transactions of a range until Ctrl-C or `--limit`. */
 export function changes(line: CommandLine): ClientWork {
   const since = sinceOf(line);
   const limit = numberOf(line, "limit") ?? Infinity;

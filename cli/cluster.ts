@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The commands that look at the cluster itself. They talk to PD only, so they work while stores do not.
+// `tikv regions`, `stores` and `tso`. They use only PD, so they work while the stores are down.
 
 import { logicalOf, physicalMsOf } from "../src/types.ts";
 import type { Pd } from "../src/pd/mod.ts";
@@ -11,7 +11,6 @@ import { rangeOf } from "./range.ts";
 
 const REGION_LIMIT = 100;
 
-/** `tikv regions`. */
 export async function regions(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   if (line.values.top === true) return await hotRegions(pd, line, print);
   const limit = numberOf(line, "limit") ?? REGION_LIMIT;
@@ -40,7 +39,6 @@ export async function regions(pd: Pd, line: CommandLine, print: Print): Promise<
   if (found.length >= limit) console.error(`(stopped at ${limit} regions: see --limit)`);
 }
 
-/** `tikv stores`. */
 export async function stores(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   const found = await pd.stores();
   if (line.isJson) {
@@ -57,7 +55,6 @@ export async function stores(pd: Pd, line: CommandLine, print: Print): Promise<v
   await print(table(["store", "address", "state", "version", "labels"], rows));
 }
 
-/** `tikv tso`. */
 export async function tso(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   const started = performance.now();
   const timestamp = await pd.timestamp();

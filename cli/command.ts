@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// How a command is declared. Parsing, help, shell completion and the reference page derive from it.
+// The types of command declarations, from which parsing, help, shell completion and the reference page
+// derive.
 
 import type { OptionType } from "./arguments.ts";
 import type { Run } from "./work.ts";
@@ -20,7 +21,7 @@ export interface Command {
   readonly options: Options;
   /** Command lines without the program name. */
   readonly examples: readonly string[];
-  /** It makes lasting changes, so an option of another command is an error rather than a warning. */
+  /** The command has side effects, so an option that it does not accept is an error rather than a warning. */
   readonly isWrite?: true;
   /** Options that only cause a warning despite `isWrite`. */
   readonly ignores?: readonly string[];

@@ -16,7 +16,7 @@ export type Differences = Map<
 /** Entries in ascending key order. */
 export type Pages = AsyncIterable<readonly Entry[]>;
 
-/** Reads both streams to their end, holding one page of each. */
+/** Consumes both streams, holding one page of each in memory. */
 export async function compareEntries(expected: Pages, actual: Pages): Promise<Differences> {
   const differences: Differences = new Map();
   const note = (kind: "missing" | "changed" | "extra", { key }: Entry): void => {

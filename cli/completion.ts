@@ -4,7 +4,6 @@
 import { UsageError } from "./arguments.ts";
 import { choicesIn, type Commands, GLOBAL_OPTIONS, type Option, optionsIn } from "./command.ts";
 
-/** The completion script for a shell. */
 export function completionScript(commands: Commands, shell: string | undefined): string {
   const contexts = contextsOf(commands);
   if (shell === "bash") return bash(contexts);
@@ -13,7 +12,7 @@ export function completionScript(commands: Commands, shell: string | undefined):
   throw new UsageError(`unsupported shell "${shell}": expected bash, zsh or fish`);
 }
 
-/** What may follow `tikv`, `tikv txn` or `tikv txn export`. */
+/** The completions after a command prefix such as `tikv`, `tikv txn` or `tikv txn export`. */
 interface Context {
   readonly path: string;
   readonly words: readonly string[];

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What commands that run until they are stopped write to standard error, so that a stall does not go unnoticed.
 
 import type { ClientEvent } from "../mod.ts";
 import { systemClock } from "../src/async/clock.ts";
@@ -12,7 +11,10 @@ export function createWarningLog(): (message: string) => void {
   return oncePer({ clock: systemClock, intervalMs: 60_000 }, warn);
 }
 
-/** Returns an observer that prints a client's warnings, why its connections fail, and when they recover. */
+/**
+ * Returns an observer that logs client warnings, connection failures and recoveries, so that a stall of a
+ * long-running command is visible.
+ */
 export function createConnectionLog(): (event: ClientEvent) => void {
   const failed = new Set<string>();
   const warnOncePerMinute = createWarningLog();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv copy`: a range of one cluster into another, which then follows it.
+// `tikv copy`: replicates a transactional range to another cluster or keyspace.
 
 import {
   type Client,
@@ -34,7 +34,9 @@ import { spillDirectory } from "./spill_directory.ts";
 import { commitWrites } from "./txn_write.ts";
 import type { ClientWork } from "./work.ts";
 
-/** Copies what is there, compares both, and goes on with what changes until Ctrl-C, or with `--once` not. */
+/**
+ * Copies a snapshot, catches up, compares both sides, then applies changes until Ctrl-C (unless `--once`).
+ */
 export function copy(line: CommandLine): ClientWork {
   const to = textOf(line, "to");
   if (to === undefined) {
@@ -62,19 +64,21 @@ export function copy(line: CommandLine): ClientWork {
   };
 }
 
-/** The cluster, and the keyspace if its keys have one. */
+/**
+ * The cluster ID and keyspace ID. Part of the state file and the barrier name, so the format must not change.
+ */
 function placeOf({ clusterId, pd }: Client): string {
   const { keyspaceId } = pd.gcSteps.scope;
   return keyspaceId === NULL_KEYSPACE_ID ? `${clusterId}` : `${clusterId} keyspace ${keyspaceId}`;
 }
 
-/** As for the first cluster, but that the address may have a keyspace of its own. */
+/** The source's connect options, except that a keyspace in the target URL takes precedence. */
 async function targetOptionsOf(line: CommandLine, to: string): Promise<Parameters<typeof connect>[1]> {
   const { keyspace, ...options } = await connectOptionsOf(line);
   return splitTikvUrl(to).keyspace !== undefined ? options : { ...options, keyspace };
 }
 
-/** The command line as if the target were its cluster. */
+/** The command line with `--pd` set to the target. */
 async function targetLineOf(line: CommandLine): Promise<CommandLine> {
   const pd = textOf(line, "to") ?? "";
   const { keyspace } = await connectOptionsOf(line);
@@ -131,12 +135,12 @@ class Copy {
     }
   }
 
-  /** Whether garbage collection has passed what the next run would begin with as well. */
+  /** Whether GC has passed the checkpoint, so that resuming would fail too. */
   #isTooLate(error: unknown): boolean {
     return this.#path !== undefined && TikvError.is(error) && error.kind === "snapshot-too-old";
   }
 
-  /** Saves how far it is, and lets PD keep what the next run needs. */
+  /** Saves the checkpoint and leaves the GC barrier for the next run. Returns how to resume. */
   async #pause(): Promise<string> {
     const { keepMs } = this.#options;
     if (this.#path === undefined || this.#state === undefined) {
@@ -177,7 +181,10 @@ class Copy {
     return await this.#follow(signal);
   }
 
-  /** Not every range, and no old store, can be followed: that is found out before anything is removed or written. */
+  /**
+   * Opens a trial feed, so that an unsupported range or TiKV version fails before anything is deleted or
+   * written.
+   */
   async #assertFollowable(signal: AbortSignal): Promise<void> {
     const { source, range } = this.#options;
     const enough = AbortSignal.timeout(PROBE_MS);
@@ -188,11 +195,11 @@ class Copy {
     }
   }
 
-  /** What is there would be mixed with the copy. */
+  /** Throws if the target range has keys, which would mix with the copy. With `--replace`, deletes them. */
   async #assertFree(signal: AbortSignal): Promise<void> {
     const { target, range, line } = this.#options;
     const snapshot = await target.snapshot();
-    // The first request that the stores of the other cluster get.
+    // This is the first request to the target's stores, so an API version mismatch surfaces here.
     await snapshot.scanKeys(range, { limit: 1 }).toArray().catch((error) => {
       if (!TikvError.is(error) || error.kind !== "unsupported") throw error;
       const how = "pass --to 'tikv://HOST:PORT?keyspaceName=NAME' if it has API version 2";
@@ -230,7 +237,9 @@ class Copy {
     await this.#save(true);
   }
 
-  /** Applies changes in their order, several transactions in one, and compares once it has caught up. */
+  /**
+   * Applies changes in commit order, batching source transactions, and compares both sides once caught up.
+   */
   async #follow(signal: AbortSignal): Promise<number> {
     const { source, target, range, line } = this.#options;
     const state = this.#state;
@@ -243,7 +252,7 @@ class Copy {
     const since = state.cursor ?? state.ts;
     for await (const event of source.changes(range, { since, signal, spillDirectory: spillDirectory() })) {
       for (const { key, value } of event.changes) {
-        // Outside its range the target has data of its own, which the comparison does not cover.
+        // The target may have unrelated data outside the range, which the comparison does not cover.
         if (!contains(range, key)) continue;
         waiting.set(key, value);
         bytes += key.length + (value?.length ?? 0);
@@ -266,7 +275,7 @@ class Copy {
     return 0;
   }
 
-  /** Nothing is applied meanwhile, so that the copy stands still at the moment. */
+  /** No changes are applied during the comparison, so the target stays at the source's state at `ts`. */
   async #compare(ts: Timestamp, signal: AbortSignal): Promise<boolean> {
     const { source, target, range, line, print } = this.#options;
     const [there, here] = [{ entries: 0, checksum: 0n }, { entries: 0, checksum: 0n }];
@@ -291,7 +300,7 @@ class Copy {
     if (!isUrgent && now - this.#savedAt < SAVE_MS) return;
     this.#savedAt = now;
     if (this.#path !== undefined) await writeCopyState(this.#path, this.#state);
-    // Only now: after a crash the next run starts from the file.
+    // Advance the barrier only after saving: after a crash, the next run resumes from the file.
     this.#history?.advance(this.#state.doneTs ?? this.#state.ts);
   }
 }
@@ -321,11 +330,11 @@ async function* summed(pages: Pages, sum: { entries: number; checksum: bigint })
 
 const BATCH_BYTES = 1 << 20;
 const SAVE_MS = 2_000;
-/** Refusals come at once; the first word of a large range may take longer. */
+/** A rejected subscription fails immediately; the first event of a large range may take longer than this. */
 const PROBE_MS = 5_000;
 const KEEP_MS = 3_600_000;
 /** The limits of a barrier's TTL. */
 const MIN_KEEP_MS = 1_000;
 const MAX_KEEP_MS = 2 ** 31 - 1;
-/** As for a comparison that did not hold. */
+/** The exit code of a failed comparison. */
 const DIFFERENT = 1;

@@ -1,26 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-// How far a copy is: a file that the next run goes on from.
 
 import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { hex, parseHex } from "../src/bytes/hex.ts";
 import type { Timestamp } from "../mod.ts";
 import { InputError } from "./input.ts";
 
-/** What the copy is of, and how far it is. */
+/** The checkpoint in the `--state` file. */
 export interface CopyState {
-  /** From where, to where, and which keys: another copy must not go on with it. */
+  /** Identifies the source, target and range, so that a different copy cannot resume from the file. */
   readonly what: string;
-  /** The moment that was copied first. */
+  /** The timestamp of the initial snapshot. */
   readonly ts: Timestamp;
-  /** From which key on that is still to be done; undefined when it is over. */
+  /** The first snapshot key not yet copied; undefined once the snapshot is complete. */
   readonly next: Uint8Array | undefined;
-  /** Changes up to here are there. */
+  /** The feed position up to which changes are applied. */
   readonly cursor: string | undefined;
-  /** The moment of the cursor, whose history the next run needs. */
+  /** All changes up to this timestamp are applied. The next run needs the MVCC history after it. */
   readonly doneTs: Timestamp | undefined;
 }
 
-/** Reads the file; undefined when there is none. */
+/** Returns undefined if the file does not exist. */
 export async function readCopyState(path: string, what: string): Promise<CopyState | undefined> {
   let text: string;
   try {
@@ -61,7 +60,6 @@ export async function assertWritable(path: string): Promise<void> {
   }
 }
 
-/** Writes the file in one step, so that it is whole at any time. */
 export async function writeCopyState(path: string, state: CopyState): Promise<void> {
   const { what, ts, next, cursor, doneTs } = state;
   const text = JSON.stringify({

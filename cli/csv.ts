@@ -1,29 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
-// Tables as text (RFC 4180), with any separator and any line ends. Strict: what could be read in two ways
-// is refused. Own code, because csv-parse 7.0.3 takes three times as long, and names the last line of the
-// file where a quote was left open.
+// A strict CSV parser (RFC 4180) for any separator and line ending; ambiguous input is rejected. csv-parse
+// 7.0.3 is not used because it takes three times as long, and reports an unclosed quote at the last line of
+// the file.
 
 import { Buffer } from "node:buffer";
 import { type Cutter, isBatchFull, MAX_COLUMNS, MAX_STRING_BYTES, placeIn, TextFault } from "./records.ts";
 
-/** How the cells of a table are told apart. */
+/** The delimiter and quoting rules of a CSV file. */
 export interface CsvForm {
   readonly separator: string;
-  /** One space behind a separator belongs to it. */
+  /** Skip one space after each separator. */
   readonly hasSpaces?: boolean | undefined;
-  /** Quotes are characters like any other, as databases export them. */
+  /** Quotes are ordinary characters, as in database exports. */
   readonly isUnquoted?: boolean | undefined;
   /** A BOM at the start of a row, where files were concatenated, is not part of the first cell. */
   readonly skipsBom?: boolean | undefined;
 }
 
-/** A row, and where the next one begins. */
+/** A row and the offset of the next one. */
 export interface CsvRow {
   readonly cells: readonly string[];
   readonly next: number;
 }
 
-/** Cuts text into rows of cells. Lines without anything are no rows. */
+/** Returns a parser of CSV rows that skips blank lines. */
 export function csvCutter(form: CsvForm): Cutter<readonly string[]> {
   return (text, isLast, records): number => {
     let end = 0;
@@ -37,12 +37,12 @@ export function csvCutter(form: CsvForm): Cutter<readonly string[]> {
   };
 }
 
-/** Whether a row is an empty line, or one of spaces only. */
+/** Whether a row is empty or only whitespace. */
 export function isBlank(cells: readonly string[]): boolean {
   return cells.length === 1 && cells[0]?.trim() === "";
 }
 
-/** The row that begins at an offset; undefined when the text ends before it does and more is to come. */
+/** Parses the row at `start`. Returns undefined if it is incomplete and more input follows. */
 export function rowAt(
   text: string,
   start: number,
@@ -87,12 +87,14 @@ export function rowAt(
     at++;
   }
   const isCr = text.charCodeAt(at) === CR;
-  // The row may go on, or the line end may.
+  // The next chunk may continue the row, or complete a CRLF.
   if (!isLast && (at >= length || (isCr && at === length - 1))) return undefined;
   return { cells, next: Math.min(length, at + (isCr && text.charCodeAt(at + 1) === LF ? 2 : 1)) };
 }
 
-/** Halves doubled quotes. On a long cell `replaceAll()` would allocate for each of millions of matches. */
+/**
+ * Unescapes doubled quotes. On a long cell, `replaceAll()` would allocate for each of millions of matches.
+ */
 function unquoted(cell: string): string {
   if (cell.length < 1 << 16) return cell.replaceAll('""', '"');
   const bytes = Buffer.from(cell);
@@ -107,7 +109,7 @@ function isEndOfCell(code: number, separator: number): boolean {
   return code === separator || code === LF || code === CR;
 }
 
-/** The offset of the quote that closes the one at `open`; undefined when there is none yet. */
+/** The offset of the quote that closes the one at `open`; undefined if it is not in the text yet. */
 function closingQuote(text: string, open: number): number | undefined {
   for (let at = text.indexOf('"', open + 1); at >= 0; at = text.indexOf('"', at + 2)) {
     if (text.charCodeAt(at + 1) !== QUOTE) return at;

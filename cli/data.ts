@@ -15,7 +15,7 @@ import { otherKindIn } from "./other_kind.ts";
 import { rangeOf } from "./range.ts";
 import { rawOf, storeOf } from "./store.ts";
 
-/** What a command ends with: 0 done, 1 not there (see the help for the others). */
+/** 0 for success; 1 if a key is not found or a comparison fails. */
 export type ExitCode = 0 | 1;
 
 const SCAN_LIMIT = 100;
@@ -26,7 +26,6 @@ function keyOf(line: CommandLine, text = ""): Uint8Array {
   return parseBytes(text, line.keys);
 }
 
-/** The time to live that was asked for. */
 function ttlOf(line: CommandLine): PutOptions {
   return { ttlSeconds: numberOf(line, "ttl") };
 }
@@ -45,7 +44,7 @@ async function stdin(line: CommandLine): Promise<Uint8Array> {
   return joinBytes(chunks);
 }
 
-/** A value as JSON has it; what is no text says that it is escaped. */
+/** Formats a value for JSON output. A value that is not UTF-8 is escaped and marked as such. */
 function valueInJson(
   value: Uint8Array | undefined,
   encoding: Encoding,
@@ -55,7 +54,10 @@ function valueInJson(
   return encoding === "text" && textIn(value) === undefined ? { text, encoding: "escaped" } : { text };
 }
 
-/** A single value: a text as it is, also of several lines, unless it would steer the terminal. */
+/**
+ * Formats a single value: verbatim if it is text, even multi-line, but escaped if it has terminal control
+ * characters.
+ */
 function showValue(value: Uint8Array, encoding: Encoding): string {
   // A pipe gets `--values utf8` unchanged.
   const isGuarded = encoding === "text" || (encoding === "utf8" && process.stdout.isTTY === true);
@@ -66,7 +68,6 @@ function showValue(value: Uint8Array, encoding: Encoding): string {
   return showInLine(value, "text");
 }
 
-/** `tikv get`. */
 export async function get(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
   const keys = line.operands.map((text) => keyOf(line, text));
   const found = await storeOf(client, line).batchGet(keys);
@@ -89,7 +90,6 @@ export async function get(client: Client, line: CommandLine, print: Print): Prom
   return 1;
 }
 
-/** `tikv put`. */
 export async function put(client: Client, line: CommandLine): Promise<ExitCode> {
   const [keyText, valueText = ""] = line.operands;
   const value = valueText === "-" ? await stdin(line) : parseBytes(valueText, line.valuesAs);
@@ -118,7 +118,6 @@ export async function remove(client: Client, line: CommandLine): Promise<ExitCod
   return 0;
 }
 
-/** `tikv scan`. */
 export async function scan(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
   const limit = numberOf(line, "limit") ?? SCAN_LIMIT;
   const options = { limit, reverse: line.values.reverse === true };
@@ -153,10 +152,10 @@ export async function scan(client: Client, line: CommandLine, print: Print): Pro
   return 0;
 }
 
-/** `tikv count`. */
 export async function count(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
   const range = rangeOf(line) ?? {};
-  // The stores read the whole range. Each request still has its own timeout.
+  // Counting reads the whole range, so the default timeout is long. Each request keeps the per-request
+  // timeout.
   const timeoutMs = numberOf(line, "timeout-ms") ?? COUNT_TIMEOUT_MS;
   const keys = await storeOf(client, line).count(range, { timeoutMs });
   await print(line.isJson ? json({ count: keys }) : String(keys));
@@ -174,7 +173,6 @@ function refuseTxn(line: CommandLine): void {
   if (line.values.txn === true) throw new UsageError(`${line.command} is for raw data: omit --txn`);
 }
 
-/** `tikv ttl`. */
 export async function ttl(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
   refuseTxn(line);
   const left = await rawOf(client, line).ttl(keyOf(line, line.operands[0]));
@@ -184,7 +182,6 @@ export async function ttl(client: Client, line: CommandLine, print: Print): Prom
   return left === undefined ? 1 : 0;
 }
 
-/** `tikv cas`. */
 export async function cas(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
   const [keyText, valueText = ""] = line.operands;
   const expectText = textOf(line, "expect");

@@ -15,11 +15,11 @@ import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } f
 import { hasRawData, isUnreadable, otherKindIn } from "./other_kind.ts";
 import { warn } from "./warn.ts";
 
-/** What a command is about to do. */
+/** The kind of access that a command needs. */
 export type Access =
   /** Opens a change feed. */
   | { readonly action: "subscribe"; readonly range?: RangeInput | undefined }
-  /** Writes transactional data or boundaries. */
+  /** Writes transactional data or splits regions at encoded keys. */
   | { readonly action: "txn-write"; readonly range?: RangeInput | undefined }
   | { readonly action: "raw-put" | "raw-delete"; readonly keys: readonly Uint8Array[] }
   | { readonly action: "raw-delete-range"; readonly range: RangeInput }
@@ -43,7 +43,7 @@ export async function checkDataMode(line: CommandLine, access: Access): Promise<
   try {
     await check(client, line, access);
   } catch (error) {
-    // The stores have another API version, which the command itself reports.
+    // The stores have another API version; the command's own request will report that.
     if (isUnreadable(error)) return;
     if (isRequired || !TikvError.is(error)) throw error;
     warn(`could not check for data of the other mode: ${error.message}`);
@@ -67,9 +67,9 @@ export function isHazardousKey(key: Uint8Array): boolean {
 }
 
 /**
- * Why a raw put of this value is refused whatever the cluster holds; undefined if it is not. Even without a change
- * feed, a store parses each write to these column families, and panics on some malformed records (`decode_write`
- * and `decode_lock` in TiKV's `components/resolved_ts/src/cmd.rs`, v8.5.7).
+ * Returns why a raw put of this value is unsafe on any cluster, or undefined. Even without a change feed, a
+ * store parses each write to these column families, and panics on some malformed records (`decode_write` and
+ * `decode_lock` in TiKV's `components/resolved_ts/src/cmd.rs`, v8.5.7).
  */
 export function valueHazardOf(line: CommandLine, value: Uint8Array): string | undefined {
   const columnFamily = textOf(line, "cf") ?? "default";
@@ -134,7 +134,10 @@ async function check(client: Client, line: CommandLine, access: Access): Promise
   }
 }
 
-/** A snapshot misses old versions, regions with raw boundaries, and keys whose encoded form is in the range. */
+/**
+ * Finds transactional data that a snapshot scan misses: old versions, regions with raw boundaries, and keys
+ * whose encoded form is in the range.
+ */
 async function hiddenTransactions(
   probe: DataProbe,
   line: CommandLine,
@@ -171,7 +174,7 @@ async function checkRawKeys(
   );
 }
 
-/** Why raw writes to these keys are dangerous next to transactions; undefined if they are not. */
+/** Returns why raw writes to these keys are unsafe on a cluster with transactions, or undefined. */
 function hazardOf(
   keys: readonly Uint8Array[],
   { isPut, columnFamily }: { readonly isPut: boolean; readonly columnFamily: string | undefined },
@@ -187,7 +190,7 @@ function hazardOf(
 }
 
 const APART = "the modes can corrupt each other (--allow-mixed skips this check)";
-/** The first bytes of the records that transactions store in each column family. */
+/** The type bytes that start the write and lock records of transactions. */
 const RECORD_TYPES: ReadonlyMap<string, string> = new Map([["write", "PDLR"], ["lock", "PDLSH"]]);
 const PROBE_MS = 5_000;
 const FEED = /^(?:tikv-backup-|tikv-copy-|ticdc)/;

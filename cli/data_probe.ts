@@ -10,20 +10,20 @@ import type { PdRegion } from "../src/pd/mod.ts";
 /** Transactions append a timestamp of this size to their keys. */
 export const TIMESTAMP_BYTES = 8;
 
-/** How much of a cluster is read: its first regions, and as many from `start`. */
+/** The regions to probe: the first `regions` of the cluster, and as many from `start`. */
 export interface Sample {
   readonly start: Uint8Array | undefined;
   readonly regions: number;
-  /** Pages of long transactional values to read past when looking for a raw key. */
+  /** The number of pages of transactional values to skip when searching for a raw key. */
   readonly pages: number;
 }
 
 /** A sample that is cheap enough for every write. */
 export const QUICK: Omit<Sample, "start"> = { regions: 16, pages: 2 };
-/** A sample for commands that run for long. */
+/** A larger sample, for long-running commands. */
 export const THOROUGH: Omit<Sample, "start"> = { regions: 256, pages: 64 };
 
-/** Whether a key of this column family has the form that transactions write. */
+/** Whether a key in this column family is MVCC-encoded. */
 export function isMvccKey(key: Uint8Array, columnFamily: string = "default"): boolean {
   const encoded = columnFamily === "lock" ? key : key.subarray(0, -TIMESTAMP_BYTES);
   // `load` tests every key, and a failed decoding is slow. The last byte of an encoded key is a padding marker.
@@ -69,7 +69,7 @@ export class DataProbe {
     return false;
   }
 
-  /** A raw key in a column family that transactions parse. */
+  /** Returns a raw key from the write or lock column family, if the first key of either is raw. */
   async #foreignKey(range: KeyRange): Promise<Uint8Array | undefined> {
     return (await this.#firstKeys(range)).find(({ key, family }) => !isMvccKey(key, family))?.key;
   }
@@ -83,7 +83,7 @@ export class DataProbe {
   }
 
   async *#windows(sample: Sample): AsyncGenerator<{ range: KeyRange; regions: PdRegion[] }, void> {
-    // The encoding of transactions leaves the first 8 bytes of a key as they are.
+    // The memcomparable encoding leaves the first 8 bytes of a key unchanged.
     for (const start of sample.start?.length ? [sample.start.subarray(0, 8), EMPTY] : [EMPTY]) {
       const regions: PdRegion[] = [];
       for await (const region of this.#client.pd.regions({ start }, { pageSize: sample.regions })) {
@@ -104,7 +104,8 @@ async function rawKeyIn(raw: Raw, range: KeyRange, pages: number): Promise<Uint8
     const found = keys.find((key) => !isMvccKey(key));
     const last = keys[PAGE_KEYS - 1];
     if (found !== undefined || last === undefined) return found;
-    // The first skips pass no key that is short enough to crash a store; later ones widen to cover the range.
+    // Early skips cannot pass a key that is short enough to crash a store; later ones widen to cover the
+    // range.
     start = prefixEnd(last.subarray(0, Math.max(1, TIMESTAMP_BYTES - 1 - (page >> 2))));
     if (!contains(range, start) || start.length === 0) return undefined;
   }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv doctor`: what PD says, what is dialled, what answered, and what is wrong.
+// `tikv doctor`: checks connectivity, configuration and health, and suggests fixes.
 
 import { type ApiVersion, connect, TikvError } from "../mod.ts";
 import { Pd, type PdStore } from "../src/pd/mod.ts";
@@ -17,16 +17,15 @@ import { json, type Print, table } from "./output.ts";
 import { hostPortOf, refusalOf, resolves, speaksTls } from "./probe.ts";
 import { reserveBytesOf } from "./store_config.ts";
 
-/** One thing that was looked at. */
+/** One row of the report. The field names are part of the `--json` output. */
 interface Finding {
   readonly what: string;
-  /** As the cluster or the user gave it. */
+  /** The value advertised by the cluster or given by the user. */
   readonly says: string;
-  /** As it is dialled from here. */
+  /** The address after `--address-map`. */
   readonly dialled: string;
   readonly answer: string;
   readonly isGood: boolean;
-  /** What to do about it. */
   readonly advice?: string | undefined;
 }
 
@@ -34,7 +33,7 @@ const BOUNDARIES = "region boundaries";
 const DATA_MODE = "data mode";
 const PROBE_KEY = "tikv-doctor/probe";
 
-/** Looks at everything; returns whether all is well. */
+/** Runs all checks and returns whether they passed. */
 export async function doctor(line: CommandLine, print: Print): Promise<boolean> {
   const examination = new Examination(await connectOptionsOf(line), line.values.txn === true);
   await examination.run(pdAddressesOf(line));
@@ -42,7 +41,7 @@ export async function doctor(line: CommandLine, print: Print): Promise<boolean> 
   return examination.findings.every(({ isGood }) => isGood);
 }
 
-/** Goes from the addresses that were given to a key that is read. What was found stays when a later step fails. */
+/** Runs the checks in order, from the PD seeds to a test read. Findings are kept if a later step fails. */
 class Examination {
   readonly findings: Finding[] = [];
   readonly #options: LineConnectOptions;
@@ -89,7 +88,7 @@ class Examination {
     this.findings.push({ says: "", dialled: "", answer: isGood ? "ok" : "", isGood, ...finding });
   }
 
-  /** Connects to one address of PD alone, so that each is known to be good or not. */
+  /** Connects to a single PD seed, so that each seed gets a separate result. */
   async #askSeed(seed: string): Promise<Pd | undefined> {
     const says = addressOf(seed);
     const what = "PD as given";
@@ -105,7 +104,7 @@ class Examination {
       this.#add({ what, says, dialled, answer: "serves PD", isGood: true });
       return pd;
     } catch (error) {
-      // A wrong option, and not a wrong server.
+      // An invalid option, not a server problem.
       if (!TikvError.is(error)) throw error;
       const about = { step: "pd", speaksTls: await speaksTls(hostPortOf(dialled)) } as const;
       this.#add({ what, says, dialled, ...this.#judge(error, about) });
@@ -136,7 +135,7 @@ class Examination {
     });
   }
 
-  /** Looks for transactional data on either side of the first raw region boundary. */
+  /** Checks for transactional data on either side of the first raw region boundary. */
   async #checkBoundaries(pd: Pd): Promise<void> {
     for await (const left of pd.regions({})) {
       if (left.end.length === 0 || isEncodedBoundary(left.end)) continue;
@@ -182,7 +181,7 @@ class Examination {
     }
   }
 
-  /** A late GC wastes space but breaks nothing, so its findings do not fail the examination. */
+  /** Late GC only wastes space, so its findings are warnings. */
   async #checkGc(seeds: readonly string[]): Promise<void> {
     const client = await connect([...seeds], this.#options);
     try {
@@ -199,7 +198,7 @@ class Examination {
     if (await this.#probe(`store ${id} (${state}, ${version})`, address)) this.#reached.push(store);
   }
 
-  /** A store can serve reads while it refuses writes. */
+  /** A store can serve reads while it rejects writes. */
   async #checkHealth(pd: Pd): Promise<void> {
     const rows = await Promise.all(this.#reached.map(async (known) => {
       const [store = known, stateName, reserveBytes] = await Promise.all([
@@ -220,7 +219,10 @@ class Examination {
     }
   }
 
-  /** Resolves and dials one address the way the client would; tells whether somebody is there. */
+  /**
+   * Resolves and dials an address as the client would, records the result, and returns whether it is
+   * reachable.
+   */
   async #probe(what: string, says: string): Promise<boolean> {
     const unreachable = await this.#reach(what, says);
     const dialled = this.#dialledFor(says);
@@ -228,7 +230,7 @@ class Examination {
     return unreachable === undefined;
   }
 
-  /** What is in the way to an address; undefined when nothing is. */
+  /** Returns a failed finding if the address is unreachable. */
   async #reach(what: string, says: string): Promise<Finding | undefined> {
     const dialled = this.#dialledFor(says);
     const target = hostPortOf(dialled);
@@ -252,7 +254,7 @@ class Examination {
     return (map instanceof Map ? map.get(address) : (map as Record<string, string>)[address]) ?? address;
   }
 
-  /** One whole read through the client: region cache, store connection, API version. */
+  /** An end-to-end read, which exercises the region cache, the store connection and the API version. */
   async #read(seeds: readonly string[]): Promise<void> {
     const { apiVersion = this.#options.keyspace === undefined ? 1 : 2 } = this.#options;
     const what = `read (API version ${apiVersion}${this.#isTxn ? ", transactions" : ""})`;
@@ -266,7 +268,7 @@ class Examination {
     this.#add({ what, ...verdict, advice: advice ?? verdict.advice });
   }
 
-  /** Advice that only the stores can give: whether they answer in the other API version. */
+  /** Retries the read with the other API version, and suggests that version if it succeeds. */
   async #adviceOnVersion(
     seeds: readonly string[],
     tried: ApiVersion,
@@ -314,7 +316,7 @@ class Examination {
   }
 }
 
-/** `host:port` of an address of PD, which may be a URL, or have no port. */
+/** Normalizes a PD address, which may be a URL or lack a port, to `host:port`. */
 function addressOf(url: string): string {
   const [address = url] = parsePdAddresses(url).addresses;
   return address;

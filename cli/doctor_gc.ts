@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The GC rows of `tikv doctor`.
 
 import { type Client, physicalMsOf, type Timestamp } from "../mod.ts";
 import { showDuration, showMoment } from "./duration.ts";
@@ -13,7 +12,7 @@ export interface GcFinding {
   readonly advice: string | undefined;
 }
 
-/** The age of the safe point, and the barriers that have stopped it or hold old history. */
+/** Reports the age of the GC safe point, and barriers that block GC or hold old history. */
 export async function gcFindings(
   client: Client,
   { isTxn }: { readonly isTxn: boolean },

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// The rows of `tikv doctor` about what PD reports of each store.
+// The store checks of `tikv doctor`, based on store heartbeats and each store's status port.
 
 import { TikvError } from "../mod.ts";
 import type { Pd, PdStore, PdStoreReport } from "../src/pd/mod.ts";
 
-/** A row; a good one with advice is a warning. */
+/** A report row. A good one with advice is a warning. */
 export interface StoreFinding {
   readonly what: string;
   readonly says: string;
@@ -13,15 +13,17 @@ export interface StoreFinding {
   readonly advice?: string | undefined;
 }
 
-/** What is known of a store besides its heartbeat. */
+/** Store details that the heartbeat does not carry. */
 export interface StoreFacts {
-  /** PD's name of its state, such as `Disconnected`. */
+  /** The `state_name` of PD's HTTP API, such as `Disconnected`. */
   readonly stateName?: string | undefined;
   /** Its `storage.reserve-space`; undefined if its status port cannot be read. */
   readonly reserveBytes?: number | undefined;
 }
 
-/** PD's own verdict on the heartbeats of a store, which depends on neither the store's clock nor ours. */
+/**
+ * Returns the store state as PD computes it from heartbeats, independent of the store's and the local clock.
+ */
 export async function stateNameOf(pd: Pd, id: bigint): Promise<string | undefined> {
   try {
     const page = await pd.http("GET", `/pd/api/v1/store/${id}`) as { store?: { state_name?: string } } | null;
@@ -33,7 +35,7 @@ export async function stateNameOf(pd: Pd, id: bigint): Promise<string | undefine
   }
 }
 
-/** The disk row of a store, and a row for each condition that it is in. */
+/** Returns the disk row of a store, and a row for each abnormal condition. */
 export function storeFindings(store: PdStore, facts: StoreFacts): StoreFinding[] {
   const conditions = CONDITIONS.filter(({ when }) => when(store, facts))
     .map(({ when: _, ...row }) => ({ what: `store ${store.id} state`, ...row }));

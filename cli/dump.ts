@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv dump`: a range as lines of JSON, and the form of such a line.
+// `tikv dump`: prints a range as JSON Lines.
 
 import { type Client, connect, type Entry, type RangeInput, type Raw } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
@@ -15,9 +15,8 @@ import { supportsTtl } from "./ttl_support.ts";
 /**
  * One line of a dump.
  *
- * A text without a backslash stands for itself. Where there is one, or hex digits, the line says how the text
- * is to be read. Lines that other programs wrote do not say it, nor do those of older dumps, in which every
- * text is `escaped`.
+ * A string without a backslash is literal. A hex string or one with a backslash has an encoding field. Files
+ * from other programs lack these fields, as do older dumps, in which every string is `escaped`.
  */
 export interface DumpLine {
   readonly key: string;
@@ -28,17 +27,16 @@ export interface DumpLine {
   readonly ttlExpiresAt?: string | undefined;
 }
 
-/** The line of an entry. Bytes that the encoding has no form for are `escaped`. */
+/** Formats an entry. Bytes that the requested encoding cannot represent are `escaped`. */
 export function dumpLine({ key, value }: Entry, { keys, valuesAs }: Encodings): DumpLine {
   const [keyText, keyEncoding] = writtenAs(key, keys);
   const [valueText, valueEncoding] = writtenAs(value, valuesAs);
   return { key: keyText, value: valueText, keyEncoding, valueEncoding };
 }
 
-/** How keys and values are written. */
 export type Encodings = Pick<CommandLine, "keys" | "valuesAs">;
 
-/** A text for bytes, and how it is to be read where that has to be said. */
+/** Encodes bytes as a string, and returns the encoding too unless the string is literal. */
 export function writtenAs(bytes: Uint8Array, asked: Encoding): [text: string, encoding?: NamedEncoding] {
   const encoding = asked === "hex" || (asked === "utf8" && textIn(bytes) !== undefined) ? asked : "escaped";
   const text = showBytes(bytes, encoding);
@@ -46,8 +44,8 @@ export function writtenAs(bytes: Uint8Array, asked: Encoding): [text: string, en
 }
 
 /**
- * Prints a range. A reader that leaves ends the scan. What would be an empty backup of data that is there is
- * an error.
+ * Prints a range, stopping if the output pipe closes. Throws if the range has only data of the other mode,
+ * because an empty dump would pass for a backup.
  */
 export async function dump(client: Client, line: CommandLine, print: Print): Promise<0> {
   const limit = numberOf(line, "limit");
@@ -84,7 +82,10 @@ async function ttlClientOf(client: Client, line: CommandLine): Promise<Client | 
   return await connect(pdAddressesOf(line), { ...options, apiVersion: "v1ttl", mode: "raw" });
 }
 
-/** Scans return no TTL, so it takes a request per key. Entries that have vanished since the scan are omitted. */
+/**
+ * RawScan returns no TTL, so this sends RawGetKeyTTL per key. Entries that expired or were deleted since the
+ * scan are omitted.
+ */
 async function linesWithTtl(raw: Raw, page: readonly Entry[], encodings: Encodings): Promise<DumpLine[]> {
   const lines: DumpLine[] = [];
   for (let at = 0; at < page.length; at += TTL_READS) {

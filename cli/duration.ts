@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Lengths of time and moments, as they are typed and shown.
+// Parses and formats durations and timestamps.
 
 import { physicalMsOf, type Timestamp } from "../src/types.ts";
 import { UsageError } from "./arguments.ts";
@@ -17,21 +17,21 @@ export function durationOf(line: CommandLine, name: OptionName): number | undefi
   return ms;
 }
 
-/** A time such as `90s` in milliseconds; undefined for any other text. */
+/** Parses a duration such as `90s` to milliseconds; undefined if invalid. */
 export function parseDuration(text: string): number | undefined {
   const [, count, unit = ""] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(text) ?? [];
   const unitMs = UNITS.find(([known]) => known === unit)?.[1];
   return count === undefined || unitMs === undefined ? undefined : Number(count) * unitMs;
 }
 
-/** A length of time in its largest unit: `2.5 h`. */
+/** Formats a duration in its largest unit: `2.5 h`. */
 export function showDuration(ms: number): string {
   const [unit, unitMs] = UNITS.findLast(([, size]) => ms >= size) ?? ["ms", 1];
   const count = ms / unitMs;
   return `${count < 10 && unitMs > 1 ? Math.floor(count * 10) / 10 : Math.floor(count)} ${unit}`;
 }
 
-/** The time of a timestamp; what PD has never set is none. */
+/** Formats the physical time of a timestamp in ISO 8601, or `-` if it is unset or out of range. */
 export function showMoment(ts: bigint): string {
   const ms = physicalMsOf(ts as Timestamp);
   return ms === 0 || ms > MOST_MS ? "-" : new Date(ms).toISOString();
@@ -44,5 +44,5 @@ const UNITS: readonly (readonly [unit: string, ms: number])[] = [
   ["h", 3_600_000],
   ["d", 86_400_000],
 ];
-/** The last moment that a `Date` can be. */
+/** The maximum value of a `Date`. */
 const MOST_MS = 8.64e15;

@@ -1,26 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-// How bytes are typed and shown on the command line.
+// Parses and formats keys and values for the command line.
 
 import { escapeBytes } from "../src/bytes/escaped.ts";
 import { hex, parseHex } from "../src/bytes/hex.ts";
 import { utf8Decode, utf8Encode } from "../src/bytes/utf8.ts";
 
-/** An encoding that can be asked for with `--keys` and `--values`. */
+/** A value of `--keys` or `--values`. */
 export type NamedEncoding = "utf8" | "hex" | "escaped";
 
 /**
- * How keys or values are written and read.
+ * The text representation of keys or values.
  *
- * Keys are `typed` unless an encoding is named: text, in which `\xNN` stands for a byte and every other
- * backslash for itself. Values are `text`: nothing in it has a meaning, and bytes that are no text are
- * shown as `escaped`.
+ * Keys default to `typed`: `\xNN` is a byte, and any other backslash is literal. Values default to `text`:
+ * input is literal, and output that is not UTF-8 is `escaped`.
  */
 export type Encoding = "typed" | "text" | NamedEncoding;
 
-/** The accepted names of {@linkcode NamedEncoding}. */
 export const ENCODINGS: readonly NamedEncoding[] = ["utf8", "hex", "escaped"];
 
-/** Bytes of what was typed. */
 export function parseBytes(text: string, encoding: Encoding): Uint8Array {
   switch (encoding) {
     case "hex":
@@ -34,7 +31,6 @@ export function parseBytes(text: string, encoding: Encoding): Uint8Array {
   }
 }
 
-/** What to show of bytes. */
 export function showBytes(bytes: Uint8Array, encoding: Encoding): string {
   switch (encoding) {
     case "hex":
@@ -50,17 +46,17 @@ export function showBytes(bytes: Uint8Array, encoding: Encoding): string {
   }
 }
 
-/** The same as {@linkcode showBytes}, in one line and without what would steer a terminal. */
+/** Like {@linkcode showBytes}, but escapes line breaks and control characters in the `text` encoding. */
 export function showInLine(bytes: Uint8Array, encoding: Encoding): string {
   return showBytes(bytes, encoding === "text" ? "typed" : encoding);
 }
 
-/** The text that the bytes are; undefined when they are not UTF-8. */
+/** Decodes UTF-8; undefined if the bytes are invalid. */
 export function textIn(bytes: Uint8Array): string | undefined {
   try {
     return DECODER.decode(bytes);
   } catch {
-    // Not an error here: what is no text is shown in another way.
+    // The caller falls back to escapes.
     return undefined;
   }
 }
@@ -103,7 +99,7 @@ export function hexDigit(code: number = 0): number {
   return lower >= 0x61 && lower <= 0x66 ? lower - 0x57 : NaN;
 }
 
-/** What {@linkcode unescaped} reads as the same bytes. */
+/** The inverse of {@linkcode unescaped} for the `typed` encoding. */
 function showTyped(bytes: Uint8Array): string {
   const text = textIn(bytes);
   if (text !== undefined) {
@@ -123,6 +119,6 @@ function isLikeAnEscape(bytes: Uint8Array): boolean {
 
 const BACKSLASH = 0x5c;
 const LIKE_AN_ESCAPE = /\\(?=x[0-9a-fA-F]{2})/g;
-/** Controls, line ends, marks of direction and of byte order. */
+/** Control characters, line separators, bidirectional marks and the BOM. */
 const STEERING = /[\p{Cc}\p{Zl}\p{Zp}\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/gu;
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });

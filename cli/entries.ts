@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// From the rows of a file to keys and values: which column is which, and how its text is meant.
+// Maps the rows of a file to keys and values: selects the columns and decodes their text.
 
 import { concatBytes } from "../src/bytes/concat.ts";
 import { UsageError } from "./arguments.ts";
@@ -8,19 +8,19 @@ import type { EncodingChoice, EscapeClues, Reading } from "./escape_clues.ts";
 import { InputError } from "./input.ts";
 import type { FileRow } from "./rows.ts";
 
-/** Which columns are stored, and how. */
+/** The column mapping and encodings of a load. */
 export interface EntryPlan extends EncodingChoice {
   readonly keyColumn?: string | undefined;
-  /** A key with columns in it: `user/{id}`. */
+  /** A key with column placeholders, such as `user/{id}`. */
   readonly keyTemplate?: string | undefined;
-  /** Default: `value` when nothing is said of the key, else the whole row as JSON. */
+  /** Defaults to `value` without a key option; otherwise to the whole row as JSON. */
   readonly valueColumn?: string | undefined;
-  /** Whether an empty cell may be stored. An empty value of a dump or an export always is. */
+  /** Whether an empty cell may be stored. Empty values of a dump or an export are always stored. */
   readonly hasEmptyValues: boolean;
   readonly maxEntryBytes: number;
 }
 
-/** Makes entries of rows. */
+/** Converts rows to entries. */
 export class EntryMaker {
   readonly #plan: EntryPlan;
   readonly #keyParts: readonly (string | Uint8Array)[];
@@ -41,7 +41,7 @@ export class EntryMaker {
     this.columns = [...new Set(columns)];
   }
 
-  /** Whether rows are keys and values, as in a dump. */
+  /** Whether the rows have plain `key` and `value` columns, as in a dump. */
   get isPlain(): boolean {
     return this.#plan.keyColumn === undefined && this.#plan.keyTemplate === undefined;
   }
@@ -53,7 +53,7 @@ export class EntryMaker {
       const parts = this.#keyParts.map((part) => {
         if (typeof part !== "string") return part;
         const bytes = this.#bytesOf(row, part, { use: "key", reading });
-        // Such a row is a total or a line of units, or its key would be that of all others like it.
+        // Such a row is usually a total or a line of units, and its key would collide with similar rows.
         if (bytes.length === 0 && !isBackup) {
           throw new InputError(`"${part}" is empty, and the key needs it`, row.place);
         }
@@ -69,13 +69,13 @@ export class EntryMaker {
       }
       return [key, value];
     } catch (error) {
-      // A text that is not what its encoding says.
+      // The text is invalid in its encoding.
       if (!(error instanceof TypeError)) throw error;
       throw new InputError(error.message, row.place);
     }
   }
 
-  /** Looks at how the texts of a row are written; throws as {@linkcode entryOf} does. */
+  /** Feeds the row's key and value to the escape detector. Throws like {@linkcode entryOf}. */
   look(row: FileRow, clues: EscapeClues): void {
     if (this.#plan.origin === "dump" || this.#plan.origin === "export") return;
     for (const column of this.columns) {
@@ -96,13 +96,13 @@ export class EntryMaker {
   #chosen({ isObject }: FileRow, use: "key" | "value"): Encoding | undefined {
     const { keys, values, origin } = this.#plan;
     if (origin === "dump" || origin === "export") return isObject ? "escaped" : "typed";
-    // A dump has one way for both.
+    // A dump uses the same encoding for keys and values.
     const isDump = isObject && (keys === "escaped" || values === "escaped");
     return (use === "key" ? keys : values) ?? (isDump ? "escaped" : undefined);
   }
 }
 
-/** Texts and the columns between them, which stay strings. */
+/** Splits a template into literal bytes and column names (strings). */
 function partsOf(template: string): (string | Uint8Array)[] {
   const parts = template.split(/\{([^{}]*)\}/);
   const isWrong = parts.length === 1 ||

@@ -1,6 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Decides whether the backslashes in a file of keys and values are literal or escapes. Older dumps and CSV
-// exports use escapes without marking them; other programs do not use them at all.
 
 import { hexDigit, type NamedEncoding } from "./encoding.ts";
 import { InputError, type Place } from "./input.ts";
@@ -9,15 +7,20 @@ import type { FileRow } from "./rows.ts";
 /** How unmarked text is decoded. */
 export type Reading = "text" | "escaped";
 
-/** What the command line says about the encoding. */
+/** The encoding options of the command line. */
 export interface EncodingChoice {
   readonly keys?: NamedEncoding | undefined;
   readonly values?: NamedEncoding | undefined;
-  /** Which command wrote the file. `other`: the options name columns or a format, which a dump does not need. */
+  /**
+   * The command that wrote the file; `other` if column or format options are given, which a dump never needs.
+   */
   readonly origin?: "dump" | "export" | "other" | undefined;
 }
 
-/** Collects evidence from the `key` and `value` columns. */
+/**
+ * Detects whether backslashes in the `key` and `value` columns are literal or escapes. Older dumps and CSV
+ * exports use escapes without marking them; other programs do not use them at all.
+ */
 export class EscapeClues {
   readonly #choice: EncodingChoice;
   readonly #isNamed: boolean;
@@ -37,7 +40,7 @@ export class EscapeClues {
     this.#isNamed = choice.keys !== undefined || choice.values !== undefined;
   }
 
-  /** Inspects one text of a row. */
+  /** Inspects one cell. */
   note(row: FileRow, column: "key" | "value", text: string): void {
     this.#isTable = !row.isObject;
     this.#looksOwn &&= row.hasOwnColumns() && (!row.isObject || isPrintableAscii(text));
@@ -56,14 +59,14 @@ export class EscapeClues {
     if (hasOther) this.#doubled ??= row.place;
   }
 
-  /** The reading that fits the rows so far, without the checks of {@linkcode EscapeClues.decide}. */
+  /** The decoding that fits the rows so far, without the checks of {@linkcode EscapeDetector.decide}. */
   get likely(): Reading {
     const hasEscapes = this.#bytes !== undefined || this.#doubled !== undefined;
     const isDump = this.#looksOwn && this.#literal === undefined && !this.#isTable;
     return hasEscapes && isDump && !this.#isNamed ? "escaped" : "text";
   }
 
-  /** The reading; undefined while it makes no difference. Throws if it would be a guess. */
+  /** Returns the decoding, or undefined while both give the same result. Throws if it is ambiguous. */
   decide(): Reading | undefined {
     if (this.#bytes === undefined) {
       return (this.#literal ?? this.#doubled) === undefined ? undefined : this.likely;
@@ -100,7 +103,7 @@ export class EscapeClues {
       "dump, or --format json if another program wrote the file";
   }
 
-  /** A warning for a file that is loaded although it allows another reading. */
+  /** A warning if the file is loaded but could be decoded differently. */
   get warning(): string | undefined {
     if (this.likely === "escaped") {
       const how = this.#bytes === undefined

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv txn export`: the data of one moment in a file. An export that ends early can go on, because the moment is
-// kept, and `FILE.info` says how far it is.
+// `tikv txn export`: writes a snapshot to a file. An interrupted export can resume, because a GC barrier
+// holds its timestamp and `FILE.info` records its progress.
 
 import { createHash } from "node:crypto";
 import { rm, stat } from "node:fs/promises";
@@ -23,11 +23,11 @@ import { rangeOf } from "./range.ts";
 import { timestampOf } from "./store.ts";
 import type { ClientWork } from "./work.ts";
 
-/** How long the history of an export that was stopped is kept for the next try. */
+/** The TTL of the GC barrier that an interrupted export leaves for `--resume`. */
 const KEEP_MS = 3_600_000;
 const GONE = "GC has passed its timestamp: pass --replace to start over";
 
-/** Writes a range as it is at one moment, or goes on with that. */
+/** Starts or resumes an export. */
 export async function exportTo(line: CommandLine): Promise<ClientWork> {
   const path = exportPathOf(line);
   const isResumed = line.values.resume === true;
@@ -108,7 +108,7 @@ async function run(
   let file: ExportFile;
   try {
     if (earlier?.next !== undefined) {
-      // Older releases kept a stopped export under a second name.
+      // Older releases left a second barrier for an interrupted export.
       for (const name of [earlier.holder, `${earlier.holder}-waits`]) {
         if (name !== holder) await client.pd.gc.deleteBarrier(name);
       }
@@ -131,7 +131,7 @@ async function run(
   } finally {
     await file.close();
   }
-  // It is whole, also if PD does not hear of it.
+  // The export is complete even if releasing the barrier fails.
   await history[Symbol.asyncDispose]();
   await report({ ...job, info: file.info }, print);
   // Only a hint: the export is complete even if this check fails.
@@ -141,9 +141,9 @@ async function run(
   return 0;
 }
 
-/** Saves what can be saved, keeps the history for the next try, and says how to go on. */
+/** Saves a checkpoint if possible, leaves the GC barrier in place, and returns how to resume. */
 async function pause(history: HeldHistory, file: ExportFile, path: string): Promise<string> {
-  // Also when the disk is full: the next try goes on from what was saved before.
+  // If saving fails, as on a full disk, the next run resumes from the previous checkpoint.
   const isSaved = file.info.entries > 0 && await file.save().then(() => true, () => false);
   if (!isSaved && !file.hasInfo) {
     await rm(path, { force: true });
@@ -160,7 +160,7 @@ async function pause(history: HeldHistory, file: ExportFile, path: string): Prom
   }
 }
 
-/** Scans the rest of the snapshot into the file. After a failure, another call continues. */
+/** Scans the rest of the snapshot into the file. Can be called again to resume after a failure. */
 export async function writeExport(client: Client, file: ExportFile, signal: AbortSignal): Promise<void> {
   const { ts, range, next } = file.info;
   const snapshot = await client.snapshot({ ts, cacheBytes: 0 });
@@ -187,7 +187,7 @@ async function report({ line, path, info }: Job, print: Print): Promise<void> {
   );
 }
 
-/** The same for every export of a range to a file, so that a rerun takes over the barrier of a killed one. */
+/** The name is deterministic, so that a rerun takes over the barrier of a killed export. */
 function barrierName(path: string, { start, end }: KeyRange, { keyspace = "" }: ExportPlace): string {
   const hash = createHash("sha256").update(`${keyspace} ${hex(start)} ${hex(end)} ${resolve(path)}`);
   return `tikv-export-${hash.digest("hex").slice(0, 16)}`;

@@ -32,17 +32,17 @@ export async function verifiedHash({ path, info: { fileBytes, sha256 } }: Job): 
   );
 }
 
-/** The file, and what is known of it. */
+/** Appends entries to an export file and checkpoints them in its manifest. */
 export class ExportFile {
   readonly #path: string;
   readonly #handle: FileHandle;
   readonly #encode: ReturnType<typeof entryWriter>;
   readonly #hash: Hash;
   #savedAt = performance.now();
-  /** What an export can go on with. */
+  /** The last checkpoint. */
   saved: ExportInfo;
   info: ExportInfo;
-  /** Whether there is something to go on with. */
+  /** Whether a checkpoint exists on disk. */
   hasInfo: boolean;
 
   private constructor(job: Job, handle: FileHandle, hash: Hash) {
@@ -58,10 +58,10 @@ export class ExportFile {
   static async open(job: Job, hash: Hash): Promise<ExportFile> {
     const { path, info } = job;
     const isNew = info.fileBytes === 0;
-    // What an earlier export has left says nothing of this one.
+    // Remove the manifest of an earlier export.
     if (isNew) await rm(infoPathOf(path), { force: true });
     const file = new ExportFile(job, await open(path, isNew ? "w" : "r+"), hash);
-    // What is behind came after the last time that somebody wrote down how far it is.
+    // Discard bytes written after the last checkpoint.
     if (!isNew) await file.#handle.truncate(info.fileBytes);
     return file;
   }
@@ -85,14 +85,14 @@ export class ExportFile {
     if (isDue) await this.save();
   }
 
-  /** Notes that all is there. */
+  /** Marks the export as complete. */
   async finish(): Promise<void> {
     await this.#begin();
     this.info = { ...this.info, next: undefined };
     await this.save();
   }
 
-  /** Writes down how far it is, without what was written in part. */
+  /** Saves a checkpoint, discarding any partially written page. */
   async save(): Promise<void> {
     await this.#handle.truncate(this.info.fileBytes);
     await this.#handle.datasync();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The forms of an exported file, and how its entries are written and read again, byte for byte.
+// Encodes and decodes the entries of an export file. Every format round-trips bytes exactly.
 
 import type { Entry } from "../mod.ts";
 import { concatBytes } from "../src/bytes/concat.ts";
@@ -13,7 +13,7 @@ import { type CommandLine, textOf } from "./options.ts";
 import { json } from "./output.ts";
 import { type FileRow, rowsOf } from "./rows.ts";
 
-/** Lines as those of a dump, a table, or the compact form that only an import reads. */
+/** JSON Lines as in a dump, CSV, or a compact format that only `txn import` reads. */
 export type ExportForm = "json" | "csv" | "binary";
 
 /** The FILE operand of `txn export` and `txn import`. */
@@ -22,7 +22,7 @@ export function exportPathOf({ command, operands: [path = "-"] }: CommandLine): 
   throw new UsageError(`${command} needs a FILE; for pipes use dump --txn and load --txn`);
 }
 
-/** The form that `--format` or the name of the file says. */
+/** The format given by `--format` or the file extension. */
 export function exportFormOf(line: CommandLine, path: string): ExportForm {
   const asked = textOf(line, "format")?.toLowerCase() ?? /\.([^./\\]+)$/.exec(path)?.[1]?.toLowerCase() ?? "";
   const form = Object.hasOwn(FORMS, asked) ? FORMS[asked] : undefined;
@@ -34,7 +34,10 @@ export function exportFormOf(line: CommandLine, path: string): ExportForm {
   );
 }
 
-/** Writes entries in their order. Each call can be the first one behind what an earlier program has written. */
+/**
+ * Returns an encoder of entry pages. It keeps no state between pages, so a resumed export can append to the
+ * file.
+ */
 export function entryWriter(
   form: ExportForm,
   encodings: Encodings,
@@ -51,12 +54,12 @@ export function entryWriter(
   }
 }
 
-/** What stands in front of all entries. */
+/** The file header. */
 export function headOf(form: ExportForm): Uint8Array {
   return utf8Encode(form === "csv" ? "key,value\n" : "");
 }
 
-/** Reads entries, as many at a time as are there; throws an {@linkcode InputError} for what is none. */
+/** Reads the entries in batches. Throws an {@linkcode InputError} on malformed input. */
 export async function* entriesOf(
   source: Source,
   form: ExportForm,
@@ -83,13 +86,16 @@ function entryOf(row: FileRow): Entry {
   }
 }
 
-/** A text stays one also in a spreadsheet, which would run what looks like a formula. */
+/** Escapes a leading formula character, which a spreadsheet would evaluate (CSV injection). */
 function cellOf(bytes: Uint8Array): string {
   const text = showBytes(bytes, "typed").replace(FORMULA, (one) => `\\x${one.charCodeAt(0).toString(16)}`);
   return /[",;\s]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }
 
-/** For each entry: how much of the key before it begins this one too, the rest of the key, and the value. */
+/**
+ * Encodes the binary format. Per entry: the length of the prefix shared with the previous key, the key
+ * suffix, and the value.
+ */
 export function packed(entries: readonly Entry[]): Uint8Array {
   const writer = new Writer(1 << 18);
   let before: Uint8Array = new Uint8Array(0);
@@ -102,7 +108,7 @@ export function packed(entries: readonly Entry[]): Uint8Array {
   return writer.finish();
 }
 
-/** Reads the binary form. Values are views of the chunks. */
+/** Decodes the binary format. Values are views of the chunks. */
 export async function* unpacked(
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
@@ -113,7 +119,7 @@ export async function* unpacked(
   for await (const chunk of chunks) {
     waiting.push(chunk);
     waitingBytes += chunk.length;
-    // A value that is longer than a chunk is not looked at again with each of them.
+    // Wait until the buffer has doubled, so that a long value is not reparsed for each chunk.
     if (waitingBytes < rest.length) continue;
     rest = concatBytes(rest, ...waiting.splice(0));
     waitingBytes = 0;
@@ -183,6 +189,6 @@ const FORMS: Readonly<Record<string, ExportForm>> = {
   binary: "binary",
   tikv: "binary",
 };
-/** What a spreadsheet takes for a formula; numbers are none. */
+/** The start of a spreadsheet formula, excluding signed numbers. */
 const FORMULA = /^(?:[=@]|[+-](?!\d+(?:\.\d+)?$))/;
 const MOST_BYTES = 2 ** 31;

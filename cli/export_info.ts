@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What stands beside an exported file, in `FILE.info`: of which moment it is, whether it is whole, and where to
-// go on if it is not. The file itself has nothing but entries, so that other programs can read it.
+// The manifest of an export, `FILE.info`: its snapshot timestamp, checksums and resume position. The data
+// file holds only entries, so that other programs can read it.
 
 import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import type { Timestamp } from "../mod.ts";
@@ -10,28 +10,27 @@ import { showMoment } from "./duration.ts";
 import type { ExportForm } from "./export_form.ts";
 import { InputError } from "./input.ts";
 
-/** Where data was exported from. */
+/** The source cluster and keyspace. */
 export interface ExportPlace {
   readonly clusterId: bigint;
-  /** Undefined where there are none, in API version 1. */
+  /** Undefined on API V1. */
   readonly keyspace: string | undefined;
 }
 
-/** How far an export is. */
 export interface ExportInfo extends ExportPlace {
   readonly form: ExportForm;
   readonly range: KeyRange;
   readonly ts: Timestamp;
-  /** Under which PD knows who holds the history. */
+  /** The name of the GC barrier. */
   readonly holder: string;
   readonly entries: number;
-  /** As `client.ranges.checksum()` has it. */
+  /** Equal to the result of `client.ranges.checksum()`. */
   readonly checksum: bigint;
   /** SHA-256 of the first `fileBytes` bytes, in hex. Older exports have none. */
   readonly sha256: string | undefined;
-  /** Length of the file; what is behind it belongs to no export. */
+  /** The checkpointed length of the file; later bytes are discarded. */
   readonly fileBytes: number;
-  /** The first key that is not in the file yet; undefined when it is whole. */
+  /** The first key not yet exported; undefined once the export is complete. */
   readonly next: Uint8Array | undefined;
 }
 
@@ -40,12 +39,11 @@ export function showPlace({ clusterId, keyspace }: ExportPlace): string {
   return `cluster ${clusterId}${keyspace === undefined ? "" : `, keyspace "${keyspace}"`}`;
 }
 
-/** The path of the information about a file. */
 export function infoPathOf(path: string): string {
   return `${path}.info`;
 }
 
-/** Writes it at once or not at all, whatever happens meanwhile. */
+/** Replaces the manifest atomically. */
 export async function writeInfo(path: string, info: ExportInfo): Promise<void> {
   const { form, clusterId, keyspace, range, ts, holder, entries, checksum, fileBytes, next } = info;
   const fields = {
@@ -76,7 +74,7 @@ export async function writeInfo(path: string, info: ExportInfo): Promise<void> {
   }
 }
 
-/** Reads it; undefined when there is none. */
+/** Returns undefined if there is no manifest. */
 export async function readInfo(path: string): Promise<ExportInfo | undefined> {
   const target = infoPathOf(path);
   let text: string;

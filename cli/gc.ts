@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv gc`: how far garbage collection is, and a run of it.
+// `tikv gc`: shows the GC state, or runs GC.
 
 import {
   type Client,
@@ -24,7 +24,7 @@ import { timestampOf } from "./store.ts";
 import { warn } from "./warn.ts";
 import type { ClientWork } from "./work.ts";
 
-/** Shows the safe points and what holds them; with `--keep` or `--ts` it collects. */
+/** Shows the safe points and barriers; with `--keep` or `--ts`, runs GC. */
 export function gc(line: CommandLine): ClientWork {
   const keepMs = durationOf(line, "keep");
   const ts = timestampOf(line);
@@ -44,7 +44,6 @@ export function gc(line: CommandLine): ClientWork {
   };
 }
 
-/** How much history to keep, and how often to collect the rest. */
 export type CliGcSchedule = Pick<GcSchedule, "keepMs" | "everyMs" | "waitMs">;
 
 /** Reads a schedule from the options with these names. */
@@ -55,7 +54,7 @@ export function gcScheduleOf(line: CommandLine, keep: OptionName, every: OptionN
   return { keepMs, everyMs, waitMs: numberOf(line, "wait-ms") };
 }
 
-/** Collects until the signal is aborted, and prints a line for each run. */
+/** Runs GC periodically until the signal is aborted, and prints a line per run. */
 export async function collectOnSchedule(
   client: Client,
   { line, signal, ...schedule }: CliGcSchedule & { readonly line: CommandLine; readonly signal: AbortSignal },

@@ -2,20 +2,19 @@
 
 import { type Client, type Entry, type RangeInput, TikvError, type Timestamp } from "../mod.ts";
 
-/** Options of {@linkcode heldScan}. */
 export interface HeldScanOptions {
   readonly ts?: Timestamp | undefined;
   readonly limit?: number | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Scans a snapshot page by page under a GC barrier, so that a slow consumer does not lose it. */
+/** Scans a snapshot page by page under a GC barrier, so that GC cannot overtake a slow consumer. */
 export async function* heldScan(
   client: Client,
   range: RangeInput,
   { ts, limit, signal }: HeldScanOptions = {},
 ): AsyncGenerator<readonly Entry[], void, undefined> {
-  // Without the signal: an aborted write of the barrier would be reported as undetermined.
+  // Do not pass the signal: an aborted barrier write would be reported as undetermined.
   const history = await client.holdHistory({ ts }).catch((error) => {
     // Without barriers the scan is still correct: it fails if GC passes it.
     if (!TikvError.is(error) || error.kind !== "unsupported") throw error;

@@ -2,7 +2,6 @@
 
 import { type Command, type Commands, GLOBAL_OPTIONS, type Options } from "./command.ts";
 
-/** What each exit code means. */
 export const EXIT_CODES: Readonly<Record<number, string>> = {
   0: "Success",
   1: "Key not found, comparison failed, or only partly done",

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv mvcc`: all that a store has of a key.
 
 import type { Client } from "../mod.ts";
 import { showMoment } from "./duration.ts";
@@ -8,7 +7,7 @@ import type { CommandLine } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
 import type { ClientWork } from "./work.ts";
 
-/** Prints the versions of keys, the newest first, and who has locked them. */
+/** `tikv mvcc`: prints the lock and the MVCC versions of each key, newest first. */
 export function mvcc(line: CommandLine): ClientWork {
   return (client, print) => show(client, line, print);
 }

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv regions --top`: where a cluster reads and writes most.
 
 import type { RegionId } from "../mod.ts";
 import { intersect, toRange } from "../src/bytes/key_range.ts";
@@ -9,17 +8,17 @@ import { type CommandLine, numberOf } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
 import { rangeOf } from "./range.ts";
 
-/** About a screen. */
+/** About one screen. */
 const LIMIT = 20;
 
-/** Prints the regions with the most traffic, that one with most bytes first. */
+/** `tikv regions --top`: prints the hot regions, sorted by bytes per second. */
 export async function hotRegions(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   const limit = numberOf(line, "limit") ?? LIMIT;
   const range = toRange(rangeOf(line) ?? {});
   const found: { readonly region: PdRegion; readonly traffic: Traffic }[] = [];
   for (const traffic of merged(await pd.hotRegions("read"), await pd.hotRegions("write"))) {
     if (found.length >= limit) break;
-    // It may be gone since, or belong to another keyspace.
+    // The region may have been merged since the report, or belong to another keyspace.
     const region = await pd.regionById(traffic.regionId as RegionId);
     if (region !== undefined && intersect(region, range) !== undefined) found.push({ region, traffic });
   }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv txn import`: writes an exported file. All of it is read first, and compared with what stands beside it in
-// `FILE.info`; afterwards the range is read back and compared with the file.
+// `tikv txn import`: verifies an export against its manifest, writes it, then reads the range back and
+// compares it with the file.
 
 import { createHash } from "node:crypto";
 import type { Client, RangeInput } from "../mod.ts";
@@ -24,7 +24,7 @@ import type { ClientWork } from "./work.ts";
 /** Checks the file, and returns the work that writes it. */
 export async function importFrom(line: CommandLine): Promise<ClientWork> {
   const path = exportPathOf(line);
-  // Before a large file is read for nothing.
+  // Fail on a missing PD address before reading a large file.
   pdAddressesOf(line);
   const source = await sourceOf(path);
   const info = await readInfo(path);
@@ -72,7 +72,7 @@ interface ImportFile {
   readonly info: ExportInfo;
 }
 
-/** The same source; every pass over it fails at the end unless it has the SHA-256 of the manifest. */
+/** Wraps a source so that every pass fails at the end if its SHA-256 differs from the manifest's. */
 function verified(source: Source, { sha256 }: ExportInfo): Source {
   if (sha256 === undefined) return source;
   return {
@@ -90,7 +90,7 @@ function verified(source: Source, { sha256 }: ExportInfo): Source {
   };
 }
 
-/** Reads all of it; returns from which key to which it has entries. */
+/** Validates the whole file and returns the range of its keys; undefined if it is empty. */
 async function check({ line, source, info }: ImportFile): Promise<RangeInput | undefined> {
   const limits = await limitsOf(line);
   const progress = new Progress("checked");

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv import-kv`: the entries of another KV database.
+// `tikv import-kv`: imports a Deno KV database from a SQLite file or a KV Connect server.
 
 import process from "node:process";
 import { DEFAULT_PREFIX } from "../src/kv/kv.ts";
@@ -11,7 +11,6 @@ import { entriesOfFile, entriesOfServer } from "./kv_source.ts";
 import type { CommandLine } from "./options.ts";
 import type { ClientWork } from "./work.ts";
 
-/** Writes all entries of a file or a server. */
 export function importKv(line: CommandLine): ClientWork {
   const [source = ""] = line.operands;
   const token = process.env["DENO_KV_ACCESS_TOKEN"];

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Files and standard input as text: packed or not, in the encoding that they are in. Nothing is guessed
-// that could be wrong: bytes that do not fit end the reading.
+// Reads a file or standard input as text, with gzip and character encoding detection. Invalid bytes are an
+// error, never replaced.
 
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
@@ -10,15 +10,15 @@ import { createGunzip } from "node:zlib";
 import { concatBytes } from "../src/bytes/concat.ts";
 import { UsageError } from "./arguments.ts";
 
-/** A place in a text; both count from 1, columns in characters. */
+/** A 1-based position in a text. Columns count characters. */
 export interface Place {
   readonly line: number;
   readonly column: number;
 }
 
-/** What is wrong with an input, and where. */
+/** Invalid input, optionally with its position. */
 export class InputError extends Error {
-  /** Unknown for what is wrong with the input as a whole. */
+  /** Undefined if the error concerns the whole input. */
   readonly place: Place | undefined;
 
   constructor(what: string, place?: Place) {
@@ -27,26 +27,26 @@ export class InputError extends Error {
     this.place = place;
   }
 
-  /** The whole message: the input, the place and what is wrong. */
+  /** Formats the message with the input's name and the position. */
   describe(name: string): string {
     const at = this.place === undefined ? "" : `, line ${this.place.line}, column ${this.place.column}`;
     return `Cannot load ${name}${at}: ${this.message}`;
   }
 }
 
-/** Something to read. */
+/** A file or stream. */
 export interface Source {
-  /** As messages name it. */
+  /** The name used in messages. */
   readonly name: string;
-  /** What its name ends with, in small letters and without ".gz": `csv`; empty when there is nothing. */
+  /** The lowercase file extension, ignoring ".gz", such as `csv`; empty if there is none. */
   readonly extension: string;
-  /** Its length; undefined when it is a stream, which can be read only once. */
+  /** The size; undefined for a stream, which can be read only once. */
   readonly bytes: number | undefined;
   /** Reads from the start. */
   read(): AsyncIterable<Uint8Array>;
 }
 
-/** The file of a path; `-` is standard input. */
+/** Opens a path; `-` is standard input. */
 export async function sourceOf(path: string): Promise<Source> {
   if (path === "-") {
     return { name: "standard input", extension: "", bytes: undefined, read: () => process.stdin };
@@ -60,14 +60,15 @@ export async function sourceOf(path: string): Promise<Source> {
   return {
     name: `"${path}"`,
     extension,
-    // Pipes have names as well: /dev/stdin, <(…).
+    // A path can name a pipe, such as /dev/stdin or <(…).
     bytes: found.isFile() ? found.size : undefined,
     read: () => createReadStream(path, { highWaterMark: CHUNK_BYTES }),
   };
 }
 
 /**
- * The text of bytes, in pieces, without a byte order mark.
+ * Decodes bytes to chunks of text, without the BOM. `encoding` is a WHATWG encoding label, used unless there
+ * is a BOM; the default is UTF-8 or detected UTF-16.
  *
  * @param encoding a name of the Encoding Standard; default: what the bytes are marked with, else UTF-8
  */
@@ -140,7 +141,7 @@ async function* decoded(
   }
 }
 
-/** What the start of a file tells of its encoding. */
+/** Detects the encoding from the first bytes. Throws for known binary formats. */
 function encodingOf(start: Uint8Array, asked: string | undefined): { encoding: string; markBytes: number } {
   const begins = (signature: readonly number[]): boolean => signature.every((byte, at) => start[at] === byte);
   const other = OTHER_FORMATS.find(({ signature }) => begins(signature));
@@ -151,8 +152,8 @@ function encodingOf(start: Uint8Array, asked: string | undefined): { encoding: s
 }
 
 /**
- * UTF-16 without a mark: every second byte of what is mostly ASCII is zero, and none of the others. In
- * UTF-8 a zero is a character of its own, and next to nobody writes one behind each letter.
+ * Detects UTF-16 without a BOM: in mostly ASCII text, zero bytes are frequent and occur at only even or only
+ * odd offsets. That is implausible in UTF-8.
  */
 function unmarkedUtf16(start: Uint8Array): string | undefined {
   const zeros = [0, 0];
@@ -177,7 +178,7 @@ function decoderOf(encoding: string): TextDecoder {
   }
 }
 
-/** How many bytes can be decoded without cutting a character in two. */
+/** The length of the prefix that can be decoded without splitting a character. */
 function wholeCharacters(bytes: Uint8Array, encoding: string): number {
   const { length } = bytes;
   if (encoding.startsWith("utf-16")) {
@@ -186,7 +187,7 @@ function wholeCharacters(bytes: Uint8Array, encoding: string): number {
     return high >= 0xd8 && high <= 0xdb ? even - 2 : even;
   }
   if (encoding === "utf-8") {
-    // What begins with the last byte that begins something may lack its end.
+    // The sequence after the last lead byte may be incomplete.
     for (let at = length - 1; at >= Math.max(0, length - 4); at--) {
       const byte = bytes[at] as number;
       if (byte < 0x80) return at + 1;
@@ -195,12 +196,12 @@ function wholeCharacters(bytes: Uint8Array, encoding: string): number {
     return length;
   }
   if (!OF_SEVERAL_BYTES.test(encoding)) return length;
-  // Below 0x30 no byte of theirs belongs to another.
+  // In these encodings, a byte below 0x30 is never part of a multi-byte character.
   for (let at = length - 1; at >= 0; at--) if ((bytes[at] as number) < 0x30) return at + 1;
   return 0;
 }
 
-/** The length of what decodes at the start of bytes that do not decode as a whole. */
+/** Finds the length of the longest valid prefix by binary search. */
 function goodBytes(bytes: Uint8Array, encoding: string): number {
   let good = 0;
   let bad = bytes.length;
@@ -253,7 +254,7 @@ const MARKS: readonly { readonly bytes: readonly number[]; readonly encoding: st
 
 const OF_SEVERAL_BYTES = /^(?:gb|big5|euc-|shift_jis)/;
 
-/** What people take for text, or for gzip. */
+/** Formats that users mistake for text or gzip. */
 const OTHER_FORMATS: readonly { readonly signature: readonly number[]; readonly what: string }[] = [
   { signature: [0x50, 0x4b, 3, 4], what: "a ZIP archive or an Excel workbook: save the sheet as CSV UTF-8" },
   { signature: [0xd0, 0xcf, 0x11, 0xe0], what: "an old Excel workbook: save the sheet as CSV UTF-8" },

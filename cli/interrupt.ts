@@ -2,12 +2,12 @@
 
 import process from "node:process";
 
-/** What a shell reports of a program that Ctrl-C ended. */
+/** The exit code for SIGINT (128 + 2). */
 export const INTERRUPTED = 130;
 
 const TERMINATED = 143;
 
-/** A signal has stopped the work. */
+/** The command was stopped by SIGINT or SIGTERM. */
 export class InterruptedError extends Error {
   readonly exitCode: number;
 
@@ -17,7 +17,7 @@ export class InterruptedError extends Error {
   }
 }
 
-/** Does work that Ctrl-C ends by its signal; `state` says what became of it then. */
+/** Runs `work` with a signal that SIGINT aborts. `state` is appended to the error message. */
 export async function withInterrupt<T>(
   work: (signal: AbortSignal) => Promise<T>,
   state?: string,
@@ -45,7 +45,7 @@ export async function withShutdown<T>(work: (signal: AbortSignal) => Promise<T>)
   }
 }
 
-/** Resolves with the name of the first signal that asks the process to stop. */
+/** Resolves with the name of the first SIGINT or SIGTERM received. */
 export function stopSignal(): Promise<string> {
   return new Promise((resolve) => {
     for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => resolve(signal));

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Says where and why a text is no JSON. The runtimes' own messages differ, and two of them name no place.
+// Locates and describes JSON syntax errors. The messages of `JSON.parse()` differ between runtimes, and two
+// of them give no position.
 
 import { TextFault } from "./records.ts";
 
@@ -14,7 +15,7 @@ export function jsonFault(
 ): TextFault | undefined {
   let name = "";
   let valueAt = 0;
-  /** What is open, the innermost last: `{` or `[`. */
+  /** The stack of unclosed `{` and `[`. */
   const open: string[] = [];
   let at = skip(text, 0);
   let wants: "value" | "value or ]" | "name" | "name or }" | "next" = "value";
@@ -67,7 +68,7 @@ export function jsonFault(
   }
 }
 
-/** What stands at an offset, as a message says it. */
+/** Describes the token at an offset for an error message. */
 export function seenAt(text: string, at: number): string {
   if (at >= text.length) return "the end";
   const rest = text.slice(at, at + 40);
@@ -77,7 +78,7 @@ export function seenAt(text: string, at: number): string {
   if (word !== undefined) return `"${word}"`;
   const code = rest.codePointAt(0) ?? 0;
   const character = String.fromCodePoint(code);
-  // A space of a web page looks like any other.
+  // Show the code point of invisible characters, such as a no-break space pasted from a web page.
   return /[\p{Z}\p{C}]/u.test(character)
     ? `the character U+${code.toString(16).toUpperCase().padStart(4, "0")}`
     : `"${character}"`;
@@ -96,7 +97,7 @@ function skip(text: string, from: number): number {
   return at;
 }
 
-/** What JSON takes for a space; no other character is one. */
+/** Whether a character is JSON whitespace. */
 export function isSpace(code: number): boolean {
   return code === 0x20 || code === 0x0a || code === 0x0d || code === 0x09;
 }
@@ -132,7 +133,7 @@ function endOfWord(text: string, at: number): number | TextFault {
 const MAX_DEPTH = 1_000_000;
 const WORD = /(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)/y;
 
-/** What people's files have in places where JSON has nothing of the kind. */
+/** Common non-JSON content, with a description for the error message. */
 const CAUSES: readonly { readonly pattern: RegExp; readonly what: string }[] = [
   { pattern: /^(?:```|~~~)/, what: "the fence of a code block, copied with it" },
   { pattern: /^(?:\/\/|\/\*|#|--)/, what: "a comment, which JSON does not allow" },

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// Objects of JSON, one behind the other with any space between them, or as the items of one array.
+// Parses a stream of JSON objects: separated by whitespace, or the items of one array.
 
 import { isSpace, jsonFault, seenAt } from "./json_fault.ts";
 import { type Cutter, isBatchFull, MAX_COLUMNS, MAX_STRING_BYTES, TextFault } from "./records.ts";
 
-/** An object as it was written and as it was read. */
+/** A parsed object with its source text. */
 export interface JsonObject {
-  /** As it stands in the text, so that no number is rounded. */
+  /** The original text, in which no number is rounded. */
   readonly source: string;
   /** In a long row, nested arrays and objects are left empty. */
   readonly members: Readonly<Record<string, unknown>>;
@@ -14,10 +14,9 @@ export interface JsonObject {
   readonly isItem: boolean;
 }
 
-/** What may come next. */
+/** The parser state: the tokens expected next. */
 type Wants = "anything" | "object" | "item" | "item or end" | "comma or end" | "nothing";
 
-/** Cuts text into objects. */
 export function jsonCutter(): Cutter<JsonObject> {
   let wants: Wants = "anything";
   return (text, isLast, records): number => {
@@ -31,7 +30,7 @@ export function jsonCutter(): Cutter<JsonObject> {
         if (isLast && wants !== "anything" && wants !== "object" && wants !== "nothing") {
           throw new TextFault(at, 'found the end, expected "]": the file is truncated');
         }
-        // A line feed may follow, and belongs to this line end.
+        // Leave a trailing CR unconsumed: the next chunk may start with its LF.
         return !isLast && text.endsWith("\r") ? at - 1 : at;
       }
       const seen = text.charAt(at);
@@ -55,7 +54,7 @@ export function jsonCutter(): Cutter<JsonObject> {
   };
 }
 
-/** The characters that may stand where an object may, and what comes after them. */
+/** State transitions for the punctuation between objects. */
 const WITHOUT_OBJECT: Readonly<Record<Wants, Readonly<Record<string, Wants>>>> = {
   "anything": { "[": "item or end" },
   "object": {},
@@ -121,16 +120,16 @@ function parse(source: string, at: number): Readonly<Record<string, unknown>> {
     return JSON.parse(source);
   } catch (error) {
     const fault = jsonFault(source);
-    // Too deep for the runtime, say.
+    // Valid JSON can still fail, for example if it is nested too deeply for the runtime.
     if (fault === undefined) throw new TextFault(at, (error as Error).message);
     throw new TextFault(at + fault.offset, fault.message);
   }
 }
 
 /**
- * Where the object ends that begins at `open`; undefined when there is more to come. It may end early where
- * the text is no JSON: at a line end within a text, and at an object that follows another one. Otherwise
- * one missing bracket would take the rest of the file for a row.
+ * Finds the end of the object at `open`; undefined if more input is needed. On invalid JSON it stops early,
+ * at a line break in a string or at a bracket that follows a value. Otherwise one missing bracket would make
+ * the rest of the file one row.
  */
 function endOfObject(text: string, open: number): number | undefined {
   const { length } = text;

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The entries of other KV databases: of a file that Deno has written, and of a KV Connect server.
 
 import { concatBytes } from "../src/bytes/concat.ts";
 import { Reader } from "../src/bytes/reader.ts";
@@ -7,15 +6,15 @@ import { Writer } from "../src/bytes/writer.ts";
 import type { KvData } from "../src/kv/row.ts";
 import { InputError } from "./input.ts";
 
-/** An entry in bytes. */
+/** An encoded Deno KV entry. */
 export interface SourceEntry {
   readonly key: Uint8Array;
   readonly value: KvData;
-  /** Milliseconds since 1970; undefined for one that stays, or where the source does not say it. */
+  /** Unix milliseconds; undefined if the entry does not expire or the source does not report it. */
   readonly expiresAtMs: number | undefined;
 }
 
-/** Reads the file of a database, in the order of its keys. */
+/** Reads a Deno KV SQLite file in key order. */
 export async function* entriesOfFile(path: string): AsyncGenerator<SourceEntry, void, undefined> {
   const { DatabaseSync } = await import("node:sqlite").catch(() => {
     throw new InputError("this runtime cannot read SQLite files: use Deno, or Node 22.13 and later");
@@ -39,7 +38,7 @@ export async function* entriesOfFile(path: string): AsyncGenerator<SourceEntry, 
   }
 }
 
-/** Reads all entries of a server, page by page. It does not tell when they expire. */
+/** Reads all entries of a KV Connect server, page by page. The protocol does not return expiry times. */
 export async function* entriesOfServer(
   url: string,
   token: string,
@@ -79,7 +78,7 @@ function readMetadata(url: string, body: Uint8Array): Metadata {
     const endpoint = endpoints.find(({ consistency }: { consistency: string }) => consistency === "strong");
     if (typeof endpoint.url === "string") return { ...others, endpoint };
   } catch {
-    // Told below, as any other answer that is none of the protocol.
+    // Reported below, like any other malformed response.
   }
   throw new InputError(`${url} responds, but not as a KV Connect server`);
 }
@@ -126,7 +125,7 @@ function readPage(message: Uint8Array): SourceEntry[] {
   return entries;
 }
 
-/** Calls back for each field with its number; what it does not read is skipped. */
+/** Calls `read` with each field number, and skips the field if it returns false. */
 function eachField(reader: Reader, read: (field: number) => boolean): void {
   while (reader.pos < reader.end) {
     const tag = reader.tag();

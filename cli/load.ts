@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv load`: writes the rows of a file. A file is read twice, and nothing is written before all of it is
-// known to be good. A stream can be read only once: its start is looked at in the same way, and where a
-// later row is bad, the message says what is written and how to go on from there.
+// `tikv load`: writes the rows of a file. A file is read twice, and fully validated before the first write.
+// Of a stream, only the start is validated in advance; if a later row is invalid, the error reports what was
+// written and how to resume.
 
 import process from "node:process";
 import type { Client } from "../mod.ts";
@@ -39,7 +39,7 @@ export async function load(
     throw new UsageError("--ttl cannot be combined with --txn");
   }
   const isDry = line.values["dry-run"] === true;
-  // Before a large file is read for nothing.
+  // Fail on a missing PD address before reading a large file.
   if (!isDry) pdAddressesOf(line);
   const limits = await limitsOf(line);
   const source = await sourceOf(line.operands[0] ?? "");
@@ -218,7 +218,7 @@ async function eachRow(
   use: (row: FileRow) => void | Promise<void>,
 ): Promise<void> {
   const progress = new Progress(verb);
-  // A function of its own, so that no variable keeps a long row alive while the next one is read.
+  // A separate function, so that no variable retains a long row while the next one is read.
   const useAll = async (rows: readonly FileRow[]): Promise<void> => {
     for (const row of rows) {
       await use(row);
@@ -236,7 +236,7 @@ async function eachRow(
   }
 }
 
-/** Scripts are spared the note in the ordinary case, a header on line 1. */
+/** Omits the note in the ordinary case, a header on line 1, unless stderr is a terminal. */
 function reportHeader({ headerLine, names, isHeaderUncertain }: TableForm): void {
   const isOrdinary = headerLine === 1 && isHeaderUncertain !== true;
   if (headerLine === undefined || (isOrdinary && process.stderr.isTTY !== true)) return;

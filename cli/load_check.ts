@@ -13,33 +13,32 @@ import { table } from "./output.ts";
 import type { FileRow } from "./rows.ts";
 import { SeenKeys } from "./seen_keys.ts";
 
-/** Keys that are remembered to find one that comes twice. */
+/** The number of keys tracked for duplicate detection. */
 const KNOWN_KEYS = 5_000_000;
-/** In a dump a duplicate is only worth a note. */
+/** Fewer for a dump, where a duplicate is only a warning. */
 const KNOWN_DUMP_KEYS = 100_000;
-/** The most that IDs, epochs and a keyspace prefix add to the smallest Raft entry. */
+/** An upper bound on what IDs, epochs and a keyspace prefix add to the smallest Raft entry. */
 const HEADER_MARGIN_BYTES = 64;
 const SHOWN_ROWS = 5;
 const SHOWN_CHARACTERS = 60;
 /** These write transactional data without `--txn`. */
 const TXN_COMMANDS: ReadonlySet<string> = new Set(["txn import", "restore"]);
 
-/** How large what is stored may be. */
 export interface SizeLimits {
   readonly keyBytes: number;
-  /** Of a key with its value. */
+  /** The limit on a key plus its value. */
   readonly entryBytes: number;
   /** The longest value that fits into a store's Raft entry with a key of this length. */
   valueBytes(keyBytes: number): number;
 }
 
-/** The limits that the client will have. */
+/** The size limits of a client with these options. */
 export async function limitsOf(line: CommandLine): Promise<SizeLimits> {
   const settings = resolveSettings(await connectOptionsOf(line));
   const mode = line.values.txn === true || TXN_COMMANDS.has(line.command) ? "txn" : "raw";
   const { apiVersion, maxEntryBytes } = settings;
   const format = mode === "txn" ? mode : apiVersion;
-  // An export must stay importable, but a load had better reject a value that might not fit.
+  // Only `load` keeps a safety margin: an export must stay importable.
   const marginBytes = line.command === "load" ? HEADER_MARGIN_BYTES : 0;
   return {
     keyBytes: mostKeyBytes(settings, mode),
@@ -48,7 +47,7 @@ export async function limitsOf(line: CommandLine): Promise<SizeLimits> {
   };
 }
 
-/** Why no store takes the entry; undefined if they do. */
+/** Returns the size limit that an entry exceeds as a message, or undefined. */
 export function faultOf(
   [key, value]: readonly [key: Uint8Array, value: Uint8Array],
   { keyBytes, entryBytes, valueBytes }: SizeLimits,
@@ -72,7 +71,7 @@ export class LoadCheck {
   rows = 0;
   /** The first row with a TTL. */
   firstTtl: Place | undefined;
-  /** The first key that is dangerous next to transactional data, in a raw load. */
+  /** The first key of a raw load that is unsafe on a cluster with transactions. */
   hazardousKey: Uint8Array | undefined;
 
   constructor(

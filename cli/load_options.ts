@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the options of `tikv load` say about the file.
 
 import { UsageError } from "./arguments.ts";
 import { ENCODINGS } from "./encoding.ts";
@@ -9,7 +8,7 @@ import { InputError } from "./input.ts";
 import { type CommandLine, numberOf, textOf } from "./options.ts";
 import type { FileFormat, FileHints } from "./rows.ts";
 
-/** Which columns are stored, and how they are decoded. */
+/** Reads the column and encoding options. */
 export async function planOf(line: CommandLine, maxEntryBytes: number): Promise<EntryPlan> {
   const columns = {
     keyColumn: textOf(line, "key-column"),
@@ -40,7 +39,7 @@ async function originOf({ operands: [path = ""] }: CommandLine): Promise<"export
   return info === undefined ? undefined : "export";
 }
 
-/** How the file is parsed. */
+/** Reads the parser options. */
 export function hintsOf(line: CommandLine, { origin }: EntryPlan): Omit<FileHints, "columns"> {
   const format = formatOf(line);
   const told = textOf(line, "separator");

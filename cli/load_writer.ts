@@ -3,7 +3,7 @@
 import type { Place } from "./input.ts";
 import type { DataStore, StoredEntry } from "./store.ts";
 
-/** Rows of one write: few enough for a transaction. */
+/** Batch limits, small enough for one transaction. */
 const CHUNK_ROWS = 1_024;
 const CHUNK_BYTES = 1 << 20;
 
@@ -37,7 +37,8 @@ export class LoadWriter {
 
   async add(entry: LoadedEntry, place: Place): Promise<void> {
     if (this.#toSkip-- > 0) return;
-    // Alone, a large value commits in one phase. Otherwise its lock needs room for another row's key.
+    // Write a large value alone, so that it commits with 1PC. Otherwise its lock also needs room for the
+    // primary key.
     if (entry.value.length >= CHUNK_BYTES) await this.flush();
     this.#chunk.push(entry);
     this.#bytes += entry.key.length + entry.value.length;
@@ -63,7 +64,7 @@ export class LoadWriter {
     this.#bytes = 0;
   }
 
-  /** What a user has to know to go on. */
+  /** The progress so far and how to resume, for error messages. */
   get state(): string {
     if (this.#writtenTo === undefined) {
       return this.isUsed ? "some of the first rows may be written" : "nothing is written";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv locks`: who has locked what, what became of its transaction, and an end to what was left behind.
+// `tikv locks`: lists locks, shows the status of their transactions, and resolves them.
 
 import { type Client, keyAfter, physicalMsOf, type RangeInput, type Timestamp } from "../mod.ts";
 import { type LockInfo, Op } from "../gen/kvrpcpb_pb.ts";
@@ -12,10 +12,9 @@ import { rangeOf } from "./range.ts";
 import type { ClientWork } from "./work.ts";
 
 const LOCK_LIMIT = 100;
-/** Locks that are resolved at a time. */
+/** The number of locks per `resolve()` call. */
 const BATCH = 1_024;
 
-/** Lists locks, explains those of keys, or takes away what transactions have left behind. */
 export function locks(line: CommandLine): ClientWork {
   if (line.command === "locks explain" && rangeOf(line) !== undefined) {
     throw new UsageError("locks explain takes KEYs, not a range");
@@ -30,7 +29,7 @@ async function explainAll(client: Client, line: CommandLine, print: Print): Prom
   return code;
 }
 
-/** A key that is locked in share mode has several. */
+/** Scans locks, yielding each holder of a shared lock separately. */
 async function* eachLock(
   client: Client,
   range: RangeInput,
@@ -80,7 +79,10 @@ function ageOf({ lockVersion }: LockInfo, now: Timestamp): number {
   return Math.max(0, physicalMsOf(now) - physicalMsOf(lockVersion as Timestamp));
 }
 
-/** Tells all about the locks of a key, and changes nothing; returns whether there was one. */
+/**
+ * Prints the locks of a key and their transaction status, without side effects. Returns whether the key is
+ * locked.
+ */
 async function explain(
   client: Client,
   { line, print }: { readonly line: CommandLine; readonly print: Print },
@@ -120,8 +122,8 @@ interface LockState {
 }
 
 /**
- * What the primary key has of a transaction. Stores that are asked by the question of the protocol end what
- * seems to be over, so the records are read instead.
+ * Derives the transaction status from the primary's lock and MVCC records. CheckTxnStatus is not used,
+ * because it rolls back an expired transaction.
  */
 async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
   const primary = lock.primaryLock;
@@ -158,10 +160,10 @@ async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
     };
 }
 
-/** Ends the transactions that are over; those that live keep their locks. */
+/** Resolves the locks of finished and expired transactions. Live transactions keep theirs. */
 async function resolve(client: Client, line: CommandLine, print: Print): Promise<0 | 1> {
   const range = rangeOf(line) ?? {};
-  // Those of later transactions are none of those that were there when somebody asked.
+  // Ignore transactions that start after this command.
   const maxTs = await client.pd.timestamp();
   let found = 0;
   let batch: LockInfo[] = [];

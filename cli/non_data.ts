@@ -23,7 +23,7 @@ export class NonDataFilter {
   readonly #onNote: (note: LineNote) => void;
   #rows = 0;
   #nextLine: number;
-  /** What the first cells of all rows so far have in common. */
+  /** Properties shared by the first cell of every row so far. */
   #isNumeric = true;
   #isUnspaced = true;
   /** A row that is suspect only if it is the last of its part of the file. */
@@ -75,7 +75,7 @@ export class NonDataFilter {
 
   #certain(cells: readonly string[], original: readonly string[], place: Place): string | undefined {
     const names = this.#names;
-    // Two words in another case can be an entry of a dictionary.
+    // A two-column row that matches the header only case-insensitively can be a dictionary entry.
     const isDistinct = names.length > 2 || (this.#rows > 0 && this.#isNumeric) ||
       original.every((cell) => cell === "" || this.#form.names.includes(cell.trim()));
     if (isDistinct && names.length > 1 && cells.length === names.length && names.includes(cells[0] ?? "")) {
@@ -153,7 +153,7 @@ export class LineNotes {
     if ((note.isSkipped ? ++this.#skipped : ++this.#kept) <= SHOWN_NOTES) this.#shown.push(note);
   }
 
-  /** Prints them to standard error. */
+  /** Prints the notes to standard error. */
   report(): void {
     for (const { line, isSkipped, what, text } of this.#shown) {
       console.error(
@@ -169,7 +169,7 @@ export class LineNotes {
   }
 }
 
-/** In lower case, without outer spaces and trailing empty cells. */
+/** Lowercases and trims the cells, and drops trailing empty ones. */
 function normalized(cells: readonly string[]): string[] {
   const plain = cells.map((cell) => cell.trim().toLowerCase());
   while (plain.length > 1 && plain.at(-1) === "") plain.pop();

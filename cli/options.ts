@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The options of the command line and what they mean for `connect()`.
+// Reads typed values, key ranges and `connect()` options from a parsed command line.
 
 import process from "node:process";
 import type { ApiVersion, ConnectOptions } from "../mod.ts";
@@ -10,28 +10,27 @@ import { createConnectionLog } from "./connection_log.ts";
 import type { Encoding } from "./encoding.ts";
 import { loadTlsFiles } from "./tls_files.ts";
 
-/** A command line that was understood. */
+/** A parsed command line. */
 export interface CommandLine {
-  /** Its declared name, such as `txn export`. */
+  /** The declared name of the command, such as `txn export`. */
   readonly command: string;
   readonly operands: readonly string[];
   readonly values: Readonly<Partial<Record<OptionName, string | boolean | readonly string[]>>>;
-  /** How keys are typed and shown. */
+  /** The encoding of keys. */
   readonly keys: Encoding;
-  /** How values are typed and shown. */
+  /** The encoding of values. */
   readonly valuesAs: Encoding;
   readonly isJson: boolean;
-  /** Options that the command has no use for. */
+  /** Options that were given but do not apply to the command. */
   readonly ignored: readonly string[];
 }
 
-/** A text option, or undefined. */
 export function textOf(line: CommandLine, name: OptionName): string | undefined {
   const value = line.values[name];
   return typeof value === "string" ? value : undefined;
 }
 
-/** A number option, checked. */
+/** Returns a non-negative number option, or throws a {@linkcode UsageError}. */
 export function numberOf(line: CommandLine, name: OptionName): number | undefined {
   const text = textOf(line, name);
   if (text === undefined) return undefined;
@@ -53,7 +52,7 @@ export function pdAddressesOf(line: CommandLine): string[] {
   return endpoints.split(",").map((address) => address.trim()).filter((address) => address !== "");
 }
 
-/** What was given for PD; other programs' URLs have a keyspace in it. */
+/** Parses the PD address, which may be a `tikv://` URL with a keyspace. */
 function targetOf(line: CommandLine): TikvUrl {
   const text = textOf(line, "pd") ?? process.env["TIKV_PD_ADDRS"] ?? "";
   const [, name, file] = /[?&](ca|cert|key)=([^&]*)/.exec(text) ?? [];
@@ -63,12 +62,11 @@ function targetOf(line: CommandLine): TikvUrl {
   return splitTikvUrl(text);
 }
 
-/** Options for `connect()` with the API version by one of its names. */
+/** `connect()` options with a normalized API version. */
 export interface LineConnectOptions extends ConnectOptions {
   readonly apiVersion?: ApiVersion | undefined;
 }
 
-/** The options for `connect()`. */
 export async function connectOptionsOf(line: CommandLine): Promise<LineConnectOptions> {
   const [ca, cert, key] = [textOf(line, "tls-ca"), textOf(line, "tls-cert"), textOf(line, "tls-key")];
   const serverName = textOf(line, "server-name");

@@ -1,14 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// Raw data and what transactions write are two things. Who reads the wrong one sees nothing, or the insides of the
-// other, and should be told.
 
 import { connect, type Entry, type RangeInput, TikvError } from "../mod.ts";
 import { isMvccKey } from "./data_probe.ts";
 import { type CommandLine, connectOptionsOf, pdAddressesOf } from "./options.ts";
 
 /**
- * What to say when a range has data of the kind that was not asked for: with `--txn` raw data, and without
- * it that of transactions. Undefined if there is none; throws if the cluster does not respond.
+ * Returns a hint if the range has data of the other mode: raw data with `--txn`, transactional data without.
+ * Reading in the wrong mode returns nothing, or MVCC internals. Throws if the cluster does not respond.
  */
 export async function otherKindIn(
   line: CommandLine,
@@ -25,7 +23,7 @@ export async function otherKindIn(
     const client = await connect(pdAddressesOf(line), options);
     try {
       if (isTxn) {
-        // Deleted long values of transactions show in a raw scan until GC removes them.
+        // A raw scan returns the deleted long values of transactions until GC removes them.
         const keys = await client.raw.scanKeys(range, { limit: RAW_KEYS }).toArray();
         if (!isInsideOfTransactions(keys.map((key) => ({ key })))) {
           return "the range has raw data: omit --txn";
@@ -38,8 +36,7 @@ export async function otherKindIn(
       await client.close();
     }
   } catch (error) {
-    // Stores of API version "v1ttl" have no transactions, and regions that were cut for one kind cannot be
-    // read by the other.
+    // API V1TTL has no transactions, and regions split at raw keys cannot be read transactionally.
     if (!isUnreadable(error)) throw error;
   }
   return undefined;
@@ -51,8 +48,8 @@ export async function hasRawData(line: CommandLine, range: RangeInput): Promise<
 }
 
 /**
- * Whether all keys look like those under which API version 1 keeps long values of transactions: encoded,
- * and with a timestamp behind them. A raw scan shows them, and lacks the short ones.
+ * Whether all keys are MVCC-encoded. On API V1, a raw scan returns the long values of transactions under such
+ * keys; short values are inlined in the write column family.
  */
 export function isInsideOfTransactions(entries: readonly Pick<Entry, "key">[]): boolean {
   return entries.every(({ key }) => isMvccKey(key));

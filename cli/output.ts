@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// How the command line prints: lines, tables, JSON.
+// Output as lines, tables and JSON.
 
 import process from "node:process";
 import { printable } from "./encoding.ts";
@@ -7,18 +7,18 @@ import { printable } from "./encoding.ts";
 /** Writes a string and a newline. The CLI awaits the result, which applies backpressure. */
 export type Print = (text: string) => Promise<void>;
 
-/** Whoever read the output has gone, as `head` does when it has enough. */
+/** The reader closed the pipe (EPIPE), as `head` does. */
 export class OutputClosedError extends Error {}
 
-/** Prints where a test can listen. */
+/** The default for `main()`. Uses `console.log`, which tests can intercept. */
 export function printToConsole(text: string): Promise<void> {
   console.log(text);
   return Promise.resolve();
 }
 
 /**
- * Prints to standard output. Fails with {@linkcode OutputClosedError} when nobody reads it any more, and
- * with the system's error when it cannot be written, as on a full disk.
+ * Prints to standard output. Rejects with {@linkcode OutputClosedError} on EPIPE, and with the system error
+ * on other failures, such as a full disk.
  */
 export function printToStdout(text: string): Promise<void> {
   return new Promise((resolve, reject) => {
@@ -29,10 +29,9 @@ export function printToStdout(text: string): Promise<void> {
   });
 }
 
-/** One cell of a table. */
 export type Cell = string | number | bigint | undefined;
 
-/** Lines of a table with aligned columns; numbers to the right. */
+/** Formats a table with aligned columns; numbers are right-aligned. */
 export function table(head: readonly string[], rows: readonly (readonly Cell[])[]): string {
   const cells = rows.map((row) => row.map((cell) => (cell === undefined ? "-" : printable(String(cell)))));
   const widths = head.map((title, at) =>
@@ -50,7 +49,7 @@ export function table(head: readonly string[], rows: readonly (readonly Cell[])[
   return [line(head), line(widths.map((width) => "─".repeat(width))), ...cells.map(line)].join("\n");
 }
 
-/** JSON in which 64-bit numbers are strings, so that no reader rounds them. */
+/** Serializes bigints as strings, so that no JSON parser rounds them. */
 export function json(value: unknown): string {
   return JSON.stringify(value, (_, inner: unknown) => (typeof inner === "bigint" ? inner.toString() : inner))
     // JSON allows these control characters unescaped, and terminals interpret them.

@@ -10,7 +10,7 @@ import type { Run } from "./work.ts";
 
 /** Parses and validates the arguments, or throws a {@linkcode UsageError}. */
 export function parseCommandLine(args: readonly string[]): CommandLine & { readonly run: Run } {
-  // Task runners put a `--` in front.
+  // Task runners insert a leading `--`.
   const isPlayground = args[args[0] === "--" ? 1 : 0] === "playground";
   const { words, options } = tokenize(args, isPlayground);
   const isHelp = words.length === 0 || options["help"] === true || options["version"] === true;
@@ -28,7 +28,7 @@ export function parseCommandLine(args: readonly string[]): CommandLine & { reado
     ignored: name === "help" ? [] : ignoredOptions(name, command, Object.keys(options)),
     run: command.run,
   };
-  // Before anything is dialled.
+  // Validate numbers before connecting.
   for (const number of ["timeout-ms", "ttl", "limit", "skip-rows", "wait-ms"] as const) {
     numberOf(line, number);
   }
@@ -36,7 +36,10 @@ export function parseCommandLine(args: readonly string[]): CommandLine & { reado
   return line;
 }
 
-/** Options may precede their command, so all are known here. The playground defines some of them differently. */
+/**
+ * Options may precede their command, so those of all commands are accepted here. `playground` is parsed
+ * separately, because it gives some options another type.
+ */
 function tokenize(args: readonly string[], isPlayground: boolean): Arguments {
   const options = Object.entries(COMMANDS).filter(([name]) => (name === "playground") === isPlayground)
     .flatMap(([, command]) => optionsIn(command.options))

@@ -9,7 +9,6 @@ import { stopSignal } from "./interrupt.ts";
 import type { OptionName } from "./commands.ts";
 import type { CommandLine } from "./options.ts";
 
-/** The port of PD that every tool tries first. */
 const DEFAULT_PD_PORT = 2379;
 
 type Values = {
@@ -140,7 +139,7 @@ function describe(cluster: Playground, { dataDir, ports }: PlaygroundOptions): s
   return lines.join("\n");
 }
 
-/** How the other commands reach the cluster. */
+/** The options with which other `tikv` commands connect to the cluster. */
 function commandOptions({ pdAddresses, apiVersion }: Playground, isTls: boolean): string {
   return [
     `--pd ${pdAddresses.join()}`,
@@ -149,7 +148,7 @@ function commandOptions({ pdAddresses, apiVersion }: Playground, isTls: boolean)
   ].join(" ");
 }
 
-/** How client-go connects: for transactions, for raw data, or both where that is open. */
+/** Example client-go code for the cluster's data mode, or for both modes if it is not fixed yet. */
 function goLines(cluster: Playground, isTls: boolean): string[] {
   const isV2 = cluster.apiVersion === "v2";
   const { mode } = cluster.connectOptions();
@@ -158,7 +157,7 @@ function goLines(cluster: Playground, isTls: boolean): string[] {
     isV2 ? ", rawkv.WithAPIVersion(kvrpcpb.APIVersion_V2)" : "",
     isTls ? ", rawkv.WithSecurity(config.NewSecurity(ca, cert, key, nil))" : "",
   ].join("");
-  // Its client of transactions takes certificates from the process's configuration.
+  // txnkv takes its certificates from the global configuration.
   const txnOptions = isV2 ? ", txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2)" : "";
   const lines: string[] = [];
   if (mode !== "raw" && cluster.apiVersion !== "v1ttl") {
@@ -168,7 +167,7 @@ function goLines(cluster: Playground, isTls: boolean): string[] {
   return lines;
 }
 
-/** Runs a cluster until the process is asked to stop; resolves to the exit code. */
+/** Runs a cluster until SIGINT or SIGTERM, and returns the exit code. */
 export async function playground(line: CommandLine): Promise<number> {
   const options = await optionsOf(line.values as Values);
   const stopped = stopSignal();

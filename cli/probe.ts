@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Looks at one address without speaking TiKV's protocol: does the name resolve, does somebody listen, is it TLS?
+// Network probes of one address, below gRPC: DNS, TCP connect and TLS handshake.
 
 import { lookup } from "node:dns/promises";
 import { connect as connectTcp, isIP } from "node:net";
@@ -8,19 +8,17 @@ import { codeOf } from "../src/rpc/http2/connection_lost.ts";
 
 const LIMIT_MS = 3_000;
 
-/** A host and a port, as they are dialled. */
 export interface HostPort {
   readonly host: string;
   readonly port: number;
 }
 
-/** The parts of `host:port`, or of `[::1]:2379`. */
+/** Splits `host:port` or `[::1]:2379`. */
 export function hostPortOf(address: string): HostPort {
   const at = address.lastIndexOf(":");
   return { host: address.slice(0, at).replace(/^\[|\]$/g, ""), port: Number(address.slice(at + 1)) };
 }
 
-/** Whether the name of a host is known here. */
 export async function resolves({ host }: HostPort): Promise<boolean> {
   try {
     await lookup(host);
@@ -30,7 +28,7 @@ export async function resolves({ host }: HostPort): Promise<boolean> {
   }
 }
 
-/** Why nobody takes a connection; undefined when somebody does. */
+/** Returns why a TCP connection fails, or undefined if it succeeds. */
 export function refusalOf({ host, port }: HostPort): Promise<string | undefined> {
   return new Promise((resolve) => {
     const socket = connectTcp({ host, port });
@@ -45,11 +43,11 @@ export function refusalOf({ host, port }: HostPort): Promise<string | undefined>
   });
 }
 
-/** Whether a port speaks TLS, whatever its certificate is; undefined when it does not say. */
+/** Whether a port uses TLS, regardless of its certificate; undefined if inconclusive. */
 export function speaksTls({ host, port }: HostPort): Promise<boolean | undefined> {
   return new Promise((resolve) => {
     const name = isIP(host) === 0 ? { servername: host } : {};
-    // Nothing is sent and nothing is believed: the connection ends with the handshake.
+    // Skipping verification is safe: the connection closes after the handshake and carries no data.
     const socket = connectTls({ host, port, rejectUnauthorized: false, ALPNProtocols: ["h2"], ...name });
     const end = (answer: boolean | undefined): void => {
       clearTimeout(timer);

@@ -4,15 +4,15 @@ import process from "node:process";
 import type { Source } from "./input.ts";
 
 const REDRAW_MS = 100;
-/** Where nobody watches, a line now and then tells a log that there is life. */
+/** The interval between progress lines when stderr is not a terminal. */
 const LOG_MS = 10_000;
 
-/** A line on standard error that tells how far something is: redrawn in a terminal, now and then in a log. */
+/** A status line on standard error: redrawn in a terminal, appended periodically otherwise. */
 export class Status {
   readonly #isTerminal = process.stderr.isTTY === true;
   #shownAt = performance.now();
 
-  /** Shows the text, unless the last one is too fresh; a function is called only when it is shown. */
+  /** Shows the text, rate-limited. A function is called only if its result is shown. */
   show(text: string | (() => string)): void {
     const now = performance.now();
     if (now - this.#shownAt < (this.#isTerminal ? REDRAW_MS : LOG_MS)) return;
@@ -27,7 +27,7 @@ export class Status {
   }
 }
 
-/** Tells on standard error how far a file has been read. */
+/** Reports the progress of reading a file on standard error. */
 export class Progress {
   readonly #status = new Status();
   readonly #what: string;
@@ -39,7 +39,7 @@ export class Progress {
     this.#what = what;
   }
 
-  /** The same source, whose reading is watched. */
+  /** Wraps a source to count the bytes read. */
   watch(source: Source): Source {
     this.#allBytes = source.bytes;
     const count = (bytes: number): void => void (this.#readBytes += bytes);
@@ -64,7 +64,6 @@ export class Progress {
     });
   }
 
-  /** Clears the line of the terminal. */
   end(): void {
     this.#status.end();
   }

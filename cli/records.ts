@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// Cuts text that comes in pieces into records, and knows on which line each of them stands.
+// Splits chunked text into records and tracks the line and column of each.
 
 import { Buffer } from "node:buffer";
 import { InputError, type Place } from "./input.ts";
 
-/** Something wrong at an offset of the text that is being cut. */
+/** A syntax error at an offset in the text being parsed. */
 export class TextFault extends Error {
   /** Characters from the start of the text. */
   readonly offset: number;
@@ -15,34 +15,35 @@ export class TextFault extends Error {
   }
 }
 
-/** A record and its offset in the text that was cut. */
+/** A record and its offset in the text. */
 export interface Cut<T> {
   readonly offset: number;
   readonly record: T;
 }
 
 /**
- * Cuts the whole records off a text, adds them to `records`, and returns where the rest begins. Throws a
- * {@linkcode TextFault} behind those that are good. It is called again with the rest and more text behind
- * it, or with `isLast` when there is no more. It stops early once {@linkcode isBatchFull}.
+ * An incremental parser: appends the complete records of `text` to `records`, and returns the offset of the
+ * unparsed rest. The next call gets that rest plus more input, or `isLast` at the end. It returns early once
+ * {@linkcode isBatchFull}, and throws a {@linkcode ParseError} after appending the records that precede the
+ * error.
  */
 export type Cutter<T> = (text: string, isLast: boolean, records: Cut<T>[]) => number;
 
-/** A record and where it begins. */
+/** A record and its position. */
 export interface Located<T> {
   readonly place: Place;
   readonly record: T;
 }
 
-/** Whether a cutter must return: parsed records take many times the memory of their text. */
+/** Whether a parser must return: parsed records take many times the memory of their text. */
 export function isBatchFull(records: readonly unknown[], characters: number): boolean {
   return records.length >= BATCH_RECORDS || (records.length > 0 && characters >= BATCH_CHARACTERS);
 }
 
-/** Most cells of a table row, and most top-level members of a JSON row. */
+/** The maximum number of cells in a table row, or of top-level members in a JSON row. */
 export const MAX_COLUMNS = 100_000;
 
-/** Most bytes of one cell or string: the largest entry, 8 MiB, with every byte written as `\xNN`. */
+/** The maximum size of a cell or string: the largest entry, 8 MiB, with every byte written as `\xNN`. */
 export const MAX_STRING_BYTES = 34_000_000;
 
 /** The records of a text that begins at `start`, in batches of bounded size. A batch may be empty. */
@@ -51,11 +52,11 @@ export async function* recordsOf<T>(
   cut: Cutter<T>,
   start: Place = { line: 1, column: 1 },
 ): AsyncGenerator<readonly Located<T>[], void, undefined> {
-  // As UTF-8: appending to a string would keep two copies of a long record on the heap.
+  // Buffered as UTF-8: appending to a string would keep two copies of a long record on the heap.
   let pending: Uint8Array[] = [];
   let pendingBytes = 0;
-  // A record that is longer than a piece is looked at again when the text has doubled, and not with
-  // each piece: the time would grow with the square of its length.
+  // Reparse an incomplete record only when the buffer has doubled. Reparsing on every chunk would take
+  // quadratic time.
   let enough = 0;
 
   function push(text: string): void {
@@ -116,19 +117,21 @@ export function placeIn(text: string, offset: number): Place {
   return new LineCounter(text, { line: 1, column: 1 }).placeOf(offset);
 }
 
-/** The error of a fault in a text that begins at `start`. */
+/**
+ * Converts a syntax error in a text that begins at `start` to an {@linkcode InputError} with its position.
+ */
 export function faultIn(text: string, fault: TextFault, start: Place = { line: 1, column: 1 }): InputError {
   return new InputError(fault.message, new LineCounter(text, start).placeOf(fault.offset));
 }
 
-/** The error with its place, if it is about what could not be decoded: that comes right behind what could. */
+/** Positions a decoding error at the end of the text decoded so far. Other errors are returned unchanged. */
 export function behindText(text: string, error: unknown, start?: Place): unknown {
   return error instanceof InputError
     ? faultIn(text, new TextFault(text.length, error.message), start)
     : error;
 }
 
-/** Places in a text, asked for in ascending order. */
+/** Converts offsets to positions. Offsets must not decrease. */
 class LineCounter {
   readonly #text: string;
   #line: number;
@@ -145,7 +148,7 @@ class LineCounter {
     const text = this.#text;
     for (; this.#offset < offset; this.#offset++) {
       const code = text.charCodeAt(this.#offset);
-      // The line ends behind CR LF, and not between them.
+      // CRLF counts as one line break, after the LF.
       if (code === LF || (code === CR && text.charCodeAt(this.#offset + 1) !== LF)) {
         this.#line++;
         this.#column = 1;

@@ -15,7 +15,7 @@ import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } f
 import type { Print } from "./output.ts";
 import { RelayRoutes } from "./relay_routes.ts";
 
-/** Relays until the process is asked to stop. */
+/** Relays until SIGINT or SIGTERM. */
 export async function relay(line: CommandLine, print: Print): Promise<number> {
   // An option would be visible in the process list.
   const token = process.env["TIKV_RELAY_TOKEN"];

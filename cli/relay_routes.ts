@@ -7,7 +7,6 @@ import { serverAddress } from "../src/pd/pd_address.ts";
 import { RESOURCE_MANAGERS, ROUTERS } from "../src/pd/services/service_nodes.ts";
 import { parseAddress } from "../src/rpc/http2/address.ts";
 
-/** Options of new {@linkcode RelayRoutes}. */
 export interface RelayRoutesOptions {
   /** The `--pd` addresses. They are allowed even if PD does not list them, as with a load balancer. */
   readonly seeds: readonly string[];
@@ -32,7 +31,10 @@ export class RelayRoutes {
     this.#clock = options.clock ?? systemClock;
   }
 
-  /** Returns what to dial, or undefined. Only an unknown address waits for PD, so a PD outage blocks no other. */
+  /**
+   * Returns the dial target, or undefined if the address is not allowed. Only an unknown address waits for
+   * PD, so known ones work during a PD outage.
+   */
   async route(address: string): Promise<DialTarget | undefined> {
     const { addressMap, warn } = this.#options;
     // A load that is already running may predate a new store.

@@ -5,7 +5,7 @@ import type { Source } from "./input.ts";
 /** Lets the start of a stream be read twice, by buffering its bytes outside the heap. */
 export class Rewindable {
   readonly #chunks: AsyncIterator<Uint8Array>;
-  /** Promises, because a reader may stop while a chunk is on its way. */
+  /** Holds promises, because the first reader may stop while a read is in flight. */
   readonly #buffered: Promise<IteratorResult<Uint8Array>>[] = [];
   #isRewound = false;
   /** Bytes that the first reader has consumed. */

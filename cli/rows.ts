@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The rows of a file, whatever it is: JSON lines, a JSON array, or a table.
+// Reads the rows of a JSON Lines, JSON array or CSV file.
 
 import { csvCutter } from "./csv.ts";
 import { ENCODINGS, type NamedEncoding, quoted } from "./encoding.ts";
@@ -10,14 +10,13 @@ import { type LineNote, NonDataFilter } from "./non_data.ts";
 import { behindText, placeIn, recordsOf } from "./records.ts";
 import { columnOf, type TableForm, tableFormOf, type TableHints } from "./table_form.ts";
 
-/** What kind of file it is: a table, or objects. */
 export type FileFormat = "json" | "csv";
 
-/** What is known of a file before it is read. */
+/** Options for parsing a file. */
 export interface FileHints extends TableHints {
-  /** Default: what its name ends with, else what it begins with. */
+  /** Defaults to detection by extension, then by content. */
   readonly format?: FileFormat | undefined;
-  /** A name of the Encoding Standard. */
+  /** A WHATWG encoding label. */
   readonly encoding?: string | undefined;
   /** In an export, a row of empty cells is the empty key with an empty value. */
   readonly keepsEmptyRows?: boolean | undefined;
@@ -27,14 +26,13 @@ export interface FileHints extends TableHints {
   readonly onTable?: ((form: TableForm) => void) | undefined;
 }
 
-/** One row of a file. */
 export interface FileRow {
   readonly place: Place;
-  /** Whether a dump may have written it. */
+  /** Whether the row is a JSON object, and so may come from a dump. */
   readonly isObject: boolean;
-  /** The text of a column; throws when there is none, or when it is no text. */
+  /** The text of a column. Throws if it is missing or not a string. */
   text(column: string, use: "key" | "value"): string;
-  /** How a text is to be read, where the row says so, as those of a dump do. */
+  /** The encoding that the row declares for a column, as dump lines do. */
   encodingOf(column: string): NamedEncoding | undefined;
   /** When the entry of a dump line expires, in Unix milliseconds. */
   expiresAtMs(): number | undefined;
@@ -44,7 +42,7 @@ export interface FileRow {
   whole(maxBytes?: number): string;
 }
 
-/** The rows of a file, as many at a time as are there. */
+/** Yields the rows of a file in batches. */
 export async function* rowsOf(
   source: Source,
   hints: FileHints,
@@ -64,7 +62,7 @@ export async function* rowsOf(
       const filter = hints.onNote && new NonDataFilter(form, hints.onNote);
       const cutter = csvCutter({ ...form, skipsBom: filter !== undefined });
       for await (const records of recordsOf(text, cutter, placeIn(start, form.dataAt))) {
-        // Rows of separators only stand below what a spreadsheet once had.
+        // Spreadsheets export formerly used rows as bare separators.
         yield records.filter(({ place, record }) =>
           (hints.keepsEmptyRows === true || record.some((cell) => cell !== "")) &&
           (filter?.keeps(place, record) ?? true)
@@ -78,7 +76,7 @@ export async function* rowsOf(
   }
 }
 
-/** Enough text to see the names of the columns. */
+/** Reads enough text to detect the header. */
 async function startOf(
   pieces: AsyncIterator<string, void>,
 ): Promise<{ readonly start: string; readonly isWhole: boolean }> {
@@ -103,7 +101,7 @@ async function* joined(
   yield* pieces;
 }
 
-/** Objects, or what looks like them without being any; everything else has to be a table. */
+/** Anything that looks like JSON, or like a known mistake in JSON, is parsed as JSON; the rest as CSV. */
 function formatIn(start: string): FileFormat {
   const at = start.search(/\S/);
   return at < 0 || /[{[]/.test(start.charAt(at)) || !/^"/.test(seenAt(start, at)) ? "json" : "csv";
@@ -132,7 +130,8 @@ class ObjectRow implements FileRow {
     const { members } = this.#object;
     const value = Object.hasOwn(members, column) ? members[column] : undefined;
     if (typeof value === "string") return value;
-    // An id. Other numbers can be written in more than one way, and a value is stored as it was written.
+    // Accept an integer ID as a key. Other numbers have several spellings, and a value must be stored
+    // verbatim.
     if (use === "key" && Number.isSafeInteger(value)) return String(value);
     if (value === undefined) throw new InputError(this.#missing(column), this.place);
     const source = sourceOfMember(this.#object, column);
@@ -211,7 +210,7 @@ const DUMP_MEMBERS: ReadonlySet<string> = new Set([
   "ttlExpiresAt",
 ]);
 
-/** What all rows of a table have in common. */
+/** The column names of a table, shared by its rows. */
 class Table {
   readonly #names: readonly string[];
   readonly #indexes = new Map<string, number>();
@@ -238,7 +237,7 @@ class Table {
     return index;
   }
 
-  /** The cells, as many as there are names. */
+  /** Drops extra empty cells. Throws if the number of cells then differs from the header's. */
   fitted(place: Place, cells: readonly string[]): readonly string[] {
     const { length } = this.#names;
     if (cells.length === length) return cells;

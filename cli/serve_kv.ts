@@ -10,9 +10,9 @@ import { stopSignal } from "./interrupt.ts";
 import { type CommandLine, numberOf } from "./options.ts";
 import type { ClientWork } from "./work.ts";
 
-/** Serves until the process is asked to stop. */
+/** Serves until SIGINT or SIGTERM. */
 export function serveKvCommand(line: CommandLine): ClientWork {
-  // Not an option: who lists the processes of a machine would read it.
+  // An option would be visible in the process list.
   const accessToken = process.env["DENO_KV_ACCESS_TOKEN"];
   if (accessToken === undefined) {
     throw new UsageError(

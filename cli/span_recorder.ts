@@ -1,24 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-// A tracer that keeps what it gets, as a tree.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { SpanLike, SpanStart, SpanValue, TracerLike } from "../src/observe/tracer.ts";
 
-/** A span that was recorded. Times are milliseconds since 1970. */
+/** Times are Unix milliseconds. */
 export interface RecordedSpan {
   readonly name: string;
   readonly attributes: Record<string, SpanValue>;
   readonly startedAt: number;
-  /** Undefined while it is not over. */
+  /** Undefined until the span ends. */
   endedAt: number | undefined;
   hasFailed: boolean;
   readonly marks: { readonly name: string; readonly at: number }[];
   readonly parts: RecordedSpan[];
 }
 
-/** Keeps all spans of a client, each in the one that was active when it began. */
+/** A tracer that records spans as a tree. The parent of a span is the one that was active when it started. */
 export class SpanRecorder implements TracerLike {
-  /** Those that belong to no other. */
   readonly roots: RecordedSpan[] = [];
   readonly #active = new AsyncLocalStorage<RecordedSpan>();
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv split` and `tikv scatter`: new borders of regions, and regions on different stores.
+// `tikv split` and `tikv scatter`.
 
 import type { Client, RangeInput, RegionId } from "../mod.ts";
 import { compareBytes } from "../src/bytes/compare.ts";
@@ -11,12 +11,12 @@ import { json, type Print } from "./output.ts";
 import { rangeOf } from "./range.ts";
 import type { ClientWork } from "./work.ts";
 
-/** Regions that PD is asked to move at a time. */
+/** The number of regions per ScatterRegion request. */
 const PAGE = 256;
-/** How often PD is asked for a border that it has not made. */
+/** The maximum number of SplitRegions attempts for a key. */
 const ROUNDS = 3;
 
-/** Cuts regions at keys, or a range where its data is. */
+/** Splits regions at the given keys, or divides a range by its data distribution. */
 export function split(line: CommandLine): ClientWork {
   const regions = numberOf(line, "regions");
   const megabytes = numberOf(line, "region-mb");
@@ -70,7 +70,7 @@ async function report(line: CommandLine, borders: readonly Uint8Array[], print: 
   else await print([`regions begin at ${shown.length} keys:`, ...shown].join("\n"));
 }
 
-/** Has PD move the regions of a range apart. */
+/** Scatters the regions of a range across stores. */
 export function scatter(line: CommandLine): ClientWork {
   const range = rangeOf(line) ?? {};
   return async (client, print) => {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Where the data commands read and write: raw data, or what transactions see.
+// One interface over the raw and transactional APIs, for the data commands.
 
 import type {
   CallOptions,
@@ -20,13 +20,11 @@ export interface StoredEntry extends Entry {
   readonly ttlSeconds?: number | undefined;
 }
 
-/** How much of a range is read, and from which end. */
 export interface ScanChoice {
   readonly limit?: number | undefined;
   readonly reverse?: boolean | undefined;
 }
 
-/** What the commands need of a client. */
 export interface DataStore {
   get(key: Uint8Array): Promise<Uint8Array | undefined>;
   batchGet(keys: readonly Uint8Array[]): Promise<{ get(key: Uint8Array): Uint8Array | undefined }>;
@@ -40,7 +38,7 @@ export interface DataStore {
   count(range: RangeInput, options: CallOptions): Promise<number>;
 }
 
-/** Raw data, or with `--txn` the data of transactions, at `--ts` if that is given. */
+/** Returns the raw API, or with `--txn` the transactional API, reading at `--ts` if given. */
 export function storeOf(client: Client, line: CommandLine): DataStore {
   const columnFamily = textOf(line, "cf");
   if (line.values.txn !== true) {
@@ -73,7 +71,7 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
     async batchDelete(keys): Promise<void> {
       await client.transaction((txn) => {
         for (const key of keys) txn.delete(key);
-        // Deleting is how space is freed. TiKV allows raw deletes on an almost full disk by itself.
+        // Deletes must work on an almost full disk, to free space. TiKV always allows raw deletes there.
       }, { onFullDisk: "write-almost-full" });
     },
     async deleteRange(range): Promise<void> {

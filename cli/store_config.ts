@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reads settings that PD does not know from the status port of a store.
 
 import { Buffer } from "node:buffer";
 import { request as plainRequest } from "node:http";
@@ -7,7 +6,9 @@ import { request as tlsRequest } from "node:https";
 import type { ConnectOptions } from "../mod.ts";
 import { hostPortOf } from "./probe.ts";
 
-/** The store's `storage.reserve-space`; undefined if the port does not return it. */
+/**
+ * Reads `storage.reserve-space`, which PD does not have, from the store's status port; undefined on failure.
+ */
 export async function reserveBytesOf(
   address: string,
   tls: ConnectOptions["tls"],

@@ -1,24 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-// Finds out how a table is written: its separator, and the line with the names of its columns.
+// Detects the layout of a CSV file: its separator and its header line.
 
 import { type CsvForm, type CsvRow, isBlank, rowAt } from "./csv.ts";
 import { quoted } from "./encoding.ts";
 import { InputError } from "./input.ts";
 import { faultIn, placeIn, TextFault } from "./records.ts";
 
-/** What is known of a table before it is read. */
+/** Options that constrain the detection. */
 export interface TableHints {
-  /** Columns that it must have. */
+  /** Required columns. */
   readonly columns: readonly string[];
   readonly separator?: string | undefined;
   readonly isUnquoted?: boolean | undefined;
   /** The first line is data, and the columns are called 1, 2, 3. */
   readonly isHeadless?: boolean | undefined;
-  /** The line of the header; default: it is searched for. */
+  /** The line of the header; detected by default. */
   readonly headerLine?: number | undefined;
 }
 
-/** How a table is written. */
 export interface TableForm extends CsvForm {
   readonly names: readonly string[];
   /** Undefined without a header. */
@@ -34,15 +33,16 @@ export interface TableForm extends CsvForm {
 }
 
 /**
- * The form in which the start of a text has the columns that are wanted.
+ * Detects the layout in which the start of a file has the required columns.
  *
- * They are looked for in the first rows, since exports put titles above a table, and with each separator:
- * so none is guessed by counting. If another line is as likely to be the header, the table is rejected.
+ * Searches the first rows, because exports put titles above a table, and tries each separator instead of
+ * guessing by frequency. Throws if another line is equally likely to be the header. `isWhole` means that
+ * `start` is the entire file.
  *
  * @param isWhole whether nothing comes behind the start
  */
 export function tableFormOf(start: string, isWhole: boolean, hints: TableHints): TableForm {
-  // A line that tells Excel the separator, and that Excel does not show.
+  // Excel's `sep=` directive, which it does not display.
   const [directive = "", told] = /^"?sep=([^"\r\n])"?(?:\r\n?|\n)/i.exec(start) ?? [];
   const from = hints.headerLine === undefined ? directive.length : offsetOfLine(start, hints.headerLine);
   const tried = Array.from(hints.separator ?? told ?? SEPARATORS, (separator): Tried => {
@@ -61,7 +61,7 @@ export function tableFormOf(start: string, isWhole: boolean, hints: TableHints):
   if (hints.isHeadless === true) return { ...headless(tried, hints), headerLine: undefined, dataAt: from };
   const { columns } = hints;
   const widest = widestOf(tried);
-  // Where no column is known, the separator that there is most of has to do.
+  // Without required columns, use the separator that yields the most cells.
   const searched = columns.length === 0 ? [{ ...widest, rows: widest.rows.slice(0, 1) }] : tried;
   const [header, ...others] = searched.flatMap(({ form, rows }) =>
     rows.filter(({ cells }) => columns.every((name) => columnOf(cells, name) !== undefined))
@@ -180,7 +180,7 @@ function looseRowAt(text: string, at: number, { form, isLast }: RowOptions): Loo
   return line instanceof TextFault ? { cells: [], next: text.length, fault } : line && { ...line, fault };
 }
 
-/** Without names only the data can tell the separator: it has to give each row the same number of cells. */
+/** Without a header, chooses the separator that gives every row the same number of cells. */
 function headless(tried: readonly Tried[], { columns }: TableHints): CsvForm & Pick<TableForm, "names"> {
   const widths = ({ rows }: Tried): number[] =>
     rows.filter(({ fault }) => fault === undefined).map(({ cells }) => cells.length);

@@ -12,7 +12,7 @@ import { parseCommandLine } from "./parse.ts";
 import { FAILED } from "./work.ts";
 
 const UNDETERMINED = 4;
-/** What a shell reports of a program that SIGPIPE ended. */
+/** The exit code for SIGPIPE (128 + 13). */
 const OUTPUT_CLOSED = 141;
 
 /**

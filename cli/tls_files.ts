@@ -1,17 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-// The files of `--tls-ca`, `--tls-cert` and `--tls-key`.
 
 import { readFile, stat } from "node:fs/promises";
 import { readTlsMaterial, type TlsMaterial, type TlsOptions } from "../src/rpc/http2/tls.ts";
 import { UsageError } from "./arguments.ts";
 import { createWarningLog } from "./connection_log.ts";
 
-/** The paths, by the name of the TLS option. */
+/** The paths of `--tls-ca`, `--tls-cert` and `--tls-key`. */
 export type TlsPaths = Readonly<Record<"ca" | "cert" | "key", string | undefined>>;
 
 /**
- * Reads the files, and again for each new connection. A renewal replaces them one by one, so while they are missing
- * or do not match, the last valid ones stay in use.
+ * Reads the files, and reloads them for each new connection. A certificate renewal replaces them one by one,
+ * so the last valid set stays in use while they are missing or mismatched.
  */
 export async function loadTlsFiles(paths: TlsPaths): Promise<TlsOptions> {
   const first = await readFiles(paths);
@@ -38,7 +37,7 @@ export async function loadTlsFiles(paths: TlsPaths): Promise<TlsOptions> {
   try {
     readTlsMaterial(first);
   } catch {
-    // Without `reload`, connecting rejects the files at once, with the same error.
+    // Without `reload`, `connect()` fails immediately with the same error.
     return first;
   }
   return { ...first, reload };

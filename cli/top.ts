@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv top`: what the stores of a cluster do, live in a terminal.
+// `tikv top`: live store activity.
 
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -12,12 +12,12 @@ import { InterruptedError, withInterrupt } from "./interrupt.ts";
 import type { CommandLine } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
 
-/** Stores tell PD of themselves every 10 seconds; more often there is not much new. */
+/** Stores send a heartbeat to PD every 10 seconds, so faster redraws would show little new. */
 const REDRAW_MS = 2_000;
-/** A store that has missed three reports. */
+/** Three missed store heartbeats. */
 const SILENT_MS = 35_000;
 
-/** Prints what stores do: again and again in a terminal, until Ctrl-C, and once elsewhere. */
+/** Redraws until Ctrl-C in a terminal; otherwise prints once. */
 export async function top(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   if (process.stdout.isTTY !== true || line.isJson) {
     const seen = await look(pd);
@@ -27,12 +27,12 @@ export async function top(pd: Pd, line: CommandLine, print: Print): Promise<void
     await withInterrupt(async (signal) => {
       for (;;) {
         try {
-          // Some terminals have no size to tell, and say 0.
+          // Some terminals report a size of 0.
           const { rows, columns } = process.stdout;
           const frame = frameOf(await look(pd), { rows: rows || undefined, columns: columns || undefined });
           await print(`${HOME}${frame.replaceAll("\n", `${END_OF_LINE}\n`)}${END_OF_SCREEN}`);
         } catch (error) {
-          // That PD is away is worth watching, too.
+          // Keep running through a PD outage, and show the error.
           if (!TikvError.is(error)) throw error;
           await print(`${HOME}${showInLine(utf8Encode(error.message), "text")}${END_OF_LINE}`);
         }
@@ -45,13 +45,13 @@ export async function top(pd: Pd, line: CommandLine, print: Print): Promise<void
   }
 }
 
-/** The cluster at one moment. */
+/** One sample of the cluster state. The field names are part of the `--json` output. */
 export interface Seen {
   readonly clusterId: bigint;
   readonly time: Date;
   readonly pdLeader: string | undefined;
   readonly pdMembers: number;
-  /** How far back snapshots can begin; undefined while nothing was ever collected. */
+  /** The age of the transaction safe point; undefined if GC has never run. */
   readonly historyMs: number | undefined;
   readonly stores: readonly (PdStore & { readonly silentMs: number | undefined })[];
 }
@@ -78,7 +78,7 @@ async function look(pd: Pd): Promise<Seen> {
   };
 }
 
-/** A screen full: the stores with the most work first. */
+/** Renders one screen, with the busiest stores first. */
 export function frameOf(
   { clusterId, time, pdLeader, pdMembers, historyMs, stores }: Seen,
   { rows = Infinity, columns = Infinity }: {
@@ -93,7 +93,7 @@ export function frameOf(
   const body = table(
     ["store", "address", "state", "regions", "disk", "read", "written", "queries", "slowness"],
     sorted.map((store) => {
-      // What a silent store did last it does not do now.
+      // Hide the stale rates of a store that has stopped sending heartbeats.
       const report = store.silentMs === undefined ? store.report : undefined;
       return [
         store.id,
@@ -109,7 +109,7 @@ export function frameOf(
     }),
   ).split("\n");
   const lines = [head, "", ...body];
-  // The last line is where the cursor stands.
+  // Reserve the last line for the cursor.
   const fitting = Math.max(5, rows - 1);
   if (lines.length > fitting) {
     const hidden = lines.splice(fitting - 1).length;
@@ -144,7 +144,7 @@ function megabytes(bytes: number): string {
   return (bytes / 1e6).toFixed(1);
 }
 
-/** Names are set by others, and must not steer the terminal. */
+/** Escapes terminal control characters in names that come from the cluster. */
 function named(text: string): string {
   return showInLine(utf8Encode(text), "text");
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv trace`: reads as `get` and `scan` do, and shows what that consisted of.
+// `tikv trace`: runs a `get` or `scan` and shows its spans as a waterfall, with a latency breakdown.
 
 import type { Client, TracerLike } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
@@ -12,12 +12,12 @@ import { storeOf } from "./store.ts";
 import { waterfall } from "./waterfall.ts";
 import { endOf, whereTimeWent } from "./where_time_went.ts";
 
-/** Reads something; resolves with whether it was there. */
+/** Performs the read and returns whether it found data. */
 type Read = (client: Client) => Promise<boolean>;
 
 /**
- * Reads several times. The first time there are connections to make and regions to find, which programs that run
- * for long do not notice; of the others the middle one is shown. What is there when a step fails is shown as well.
+ * Repeats the read, and shows the first one and the median of the rest. The first includes dialing and region
+ * lookups, which long-running programs amortize. The spans are also shown if a step fails.
  */
 export async function trace(
   line: CommandLine,
@@ -43,7 +43,7 @@ export async function trace(
       await client.close();
     }
   } catch (error) {
-    // It was the command line, and not the cluster.
+    // A usage error has no trace worth showing.
     if (error instanceof UsageError) recorder.roots.length = 0;
     throw error;
   } finally {
@@ -56,7 +56,7 @@ export async function trace(
   return isFound ? 0 : 1;
 }
 
-/** Of the later reads only the middle one. */
+/** Keeps only the median of the later reads. */
 function typicalOf(spans: readonly RecordedSpan[]): RecordedSpan[] {
   const tookMs = (span: RecordedSpan): number => endOf(span) - span.startedAt;
   const later = spans.filter(({ name }) => name === LATER).sort((a, b) => tookMs(a) - tookMs(b));
@@ -68,7 +68,7 @@ function readOf(line: CommandLine): Read {
   if (line.command === "trace get") {
     const keys = line.operands.map((text) => parseBytes(text, line.keys));
     const [only] = keys;
-    // A call of its own, and not a batch of one.
+    // Use Get rather than a BatchGet of one key.
     if (keys.length === 1 && only !== undefined) {
       return async (client) => await storeOf(client, line).get(only) !== undefined;
     }
@@ -84,7 +84,7 @@ function readOf(line: CommandLine): Read {
   };
 }
 
-/** A span as JSON has it, with times since the beginning of the whole. */
+/** The `--json` form of a span, with times relative to the root span. */
 function jsonOf(span: RecordedSpan, wholeAt: number): Record<string, unknown> {
   const { name, startedAt, hasFailed, attributes, marks, parts } = span;
   return {

@@ -36,7 +36,7 @@ export async function* commitPages(
 ): AsyncGenerator<number, void, undefined> {
   for await (const chunks of chunksOf(pages, skipped)) {
     signal.throwIfAborted();
-    // Each of them ends, so that nothing is written behind the message.
+    // Wait for every transaction, so that none commits after the failure is reported.
     const ends = await Promise.allSettled(chunks.map((chunk) => commitWrites(client, chunk)));
     const failed = ends.find((end) => end.status === "rejected");
     if (failed !== undefined) throw failed.reason;
@@ -44,7 +44,7 @@ export async function* commitPages(
   }
 }
 
-/** What is written at a time, as one transaction each. */
+/** Groups writes into rounds of concurrent transactions. */
 async function* chunksOf(
   pages: AsyncIterable<readonly Write[]>,
   skipped: number,
@@ -56,7 +56,8 @@ async function* chunksOf(
   for await (const page of pages) {
     for (const entry of page) {
       if (toSkip-- > 0) continue;
-      // Alone, a large value commits in one phase. Otherwise its lock needs room for another entry's key.
+      // Write a large value alone, so that it commits with 1PC. Otherwise its lock also needs room for the
+      // primary key.
       if (chunk.length > 0 && (entry.value?.length ?? 0) >= CHUNK_BYTES) {
         chunks.push(chunk);
         chunk = [];
@@ -75,7 +76,7 @@ async function* chunksOf(
   if (chunks.length > 0) yield chunks;
 }
 
-/** Entries of one transaction, and transactions at a time. */
+/** The limits of one transaction, and the number of concurrent transactions. */
 const CHUNK_ENTRIES = 1_024;
 const CHUNK_BYTES = 1 << 20;
 const CHUNKS = 8;

@@ -4,7 +4,7 @@ import { table } from "./output.ts";
 import type { RecordedSpan } from "./span_recorder.ts";
 import { endOf, sentAtOf, whereTimeWent } from "./where_time_went.ts";
 
-/** A call with its parts, one below the other, each with a bar that shows when it was. */
+/** Renders a span and its descendants, one per row, each with a timeline bar. */
 export function waterfall(whole: RecordedSpan, barWidth = 40): string {
   const totalMs = endOf(whole) - whole.startedAt;
   const rows = rowsOf(whole, 0).map(({ span, depth }) => [
@@ -29,7 +29,7 @@ function rowsOf(span: RecordedSpan, depth: number): Row[] {
   return [{ span, depth }, ...parts.flatMap((part) => rowsOf(part, depth + 1))];
 }
 
-/** Who was asked, and what went wrong. */
+/** The server, region and error of a span. */
 function aboutOf({ attributes, hasFailed }: RecordedSpan): string {
   const { [ADDRESS]: address, [PORT]: port } = attributes;
   const region = attributes["tikv.region.id"];
@@ -58,7 +58,7 @@ function barOf(
     totalMs === 0 ? 0 : Math.max(0, (at - startedAt) / totalMs * barWidth);
   const first = Math.min(barWidth - 1, Math.floor(cellsUntil(span.startedAt)));
   const end = Math.min(barWidth, Math.max(first + 1, Math.ceil(cellsUntil(endOf(span)))));
-  // While it waits for its turn it is drawn lighter.
+  // Time in the send queue is drawn lighter.
   const sent = Math.min(end - 1, Math.max(first, Math.floor(cellsUntil(sentAtOf(span) ?? span.startedAt))));
   return " ".repeat(first) + "░".repeat(sent - first) + "█".repeat(end - sent);
 }
@@ -67,7 +67,7 @@ function shownMs(ms: number): string {
   return ms.toFixed(1);
 }
 
-/** A table has texts on the left; these are numbers with one decimal. */
+/** Right-aligns the two time columns, which `table()` would left-align as strings. */
 function alignRight(rows: readonly (readonly string[])[]): string[][] {
   const widths = [2, 3].map((at) =>
     Math.max(...rows.map((row) => row[at]?.length ?? 0), HEADS[at]?.length ?? 0)

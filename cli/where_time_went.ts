@@ -2,7 +2,7 @@
 
 import type { RecordedSpan } from "./span_recorder.ts";
 
-/** What the time of a call is spent on. */
+/** A category of the latency breakdown. The strings are CLI output. */
 export type TimeUse =
   | "connecting"
   | "timestamp"
@@ -17,7 +17,7 @@ export type TimeUse =
   | "resource group"
   | "this process";
 
-/** How long each took, the longest first. Together they are the time of the whole. */
+/** Returns the time per category, longest first. The times add up to the duration of the span. */
 export function whereTimeWent(whole: RecordedSpan): [use: TimeUse, ms: number][] {
   const spans = withDepth(whole, 0);
   const edges = spans.flatMap(({ span }) => [span.startedAt, endOf(span), ...span.marks.map(({ at }) => at)]);
@@ -26,7 +26,7 @@ export function whereTimeWent(whole: RecordedSpan): [use: TimeUse, ms: number][]
   const totals = new Map<TimeUse, number>();
   moments.slice(1).forEach((until, index) => {
     const from = moments[index] ?? until;
-    // Of parts at the same time, the innermost says the most.
+    // Attribute each interval to the innermost active span.
     const active = spans.filter(({ span }) => span.startedAt <= from && endOf(span) >= until);
     const { span } = active.reduce((best, one) => one.depth >= best.depth ? one : best);
     const use = useOf(span, from);
@@ -35,13 +35,13 @@ export function whereTimeWent(whole: RecordedSpan): [use: TimeUse, ms: number][]
   return [...totals].sort(([, a], [, b]) => b - a);
 }
 
-/** The end of a span; one that is not over ends with the last thing that is known of it. */
+/** The end of a span; for an unfinished one, the time of its last event or child. */
 export function endOf(span: RecordedSpan): number {
   return span.endedAt ??
     Math.max(span.startedAt, ...span.marks.map(({ at }) => at), ...span.parts.map(endOf));
 }
 
-/** When a request left the queue; undefined for what is none. */
+/** When a request left the send queue; undefined for other spans. */
 export function sentAtOf({ marks }: RecordedSpan): number | undefined {
   return marks.find(({ name }) => name === "sent")?.at;
 }
@@ -64,7 +64,7 @@ function useOf(span: RecordedSpan, at: number): TimeUse {
   if (attributes["tikv.store.id"] === undefined) return "PD";
   const sentAt = sentAtOf(span);
   if (sentAt === undefined || at < sentAt) return "queue";
-  // Without its own time nobody can tell the two apart.
+  // Without the store's own timing, network and store time cannot be separated.
   return parts.some((part) => part.name === "tikv.RPC") ? "network" : "store and network";
 }
 

@@ -8,7 +8,7 @@ import { type CommandLine, connectOptionsOf, pdAddressesOf } from "./options.ts"
 import type { Print } from "./output.ts";
 import { rangeOf } from "./range.ts";
 
-/** What a command does once there is a client; resolves with the exit code. */
+/** The part of a command that needs a client. Returns the exit code. */
 export type ClientWork = (client: Client, print: Print) => Promise<number>;
 
 /** Runs a command and returns its exit code. */
@@ -17,7 +17,7 @@ export type Run = (line: CommandLine, print: Print) => Promise<number>;
 /** The exit code of a failure. */
 export const FAILED = 3;
 
-/** Connects as the command line says; `--txn` selects the mode unless one is given. */
+/** Connects with the command line's options. `--txn` selects the mode unless one is given. */
 export async function connectFor(
   line: CommandLine,
   { mode, tracer }: Pick<ConnectOptions, "mode" | "tracer"> = {},
