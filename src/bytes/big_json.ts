@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-// JSON as Go programs write it, with whole numbers of 64 bits, which `JSON.parse()` rounds.
+// JSON with the 64-bit integers that Go programs emit, which `JSON.parse()` would round.
 
-/** Reads JSON. A whole number that a number cannot hold exactly becomes a bigint. */
+/** Parses JSON, returning unsafe integers as bigints. */
 export function parseBigJson(text: string): unknown {
   const marked = text.replace(TOKEN, (token) => {
     const isWhole = token.length > SAFE_DIGITS && WHOLE.test(token);
     return isWhole && !Number.isSafeInteger(Number(token)) ? `"\\u0000n${token}"` : token;
   });
-  // Most answers have none, and a reviver costs as much as the rest.
+  // Most responses have no unsafe integer, and a reviver doubles the cost.
   if (marked.length === text.length) return JSON.parse(text);
   return JSON.parse(
     marked,
@@ -15,7 +15,7 @@ export function parseBigJson(text: string): unknown {
   );
 }
 
-/** Writes JSON. A bigint becomes a number with all of its digits. */
+/** Serializes JSON, writing bigints as exact numbers. */
 export function formatBigJson(value: unknown): string {
   if (typeof value === "bigint") return String(value);
   if (Array.isArray(value)) return `[${value.map((item) => formatBigJson(item ?? null)).join(",")}]`;
@@ -25,10 +25,10 @@ export function formatBigJson(value: unknown): string {
   return `{${fields.map(([name, field]) => `${JSON.stringify(name)}:${formatBigJson(field)}`).join(",")}}`;
 }
 
-/** A string or a number. Strings come first, so that digits within them are left alone. */
+/** A string or a number. Strings match first, so that digits inside them are skipped. */
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?/g;
 const WHOLE = /^-?\d+$/;
-/** Numbers with as many digits are exact. */
+/** Integers of up to this many digits are always safe. */
 const SAFE_DIGITS = 15;
-/** How a number is marked: by a character that no text has in which people would look for one. */
+/** A bigint's placeholder. The NUL prefix avoids collisions with real strings. */
 const MARKED = /^\0n-?\d+$/;

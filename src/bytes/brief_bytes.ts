@@ -3,11 +3,11 @@
 import { concatBytes, copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "./concat.ts";
 
 /**
- * Makes the bytes of a prefix and an ASCII text, for the time of one call. They share blocks of memory with those of
- * other calls: they stay as they are, but one that is kept keeps a block, and a caller should not get them. An array of
- * its own for each key costs more than the rest of what is done with it, a microsecond in Deno.
+ * Encodes a prefix and an ASCII string into a pooled block, for use during one call. Returns undefined if the
+ * string is long or not ASCII.
  *
- * Undefined for other texts and for long ones.
+ * The bytes are never overwritten, but retain their whole block, so do not return them to users. Allocating
+ * an array per key would dominate the cost of handling it (1 µs in Deno).
  */
 export function briefBytes(prefix: Uint8Array, text: string): Uint8Array | undefined {
   const from = prefix.length;
@@ -24,7 +24,7 @@ export function briefBytes(prefix: Uint8Array, text: string): Uint8Array | undef
   return new Uint8Array(memory, start, length);
 }
 
-/** Copies a prefix and bytes into the same blocks; uses a new array if they are long, or where that is cheaper. */
+/** Copies a prefix and bytes into a pooled block, or into a new array if they are long or that is cheaper. */
 export function briefCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
   const length = prefix.length + bytes.length;
   if (prefix.length === 0 && (length > LONGEST_COPY || HAS_CHEAP_ARRAYS)) return copyBytes(bytes);
@@ -36,7 +36,7 @@ export function briefCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
   return new Uint8Array(memory, start, length);
 }
 
-/** Returns `length` bytes of the same blocks for the caller to fill; a long array has its own memory. */
+/** Allocates `length` bytes from a pooled block, or a new array if that is too long. */
 export function briefArray(length: number): Uint8Array {
   if (length > LONGEST_ARRAY) return new Uint8Array(length);
   const start = reserve(length);
@@ -58,7 +58,7 @@ const BLOCK_BYTES = 8 * 1024;
 const LONGEST_ARRAY = 4 * 1024;
 const LONGEST_COPY = 2 * 1024;
 const LONGEST = 256;
-// `block.buffer` is a call into the engine.
+// Cached because `block.buffer` is a call into the engine.
 let memory = new ArrayBuffer(0);
 let block = new Uint8Array(memory);
 let used = 0;

@@ -5,7 +5,6 @@ import { joinBytes } from "./concat.ts";
 /** A message in several arrays, so that its large values need not be copied. */
 export class Chunks {
   readonly list: readonly Uint8Array[];
-  /** Total bytes. */
   readonly length: number;
 
   constructor(list: readonly Uint8Array[]) {
@@ -14,18 +13,15 @@ export class Chunks {
   }
 }
 
-/** An encoded message. */
 export type Encoding = Uint8Array | Chunks;
 
-/** Returns the arrays of a message, in order. */
 export function chunksOf(message: Encoding): readonly Uint8Array[] {
   return message instanceof Chunks ? message.list : [message];
 }
 
-/** Returns a message in one array. */
 export function flatten(message: Encoding): Uint8Array {
   return message instanceof Chunks ? joinBytes(message.list) : message;
 }
 
-/** From this size on, an array is cheaper to send as a chunk of its own than to copy. */
+/** Size from which an array is cheaper to send as a separate chunk than to copy. */
 export const MIN_CHUNK_BYTES = 16 * 1024;

@@ -8,14 +8,14 @@
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   const length = a.length < b.length ? a.length : b.length;
   for (let i = 0; i < length; i++) {
-    // Both are in bounds, so neither is undefined; a check here would cost a tenth of the loop.
+    // Both indexes are in bounds; checking for undefined would slow the loop by 10%.
     const difference = (a[i] as number) - (b[i] as number);
     if (difference !== 0) return difference;
   }
   return a.length - b.length;
 }
 
-/** Returns how many of the items, which are in key order, precede a key. */
+/** Returns the lower bound of `key` in items sorted by key. */
 export function countBefore(items: readonly Keyed[], key: Uint8Array): number {
   let [low, high] = [0, items.length];
   while (low < high) {
@@ -28,17 +28,17 @@ export function countBefore(items: readonly Keyed[], key: Uint8Array): number {
 
 type Keyed = { readonly key: Uint8Array };
 
-/** Tells whether both have the same content. */
+/** Returns whether two byte strings have the same content. */
 export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   if (a === b) return true;
   return a.length === b.length && startsWith(a, b);
 }
 
-/** Tells whether the first bytes are those of `prefix`. */
+/** Returns whether `bytes` starts with `prefix`. */
 export function startsWith(bytes: Uint8Array, prefix: Uint8Array): boolean {
   const length = prefix.length;
   if (bytes.length < length) return false;
-  // Keys that differ mostly differ at the end: they share table and keyspace prefixes.
+  // Compare backwards: keys usually share table and keyspace prefixes.
   for (let i = length - 1; i >= 0; i--) {
     if (bytes[i] !== prefix[i]) return false;
   }

@@ -1,17 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** No bytes: the smallest key, and the unbounded end of a range. It has no element to change. */
+/** The empty key: the smallest key, and the unbounded end of a range. */
 export const EMPTY: Uint8Array = new Uint8Array(0);
 
-/** Short arrays are within their objects in JavaScriptCore, where a view costs twice as much; in V8 a tenth. */
+/**
+ * JavaScriptCore stores short arrays inline, so a view costs twice as much as a new array. In V8 it costs a
+ * tenth.
+ */
 export const HAS_CHEAP_ARRAYS: boolean = "Bun" in globalThis;
 
-/** All parts one after the other, in bytes of their own. */
+/** Concatenates the parts into a new array. */
 export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
   return joinBytes(parts);
 }
 
-/** As {@linkcode concatBytes}, for more parts than a function can have arguments. */
+/** Like {@linkcode concatBytes}, without the limit on the number of arguments. */
 export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
   let length = 0;
   for (const part of parts) length += part.length;
@@ -24,17 +27,13 @@ export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
   return whole;
 }
 
-/**
- * The same content in a plain `Uint8Array` of its own.
- *
- * Unlike `slice()`, which on a Node `Buffer` shares the memory, it always copies.
- */
+/** Copies into a plain `Uint8Array`. `slice()` would share memory with a Node `Buffer`. */
 export function copyBytes(bytes: Uint8Array): Uint8Array {
   // The constructor does not zero the memory first.
   return new Uint8Array(bytes);
 }
 
-/** Writes bytes into others. For a few bytes, a loop is faster than `set()`. */
+/** Copies `bytes` into `target` at an offset. For short inputs, a loop is faster than `set()`. */
 export function copyInto(target: Uint8Array, at: number, bytes: Uint8Array): void {
   const length = bytes.length;
   if (length > LONGEST_LOOP) target.set(bytes, at);

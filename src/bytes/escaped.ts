@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// Bytes as text that people can read and type.
 
 import { utf8Encode } from "./utf8.ts";
 
-/** Printable ASCII as it is, a backslash doubled, every other byte as `\xNN`. */
+/** Escapes bytes for display: keeps printable ASCII, doubles backslashes and writes other bytes as `\xNN`. */
 export function escapeBytes(bytes: Uint8Array): string {
   let text = "";
   for (const byte of bytes) {
@@ -15,10 +14,8 @@ export function escapeBytes(bytes: Uint8Array): string {
 }
 
 /**
- * Reads what {@linkcode escapeBytes} wrote.
- *
- * Characters that it never writes stand for their UTF-8 bytes, so that keys can be typed by hand.
- * A backslash that starts neither `\\` nor `\xNN` is a `TypeError`.
+ * The inverse of {@linkcode escapeBytes}. Also accepts unescaped characters, as UTF-8, so that keys can be
+ * typed by hand. Throws a `TypeError` for an escape other than `\\` or `\xNN`.
  */
 export function parseEscaped(text: string): Uint8Array {
   const plain = utf8Encode(text);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// FarmHash's 64-bit fingerprint, by which TiKV and its clients name a key in a deadlock. The
-// function is fixed for ever (that is what makes it a fingerprint); tests pin it by its values.
+// FarmHash's `Fingerprint64`, which TiKV uses as the key hash in deadlock detection. Its output is stable
+// across versions.
 
 const K0 = 0xc3a5c85c97cb3127n;
 const K1 = 0xb492b66fbe98f273n;
@@ -11,7 +11,6 @@ interface Pair {
   readonly b: bigint;
 }
 
-/** The fingerprint of some bytes. */
 export function farmFingerprint64(bytes: Uint8Array): bigint {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const { length } = bytes;

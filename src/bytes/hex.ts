@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Two lower-case digits per byte. */
+/** Encodes bytes as lowercase hex. */
 export function hex(bytes: Uint8Array): string {
   let text = "";
   for (const byte of bytes) text += HEX[byte];
   return text;
 }
 
-/** The bytes of hex digits of either case; anything else is a `TypeError`. */
+/** Decodes hex of either case. Throws a `TypeError` for invalid input. */
 export function parseHex(text: string): Uint8Array {
   if (!/^(?:[0-9a-fA-F]{2})*$/.test(text)) {
     throw new TypeError(`Cannot parse "${text}" as hex: expected two hex digits per byte`);

@@ -1,21 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-// JSON has no 64-bit numbers, bytes or maps, and `JSON.stringify()` throws for the first. What the
-// library gives out can be written all the same: 64-bit numbers as text, bytes as hex, maps as objects.
+// Makes results safe for `JSON.stringify()`: bigints become strings, bytes hex, and maps objects.
 
 import { hex } from "./hex.ts";
 
-/** The fields of an object, each in a form that JSON has. What is undefined is left out. */
+/** Converts each field with {@linkcode jsonFormOf}, omitting undefined ones. */
 export function jsonFieldsOf(fields: object): Record<string, unknown> {
   const form: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(fields)) if (value !== undefined) form[name] = jsonFormOf(value);
   return form;
 }
 
-/** A value in a form that JSON has. */
+/** Converts a value to a JSON-compatible one. */
 export function jsonFormOf(value: unknown): unknown {
   if (typeof value === "bigint") return String(value);
   if (typeof value !== "object" || value === null) return value;
-  // Before what a runtime's own kind of bytes has to say of itself.
+  // Takes precedence over `Buffer.toJSON()`.
   if (value instanceof Uint8Array) return hex(value);
   if ("toJSON" in value && typeof value.toJSON === "function") return value.toJSON();
   if (value instanceof Map) return jsonFieldsOf(Object.fromEntries(value));
@@ -24,14 +23,15 @@ export function jsonFormOf(value: unknown): unknown {
 }
 
 /**
- * Teaches an object that is about to be handed out to be written as JSON. It does not show when the object is
- * compared, copied or sent to a worker, nor when it is printed, but for Bun, which prints all there is.
+ * Adds a non-enumerable `toJSON()`, which comparison, cloning and printing ignore (except printing in Bun).
  */
 export function withJson<T extends object>(result: T): T {
   return Object.defineProperty(result, "toJSON", { value: ownJsonForm });
 }
 
-/** The same for all objects and lists in a result that need it, so that its parts can be written as well. */
+/**
+ * Applies {@linkcode withJson} recursively where needed, so that nested objects can be serialized separately.
+ */
 export function withJsonWithin<T>(result: T): T {
   if (typeof result !== "object" || result === null) return result;
   if (!Array.isArray(result) && Object.getPrototypeOf(result) !== Object.prototype) return result;
@@ -40,7 +40,7 @@ export function withJsonWithin<T>(result: T): T {
   return parts.some(hasNoJson) ? withJson(result) : result;
 }
 
-/** Whether `JSON.stringify()` would throw for the value, or lose what it has. */
+/** Whether `JSON.stringify()` would throw for the value or lose its content. */
 function hasNoJson(value: unknown): boolean {
   return typeof value === "bigint" || value instanceof Uint8Array || value instanceof Map ||
     value instanceof Error;

@@ -18,32 +18,32 @@ export type KeyArgument<K> = K | (K extends Uint8Array ? KeyInput : never);
 export interface ReadonlyKeyMap<V, K = Uint8Array, A = KeyArgument<K>> extends Iterable<[K, V]> {
   /** Number of keys. */
   readonly size: number;
-  /** The value of the key with this content, `undefined` if it is absent. */
+  /** Returns the key's value, or `undefined` if the key is absent. */
   get(key: A): V | undefined;
   /** Returns whether the key is present. */
   has(key: A): boolean;
-  /** The keys, in the order in which they were first set. */
+  /** Iterates over the keys in insertion order. */
   keys(): IterableIterator<K>;
-  /** The values, in the order of their keys. */
+  /** Iterates over the values in insertion order. */
   values(): IterableIterator<V>;
-  /** Keys with values, in the order of the keys. */
+  /** Iterates over the key-value pairs in insertion order. */
   entries(): IterableIterator<[K, V]>;
   /** Calls `callback` for each key, in order. */
   forEach(callback: (value: V, key: K, map: ReadonlyKeyMap<V, K, A>) => void): void;
   [Symbol.iterator](): IterableIterator<[K, V]>;
 }
 
-/** Sets the value of a key of which it is known that it is not in the map: nobody looks for it. */
+/** Inserts a key without a lookup. The key must be absent. */
 export let setNew: <V>(map: KeyMap<V>, key: Uint8Array, value: V) => void;
 
 /** Returns the map's own storage, for a loop without iterators. */
 export let entriesOf: <V>(map: KeyMap<V>) => { readonly table: KeyTable; readonly values: (V | undefined)[] };
 
 /**
- * A map whose keys are byte strings compared by content: another `Uint8Array` with the same
- * bytes, or the string with that UTF-8 form, finds the entry. In insertion order, like `Map`.
+ * A map with byte string keys, compared by content. A string key is equivalent to its UTF-8 encoding.
+ * Iterates in insertion order, like `Map`.
  *
- * A key array is kept, not copied: do not change it while it is in the map.
+ * Keys are not copied: do not modify one while it is in the map.
  */
 export class KeyMap<V> implements ReadonlyKeyMap<V> {
   #entries = new Entries<V>();
@@ -119,7 +119,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
     this.#entries = this.#entries.move();
   }
 
-  /** A new map with the same keys, in the same order, and other values. */
+  /** Returns a new map with the same keys, in the same order, and transformed values. */
   mapValues<T>(valueOf: (value: V) => T): KeyMap<T> {
     const mapped = new KeyMap<T>();
     mapped.#entries = this.#entries.with((value) => valueOf(value));
@@ -166,7 +166,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
     return "KeyMap";
   }
 
-  /** For keys that are not there. */
+  /** The key must be absent. */
   #append(key: Uint8Array, value: V): void {
     const { keys, size } = this.#entries.table;
     // Removed keys leave holes.
@@ -176,12 +176,12 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
   }
 }
 
-/** What is in a map, until it is moved to other numbers. */
+/** A map's storage. Compaction replaces it and reassigns the indexes. */
 class Entries<V> {
   readonly table: KeyTable;
-  /** By the numbers of the keys. */
+  /** Parallel to `table.keys`. */
   readonly values: (V | undefined)[];
-  /** Where what was in here is by now. */
+  /** The storage that replaced this one, for open cursors to follow. */
   movedTo: Entries<V> | undefined;
 
   constructor(table: KeyTable = new KeyTable(), values: (V | undefined)[] = youngArray()) {
@@ -189,7 +189,6 @@ class Entries<V> {
     this.values = values;
   }
 
-  /** The same keys with other values. */
   with<T>(valueOf: (value: V) => T | undefined): Entries<T> {
     const { keys } = this.table;
     const values = this.values.map((value, number) =>
@@ -198,7 +197,7 @@ class Entries<V> {
     return new Entries(new KeyTable(this.table), values);
   }
 
-  /** Moves what is left, without what was removed. */
+  /** Copies the live entries to new storage. */
   move(): Entries<V> {
     const to = this.movedTo = new Entries<V>();
     for (const [number, key] of this.table.keys.entries()) {
@@ -210,7 +209,7 @@ class Entries<V> {
   }
 }
 
-/** Goes through a map that may be changed meanwhile. */
+/** An iterator position that survives modification of the map. */
 class Cursor<V> {
   #entries: Entries<V>;
   #number = -1;
@@ -227,11 +226,11 @@ class Cursor<V> {
     return this.#entries.values[this.#number] as V;
   }
 
-  /** Goes to the next entry; false when there is none. */
+  /** Advances to the next entry. Returns false at the end. */
   next(): boolean {
     this.#number++;
     for (let to = this.#entries.movedTo; to !== undefined; to = this.#entries.movedTo) {
-      // Those that were passed have the same place among all, but for what was removed of them.
+      // After compaction, the position is the number of visited entries that were still live.
       const passed = this.#entries.table.keys.slice(0, this.#number);
       this.#number = passed.reduce((count, key) => key === undefined ? count : count + 1, 0);
       this.#entries = to;
@@ -242,23 +241,20 @@ class Cursor<V> {
   }
 }
 
-/** How the keys of a {@linkcode TypedKeyMap} become bytes and back; every codec is one. */
+/** Converts the keys of a {@linkcode TypedKeyMap} to and from bytes. Every codec implements it. */
 export interface KeyCoding<K, A = K> {
-  /** The bytes of a key as it goes in. */
+  /** Encodes an input key. */
   encode(key: A): Uint8Array;
-  /** The key as it comes out. */
+  /** Decodes an output key. */
   decode(bytes: Uint8Array): K;
 }
 
-/**
- * A {@linkcode KeyMap} with keys of another type, compared by their encoded content: an equal
- * tuple finds the entry that was set with another array.
- */
+/** A {@linkcode KeyMap} with typed keys, compared by their encoding: equal tuples are the same key. */
 export class TypedKeyMap<V, K, A = K> implements ReadonlyKeyMap<V, K, A> {
   readonly #coding: KeyCoding<K, A>;
   readonly #map: KeyMap<V>;
 
-  /** Takes `map` over as its content: a later change of either shows in both. */
+  /** Wraps `map` without copying it, so changes to either are visible in both. */
   constructor(coding: KeyCoding<K, A>, map: KeyMap<V> = new KeyMap()) {
     this.#coding = coding;
     this.#map = map;
@@ -276,13 +272,13 @@ export class TypedKeyMap<V, K, A = K> implements ReadonlyKeyMap<V, K, A> {
     return this.#map.has(this.#coding.encode(key));
   }
 
-  /** Sets the value; a key that is there keeps its place. */
+  /** Sets the value; an existing key keeps its position. */
   set(key: A, value: V): this {
     this.#map.set(this.#coding.encode(key), value);
     return this;
   }
 
-  /** Removes the key and tells whether it was there. */
+  /** Removes the key and returns whether it was present. */
   delete(key: A): boolean {
     return this.#map.delete(this.#coding.encode(key));
   }
@@ -311,7 +307,7 @@ export class TypedKeyMap<V, K, A = K> implements ReadonlyKeyMap<V, K, A> {
     return this.entries();
   }
 
-  /** What `JSON.stringify()` shows: the entries, as lists of a key and a value; bytes as hex, 64-bit numbers as text. */
+  /** Serializes the entries as key-value pairs, with bytes as hex and 64-bit integers as strings. */
   toJSON(): unknown[] {
     return Array.from(this, jsonFormOf);
   }
@@ -381,5 +377,5 @@ export class KeySet implements Iterable<Uint8Array> {
   }
 }
 
-/** Holes from which on they are filled when they are more than half. */
+/** Storage longer than this is compacted once more than half of it is holes. */
 const MIN_HOLES = 32;

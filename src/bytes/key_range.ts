@@ -8,9 +8,9 @@ import { type KeyInput, nameOf } from "./utf8.ts";
 
 /** The keys from `start` (inclusive) to `end` (exclusive). An empty bound is unbounded. */
 export interface KeyRange {
-  /** The first key that may be in the range. */
+  /** Inclusive lower bound. */
   readonly start: Uint8Array;
-  /** The first key after the range; empty if there is none. */
+  /** Exclusive upper bound; empty if unbounded. */
   readonly end: Uint8Array;
 }
 
@@ -34,7 +34,7 @@ export interface BoundsInput<B = KeyInput> {
   readonly prefix?: never;
 }
 
-/** A range as callers write it: a prefix, or bounds. `{}` is every key. */
+/** A range given as a prefix or as bounds. `{}` means every key. */
 export type RangeInput = PrefixInput | BoundsInput;
 
 /** V8 does not pretenure a spread copy. */
@@ -44,10 +44,10 @@ const WHOLE: KeyRange = { start: EMPTY, end: EMPTY };
 export const ALL_KEYS: KeyRange = Object.freeze({ start: EMPTY, end: EMPTY });
 
 /**
- * The bounds of a range that a caller wrote, copied.
+ * Converts a range input to bounds, which are copies. Equal bounds are an empty range, unless both are empty.
  *
- * `start` after `end` is a `RangeError`; a field that is not known, or a prefix together with
- * bounds, is a `TypeError`. Equal bounds are an empty range, unless both are empty.
+ * Throws a `RangeError` if `start` is after `end`, and a `TypeError` for an unknown field or a prefix
+ * combined with bounds.
  */
 export function toRange(input: RangeInput): KeyRange {
   if (isPrefixInput(input)) {
@@ -60,13 +60,12 @@ export function toRange(input: RangeInput): KeyRange {
 }
 
 /**
- * Tells which of the two forms a range has, and refuses what is neither.
+ * Validates the shape of a range input and returns whether it is a prefix.
  *
- * A prefix that is there but `undefined` is refused too: read as "no prefix" it would turn a
- * forgotten variable into a range over everything.
+ * Rejects `{ prefix: undefined }`, so that an unset variable cannot select every key.
  */
 export function isPrefixInput<P, B>(input: PrefixInput<P> | BoundsInput<B>): input is PrefixInput<P> {
-  // Whatever can be iterated, bytes, arrays and maps, has no such fields, and would be a range over everything.
+  // Iterables (bytes, arrays, maps) have no range fields and would select every key.
   if (typeof input !== "object" || input === null || Symbol.iterator in input) {
     throw new TypeError(`Cannot use ${nameOf(input)} as a range: expected { prefix } or { start, end }`);
   }
@@ -87,7 +86,7 @@ export function isPrefixInput<P, B>(input: PrefixInput<P> | BoundsInput<B>): inp
   return true;
 }
 
-/** A range of two bounds; `start` after a bounded `end` is a `RangeError`. */
+/** Creates a range. Throws a `RangeError` if `start` is after a bounded `end`. */
 export function orderedRange(start: Uint8Array, end: Uint8Array): KeyRange {
   if (end.length > 0 && compareBytes(start, end) > 0) {
     const bounds = `start ${shortKey(start, false)}, end ${shortKey(end, false)}`;
@@ -98,7 +97,6 @@ export function orderedRange(start: Uint8Array, end: Uint8Array): KeyRange {
   return { ...WHOLE, start, end };
 }
 
-/** The same range in arrays of its own. */
 export function copyRange({ start, end }: KeyRange): KeyRange {
   return { start: copyBytes(start), end: copyBytes(end) };
 }
@@ -139,7 +137,7 @@ export function keyAfter(key: Uint8Array): Uint8Array {
   return next;
 }
 
-/** The same range among keys that all begin with `prefix`. */
+/** Prepends `prefix` to both bounds. An unbounded end becomes the end of the prefix. */
 export function underPrefix(prefix: Uint8Array, range: KeyRange): KeyRange {
   return {
     start: concatBytes(prefix, range.start),
@@ -147,32 +145,31 @@ export function underPrefix(prefix: Uint8Array, range: KeyRange): KeyRange {
   };
 }
 
-/** Tells whether the key is in [start, end). */
+/** Returns whether the key is in [start, end). */
 export function contains(range: KeyRange, key: Uint8Array): boolean {
   return compareBytes(range.start, key) <= 0 && (range.end.length === 0 || compareBytes(key, range.end) < 0);
 }
 
 /**
- * Tells whether the key, read as the exclusive end of something, ends in this range: it is in
- * (start, end]. An empty key is the unbounded end, so only an unbounded range has it.
+ * Returns whether an exclusive end key is in (start, end]. An empty key is unbounded, so only an unbounded
+ * range contains it.
  */
 export function containsByEnd(range: KeyRange, key: Uint8Array): boolean {
   if (key.length === 0) return range.end.length === 0;
   return compareBytes(range.start, key) < 0 && (range.end.length === 0 || compareBytes(key, range.end) <= 0);
 }
 
-/** The order of two exclusive ends: an empty one is unbounded, and so after all others. */
+/** Compares exclusive end keys. An empty one is unbounded and sorts last. */
 export function compareEnds(a: Uint8Array, b: Uint8Array): number {
   if (a.length === 0 || b.length === 0) return b.length - a.length;
   return compareBytes(a, b);
 }
 
-/** Tells whether no key is in the range. */
 export function isEmptyRange(range: KeyRange): boolean {
   return range.end.length > 0 && compareBytes(range.start, range.end) >= 0;
 }
 
-/** The keys that are in both ranges; `undefined` if there are none. */
+/** Returns the intersection, or `undefined` if it is empty. */
 export function intersect(a: KeyRange, b: KeyRange): KeyRange | undefined {
   const start = compareBytes(a.start, b.start) >= 0 ? a.start : b.start;
   const end = compareEnds(a.end, b.end) <= 0 ? a.end : b.end;
@@ -180,7 +177,7 @@ export function intersect(a: KeyRange, b: KeyRange): KeyRange | undefined {
   return isEmptyRange(both) ? undefined : both;
 }
 
-/** Tells whether every key of `inner` is also in `outer`. */
+/** Returns whether every key of `inner` is in `outer`. */
 export function covers(outer: KeyRange, inner: KeyRange): boolean {
   if (isEmptyRange(inner)) return true;
   return compareBytes(outer.start, inner.start) <= 0 && compareEnds(inner.end, outer.end) <= 0;

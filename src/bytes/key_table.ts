@@ -6,25 +6,24 @@ import { youngArray } from "./young_array.ts";
 import { type KeyInput, toBytes, utf8Encode } from "./utf8.ts";
 
 /**
- * Gives byte strings numbers by their content: 0, 1, 2 and so on, in the order in which they came. A number
- * that is taken back is not given out again.
+ * A hash table that assigns byte strings consecutive indexes in insertion order. Indexes of removed keys are
+ * not reused.
  *
- * A key is looked for by a hash of its bytes. For a `Map` it would have to be made a string first, which
- * costs several times as much, most of it for the garbage collector.
+ * A `Map` would need each key converted to a string, which costs several times as much, mostly in garbage
+ * collection.
  */
 export class KeyTable {
-  /** The keys by number; undefined where one was taken back. */
+  /** Keys by index; undefined if removed. */
   readonly keys: (Uint8Array | undefined)[];
-  /** How many keys there are. */
   size = 0;
-  /** Two for each slot: 1 more than the number, 0 for a free one, and the hash. Absent for a few keys. */
+  /** Open addressing, with pairs of index + 1 (0 if free) and hash. Not allocated for up to `FEW_KEYS`. */
   #slots: Int32Array | undefined;
-  /** Takes the place of the slots once too many keys want the same one. */
+  /** Replaces `#slots` after too many collisions (hash flooding). */
   #flooded: Map<string, number> | undefined;
-  /** The number behind the one that was found last. */
+  /** The index after the last one found. */
   #next = 0;
 
-  /** A new one, or one with the keys and numbers of another. */
+  /** Creates an empty table, or a copy of `other`. */
   constructor(other?: KeyTable) {
     this.keys = other === undefined ? youngArray() : other.keys.slice();
     if (other === undefined) return;
@@ -33,10 +32,10 @@ export class KeyTable {
     if (other.#flooded !== undefined) this.#flooded = new Map(other.#flooded);
   }
 
-  /** The number of a key; -1 when it has none. A string stands for its UTF-8. */
+  /** Returns the key's index, or -1. A string is looked up as UTF-8. */
   find(key: KeyInput): number {
     const next = this.#next;
-    // Who looks for many keys mostly does so in their order: answers of stores come in that of the request.
+    // Bulk lookups usually follow insertion order, since TiKV responds in request order.
     const isNext = key instanceof Uint8Array && this.#isEqual(next, key);
     const number = isNext ? next : this.#seek(key);
     if (number >= 0) this.#next = number + 1 === this.keys.length ? 0 : number + 1;
@@ -53,13 +52,13 @@ export class KeyTable {
       codes |= code;
       hash = Math.imul(hash ^ code, FNV_FACTOR);
     }
-    // Of ASCII the codes are the bytes.
+    // For ASCII, character codes equal UTF-8 bytes.
     if (codes <= 0x7f) return this.#findBy(mixed(hash), key);
     const bytes = utf8Encode(key);
     return this.#findBy(hashOf(bytes), bytes);
   }
 
-  /** Gives the next number to a key that has none. */
+  /** Appends a key, which must be absent, and returns its index. */
   add(key: Uint8Array): number {
     const number = this.keys.push(key) - 1;
     this.size++;
@@ -69,11 +68,10 @@ export class KeyTable {
     return number;
   }
 
-  /** Takes a number back. */
   remove(number: number): void {
     const key = this.keys[number];
     if (key === undefined) return;
-    // The slot stays as it is: others that wanted it are behind it.
+    // The slot stays as a tombstone, so that probe sequences through it remain intact.
     this.#flooded?.delete(contentOf(key));
     this.keys[number] = undefined;
     this.size--;
@@ -104,7 +102,7 @@ export class KeyTable {
     return -1;
   }
 
-  /** A string has to be ASCII. */
+  /** A string must be ASCII. */
   #isEqual(number: number, sought: Uint8Array | string): boolean {
     const key = this.keys[number];
     if (key === undefined || key.length !== sought.length) return false;
@@ -113,20 +111,19 @@ export class KeyTable {
     return true;
   }
 
-  /** Puts a key into the first free slot from its own on. */
   #place(number: number): void {
     const slots = this.#slots as Int32Array;
     const hash = hashOf(this.keys[number] as Uint8Array);
     if (!put(slots, number + 1, hash)) this.#flood();
   }
 
-  /** Makes room for this many keys, so that they need not be moved while they come. */
+  /** Preallocates slots for `count` keys to avoid rehashing. */
   reserve(count: number): void {
     if (count <= FEW_KEYS || this.#slots !== undefined || this.#flooded !== undefined) return;
     this.#grow(2 ** Math.ceil(Math.log2(count)));
   }
 
-  /** At least half of the slots are free. */
+  /** Keeps the load factor at or below 0.5. */
   #grow(room = FEW_KEYS * 2): void {
     const before = this.#slots;
     const slots = this.#slots = new Int32Array(before === undefined ? room * 4 : before.length * 2);
@@ -142,7 +139,7 @@ export class KeyTable {
     }
   }
 
-  /** Goes on with a map of the language, for whose hashes nobody can choose keys. */
+  /** Falls back to a built-in `Map`, whose hash function an attacker cannot target. */
   #flood(): void {
     this.#slots = undefined;
     const flooded = this.#flooded = new Map<string, number>();
@@ -150,7 +147,7 @@ export class KeyTable {
   }
 }
 
-/** False when the key would be too far from its own slot. */
+/** Inserts by linear probing. Returns false after `MAX_PROBES` steps. */
 function put(slots: Int32Array, number: number, hash: number): boolean {
   const last = slots.length - 2;
   let at = (hash << 1) & last;
@@ -170,7 +167,7 @@ function hashOf(key: Uint8Array): number {
   return mixed(hash);
 }
 
-/** The slot is chosen by the low bits, which know little of the others. */
+/** Mixes the high bits into the low bits, which select the slot. */
 function mixed(hash: number): number {
   return hash ^ (hash >>> 15);
 }
@@ -178,7 +175,7 @@ function mixed(hash: number): number {
 const FNV_START = 0x811c9dc5;
 const FNV_FACTOR = 0x01000193;
 
-/** Up to here they are compared one by one, which is as fast and needs no memory. */
+/** Up to this size, a linear search is as fast and needs no slots. */
 const FEW_KEYS = 16;
-/** Far more than half full slots have in a row by chance, a million keys included. */
+/** Far longer than any probe sequence expected at load factor 0.5, even with a million keys. */
 const MAX_STEPS = 256;

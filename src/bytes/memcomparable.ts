@@ -3,11 +3,10 @@
 import { TikvError } from "../errors.ts";
 
 /**
- * Encodes bytes so that encoded keys keep their order whatever follows them.
+ * Encodes bytes in TiKV's memcomparable format, which preserves key order even when a suffix is appended.
  *
- * Groups of 8 bytes, each padded with zeros and followed by 0xff minus the number of padding
- * bytes. The last group is always padded, so that the end can be seen: "" becomes 8 zeros and
- * 0xf7, and 8 bytes become two groups.
+ * Each group of 8 bytes is zero-padded and followed by 0xff minus the padding length. The last group always
+ * has padding, which marks the end: "" becomes 8 zeros and 0xf7, and 8 bytes become two groups.
  *
  * @see the `codec` crate of TiKV, `MemComparableByteCodec`
  */
@@ -26,8 +25,8 @@ export function encodeBytes(key: Uint8Array): Uint8Array {
 }
 
 /**
- * Decodes what {@linkcode encodeBytes} wrote, and only that: a missing group, padding that is
- * not zero, a marker below 0xf7 or bytes after the last group are a `codec` error.
+ * The inverse of {@linkcode encodeBytes}. Throws a `codec` error for a missing group, nonzero padding, a
+ * marker below 0xf7 or trailing bytes.
  */
 export function decodeBytes(encoded: Uint8Array): Uint8Array {
   const groups = encoded.length / GROUP;

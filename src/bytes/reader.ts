@@ -5,28 +5,26 @@ import { EMPTY, HAS_CHEAP_ARRAYS } from "./concat.ts";
 import { pinBlock } from "./ownership.ts";
 
 /**
- * Reads protobuf wire format without allocating, forwards, within bounds.
+ * An allocation-free, bounds-checked protobuf wire format reader.
  *
- * Everything that does not fit the bytes is a `protocol` error; nothing is read behind `end`.
- * The usual loop is `while (reader.pos < reader.end) switch (reader.tag()) …`, with the tag as
- * `field << 3 | wireType`.
+ * Malformed input or a read past `end` throws a `protocol` error. The usual loop is `while (reader.pos <
+ * reader.end) switch (reader.tag()) …`, where a tag is `field << 3 | wireType`.
  */
 export class Reader {
-  /** Where the next read starts. */
   pos: number;
-  /** Where reading ends; {@linkcode Reader.enter} narrows it to one nested message. */
+  /** Read limit. {@linkcode Reader.enter} narrows it to a nested message. */
   end: number;
   readonly #buf: Uint8Array;
-  // The upper half of the varint that #varintHalves() read last; a field, so that no pair is allocated.
+  // High 32 bits from the last #varintHalves(), stored here to avoid allocating a pair.
   #high = 0;
-  // Memory of sharedBytes(): a copy of [#blockStart, #blockEnd) of the buffer.
+  // Backs sharedBytes(): a copy of [#blockStart, #blockEnd) of the buffer.
   #block: ArrayBuffer = EMPTY_BLOCK;
   #blockStart = 0;
   #blockEnd = 0;
   #shareEnd = 0;
 
   constructor(buf: Uint8Array) {
-    // A view of a subclass, such as Node's Buffer, would be one too; bytes() gives plain ones.
+    // bytes() must return plain arrays, but subarray() of a Node Buffer is a Buffer.
     const isPlain = buf.constructor === Uint8Array;
     this.#buf = isPlain ? buf : new Uint8Array(buf.buffer, buf.byteOffset, buf.byteLength);
     this.pos = 0;
@@ -56,7 +54,7 @@ export class Reader {
     for (let shift = 0; shift < 70; shift += 7) {
       if (pos >= end) throw truncated("a varint", end);
       const byte = buf[pos++] as number;
-      // What is above 32 bits is dropped, as every protobuf parser does: an int32 of -1 has 10 bytes.
+      // Like other protobuf parsers, drop bits above 32: an int32 of -1 takes 10 bytes.
       if (shift < 32) value |= (byte & 0x7f) << shift;
       if (byte < 0x80) {
         this.pos = pos;
@@ -66,7 +64,7 @@ export class Reader {
     throw malformed(`a varint of more than 10 bytes ends at byte ${pos}`);
   }
 
-  /** A `uint64`. For `int64` see {@linkcode Reader.int64}. */
+  /** Reads a `uint64`. */
   varint64(): bigint {
     const low = this.#varintHalves();
     const high = this.#high;
@@ -77,7 +75,7 @@ export class Reader {
     return SCRATCH.getBigUint64(0, true);
   }
 
-  /** A `uint64` as a number; one above 2^53 - 1 is a `protocol` error, never rounded. */
+  /** Reads a `uint64` as a number. Throws a `protocol` error above 2^53 - 1 instead of rounding. */
   varintNumber(): number {
     const low = this.#varintHalves();
     const high = this.#high;
@@ -86,18 +84,15 @@ export class Reader {
     return high * TWO_32 + low;
   }
 
-  /** An `int64`. */
   int64(): bigint {
     return BigInt.asIntN(64, this.varint64());
   }
 
-  /** A `bool`: any varint but zero is true. */
   bool(): boolean {
     const low = this.#varintHalves();
     return low !== 0 || this.#high !== 0;
   }
 
-  /** A `fixed32`. */
   fixed32(): number {
     const at = this.#take(4, "a fixed32");
     const buf = this.#buf;
@@ -105,45 +100,39 @@ export class Reader {
       ((buf[at + 3] as number) << 24)) >>> 0;
   }
 
-  /** A `fixed64`. */
   fixed64(): bigint {
     const at = this.#take(8, "a fixed64");
     return this.#view().getBigUint64(at, true);
   }
 
-  /** A `double`. */
   double(): number {
     const at = this.#take(8, "a double");
     return this.#view().getFloat64(at, true);
   }
 
-  /** A `bytes` field, as a view into the buffer: copy what outlives it. */
+  /** Reads a `bytes` field as a view into the buffer. Copy it to use it after the buffer is reused. */
   bytes(): Uint8Array {
     const length = this.#size();
     const at = this.#take(length, "a bytes field");
     return this.#buf.subarray(at, at + length);
   }
 
-  /** A `bytes` field in memory of its own. */
+  /** Reads a `bytes` field into a new array. */
   ownBytes(): Uint8Array {
     const length = this.#size();
     if (length === 0) return EMPTY;
     return this.#copy(this.#take(length, "a bytes field"), length);
   }
 
-  /**
-   * Before many {@linkcode Reader.sharedBytes} of one message: they share memory with each other,
-   * and with nothing else.
-   */
+  /** Starts a new block for the {@linkcode Reader.sharedBytes} calls of the current message. */
   startSharing(): void {
     this.#blockEnd = 0;
     this.#shareEnd = this.end;
   }
 
   /**
-   * A `bytes` field as {@linkcode Reader.ownBytes}, except that those that follow each other share
-   * blocks of 8 KiB. Memory of its own for each of many small fields costs several times as much
-   * as everything else about them; what is kept of a block keeps 8 KiB at most.
+   * Like {@linkcode Reader.ownBytes}, but consecutive fields share 8 KiB blocks. An allocation per small
+   * field would dominate decoding time, and a retained field holds at most one block.
    */
   sharedBytes(): Uint8Array {
     const length = this.#size();
@@ -162,15 +151,12 @@ export class Reader {
     return new Uint8Array(this.#block, at - this.#blockStart, length);
   }
 
-  /** A `string` field. Malformed UTF-8 is replaced, not refused: servers' texts are for people. */
+  /** Reads a `string` field. Malformed UTF-8 is replaced, since server strings are only diagnostic. */
   string(): string {
     return DECODER.decode(this.bytes());
   }
 
-  /**
-   * Enters a nested message: from here on `end` is its end. Returns the outer `end`, which
-   * {@linkcode Reader.leave} takes back.
-   */
+  /** Narrows `end` to a nested message. Returns the outer `end`, to pass to {@linkcode Reader.leave}. */
   enter(): number {
     const outer = this.end;
     const length = this.#size();
@@ -179,13 +165,13 @@ export class Reader {
     return outer;
   }
 
-  /** Leaves a nested message, with what `enter()` returned; what was not read of it is skipped. */
+  /** Skips the rest of a nested message and restores the outer `end`. */
   leave(outer: number): void {
     this.pos = this.end;
     this.end = outer;
   }
 
-  /** Skips the value of a field whose tag was read; takes the tag or its wire type. */
+  /** Skips a field's value, given its tag or wire type. */
   skip(tag: number): void {
     this.#skip(tag, 0);
   }
@@ -215,7 +201,7 @@ export class Reader {
     }
     if (pos >= end) throw truncated("a varint", end);
     let byte = buf[pos++] as number;
-    low = (low | (byte << 28)) >>> 0; // the fifth byte has 4 bits for either half
+    low = (low | (byte << 28)) >>> 0; // the fifth byte straddles the two halves
     let high = (byte & 0x7f) >>> 4;
     for (let shift = 3; byte >= 0x80; shift += 7) {
       if (shift > 31) throw malformed(`a varint of more than 10 bytes ends at byte ${pos}`);
@@ -228,11 +214,11 @@ export class Reader {
     return low;
   }
 
-  // A length with bits above 32 is refused by the bounds check: cut down, it could fit by chance.
+  // Reads the full length so that the bounds check rejects it; truncated to 32 bits, it could fit.
   #size(): number {
     const byte = this.#buf[this.pos];
     if (byte === undefined || byte >= 0x80) return this.varintNumber();
-    // Behind `end` already? Then nothing fits, and the caller's check says so.
+    // If this passes `end`, the caller's bounds check fails.
     this.pos++;
     return byte;
   }
@@ -268,7 +254,7 @@ export class Reader {
         for (;;) {
           const inner = this.tag();
           if ((inner & 7) === WIRE_GROUP_END) {
-            // Skipping by wire type alone (tag < 8) there is no field number to compare.
+            // A bare wire type (tag < 8) has no field number to compare.
             if (tag >= 8 && inner >>> 3 !== tag >>> 3) {
               throw malformed(`a group ends as field ${inner >>> 3}`);
             }
@@ -297,12 +283,12 @@ const WIRE_GROUP_START = 3;
 const WIRE_GROUP_END = 4;
 const WIRE_FIXED32 = 5;
 
-// Up to here a loop beats the call into the engine's copy.
+// Up to this length, a loop is faster than `slice()`.
 const SHORT = 48;
 
 const MAX_DEPTH = 100;
 const BLOCK_BYTES = 8 * 1024;
-// A larger field is worth an allocation, and would waste the rest of a block.
+// A larger field justifies an allocation, and would waste the rest of a block.
 const MAX_SHARED_BYTES = 1024;
 const EMPTY_BLOCK = new ArrayBuffer(0);
 const TWO_32 = 0x1_0000_0000;

@@ -1,14 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// The only place that decides what messages, logs and spans show of users' keys; `reveal` is `revealKeys`.
-// Redaction happens when a message is built, because errors also leave through events, causes and stack traces.
+// Redacts user keys in messages, logs and spans; `reveal` is the `revealKeys` option. Messages are redacted
+// when built, because errors also escape through events, causes and stack traces.
 
 import { hex } from "./hex.ts";
 
-/**
- * A key as messages, logs and spans show it.
- *
- * Unless `reveal` is set it tells the length only; otherwise hex, cut after 32 bytes.
- */
+/** Formats a key as its length or, if `reveal` is set, as hex truncated to 32 bytes. */
 export function shortKey(key: Uint8Array, reveal: boolean): string {
   const unit = key.length === 1 ? "byte" : "bytes";
   if (!reveal) return `<redacted> (${key.length} ${unit})`;
@@ -22,13 +18,13 @@ export function keyExistsMessage(key: Uint8Array, reveal: boolean): string {
   return `Key ${shortKey(key, reveal)} already exists${hint}`;
 }
 
-/** A store's error string, which has keys in forms that differ between versions: only its name is shown. */
+/** Truncates a TiKV error string to its name. The rest may contain keys, in formats that vary by version. */
 export function shortText(text: string, reveal: boolean): string {
   const end = reveal ? -1 : text.search(/[{["]/);
   return end < 0 ? text : `${text.slice(0, end).trimEnd()} ...`;
 }
 
-/** Something that contains keys and cannot be shortened. */
+/** Omits a value that contains keys and cannot be partially redacted. */
 export function ifRevealed<T>(value: T, reveal: boolean | undefined): T | undefined {
   return reveal === true ? value : undefined;
 }

@@ -5,11 +5,7 @@ import { TikvError } from "../errors.ts";
 /** A key or raw value: bytes, or a string that is encoded as UTF-8. */
 export type KeyInput = Uint8Array | string;
 
-/**
- * The UTF-8 bytes of a string.
- *
- * A lone surrogate has no UTF-8 form and would come back as another string: it is a `TypeError`.
- */
+/** Encodes a string as UTF-8. Throws a `TypeError` for a lone surrogate, which would not round-trip. */
 export function utf8Encode(text: string): Uint8Array {
   const length = text.length;
   if (length <= SHORT) {
@@ -26,13 +22,12 @@ export function utf8Encode(text: string): Uint8Array {
   return ENCODER.encode(text);
 }
 
-/** Refuses what has no UTF-8 form. */
 export function assertWellFormed(text: string): void {
   if (text.isWellFormed()) return;
   throw new TypeError("Cannot encode the string as UTF-8: it contains a lone surrogate");
 }
 
-/** The string of UTF-8 bytes; malformed bytes are a `codec` error. A byte order mark is kept. */
+/** Decodes UTF-8, keeping a byte order mark. Throws a `codec` error for malformed input. */
 export function utf8Decode(bytes: Uint8Array): string {
   try {
     return DECODER.decode(bytes);
@@ -43,12 +38,12 @@ export function utf8Decode(bytes: Uint8Array): string {
   }
 }
 
-/** The bytes of a key; bytes are returned as they are, not copied. */
+/** Converts a key to bytes. A `Uint8Array` is not copied. */
 export function toBytes(input: KeyInput): Uint8Array {
   return toBytesOr(input, "a Uint8Array or a string");
 }
 
-/** The same, with an error that says what else was expected. */
+/** Like {@linkcode toBytes}, with a custom description of the expected type in its error. */
 export function toBytesOr(input: KeyInput, expected: string): Uint8Array {
   if (typeof input === "string") return utf8Encode(input);
   const bytes = asBytes(input);
@@ -57,13 +52,12 @@ export function toBytesOr(input: KeyInput, expected: string): Uint8Array {
 }
 
 /**
- * The value if it is bytes, and undefined if it is not. A `Uint8Array` of another realm (vm contexts,
- * some test runners) is bytes too, and comes back as one of this realm over the same memory:
- * `instanceof` knows those of its own realm only.
+ * Returns the value if it is a `Uint8Array`, otherwise undefined. An array from another realm (vm contexts,
+ * some test runners) fails `instanceof`, so it is rewrapped without copying.
  */
 export function asBytes(value: unknown): Uint8Array | undefined {
   if (value instanceof Uint8Array) {
-    // It would pass for an empty value, or for the unbounded end of a range.
+    // A detached array would be mistaken for an empty value or an unbounded range end.
     if (value.length === 0 && (value.buffer as { detached?: boolean }).detached === true) {
       throw new TypeError("Uint8Array is detached: its buffer was transferred");
     }
@@ -75,7 +69,7 @@ export function asBytes(value: unknown): Uint8Array | undefined {
   return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
 }
 
-/** Says what a value of the wrong type is, without showing its content. */
+/** Describes a value's type for an error message, without revealing its content. */
 export function nameOf(value: unknown): string {
   if (value === null || value === undefined) return String(value);
   if (typeof value !== "object") return `a ${typeof value}`;
@@ -83,7 +77,7 @@ export function nameOf(value: unknown): string {
   return name === undefined || name === "" ? "an object" : `an object of class "${name}"`;
 }
 
-// Up to here a loop beats the call into the engine's encoder.
+// Up to this length, a loop is faster than `TextEncoder`.
 const SHORT = 48;
 
 const ENCODER = new TextEncoder();

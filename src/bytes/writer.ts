@@ -4,23 +4,22 @@ import { copyInto } from "./concat.ts";
 import { utf8Encode } from "./utf8.ts";
 
 /**
- * Writes protobuf wire format into memory that grows.
+ * A protobuf wire format writer with a growable buffer.
  *
- * Messages are cut from one chunk after the other, so that a small message costs no allocation
- * of its own. {@linkcode Writer.finish} gives the message away as a view that is never written
- * again: it may be queued on a socket as it is. Whatever keeps one for long should copy it,
- * because a view keeps its whole chunk alive.
+ * Consecutive messages share a chunk, so a small one needs no allocation. {@linkcode Writer.finish} returns a
+ * view that is never overwritten and can be queued on a socket. Copy it for long-term use, because it retains
+ * the whole chunk.
  */
 export class Writer {
   readonly #chunkBytes: number;
   #memory: ArrayBuffer;
   #buf: Uint8Array;
   #view: DataView | undefined;
-  // The message under way is [#start, #pos) of the chunk.
+  // The current message is [#start, #pos) of the chunk.
   #start = 0;
   #pos = 0;
 
-  /** `chunkBytes` is the least size of a chunk. */
+  /** `chunkBytes` is the minimum chunk size. */
   constructor(chunkBytes: number = 16 * 1024) {
     this.#chunkBytes = chunkBytes;
     this.#memory = new ArrayBuffer(chunkBytes);
@@ -32,12 +31,11 @@ export class Writer {
     return this.#pos - this.#start;
   }
 
-  /** The tag of a field: `field << 3 | wireType`. */
   tag(field: number, wireType: number): this {
     return this.varint((field << 3 | wireType) >>> 0);
   }
 
-  /** A `uint32`, or a `uint64` up to 2^53 - 1. Anything else is a `RangeError`. */
+  /** Writes an integer from 0 to 2^53 - 1; otherwise throws a `RangeError`. */
   varint(value: number): this {
     this.#reserve(MAX_VARINT);
     const buf = this.#buf;
@@ -60,7 +58,6 @@ export class Writer {
     return this;
   }
 
-  /** A `uint64`. Anything else is a `RangeError`. */
   varint64(value: bigint): this {
     if (value < 0n || value > MAX_UINT64) {
       throw new RangeError(`Cannot write ${value} as a uint64: expected an integer from 0 to 2^64 - 1`);
@@ -70,7 +67,7 @@ export class Writer {
     return this.#halves(SCRATCH.getUint32(0, true), SCRATCH.getUint32(4, true));
   }
 
-  /** An `int64`; negative ones take 10 bytes. */
+  /** Negative values take 10 bytes. */
   int64(value: bigint): this {
     if (BigInt.asIntN(64, value) !== value) {
       throw new RangeError(`Cannot write ${value} as an int64: expected an integer from -2^63 to 2^63 - 1`);
@@ -78,7 +75,7 @@ export class Writer {
     return this.varint64(BigInt.asUintN(64, value));
   }
 
-  /** An `int32` or an enum; negative ones take 10 bytes. */
+  /** Writes an `int32` or an enum. Negative values take 10 bytes. */
   int32(value: number): this {
     if ((value | 0) !== value) {
       throw new RangeError(`Cannot write ${value} as an int32: expected an integer from -2^31 to 2^31 - 1`);
@@ -86,12 +83,10 @@ export class Writer {
     return value >= 0 ? this.varint(value) : this.#halves(value >>> 0, 0xffff_ffff);
   }
 
-  /** A `bool`. */
   bool(value: boolean): this {
     return this.varint(value ? 1 : 0);
   }
 
-  /** A `fixed32`. Anything but an unsigned 32-bit integer is a `RangeError`. */
   fixed32(value: number): this {
     if (value >>> 0 !== value) {
       throw new RangeError(`Cannot write ${value} as a fixed32: expected an integer from 0 to 2^32 - 1`);
@@ -102,7 +97,6 @@ export class Writer {
     return this;
   }
 
-  /** A `fixed64`. Anything but an unsigned 64-bit integer is a `RangeError`. */
   fixed64(value: bigint): this {
     if (value < 0n || value > MAX_UINT64) {
       throw new RangeError(`Cannot write ${value} as a fixed64: expected an integer from 0 to 2^64 - 1`);
@@ -113,7 +107,6 @@ export class Writer {
     return this;
   }
 
-  /** A `double`. */
   double(value: number): this {
     this.#reserve(8);
     this.#dataView().setFloat64(this.#pos, value, true);
@@ -121,18 +114,18 @@ export class Writer {
     return this;
   }
 
-  /** A `bytes` field or an encoded message: its length, then its bytes. */
+  /** Writes length-prefixed bytes: a `bytes` field or an encoded message. */
   bytes(bytes: Uint8Array): this {
     this.varint(bytes.length);
     return this.raw(bytes);
   }
 
-  /** A `string` field. A lone surrogate is a `TypeError`. */
+  /** Throws a `TypeError` for a lone surrogate. */
   string(text: string): this {
     return this.bytes(utf8Encode(text));
   }
 
-  /** Bytes as they are, without a length: fields that are encoded already. */
+  /** Writes already encoded fields, without a length prefix. */
   raw(bytes: Uint8Array): this {
     this.#reserve(bytes.length);
     copyInto(this.#buf, this.#pos, bytes);
@@ -143,18 +136,18 @@ export class Writer {
   /**
    * Starts a nested message and returns a mark for {@linkcode Writer.join}.
    *
-   * Room is left for the length that is expected. If the real one needs another number of
-   * bytes, the nested message is moved once; by default it is expected to be below 128 bytes.
+   * Reserves a length prefix for `expectedBytes` (by default one byte). If the actual prefix has another
+   * size, `join()` moves the nested message.
    */
   fork(expectedBytes = 0): number {
     const room = varintSize(expectedBytes);
     this.#reserve(room);
     this.#pos += room;
-    // Relative to the message: the chunk may be another one at join().
+    // The mark is relative to the message start, because the chunk may be replaced before join().
     return (this.#pos - this.#start) * 16 + room;
   }
 
-  /** Ends the nested message that `mark` belongs to, and writes its length before it. */
+  /** Ends the nested message started at `mark` and writes its length prefix. */
   join(mark: number): this {
     const room = mark % 16;
     const offset = (mark - room) / 16;
@@ -177,20 +170,20 @@ export class Writer {
     return this;
   }
 
-  /** The message, in a view that stays as it is. The writer starts the next one behind it. */
+  /** Returns the message as a view that is never overwritten, and starts the next one. */
   finish(): Uint8Array {
     const message = new Uint8Array(this.#memory, this.#start, this.length);
     this.#start = this.#pos;
     return message;
   }
 
-  /** Makes room for a message of about this size, which is not moved then while it grows. */
+  /** Reserves space, so that a message of this size is not copied as it grows. */
   expect(bytes: number): this {
     this.#reserve(bytes);
     return this;
   }
 
-  /** Forgets what was written since the last `finish()`. */
+  /** Discards the current message. */
   reset(): void {
     this.#pos = this.#start;
   }
