@@ -2,16 +2,13 @@
 
 import type { PeerContext, Region } from "./region.ts";
 
-/**
- * The regions to which requests have gone lately. They have at hand what each request needs, which takes more memory
- * than the region: of the others it is made anew.
- */
+/** Bounds the number of regions with a `HotState`, which takes more memory than the region itself. */
 export class BusyRegions {
-  // In a circle: once there are as many as there may be, the next one takes the place of the oldest.
+  // A ring buffer: when it is full, a new region replaces the oldest.
   readonly #regions: Region[] = [];
   #next = 0;
 
-  /** Keeps a context with its region, in place of what that has for the same store. */
+  /** Caches a context on its region, replacing any for the same store. */
   keep(region: Region, context: PeerContext): void {
     const { atHand } = region;
     if (atHand !== undefined) {
@@ -26,7 +23,6 @@ export class BusyRegions {
     region.atHand = { start: region.start, end: region.end, contexts: [context] };
   }
 
-  /** Forgets all. */
   clear(): void {
     for (const region of this.#regions) region.atHand = undefined;
     this.#regions.length = 0;
@@ -34,5 +30,5 @@ export class BusyRegions {
   }
 }
 
-// Two megabytes.
+// About 2 MB in total.
 const MOST = 2_048;

@@ -11,29 +11,24 @@ import type { BucketsMeta } from "./meta.ts";
 import { RegionIndex } from "./region_index.ts";
 import { RegionList } from "./list.ts";
 
-/** Options of new {@linkcode CachedRegions}. */
 export interface CachedRegionsOptions {
   readonly environment: Environment;
   readonly settings: {
-    /** Bytes that all cached regions together may have. */
     readonly regionCacheBytes: number;
-    /** Time after the last access for which a region is used. */
+    /** Measured from the last access. */
     readonly regionCacheTtlMs: number;
   };
   readonly observe: Observer;
 }
 
-/**
- * The regions that are known: which may be used, and for how long. It does no I/O. What was not
- * used for long is swept out, and when there is too much the least recently used go first.
- */
+/** The in-memory part of the region cache, with TTL expiry and LRU eviction. Does no I/O. */
 export class CachedRegions {
   readonly #options: CachedRegionsOptions;
   readonly #index = new RegionIndex();
   readonly #list = new RegionList();
   readonly #busy = new BusyRegions();
-  // The time as of the last sweep or miss. Reading the clock on each hit would cost as much as the
-  // rest of it, and a region may well live a second too long.
+  // The time of the last sweep or miss. Reading the clock would double the cost of a hit, and expiring a
+  // second late is harmless.
   #nowMs: number;
   #sweep: Timer | undefined;
   #sweepFrom: Uint8Array = EMPTY;
@@ -49,36 +44,35 @@ export class CachedRegions {
     return this.#isClosed;
   }
 
-  /** Bytes that the regions have, about. */
+  /** Estimated memory use. */
   get sizeBytes(): number {
     return this.#list.sizeBytes;
   }
 
-  /** How many regions there are. */
   get size(): number {
     return this.#index.size;
   }
 
-  /** The region of a key, if it may be used. */
+  /** Returns the region that contains the key, if it is usable. */
   peek(key: Uint8Array): Region | undefined {
     const region = this.#index.find(key);
     return region !== undefined && this.#use(region) ? region : undefined;
   }
 
-  /** The region in which a range with this exclusive end ends, if it may be used. */
+  /** Like `peek()`, for an exclusive end key. */
   peekByEnd(key: Uint8Array): Region | undefined {
     const region = this.#index.findByEnd(key);
     return region !== undefined && this.#use(region) ? region : undefined;
   }
 
-  /** Around a key without a usable region: where the part that has to be loaded starts. */
+  /** Returns the start of the uncached range around a key. */
   gapStart(key: Uint8Array): Uint8Array {
     return this.#index.gapAt(key).start;
   }
 
   /**
-   * Before a load: if the region is one that serves on while it is loaded again, it is returned,
-   * and others may use it meanwhile.
+   * Clears a region's `on-access` reload flag and returns it, so that other requests keep using it during the
+   * reload. Returns undefined if it is not flagged or has expired.
    */
   takeFallback(region: Region | undefined): Region | undefined {
     this.#nowMs = this.#options.environment.clock.now();
@@ -87,17 +81,17 @@ export class CachedRegions {
     return region;
   }
 
-  /** The region of a key, whether it may be used or not. */
+  /** Like `peek()`, but also returns expired and invalid regions. */
   known(key: Uint8Array): Region | undefined {
     return this.#index.find(key);
   }
 
-  /** The region in which a range ends, whether it may be used or not. */
+  /** Like `known()`, for an exclusive end key. */
   knownByEnd(key: Uint8Array): Region | undefined {
     return this.#index.findByEnd(key);
   }
 
-  /** The parts of a range that are not cached, from its start, `limit` of them at most. */
+  /** Returns the first `limit` uncached subranges of a range. */
   holes(range: KeyRange, limit: number): KeyRange[] {
     const holes: KeyRange[] = [];
     let cursor = range.start;
@@ -120,8 +114,8 @@ export class CachedRegions {
   }
 
   /**
-   * Adds a region unless what is known is newer, and tells whether it did. What it replaces is
-   * invalid from then on, unless `keepsReplaced`.
+   * Inserts a region and invalidates the regions it replaces, unless `keepsReplaced`. Returns false if the
+   * cache has a newer one.
    */
   insert(region: Region, { keepsReplaced = false }: { readonly keepsReplaced?: boolean } = {}): boolean {
     if (this.#isClosed) return false;
@@ -134,7 +128,7 @@ export class CachedRegions {
       if (region.updateBuckets(first.buckets) && hadBuckets) {
         this.#options.observe({ type: "region-outdated", regionId: region.id, isBuckets: true });
       }
-      // PD still names the leader that was given up: begin with another peer.
+      // PD still reports the peer that returned NotLeader, so start with the next peer.
       if (first.invalidReason === "no-leader" && first.leaderId === region.leaderId) {
         region.setLeader((region.leaderIndex + 1) % region.peerCount);
       }
@@ -151,8 +145,8 @@ export class CachedRegions {
   }
 
   /**
-   * Takes a region that was read anew without a need. One that is known just so lives on; one that is not known
-   * must not take the place of those that are used: false when there is no room.
+   * Applies a background refresh. An unchanged region gets a new TTL. An uncached one must not evict regions
+   * in use: returns false if it does not fit.
    */
   renew(region: Region): boolean {
     const known = this.#index.byId(region.id);
@@ -169,33 +163,29 @@ export class CachedRegions {
     return true;
   }
 
-  /** Gives a region up. Its requests under way go on; the next one looks it up again. */
+  /** Invalidates a region. In-flight requests continue; the next lookup reloads it. */
   invalidate(region: Region, reason: InvalidReason): void {
     if (!region.invalidate(reason)) return;
     this.#options.observe({ type: "region-invalidated", regionId: region.id, reason });
   }
 
-  /** Sends a region's requests to another of its peers from now on. */
   updateLeader(region: Region, index: number): void {
     if (!region.setLeader(index)) return;
     this.#options.observe({ type: "region-leader", regionId: region.id, storeId: region.leader.storeId });
   }
 
-  /** Takes borders of buckets over that are newer than the known ones. */
   updateBuckets(region: Region, buckets: BucketsMeta | undefined): void {
     const isListed = this.#list.has(region);
-    // They change its size.
+    // Buckets change the region's size.
     if (isListed) this.#list.remove(region);
     region.updateBuckets(buckets);
     if (isListed) this.#list.add(region);
   }
 
-  /** Keeps the context of a peer for the next requests to it. */
   keepContext(region: Region, context: PeerContext): void {
     this.#busy.keep(region, context);
   }
 
-  /** Forgets all regions. */
   clear(): void {
     this.#busy.clear();
     this.#index.clear();
@@ -204,13 +194,13 @@ export class CachedRegions {
     this.#sweep = undefined;
   }
 
-  /** Forgets all regions and takes no more. Idempotent. */
+  /** Clears the cache and ignores later inserts. Idempotent. */
   close(): void {
     this.#isClosed = true;
     this.clear();
   }
 
-  // Tells whether a cached region can be used, and notes that it was.
+  // Returns whether a region is usable and, if so, updates its TTL and LRU position.
   #use(region: Region): boolean {
     const nowMs = this.#nowMs;
     if (region.expiresAt <= nowMs || region.reload === "on-access") return false;
@@ -221,7 +211,7 @@ export class CachedRegions {
     return true;
   }
 
-  // Spread, so that regions that were loaded together are not all loaded again together.
+  // Jittered, so that regions loaded together do not expire together.
   #expiry(): number {
     const { regionCacheTtlMs } = this.#options.settings;
     return this.#nowMs + regionCacheTtlMs * (1 + TTL_JITTER * this.#options.environment.random.next());
@@ -249,11 +239,11 @@ export class CachedRegions {
     }, { background: true });
   }
 
-  // A bounded round: drops what cannot be used, and lets views expire that use a store that is
-  // gone, because access would keep them alive for ever.
+  // Visits a bounded number of regions. Drops expired ones, and stops extending the TTL of regions with a
+  // peer on an unreachable store, which access would otherwise keep cached forever.
   #sweepOnce(): void {
     this.#nowMs = this.#options.environment.clock.now();
-    // As many as the round has begun with: it must not become slower the more it drops.
+    // Fixed at the start of a pass, so that the sweep does not slow down as it drops regions.
     if (this.#sweepFrom === EMPTY) this.#sweepSize = Math.ceil(this.#index.size / MOST_SWEEPS);
     const count = Math.max(SWEEP_REGIONS, this.#sweepSize);
     const regions = this.#index.from(this.#sweepFrom, count);
@@ -272,12 +262,12 @@ export class CachedRegions {
   }
 }
 
-// client-go's sweep (`gcRoundFunc`): 50 regions a second.
+// As in client-go's `gcRoundFunc`: 50 regions per second.
 const SWEEP_MS = 1_000;
 const SWEEP_REGIONS = 50;
-// Of very many regions it looks at more, so that all have their turn within the time to live.
+// A large cache sweeps more regions per round, so that a full pass finishes within the TTL.
 const MOST_SWEEPS = 300;
-// client-go spreads a TTL of 600 s by up to 60 s.
+// client-go adds up to 60 s to its TTL of 600 s.
 const TTL_JITTER = 0.1;
-// Cached regions that are passed over in one search for holes.
+// Maximum number of regions that `holes()` visits.
 const MAX_STEPS = 4_096;

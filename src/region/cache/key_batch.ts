@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * Collects keys whose regions are missing at the same time, so that one question is asked for all of them. What
- * comes of it shows in the cache: a key whose region is still missing then is asked for on its own.
+ * Coalesces concurrent cache misses into one PD request. Results go to the cache; a caller whose key is still
+ * missing afterwards loads it individually.
  */
 export class KeyBatch {
   readonly #load: (keys: readonly Uint8Array[]) => Promise<void>;
@@ -14,14 +14,14 @@ export class KeyBatch {
     this.#load = load;
   }
 
-  /** Adds a key to those of the same turn, and resolves when they have been asked for. */
+  /** Adds a key to the current batch and resolves when the batch has been loaded. */
   add(key: Uint8Array): Promise<void> {
     this.#keys.push(key);
     return this.#next ??= this.#ask();
   }
 
   async #ask(): Promise<void> {
-    // Whoever waited for the same answer adds its key before this goes on.
+    // Yield, so that the other callers woken by the same response can add their keys.
     await undefined;
     const keys = this.#keys;
     this.#keys = [];

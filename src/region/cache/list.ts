@@ -2,7 +2,7 @@
 
 import type { Region } from "./region.ts";
 
-/** Regions in the order of their last use, linked through the regions themselves, and their size. */
+/** An intrusive LRU list of regions that tracks their total size. */
 export class RegionList {
   #newest: Region | undefined;
   #oldest: Region | undefined;
@@ -34,7 +34,7 @@ export class RegionList {
     return region === this.#newest || region.newer !== undefined;
   }
 
-  /** Makes a region that is in the list the newest. */
+  /** Marks a region in the list as most recently used. */
   touch(region: Region): void {
     if (region === this.#newest) return;
     this.#unlink(region);
@@ -42,7 +42,7 @@ export class RegionList {
   }
 
   clear(): void {
-    // Unlinked one by one: a region that is still in use must not keep all others alive.
+    // Unlink each region, so that one still in use does not retain all the others.
     while (this.#oldest !== undefined) this.remove(this.#oldest);
   }
 

@@ -11,7 +11,6 @@ import type { MetaOptions, MetaSource, PeerMeta, RegionMeta } from "./meta.ts";
 import { leaderIndexIn, type NewPeer, peerOf, Region } from "./region.ts";
 import type { StoreCache } from "./stores.ts";
 
-/** Options of a new {@linkcode RegionLoader}. */
 export interface RegionLoaderOptions {
   readonly meta: MetaSource;
   readonly stores: Pick<StoreCache, "peek" | "resolveMany">;
@@ -20,24 +19,22 @@ export interface RegionLoaderOptions {
   readonly observe: Observer;
 }
 
-/** How one load is done. */
 export interface LoadOptions {
-  /** Ends the load when nobody waits for it any more. */
+  /** Aborts when the last waiter cancels. */
   readonly signal: AbortSignal;
-  /** Does not take an answer of a follower of PD. */
+  /** Bypasses PD followers. */
   readonly leaderOnly: boolean;
-  /** Why the region is looked up, for those who are told. */
+  /** Reported in the `region-load` event. */
   readonly why?: string | undefined;
 }
 
-/** What a load of several ranges brought. */
 export interface LoadedRanges {
   readonly regions: readonly Region[];
-  /** Each range is covered from its start, up to the limit of the answer. */
+  /** The regions cover the ranges without gaps, or the response reached the limit. */
   readonly isComplete: boolean;
 }
 
-/** Turns answers of PD into regions. It asks once and caches nothing. */
+/** Loads regions from PD and resolves their stores, without retries or caching. */
 export class RegionLoader {
   readonly #options: RegionLoaderOptions;
 
@@ -45,20 +42,19 @@ export class RegionLoader {
     this.#options = options;
   }
 
-  /** The region that has the key. */
   async byKey(key: Uint8Array, options: LoadOptions): Promise<Region> {
     const meta = await this.#timed("key", options, (o) => this.#options.meta.regionByKey(key, o));
     if (meta === undefined || !contains(meta, key)) throw notFound("no region that contains the key");
     return await this.build(meta, this.#metaOptions(options).deadline);
   }
 
-  /** The region in which a range ends that ends at the key; empty is the end of all keys. */
+  /** Loads the region that contains an exclusive end key. An empty key selects the last region. */
   async byEnd(key: Uint8Array, options: LoadOptions): Promise<Region> {
     const { meta: source } = this.#options;
     const meta = await this.#timed("end key", options, async (o) => {
       if (key.length === 0) return await lastRegion(source, o);
       const found = await source.regionByKey(key, o);
-      // The range ends before this region begins: the one before is meant.
+      // An exclusive end on a region boundary belongs to the previous region.
       return found !== undefined && equalBytes(found.start, key)
         ? await source.previousRegion(key, o)
         : found;
@@ -68,8 +64,8 @@ export class RegionLoader {
   }
 
   /**
-   * The regions of many keys, each once, as far as one request brings them: none where PD has no such request, and
-   * none when it fails.
+   * Loads the distinct regions of many keys in one request. Returns none if it fails or PD does not support
+   * it.
    */
   async byKeys(keys: readonly Uint8Array[]): Promise<readonly Region[]> {
     const { environment, settings, meta } = this.#options;
@@ -80,12 +76,12 @@ export class RegionLoader {
       await this.#resolveStores(metas, deadline);
       return metas.flatMap((found) => this.#make(found) ?? []);
     } catch {
-      // Whoever needs one of them asks for it, and hears why.
+      // Each caller falls back to a single lookup, which reports the error.
       return [];
     }
   }
 
-  /** The first regions of sorted ranges that do not overlap. */
+  /** Loads the first `limit` regions of sorted, disjoint ranges. */
   async byRanges(ranges: readonly KeyRange[], limit: number, options: LoadOptions): Promise<LoadedRanges> {
     const scan = { limit, needBuckets: true, containAllKeyRange: true };
     const metas = await this.#timed(
@@ -94,12 +90,12 @@ export class RegionLoader {
       (o) => this.#options.meta.batchScanRegions(ranges, scan, o),
     );
     await this.#resolveStores(metas, this.#metaOptions(options).deadline);
-    // What cannot be used is left out: whoever needs it asks for it and hears why.
+    // Skip unusable regions; a single lookup of one reports the error.
     const regions = metas.flatMap((meta) => this.#make(meta) ?? []);
     return { regions, isComplete: metas.length >= limit || !hasGap(ranges, metas) };
   }
 
-  /** Makes a region of what PD or a store says about it; stores that are not known are looked up. */
+  /** Builds a region from PD's or TiKV's metadata, resolving unknown stores. */
   async build(meta: RegionMeta, deadline: Deadline): Promise<Region> {
     const context = { regionId: meta.id };
     if (meta.peers.length === 0) {
@@ -126,23 +122,23 @@ export class RegionLoader {
     if (unknown.size > 0) await stores.resolveMany(unknown, deadline);
   }
 
-  // Needs all its stores resolved; undefined when none of them can be sent to.
+  // The stores must be resolved. Returns undefined if none has an address.
   #make(meta: RegionMeta): Region | undefined {
     const wanted = meta.peers.filter((peer) =>
       (peer.id === meta.leader?.id || !peer.isWitness) && !this.#isTiFlash(peer)
     );
     const alive = wanted.filter((peer) => !meta.downPeers.includes(peer.id));
     let peers = this.#peersOf(alive);
-    // After a restart of the whole cluster PD takes all of them for down for a while.
+    // After a full cluster restart, PD briefly reports every peer as down.
     if (peers.length === 0) peers = this.#peersOf(wanted);
     if (peers.length === 0) return undefined;
     const region = new Region({ meta, peers, leaderIndex: leaderIndexIn(peers, meta.leader) });
-    // A peer that was left out may come back: do not keep this view alive for ever.
+    // An omitted peer may recover, so the entry must eventually be reloaded.
     if (peers.length < wanted.length) region.mustExpire = true;
     return region;
   }
 
-  // Its copies are for analytics, and take none of the requests of this client.
+  // TiFlash replicas do not serve KV requests.
   #isTiFlash({ storeId }: PeerMeta): boolean {
     const store = this.#options.stores.peek(storeId);
     return store !== undefined && isTiFlash(store);
@@ -185,7 +181,7 @@ export class RegionLoader {
     }
   }
 
-  // Whoever waits has a deadline of its own; this one keeps a question from never ending.
+  // Each waiter has a deadline; this one bounds the shared request.
   #metaOptions({ signal, leaderOnly }: LoadOptions): MetaOptions {
     const { environment, settings } = this.#options;
     const deadline = Deadline.after(environment.clock, META_TRIES * settings.pdTimeoutMs, signal);
@@ -193,14 +189,14 @@ export class RegionLoader {
   }
 }
 
-// PD finds regions by a key only: from one behind all usual keys it goes on to the very last region.
+// PD cannot look up the last region directly, so start at a very large key and walk forward.
 async function lastRegion(source: MetaSource, options: MetaOptions): Promise<RegionMeta | undefined> {
   let meta = await source.regionByKey(LATE_KEY, options);
   while (meta !== undefined && meta.end.length > 0) meta = await source.regionByKey(meta.end, options);
   return meta;
 }
 
-/** Tells whether regions in key order leave a part of the sorted ranges out. */
+/** Returns whether the sorted regions leave part of the sorted ranges uncovered. */
 export function hasGap(ranges: readonly KeyRange[], regions: readonly KeyRange[]): boolean {
   let at = 0;
   for (const range of ranges) {
@@ -224,5 +220,5 @@ function notFound(what: string): TikvError {
 }
 
 const LATE_KEY = new Uint8Array(64).fill(0xff);
-// Time for PD to be asked at another member when one does not answer.
+// Multiplies the PD timeout, to allow failover to another member.
 const META_TRIES = 3;

@@ -2,9 +2,9 @@
 
 import { type ErrorKind, TikvError } from "../../errors.ts";
 
-/** Tells whether asking PD again for a region or a store cannot help. */
+/** Returns whether a failed region or store lookup is not retryable. */
 export function isFinalMetaError(error: unknown): boolean {
-  // What is no error of ours is a mistake in the program.
+  // Any other error class is a programming error.
   return !TikvError.is(error) || FINAL.has(error.kind);
 }
 
@@ -13,7 +13,7 @@ const FINAL: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "misuse",
   "unsupported",
   "protocol",
-  // Keys of regions that cannot be read will not get better, see KS-006.
+  // Region boundaries that cannot be decoded will not decode on a retry either.
   "codec",
   "mixed-mode",
   "keyspace-not-found",

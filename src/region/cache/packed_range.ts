@@ -4,11 +4,11 @@ import { concatBytes, EMPTY } from "../../bytes/concat.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 
 /**
- * A range whose borders lie in memory that it can share with others: an engine has up to 200 bytes about each
- * `Uint8Array`, whatever is in it. They are compared where they are; who asks for them gets copies.
+ * A key range stored in a buffer that other ranges can share, because each `Uint8Array` has up to 200 bytes
+ * of overhead. Comparisons run in place; `start` and `end` return copies.
  */
 export class PackedRange implements KeyRange {
-  // The start, and right behind it the end.
+  // The start key, directly followed by the end key.
   #memory: Uint8Array;
   #startAt = 0;
   #endAt: number;
@@ -29,12 +29,12 @@ export class PackedRange implements KeyRange {
     return this.#isUnbounded ? EMPTY : this.#memory.slice(this.#endAt, this.#behindAt);
   }
 
-  /** The start for a search. It is not to be kept, as it keeps the whole memory. */
+  /** The start key without a copy. Do not keep it: it retains the whole buffer. */
   get startView(): Uint8Array {
     return this.#memory.subarray(this.#startAt, this.#endAt);
   }
 
-  /** Length of both borders. */
+  /** Combined length of the start and end keys. */
   get borderBytes(): number {
     return this.#behindAt - this.#startAt;
   }
@@ -47,24 +47,23 @@ export class PackedRange implements KeyRange {
     return this.compareStart(key) <= 0 && this.endsBehind(key);
   }
 
-  /** Tells whether a range that ends at this key (exclusive; empty: unbounded) ends in here. */
+  /** Returns whether an exclusive end key (empty: unbounded) is in (start, end]. */
   containsByEnd(key: Uint8Array): boolean {
     if (this.#isUnbounded) return key.length === 0 || this.compareStart(key) < 0;
     return key.length > 0 && this.compareStart(key) < 0 &&
       this.#compare(this.#endAt, this.#behindAt, key) >= 0;
   }
 
-  /** Tells whether the key is before its end. */
   endsBehind(key: Uint8Array): boolean {
     return this.#isUnbounded || this.#compare(this.#endAt, this.#behindAt, key) > 0;
   }
 
-  /** The order of its start and a key, as `compareBytes()` tells it. */
+  /** Equivalent to `compareBytes(start, key)`. */
   compareStart(key: Uint8Array): number {
     return this.#compare(this.#startAt, this.#endAt, key);
   }
 
-  /** How many of its first bytes the key has too, if it is known to have `known` of them. */
+  /** Returns the common prefix length of the start key and `key`, given that it is at least `known`. */
   sameBytes(key: Uint8Array, known: number): number {
     const memory = this.#memory;
     const from = this.#startAt;
@@ -75,29 +74,29 @@ export class PackedRange implements KeyRange {
     return same;
   }
 
-  /** As `compareStart()`, with what `sameBytes()` has found. */
+  /** Like `compareStart()`, given the result of `commonPrefixLength()`. */
   compareStartBehind(key: Uint8Array, same: number): number {
     const bytes = this.#endAt - this.#startAt;
     if (same === bytes || same === key.length) return bytes - key.length;
     return (this.#memory[this.#startAt + same] as number) - (key[same] as number);
   }
 
-  /** Tells, without a look at the keys, that another range starts where this one ends. It may do so all the same. */
+  /**
+   * Returns true if `next` reuses this range's end key as its start key. Compares offsets only, so false does
+   * not imply a gap.
+   */
   sharesEnd(next: PackedRange | undefined): boolean {
     return next !== undefined && next.#startAt === this.#endAt && next.#endAt === this.#behindAt &&
       next.#memory === this.#memory;
   }
 
-  /**
-   * Has its borders in other memory from now on, behind the bytes that are in use there, and tells how many are
-   * then.
-   */
+  /** Appends the keys to the first `usedBytes` of `memory` and returns the new used length. */
   moveTo(memory: Uint8Array, usedBytes: number): number {
     const old = this.#memory;
     const from = this.#startAt;
     const startBytes = this.#endAt - from;
     const bytes = this.borderBytes;
-    // What was written last is mostly the end of the range before, where this one starts: once is enough.
+    // The previous range's end key usually equals this start key, so store it only once.
     const last = usedBytes - startBytes;
     let same = 0;
     while (last >= 0 && same < startBytes && memory[last + same] === old[from + same]) same++;

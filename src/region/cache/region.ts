@@ -9,7 +9,7 @@ import type { CachedStore, RegionPeer } from "./store.ts";
 
 export type { RegionPeer } from "./store.ts";
 
-/** Why a cached region is not used any more. */
+/** Why a cached region was invalidated. */
 export type InvalidReason =
   | "no-leader"
   | "region-not-found"
@@ -18,76 +18,71 @@ export type InvalidReason =
   | "other";
 
 /**
- * Whether a region that still serves has to be loaded again.
- *
- * - `none`: no.
- * - `on-access`: the next lookup loads it, and keeps this one if that fails.
- * - `delayed`: as `on-access`, but only after the next round of the cache's sweep.
+ * Whether a usable region needs a reload.
+ * - `none`: it does not.
+ * - `on-access`: the next lookup reloads it, and falls back to the cached entry on failure.
+ * - `delayed`: becomes `on-access` when the cache's sweep next visits it.
  */
 export type Reload = "none" | "on-access" | "delayed";
 
-/** A peer of a region that is being made. */
+/** A peer passed to the {@linkcode Region} constructor. */
 export interface NewPeer {
-  /** What distinguishes it from other regions' peers on the store. */
+  /** The peer ID, kept separately because `peer` is shared between regions. */
   readonly id: bigint;
   readonly peer: RegionPeer;
 }
 
 /**
- * What a request says of itself: `plain` is for the leader, `replica` for who knows how far the leader
- * is, `stale` for who has all that the read wants to see.
+ * Selects the read flags of `kvrpcpb.Context`: none for the leader, `replica_read` (uses ReadIndex) or
+ * `stale_read` (requires a sufficient safe timestamp).
  */
 export type ReadKind = "plain" | "replica" | "stale";
 
-/** Bytes of request contexts for one peer of a region. */
+/** The encoded `kvrpcpb.Context` for one peer of a region. */
 export interface PeerContext {
   readonly store: CachedStore;
-  /** The part that is the same in all requests. */
+  /** The fields common to all requests. */
   readonly fixed: Uint8Array;
-  /** The whole context of a first attempt of this kind with this time limit and these buckets. */
+  /** The complete context of a first attempt with the `kind`, `maxExecutionMs` and `bucketsVersion` below. */
   readonly usual: Uint8Array;
   readonly kind: ReadKind;
   readonly maxExecutionMs: number;
   readonly bucketsVersion: bigint | undefined;
 }
 
-/** What a region has at hand while requests go to it. */
+/** Unpacked keys and encoded contexts, cached for recently used regions. */
 export interface AtHand {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
-  /** Of the peers that were asked. */
+  /** One for each peer that was sent a request. */
   readonly contexts: readonly PeerContext[];
 }
 
-/** What is needed to make a {@linkcode Region}. */
 export interface RegionOptions {
   readonly meta: RegionMeta;
-  /** The peers to use, with their stores; not empty. */
+  /** Must not be empty. */
   readonly peers: readonly NewPeer[];
   readonly leaderIndex: number;
 }
 
-/**
- * A region as the cache has it. Who holds one may go on using it after it was replaced; the
- * stores then answer with an error that tells so.
- */
+/** A cached region. A caller may keep using it after it is replaced; TiKV then returns a region error. */
 export class Region extends PackedRange {
-  /** Its id as the index has it. */
+  /** The key in `RegionIndex`. */
   readonly compactId: Compact;
   readonly #confVer: Compact;
   readonly #version: Compact;
-  // Of each peer what it shares with other regions, and behind that its id: an object for each would take more
-  // than all the rest.
+  // Alternating shared `RegionPeer`s and peer IDs. An object per peer would more than double the region's
+  // size.
   readonly #peers: (RegionPeer | Compact)[];
-  // Shared by all regions about which there is nothing to note.
+  // Copy-on-write; most regions share the defaults.
   #notes: Notes = NO_NOTES;
   leaderIndex: number;
-  /** Absent for most regions of a large cache; see `busy_regions.ts`. */
+  /** Set only for recently used regions; see `HotRegions`. */
   atHand: AtHand | undefined;
 
-  /** Point on the clock after which it is not used; access moves it on. */
+  /** Clock time at which the entry expires. Access extends it. */
   expiresAt = 0;
-  // Links of the cache's list by last use. Fields here spare a list node for each region.
+  // Intrusive LRU links, which save a list node per region.
   newer: Region | undefined;
   older: Region | undefined;
 
@@ -97,7 +92,7 @@ export class Region extends PackedRange {
     this.compactId = compact(meta.id);
     this.#confVer = compact(meta.confVer);
     this.#version = compact(meta.version);
-    // Made as long as it will be: a list that grows has room for more.
+    // Preallocated, because a grown array has spare capacity.
     this.#peers = new Array(2 * peers.length);
     for (const [index, { id, peer }] of peers.entries()) {
       this.#peers[2 * index] = peer;
@@ -105,7 +100,7 @@ export class Region extends PackedRange {
     }
     this.leaderIndex = leaderIndex;
     if (meta.buckets !== undefined) this.#note({ buckets: meta.buckets });
-    // The view is incomplete and must not live for ever.
+    // Down peers were omitted, so the entry must eventually be reloaded.
     if (meta.downPeers.length > 0) this.mustExpire = true;
   }
 
@@ -129,7 +124,7 @@ export class Region extends PackedRange {
     return this.atHand?.end ?? super.end;
   }
 
-  /** In the order in which PD has them. */
+  /** In PD's order. */
   get peers(): RegionPeer[] {
     return Array.from({ length: this.peerCount }, (_, index) => this.peerAt(index) as RegionPeer);
   }
@@ -139,11 +134,11 @@ export class Region extends PackedRange {
   }
 
   get leader(): RegionPeer {
-    // The index is only ever set to that of a peer, and there is at least one.
+    // `leaderIndex` is always in bounds, and there is at least one peer.
     return this.peerAt(this.leaderIndex) as RegionPeer;
   }
 
-  /** Id of the peer that leads. */
+  /** The leader's peer ID. */
   get leaderId(): bigint {
     return this.peerIdAt(this.leaderIndex);
   }
@@ -160,7 +155,7 @@ export class Region extends PackedRange {
     return this.#notes.buckets;
   }
 
-  /** Set when it must not be used for new requests. */
+  /** Set once the region is invalidated. */
   get invalidReason(): InvalidReason | undefined {
     return this.#notes.invalidReason;
   }
@@ -169,7 +164,7 @@ export class Region extends PackedRange {
     return this.invalidReason === undefined;
   }
 
-  /** The peer through which the leader was reached when it could not be reached itself; -1 for none. */
+  /** The peer that last forwarded a request to the unreachable leader, or -1. */
   get proxyIndex(): number {
     return this.#notes.proxyIndex;
   }
@@ -178,7 +173,7 @@ export class Region extends PackedRange {
     if (proxyIndex !== this.proxyIndex) this.#note({ proxyIndex });
   }
 
-  /** Access does not keep it alive any more. */
+  /** If set, access no longer extends the TTL. */
   get mustExpire(): boolean {
     return this.#notes.mustExpire;
   }
@@ -195,7 +190,7 @@ export class Region extends PackedRange {
     this.#note({ reload });
   }
 
-  /** Another region covers the right part of it. */
+  /** A newer region overlaps the right part of this one. */
   get isShadowed(): boolean {
     return this.#notes.isShadowed;
   }
@@ -208,17 +203,17 @@ export class Region extends PackedRange {
     this.#notes = { ...this.#notes, ...notes };
   }
 
-  /** Bytes that the cache counts for it; other buckets change them. */
+  /** Estimated memory use, including buckets. */
   get sizeBytes(): number {
     return sizeOf(this);
   }
 
-  /** Tells whether it is the same state of the same region. */
+  /** Compares the region ID and epoch. */
   isSameVersion(other: { id: bigint; confVer: bigint; version: bigint }): boolean {
     return this.id === other.id && this.version === other.version && this.confVer === other.confVer;
   }
 
-  /** Gives it up, with the first reason that is given, and tells whether it still was in use. */
+  /** Invalidates the region, keeping the first reason. Returns whether it was valid. */
   invalidate(reason: InvalidReason): boolean {
     if (this.invalidReason !== undefined) return false;
     this.#note({ invalidReason: reason });
@@ -227,8 +222,8 @@ export class Region extends PackedRange {
   }
 
   /**
-   * Sends to another peer as the leader from now on. Its store counts as known again, because a
-   * peer vouched for it.
+   * Switches the leader and returns whether it changed. Also adopts the store's current epoch, since the peer
+   * was just confirmed as leader.
    */
   setLeader(index: number): boolean {
     const peer = this.peerAt(index);
@@ -239,26 +234,26 @@ export class Region extends PackedRange {
     return isChanged;
   }
 
-  /** Has it loaded again some time after now; what it knows is good enough until then. */
+  /** Schedules a reload; the entry stays usable until then. */
   reloadLater(): void {
     if (this.reload === "none") this.reload = "delayed";
   }
 
-  /** The position of the peer on a store, or with an id; -1 if there is none. */
+  /** Returns the index of the peer with this store ID and, if given, peer ID; otherwise -1. */
   indexOfPeer(peer: { readonly id?: bigint | undefined; readonly storeId: bigint }): number {
     return this.peers.findIndex(({ storeId }, index) =>
       storeId === peer.storeId && (peer.id === undefined || peer.id === this.peerIdAt(index))
     );
   }
 
-  /** Takes borders over that are newer than the known ones. */
+  /** Adopts the buckets if their version is newer, and returns whether it was. */
   updateBuckets(buckets: BucketsMeta | undefined): boolean {
     if (buckets === undefined || buckets.version <= (this.buckets?.version ?? -1n)) return false;
     this.#note({ buckets });
     return true;
   }
 
-  /** The bucket that has the key, within the region; the region's own range when none is known. */
+  /** Returns the key's bucket, clamped to the region; without buckets, the region's range. */
   bucketOf(key: Uint8Array): KeyRange {
     const keys = this.buckets?.keys ?? [];
     const { end } = this;
@@ -274,18 +269,17 @@ export class Region extends PackedRange {
   }
 }
 
-/** Makes the peer that a region keeps of what PD says and the store that was resolved for it. */
 export function peerOf(meta: PeerMeta, store: CachedStore): NewPeer {
   return { id: meta.id, peer: store.asPeer(meta) };
 }
 
-/** The leader as the position in a list of peers; the first peer when it is not in it. */
+/** Returns the leader's index, or 0 if it is not among the peers. */
 export function leaderIndexIn(peers: readonly NewPeer[], leader: PeerMeta | undefined): number {
   const index = leader === undefined ? -1 : peers.findIndex((peer) => peer.id === leader.id);
   return Math.max(0, index);
 }
 
-/** Why a request to the region could not go anywhere, for messages. */
+/** Explains, for an error message, why no replica could be tried. */
 export function whyUnusable(region: Region): string {
   const { liveness, id, address } = region.leader.store;
   const why = region.isValid && liveness !== "reachable"
@@ -300,7 +294,7 @@ function sizeOf(region: Region): number {
   return bytes;
 }
 
-/** What is out of the ordinary with a region. */
+/** Fields that have their default value in most regions. */
 interface Notes {
   readonly buckets: BucketsMeta | undefined;
   readonly invalidReason: InvalidReason | undefined;
@@ -319,8 +313,8 @@ const NO_NOTES: Notes = {
   isShadowed: false,
 };
 
-// Memory of a region with its place in the cache, of each of its peers, and of a key apart from its content; as
-// measured by bench/region_cache_bench.ts, in the middle between the engines.
+// Overhead per cached region, per peer and per key array: the mean across engines, measured by
+// bench/region_cache_bench.ts.
 const REGION_BYTES = 270;
 const PEER_BYTES = 16;
 const ARRAY_BYTES = 200;

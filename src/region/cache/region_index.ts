@@ -8,36 +8,36 @@ import type { Region } from "./region.ts";
 import { RegionPage } from "./region_page.ts";
 
 /**
- * Regions in the order of their start keys.
+ * Regions ordered by start key.
  *
- * Sorted pages of some hundred regions, one after the other: a lookup is as fast as in a single one, and an insert
- * or an eviction moves a few kilobytes, also among a million regions.
+ * A two-level sorted array: lookups are as fast as in a flat one, and an insert or eviction moves only a few
+ * kilobytes, even with a million regions.
  */
 export class RegionIndex {
-  /** None is empty, unless it is the only one. */
+  /** No page is empty, unless it is the only one. */
   readonly #pages: RegionPage[] = [new RegionPage()];
   readonly #byId = new Map<Compact, Region>();
   #size = 0;
-  // Hits come in runs on the same region: this spares the search.
+  // Consecutive lookups often hit the same region.
   #last: Region | undefined;
 
   get size(): number {
     return this.#size;
   }
 
-  /** The latest known state of a region; it may be invalid. */
+  /** Returns the latest cached version of a region, valid or not. */
   byId(id: bigint): Region | undefined {
     return this.#byId.get(compact(id));
   }
 
-  /** The region that has the key, valid or not. */
+  /** Returns the region that contains the key, valid or not. */
   find(key: Uint8Array): Region | undefined {
     const last = this.#last;
     if (last !== undefined && last.contains(key)) return last;
     const { regions } = this.#pages[this.#pageOf(key, UP_TO)] as RegionPage;
     const count = countOf(regions, key, UP_TO);
     const region = regions[count - 1];
-    // The next one begins behind the key, and mostly just where this one ends.
+    // The next region starts after the key, so the end comparison is needed only if there may be a gap.
     if (region === undefined || !(region.sharesEnd(regions[count]) || region.endsBehind(key))) {
       return undefined;
     }
@@ -45,7 +45,7 @@ export class RegionIndex {
     return region;
   }
 
-  /** The region in which a range ends that ends at this key; an empty key is the end of all. */
+  /** Like `find()`, for an exclusive end key (empty: unbounded). */
   findByEnd(key: Uint8Array): Region | undefined {
     const last = this.#last;
     if (last !== undefined && last.containsByEnd(key)) return last;
@@ -55,7 +55,10 @@ export class RegionIndex {
     return region;
   }
 
-  /** What is not covered around a key that has no region in here; ends where the next region starts. */
+  /**
+   * Returns the range to load for a key without a usable region. It ends at or before the next region's
+   * start.
+   */
   gapAt(key: Uint8Array): KeyRange {
     const before = this.#before(key, UP_TO);
     const end = this.#behind(key, UP_TO)?.start ?? EMPTY;
@@ -67,9 +70,9 @@ export class RegionIndex {
   }
 
   /**
-   * Adds a region in place of what it overlaps, and tells what was replaced; `undefined` when what
-   * is known is newer. A region that only reaches into the new one from the left stays for its own
-   * left part: that part has no other region yet, and its next answer tells what became of it.
+   * Inserts a region and returns the regions it replaced, or `undefined` if the index has a newer one. A
+   * region that overlaps it from the left is kept, because it is the only entry for its remaining keys; its
+   * next request gets a region error that corrects it.
    */
   insert(region: Region): Region[] | undefined {
     const known = this.#byId.get(region.compactId);
@@ -94,7 +97,7 @@ export class RegionIndex {
     return replaced;
   }
 
-  /** Takes a region out; nothing happens when it is not in. */
+  /** Removes a region, if present. */
   remove(region: Region): void {
     if (this.#byId.get(region.compactId) === region) this.#byId.delete(region.compactId);
     this.#last = undefined;
@@ -108,7 +111,7 @@ export class RegionIndex {
     if (page.regions.length === 0 && this.#pages.length > 1) this.#pages.splice(at, 1);
   }
 
-  /** Up to `count` regions in key order, the first that starts at or behind `start`. */
+  /** Returns up to `count` regions that start at or after `start`, in key order. */
   from(start: Uint8Array, count: number): Region[] {
     let at = this.#pageOf(start, BELOW);
     const { regions } = this.#pages[at] as RegionPage;
@@ -137,25 +140,25 @@ export class RegionIndex {
     this.#size++;
     this.#byId.set(region.compactId, region);
     if (page.regions.length <= MOST) return;
-    // Regions that come in their order leave full pages behind.
+    // Split unevenly when appending, so that sequential inserts leave full pages.
     const isLast = index === MOST && at === this.#pages.length - 1;
     this.#pages.splice(at + 1, 0, page.split(isLast ? MOST : MOST >> 1));
   }
 
-  /** The last region that starts before the key, or at it if that counts. */
+  /** Returns the last region that starts before the key (or at it, with `INCLUSIVE`). */
   #before(key: Uint8Array, edge: Edge): Region | undefined {
     const { regions } = this.#pages[this.#pageOf(key, edge)] as RegionPage;
     return regions[countOf(regions, key, edge) - 1];
   }
 
-  /** The first region that `#before()` does not reach. */
+  /** Returns the successor of the region that `#before()` returns. */
   #behind(key: Uint8Array, edge: Edge): Region | undefined {
     const at = this.#pageOf(key, edge);
     const { regions } = this.#pages[at] as RegionPage;
     return regions[countOf(regions, key, edge)] ?? this.#pages[at + 1]?.regions[0];
   }
 
-  /** The last page that begins before the key, or at it if that counts; else the first. */
+  /** Returns the last page that starts before the key (or at it, with `INCLUSIVE`), or else 0. */
   #pageOf(key: Uint8Array, edge: Edge): number {
     const pages = this.#pages;
     let low = 0;
@@ -169,11 +172,12 @@ export class RegionIndex {
   }
 }
 
-/** How many regions of a list start before the key, or at it if that counts. */
+/** Counts the regions that start before the key (or at it, with `INCLUSIVE`). */
 function countOf(list: readonly Region[], key: Uint8Array, edge: Edge): number {
   let low = 0;
   let high = list.length;
-  // What the key has in common with the region before it and the one behind it, it has with all between them.
+  // A prefix that the key shares with both search bounds is common to all regions between them, and can be
+  // skipped.
   let sameBelow = 0;
   let sameAbove = 0;
   while (low < high) {
@@ -191,10 +195,9 @@ function countOf(list: readonly Region[], key: Uint8Array, edge: Edge): number {
   return low;
 }
 
-/** The largest result of a comparison with the key that counts as before it. */
+/** The largest `compareStart()` result that counts as before the key. */
 type Edge = typeof UP_TO | typeof BELOW;
 const UP_TO = 0;
 const BELOW = -1;
 
-/** Regions of one list. */
 const MOST = 512;

@@ -3,23 +3,19 @@
 import { EMPTY } from "../../bytes/concat.ts";
 import type { Region } from "./region.ts";
 
-/**
- * Neighbours among the cached regions, with their borders in one piece of memory: an engine has up to 200 bytes
- * about each `Uint8Array` of its own, which is more than all the rest of a region.
- */
+/** A run of adjacent cached regions whose keys share one buffer; see `PackedRange`. */
 export class RegionPage {
   readonly #regions: Region[] = [];
   #memory: Uint8Array = EMPTY;
   #usedBytes = 0;
-  // If no two regions shared a border.
+  // Upper bound of the bytes needed, if no two regions share a boundary key.
   #mostBytes = 0;
 
-  /** In the order of their start keys. */
+  /** Sorted by start key. */
   get regions(): readonly Region[] {
     return this.#regions;
   }
 
-  /** Adds a region at a position. */
   insert(index: number, region: Region): void {
     this.#regions.splice(index, 0, region);
     this.#mostBytes += region.borderBytes;
@@ -27,17 +23,16 @@ export class RegionPage {
     else this.#usedBytes = region.moveTo(this.#memory, this.#usedBytes);
   }
 
-  /** Takes out the region at a position. */
   remove(index: number): void {
     const [region] = this.#regions.splice(index, 1);
     if (region === undefined) return;
     this.#mostBytes -= region.borderBytes;
-    // Who still uses it would keep the memory of all.
+    // Otherwise a caller that still holds the region would retain the page's buffer.
     region.moveTo(new Uint8Array(region.borderBytes), 0);
     if (this.#mostBytes * MOST_WASTE < this.#memory.length) this.#pack();
   }
 
-  /** Keeps the regions before a position, and returns a page with the others. */
+  /** Moves the regions from `index` on to a new page and returns it. */
   split(index: number): RegionPage {
     const rest = new RegionPage();
     for (const region of this.#regions.splice(index)) rest.#add(region);
@@ -54,7 +49,7 @@ export class RegionPage {
 
   #pack(): void {
     this.#fill(this.#mostBytes);
-    // It has shown how much they share.
+    // The first pass measured the size with shared boundaries; shrink to it.
     this.#fill(this.#usedBytes);
   }
 
@@ -67,6 +62,5 @@ export class RegionPage {
   }
 }
 
-// For regions to come.
 const ROOM = 1.5;
 const MOST_WASTE = 3;

@@ -15,20 +15,19 @@ import { isFinalMetaError } from "./meta_error.ts";
 import type { InvalidReason, PeerContext, Region } from "./region.ts";
 import type { LoadOptions, RegionLoader } from "./loader.ts";
 
-/** Options of a new {@linkcode RegionCache}. */
 export interface RegionCacheOptions extends CachedRegionsOptions {
   readonly loader: RegionLoader;
 }
 
-/** Keys of one region, by their positions in the list that was asked for. */
+/** The keys in one region, as indexes into the input of `groupKeys()`. */
 export interface KeyGroup {
   readonly region: Region;
   readonly indexes: number[];
 }
 
 /**
- * The regions by key. What is missing is loaded from PD, once for all who wait for the same part
- * of the key space.
+ * Maps keys to regions, loading misses from PD. Concurrent misses in the same uncached range share one
+ * request.
  */
 export class RegionCache {
   readonly #loader: RegionLoader;
@@ -37,7 +36,7 @@ export class RegionCache {
   readonly #loads = new SingleFlight<string, Region>();
   readonly #scans = new SingleFlight<string, boolean>();
   readonly #batch = new KeyBatch((keys) => this.#loadKeys(keys));
-  /** The latest regions that stores have rejected for their epoch, by ID. */
+  /** Regions that recently got EpochNotMatch, by ID. */
   readonly #rejected = new Map<bigint, Region>();
   #prefetching: Promise<void> | undefined;
 
@@ -47,27 +46,26 @@ export class RegionCache {
     this.#cached = new CachedRegions(options);
   }
 
-  /** Bytes that the cached regions have, about. */
+  /** Estimated memory use. */
   get sizeBytes(): number {
     return this.#cached.sizeBytes;
   }
 
-  /** How many regions are cached. */
   get size(): number {
     return this.#cached.size;
   }
 
-  /** The region of a key, when it can be used without asking PD. */
+  /** Returns the key's region if it is cached and usable. */
   peek(key: Uint8Array): Region | undefined {
     return this.#cached.peek(key);
   }
 
-  /** The region in which a range ends that ends at the key, when it can be used without asking PD. */
+  /** Like `peek()`, for an exclusive end key. */
   peekByEnd(key: Uint8Array): Region | undefined {
     return this.#cached.peekByEnd(key);
   }
 
-  /** The region that has the key. */
+  /** Returns the key's region, loading it from PD on a miss. */
   async locate(key: Uint8Array, operation: Operation): Promise<Region> {
     const peek = (): Region | undefined => this.peek(key);
     return peek() ?? await this.#miss({
@@ -80,7 +78,7 @@ export class RegionCache {
     }, operation);
   }
 
-  /** The region in which a range with this exclusive end (empty: unbounded) ends. */
+  /** Like `locate()`, for an exclusive end key (empty: unbounded). */
   async locateByEnd(key: Uint8Array, operation: Operation): Promise<Region> {
     const peek = (): Region | undefined => this.peekByEnd(key);
     return peek() ?? await this.#miss({
@@ -92,7 +90,7 @@ export class RegionCache {
     }, operation);
   }
 
-  /** The regions of a range in order, without gaps: all of them, or the first `limit`. Stale ones may overlap. */
+  /** Returns up to `limit` regions of a range, in order and without gaps. Stale ones may overlap. */
   async locateRange(
     range: KeyRange,
     operation: Operation,
@@ -106,7 +104,7 @@ export class RegionCache {
       if (region === undefined) {
         const holes = this.#cached.holes({ start: cursor, end: range.end }, SCAN_LIMIT);
         await this.#loadRanges(holes, Math.min(Math.max(SCAN_LIMIT, holes.length), limit), operation);
-        // The answer may have left it out, or be older than what is known: then one is asked for.
+        // The scan may have omitted the region or returned a stale version; fall back to a single lookup.
         region = this.peek(cursor) ?? await this.locate(cursor, operation);
       }
       found.push(region);
@@ -116,7 +114,7 @@ export class RegionCache {
     return found;
   }
 
-  /** Sorts keys by their regions. Each position is in one group; a group's are in order. */
+  /** Groups keys by region. Each index appears in exactly one group, in input order. */
   async groupKeys(keys: readonly Uint8Array[], operation: Operation): Promise<KeyGroup[]> {
     if (this.#prefetching !== undefined) await this.#awaitPrefetch(this.#prefetching, operation);
     const groups = new Map<Region, KeyGroup>();
@@ -139,14 +137,13 @@ export class RegionCache {
     const options = { signal, leaderOnly: false, why: "missing" };
     this.#prefetching = this.#loader.byRanges([{ start: EMPTY, end: EMPTY }], SCAN_LIMIT, options)
       .then(({ regions }) => regions.forEach((region) => this.#cached.insert(region)))
-      // The lookup that follows reports a lasting error.
+      // The next lookup reports the error if it persists.
       .catch(() => {})
       .finally(() => this.#prefetching = undefined);
   }
 
   /**
-   * Reads all regions anew, and tells whether they fit into the cache. What is known stays in use until there is
-   * something newer.
+   * Reloads all regions and returns whether they fit in the cache. Cached entries stay usable until replaced.
    */
   async refresh(signal: AbortSignal): Promise<boolean> {
     let start = EMPTY;
@@ -168,21 +165,21 @@ export class RegionCache {
   }
 
   /**
-   * Adds a region, for example one that a store told of, unless what is known is newer, and tells
-   * whether it did. What it replaces is invalid from then on.
+   * Inserts a region, such as one from EpochNotMatch, and invalidates the regions it replaces. Returns false
+   * if the cache has a newer one.
    */
   insert(region: Region): boolean {
     return this.#cached.insert(region);
   }
 
-  /** Gives a region up. Its requests under way go on; the next one looks it up again. */
+  /** Invalidates a region. In-flight requests continue; the next lookup reloads it. */
   invalidate(region: Region, reason: InvalidReason): void {
     this.#cached.invalidate(region, reason);
   }
 
   /**
-   * Records that a store has rejected the region's epoch. Returns true if that epoch was rejected before and has
-   * been loaded again since: PD is then behind the stores, and an immediate lookup would repeat it.
+   * Records an EpochNotMatch. Returns true if the same epoch was already rejected and then reloaded: PD lags
+   * the stores, so an immediate lookup would return it again.
    */
   noteStaleEpoch(region: Region): boolean {
     const first = this.#rejected.get(region.id);
@@ -192,27 +189,25 @@ export class RegionCache {
     return false;
   }
 
-  /** Sends a region's requests to another of its peers from now on. */
   updateLeader(region: Region, index: number): void {
     this.#cached.updateLeader(region, index);
   }
 
-  /** Takes borders of a region's buckets over that are newer than the known ones. */
+  /** Adopts the buckets if their version is newer. */
   updateBuckets(region: Region, buckets: BucketsMeta | undefined): void {
     this.#cached.updateBuckets(region, buckets);
   }
 
-  /** Keeps the context of a peer for the next requests to it. */
+  /** Caches an encoded context for later requests to the peer. */
   keepContext(region: Region, context: PeerContext): void {
     this.#cached.keepContext(region, context);
   }
 
-  /** Forgets all regions. */
   clear(): void {
     this.#cached.clear();
   }
 
-  /** Forgets all regions and takes no more. Idempotent. */
+  /** Clears the cache and ignores later inserts. Idempotent. */
   close(): void {
     this.#cached.close();
   }
@@ -227,7 +222,7 @@ export class RegionCache {
       const hit = lookup.peek();
       if (hit !== undefined) return hit;
     }
-    // It still serves: so it does for this lookup too when it cannot be loaded.
+    // A region that is only due for a reload remains usable if the reload fails.
     const fallback = this.#cached.takeFallback(lookup.known);
     let leaderOnly = false;
     for (;;) {
@@ -243,8 +238,8 @@ export class RegionCache {
         const part = `${leaderOnly}:${lookup.part()}`;
         const region = await operation.during("region", () => this.#loads.run(part, load));
         if (lookup.has(region)) return region;
-        // The load was for another key of the same gap, which has become smaller. Those that are still in it are
-        // of several regions: they are asked for together.
+        // The shared load was for another key in the same gap. The remaining waiters may span several
+        // regions, so batch their keys.
         if (lookup.key !== undefined) {
           const asked = this.#batch.add(lookup.key);
           await operation.during("region", () => operation.deadline.race(asked, "load a region"));
@@ -261,8 +256,8 @@ export class RegionCache {
     }
   }
 
-  // Followers of PD may be behind. An answer that misses the key, or is older than what is known, is
-  // asked of the leader once; what that says is used even if it cannot be cached.
+  // PD followers may lag. If a response misses the key or is older than the cache, retry once on the PD
+  // leader, and use its response even if it cannot be cached.
   async #load(lookup: Lookup, given: LoadOptions, keepsReplaced: boolean): Promise<Region> {
     const options: LoadOptions = { ...given, why: whyLoaded(lookup.known) };
     if (!options.leaderOnly) {
@@ -279,7 +274,7 @@ export class RegionCache {
     return region;
   }
 
-  // Whose region does not come of this is asked for on its own, which also tells what is wrong.
+  // Best effort: a key that is still missing gets a single lookup, which reports any error.
   async #loadKeys(keys: readonly Uint8Array[]): Promise<void> {
     let rest = keys;
     while (rest.length > 0) {
@@ -290,8 +285,8 @@ export class RegionCache {
     }
   }
 
-  // Loads the first regions of the ranges. Trouble on the way to PD keeps its followers in use, an
-  // answer with gaps does not. When the leader's answer has gaps too, the caller has to cope.
+  // Loads the first regions of the ranges. A response with gaps switches to the PD leader; an RPC error does
+  // not. The caller must handle gaps in the leader's response.
   async #loadRanges(ranges: readonly KeyRange[], limit: number, operation: Operation): Promise<void> {
     const [first] = ranges;
     const last = ranges[ranges.length - 1];
@@ -322,7 +317,7 @@ export class RegionCache {
     }
   }
 
-  // Puts the keys at some positions into groups, and returns the positions whose region is missing.
+  // Adds the keys at `indexes` to `groups`, and returns the indexes that missed the cache.
   #group(
     keys: readonly Uint8Array[],
     indexes: Iterable<number>,
@@ -338,20 +333,20 @@ export class RegionCache {
   }
 }
 
-/** One way to look a region up. */
+/** A lookup by key or by end key. */
 interface Lookup {
-  /** Names the part of the key space that is missing: who waits for the same shares one load. */
+  /** Identifies the uncached range. Lookups with the same value share one load. */
   part(): string;
-  /** What is cached for it, usable or not. */
+  /** The cached entry, usable or not. */
   readonly known: Region | undefined;
   peek(): Region | undefined;
   has(region: Region): boolean;
   load(options: LoadOptions): Promise<Region>;
-  /** For look-ups by key. */
+  /** Unset for lookups by end key. */
   readonly key?: Uint8Array | undefined;
 }
 
-/** Why a region has to be loaded although it may be known. */
+/** The `why` of the `region-load` event. */
 function whyLoaded(known: Region | undefined): string {
   if (known === undefined) return "missing";
   if (!known.isValid) return known.invalidReason ?? "other";
@@ -364,7 +359,7 @@ function addTo(groups: Map<Region, KeyGroup>, region: Region, index: number): vo
   else group.indexes.push(index);
 }
 
-// Ranges of one key each, in order, spread over the keys: neighbours are often in one region.
+// Samples sorted single-key ranges evenly from the keys, since adjacent keys often share a region.
 function spreadPoints(keys: readonly Uint8Array[]): KeyRange[] {
   const sorted = [...keys].sort(compareBytes);
   const points: KeyRange[] = [];
@@ -379,10 +374,10 @@ function spreadPoints(keys: readonly Uint8Array[]): KeyRange[] {
   return points;
 }
 
-// Regions in one answer of PD (`defaultRegionsPerBatch`).
+// Regions per scan request, as client-go's `defaultRegionsPerBatch`.
 const SCAN_LIMIT = 128;
-// As PD's own client: servers limit how large a question may be.
+// Keys per request, as in PD's Go client: servers limit the request size.
 const MOST_KEYS = 10_000;
-// Some 200 kB of an answer. client-go asks for 10,000 of them.
+// About 200 kB per response. client-go requests 10,000 regions.
 const REFRESH_LIMIT = 1_024;
 const MAX_REJECTED = 1_024;

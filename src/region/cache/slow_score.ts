@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// How slow a store is, from 1 (not at all) to 100: what it says of itself, and what reads see of it.
-// Time passes when somebody asks, so that stores that nobody reads from need no timers.
+// Store slow scores, from 1 (healthy) to 100. They decay lazily on access, so idle stores need no timers.
 
-/** Both scores of one store. */
+/** A store's self-reported score and the one measured by this client. */
 export class Slowness {
   readonly #own: OwnScore = new OwnScore();
   readonly #seen: SeenScore;
@@ -12,43 +11,44 @@ export class Slowness {
     this.#seen = new SeenScore(nowMs);
   }
 
-  /** One of the two is so high that reads had better go elsewhere. */
+  /** Returns whether either score is high enough for reads to prefer other replicas. */
   isSlow(nowMs: number): boolean {
     return this.#own.at(nowMs) >= SLOW || this.#seen.at(nowMs) >= SLOW;
   }
 
-  /** Both scores, if one of them has changed since this was asked last. */
+  /** Returns both scores if either has changed since the last call. */
   news(nowMs: number): { readonly reported: number; readonly measured: number } | undefined {
     const now = { reported: this.#own.at(nowMs), measured: this.#seen.at(nowMs) };
     if (now.reported === this.#told.reported && now.measured === this.#told.measured) return undefined;
     return this.#told = now;
   }
 
-  /** Takes over what the store says of itself. */
+  /** Records a score from TiKV's health feedback. */
   report(score: number, nowMs: number): void {
     this.#own.set(score, nowMs);
   }
 
-  /** Tells, once in a while, that the store has not said anything for so long that it should be asked. */
+  /**
+   * Returns true, at most once per tick, if a high reported score is old enough to request health feedback.
+   */
   takeQuestion(nowMs: number): boolean {
     return this.#own.takeQuestion(nowMs);
   }
 
-  /** Counts a read that was answered, or not, after this time. */
+  /** Records the latency of a read, successful or not. */
   record(durationMs: number, nowMs: number): void {
     this.#seen.record(durationMs, nowMs);
   }
 
-  /** It was found dead, or too busy to say for how long. */
+  /**
+   * Sets the measured score to the maximum, for an unreachable store or ServerIsBusy without a wait estimate.
+   */
   markSlow(nowMs: number): void {
     this.#seen.mark(nowMs);
   }
 }
 
-/**
- * What the store says of itself: with its answers, and when it is asked. A score that is not renewed
- * fades.
- */
+/** The score from TiKV's health feedback. It decays unless refreshed. */
 class OwnScore {
   #score = 1;
   #setAt: number | undefined;
@@ -62,7 +62,7 @@ class OwnScore {
 
   set(score: number, nowMs: number): void {
     const isChange = score !== this.#score;
-    // Several connections tell the same at about the same time, in any order.
+    // Several connections deliver feedback at about the same time, in any order.
     if (isChange && this.#setAt !== undefined && nowMs - this.#setAt < SETTLE_MS) return;
     this.#score = score;
     if (isChange || score > 1) this.#setAt = nowMs;
@@ -77,8 +77,8 @@ class OwnScore {
 }
 
 /**
- * What reads see of the store: it slows down when fewer of them are answered, and each takes longer,
- * than before. Client-go's rule (`internal/locate/slow_score.go`), in intervals of the same length.
+ * The client-side score, which rises when read throughput falls while latency grows. Uses the rule and tick
+ * interval of client-go's `internal/locate/slow_score.go`.
  */
 class SeenScore {
   readonly #counts: Trend = new Trend();
@@ -130,12 +130,12 @@ class SeenScore {
   }
 }
 
-/** A value for each interval, and how far a new one is from the mean of the last ones. */
+/** A moving average over the last `WINDOW` ticks. */
 class Trend {
   readonly #values: number[] = [];
   #mean = 0;
 
-  /** Takes the next value and returns its distance from the mean before, as a part of that. */
+  /** Adds a value and returns its relative deviation from the previous mean. */
   add(value: number): number {
     const before = this.#mean;
     this.#values.push(value);
@@ -152,10 +152,10 @@ const TICK_MS = 15_000;
 const FADE_PER_MS = 20 / 60_000;
 const SETTLE_MS = 100;
 const WINDOW = 10;
-// Less than a tenth is noise.
+// Changes below 10% are noise.
 const NOTABLE = 0.1;
 const MOST_GROWTH = 5.43;
 const MOST_RECOVERY = 2.71;
 const RECOVERY_IN_SILENCE = 2;
-// The longest that client-go waits for an answer.
+// client-go's maximum read timeout.
 const HOPELESS_MS = 30_000;

@@ -5,12 +5,11 @@ import type { PeerMeta, StoreMeta } from "./meta.ts";
 import type { Slowness } from "./slow_score.ts";
 
 /**
- * What is known of where a store is.
- *
- * - `unresolved`: only its id is known; ends with the first answer of PD.
- * - `resolved`: PD's answer is used; ends when a request shows that it may be outdated.
- * - `needs-check`: still used, and PD is being asked again; its answer ends it.
- * - `tombstone`: PD says that the store was removed; for good.
+ * The resolution state of a store's address.
+ * - `unresolved`: only the ID is known, until PD first responds.
+ * - `resolved`: the address from PD is in use.
+ * - `needs-check`: the address may be outdated, and stays in use while it is reloaded.
+ * - `tombstone`: PD reports the store as removed. Terminal.
  */
 export type StoreState = "unresolved" | "resolved" | "needs-check" | "tombstone";
 
@@ -21,35 +20,35 @@ const MOVES = {
   "tombstone": [],
 } as const satisfies Record<StoreState, readonly StoreState[]>;
 
-/** What requests to a peer of a region have to know of it, besides its id: the same for many regions, which share it. */
+/** A peer without its ID, so that all regions with the same role on a store can share the object. */
 export interface RegionPeer {
   readonly storeId: bigint;
   readonly role: PeerMeta["role"];
   readonly isWitness: boolean;
   readonly store: CachedStore;
-  /** The store's epoch when the region was loaded; the peer is stale when the store has another one. */
+  /** The store's epoch when the region was loaded. The peer is stale if it differs from `store.epoch`. */
   readonly storeEpoch: number;
 }
 
-/** One store. All regions that have a peer on it share this object. */
+/** A store, shared by all regions that have a peer on it. */
 export class CachedStore {
   readonly id: bigint;
   #state: StoreState = "unresolved";
   #address = "";
   #labels: ReadonlyMap<string, string> = new Map();
   #busyUntilMs = 0;
-  // One for each role that peers have on it, of its latest epoch.
+  // Interned peers of the current epoch, one per role.
   #peers: readonly RegionPeer[] = [];
 
   /**
-   * Goes up when the store was found dead or removed: regions that were loaded before then do not
-   * send to it until they are loaded again.
+   * Incremented when the store is found unreachable or removed. Regions loaded earlier skip the store until
+   * they are reloaded.
    */
   epoch = 0;
   /** The TiKV version that PD last reported; empty until the store is resolved. */
   version = "";
   liveness: Liveness = "reachable";
-  /** Absent as long as nothing is known against it. */
+  /** Created on first use. */
   slowness: Slowness | undefined;
 
   constructor(id: bigint) {
@@ -60,7 +59,7 @@ export class CachedStore {
     return this.#state;
   }
 
-  /** Empty when the store is not resolved, or PD does not know where it is. */
+  /** Empty if the store is unresolved or PD has no address for it. */
   get address(): string {
     return this.#address;
   }
@@ -69,12 +68,11 @@ export class CachedStore {
     return this.#labels;
   }
 
-  /** Tells whether requests can be sent there at all. */
   get hasAddress(): boolean {
     return this.#address !== "" && this.#state !== "tombstone";
   }
 
-  /** Moves to another state if the table allows it, and tells whether it did. */
+  /** Changes state if `TRANSITIONS` allows it, and returns whether it did. */
   moveTo(state: StoreState): boolean {
     const allowed: readonly StoreState[] = MOVES[this.#state];
     if (!allowed.includes(state)) return false;
@@ -82,7 +80,7 @@ export class CachedStore {
     return true;
   }
 
-  /** It as the place of a peer that is loaded, or vouched for, at this moment. */
+  /** Returns the shared peer object for a role at the store's current epoch. */
   asPeer({ role, isWitness }: Pick<PeerMeta, "role" | "isWitness">): RegionPeer {
     const { id: storeId, epoch: storeEpoch } = this;
     const known = this.#peers.find((peer) =>
@@ -94,7 +92,7 @@ export class CachedStore {
     return peer;
   }
 
-  /** Takes what PD says over and tells whether the address is another one. The epoch stays. */
+  /** Applies PD's metadata and returns whether the address changed. Keeps the epoch. */
   update(meta: StoreMeta): boolean {
     const isMoved = this.#address !== "" && this.#address !== meta.address;
     this.#address = meta.address;
@@ -103,18 +101,18 @@ export class CachedStore {
     return isMoved;
   }
 
-  /** Tells whether each label that is wanted has the wanted value. */
+  /** Returns whether the store has all of these labels. */
   matches(wanted: ReadonlyMap<string, string>): boolean {
     for (const [key, value] of wanted) if (this.#labels.get(key) !== value) return false;
     return true;
   }
 
-  /** Remembers for how long the store said it will be busy. */
+  /** Records `estimated_wait_ms` from ServerIsBusy. */
   recordBusy(estimatedWaitMs: number, nowMs: number): void {
     this.#busyUntilMs = nowMs + estimatedWaitMs;
   }
 
-  /** How long a request may have to wait there: the store's own estimate, less the time since. */
+  /** Returns the store's last wait estimate minus the time elapsed since. */
   estimatedWaitMs(nowMs: number): number {
     return Math.max(0, this.#busyUntilMs - nowMs);
   }

@@ -13,28 +13,27 @@ import { isFinalMetaError } from "./meta_error.ts";
 import { Slowness } from "./slow_score.ts";
 import { CachedStore } from "./store.ts";
 
-/** Options of a new {@linkcode StoreCache}. */
 export interface StoreCacheOptions {
   readonly meta: Pick<MetaSource, "store" | "stores">;
   readonly environment: Environment;
   readonly settings: {
     readonly pdTimeoutMs: number;
-    /** 0 takes every store for dead after a lost connection, without asking it. */
+    /** With 0, a send failure marks the store unreachable without a probe. */
     readonly storeLivenessTimeoutMs: number;
     readonly storesRefreshMs: number;
   };
   readonly observe: Observer;
-  /** Asks the server at an address whether it is alive. */
+  /** Checks the liveness of the server at an address. */
   readonly probe: (address: string, deadline: Deadline) => Promise<Liveness>;
-  /** Asks a store how slow it is. */
+  /** Requests a store's slow score. */
   readonly askSlowness?: ((store: CachedStore, deadline: Deadline) => Promise<number>) | undefined;
-  /** Drops the connections to an address that is no store's any more. */
+  /** Closes the connections to an address that no longer belongs to a store. */
   readonly closeAddress: (address: string) => void;
 }
 
 /**
- * Where the stores are and whether they live. Stores are looked up when they are first needed, all
- * known ones are read again at an interval, and one that does not answer is watched until it does.
+ * Caches store addresses and liveness. Stores are resolved on first use and refreshed periodically. An
+ * unreachable store is health-checked until it recovers.
  */
 export class StoreCache {
   readonly #options: StoreCacheOptions;
@@ -53,18 +52,20 @@ export class StoreCache {
     });
   }
 
-  /** The store if it was looked up before; it may be a tombstone. */
+  /** Returns the store if it is resolved or a tombstone. */
   peek(storeId: bigint): CachedStore | undefined {
     const store = this.#stores.get(storeId);
     return store === undefined || store.state === "unresolved" ? undefined : store;
   }
 
-  /** All stores that were looked up. */
+  /** Returns all resolved stores and tombstones. */
   all(): CachedStore[] {
     return [...this.#stores.values()].filter((store) => store.state !== "unresolved");
   }
 
-  /** The store, looked up as often as the operation's deadline allows. A removed one is a tombstone. */
+  /**
+   * Resolves a store, retrying until the operation's deadline. A removed store is returned as a tombstone.
+   */
   async get(storeId: bigint, operation: Operation): Promise<CachedStore> {
     for (;;) {
       try {
@@ -76,14 +77,14 @@ export class StoreCache {
     }
   }
 
-  /** As {@linkcode StoreCache.get}, but asks PD once. */
+  /** Like {@linkcode StoreCache.get}, without retries. */
   async resolve(storeId: bigint, deadline: Deadline): Promise<CachedStore> {
     const known = this.peek(storeId);
     if (known !== undefined) return known;
     return await this.#read(storeId, deadline);
   }
 
-  /** Looks several stores up, each once; very many of them with one question for all that there are. */
+  /** Resolves several stores, with a single GetAllStores if there are many. */
   async resolveMany(storeIds: Iterable<bigint>, deadline: Deadline): Promise<void> {
     const isUnknown = (id: bigint): boolean => this.peek(id) === undefined;
     let ids = [...storeIds].filter(isUnknown);
@@ -93,7 +94,7 @@ export class StoreCache {
         // A few can be looked up one by one instead.
         if (isMany) throw error;
       });
-      // Removed ones are not among them.
+      // GetAllStores omits tombstones.
       ids = ids.filter(isUnknown);
     }
     await Promise.all(ids.map((id) => this.resolve(id, deadline)));
@@ -101,23 +102,22 @@ export class StoreCache {
 
   /** Starts listing all stores, so that the first region's stores need no round trip of their own. */
   prefetch(): void {
-    // The lookup that follows reports a lasting error.
+    // The next lookup reports the error if it persists.
     this.#background.start("list the stores", (signal) => this.#list(this.#deadline(signal)).catch(() => {}));
   }
 
-  /** Reads a store again soon, because an answer showed that something about it has changed. */
+  /** Reloads a store in the background, after a response suggested that its metadata changed. */
   markNeedsCheck(store: CachedStore): void {
     if (!store.moveTo("needs-check")) return;
     const read = async (signal: AbortSignal): Promise<void> => {
       await this.#read(store.id, this.#deadline(signal));
     };
-    // The call that has noticed it does not wait for this.
+    // Detached from the operation that triggered it.
     outside(() => this.#background.start(`look up store ${store.id} again`, read));
   }
 
   /**
-   * Asks PD again where a store is, after somebody else was found at its address; tells whether that is
-   * another place now.
+   * Reloads a store after another server responded at its address, and returns whether the address changed.
    */
   async hasMoved(store: CachedStore, deadline: Deadline): Promise<boolean> {
     const { address } = store;
@@ -125,16 +125,15 @@ export class StoreCache {
       await this.#read(store.id, deadline);
     } catch (error) {
       if (deadline.isAborted) throw error;
-      // Without PD nothing is known but the address that is wrong.
+      // PD is unavailable, so no new address is known.
       return false;
     }
     return store.address !== address || !store.hasAddress;
   }
 
   /**
-   * Finds out whether a store lives after a request to it was lost. If not, the regions that use
-   * it are told by its epoch, unless `keepsEpoch`, PD is asked for its address, and it is watched
-   * from now on.
+   * Probes a store after a send failure. If it is unreachable, increments its epoch (unless `keepsEpoch`) so
+   * that regions skip it, reloads its address and starts health checks.
    */
   async onSendFailure(
     store: CachedStore,
@@ -151,14 +150,14 @@ export class StoreCache {
     return store.liveness;
   }
 
-  /** Gives a store up without asking it: its regions have to be loaded again. */
+  /** Increments a store's epoch without a probe, so that its regions are reloaded. */
   invalidate(store: CachedStore): void {
     store.epoch++;
     this.markSlow(store);
     this.markNeedsCheck(store);
   }
 
-  /** Tells whether a store is so slow that reads had better go elsewhere; asks it once in a while. */
+  /** Returns whether reads should avoid the store. Periodically refreshes a slow store's score. */
   isSlow(store: CachedStore): boolean {
     const { slowness } = store;
     if (slowness === undefined) return false;
@@ -174,31 +173,31 @@ export class StoreCache {
     return true;
   }
 
-  /** Takes over how slow a store says it is, from 1 to 100. */
+  /** Records a store's self-reported slow score, from 1 to 100. */
   onSlowScore(storeId: bigint, score: number): void {
     const store = this.#stores.get(storeId);
-    // Most stores are well all the time: nothing is kept of them.
+    // Keep no state for healthy stores.
     if (store === undefined || (score <= 1 && store.slowness === undefined)) return;
     const slowness = this.#slownessOf(store);
     slowness.report(score, this.#now());
     this.#tellSlowness(store, slowness);
   }
 
-  /** Counts how long a read took, for the slowness of the store. */
+  /** Records a read's latency for the store's slow score. */
   recordRead(store: CachedStore, durationMs: number): void {
     const slowness = this.#slownessOf(store);
     slowness.record(durationMs, this.#now());
     this.#tellSlowness(store, slowness);
   }
 
-  /** Lets reads that can go elsewhere for a while. */
+  /** Makes replica reads avoid the store until its score decays. */
   markSlow(store: CachedStore): void {
     const slowness = this.#slownessOf(store);
     slowness.markSlow(this.#now());
     this.#tellSlowness(store, slowness);
   }
 
-  /** Ends everything that runs in the background. Idempotent. */
+  /** Stops all background tasks. Idempotent. */
   async close(): Promise<void> {
     this.#background.abort();
     for (const stop of this.#watched.values()) stop();
@@ -237,7 +236,7 @@ export class StoreCache {
     });
   }
 
-  // The one place where an answer of PD changes a store.
+  // All metadata from PD is applied here.
   #take(storeId: bigint, meta: StoreMeta | undefined): CachedStore {
     const { observe, closeAddress } = this.#options;
     const store = this.#stores.get(storeId) ?? new CachedStore(storeId);
@@ -253,10 +252,10 @@ export class StoreCache {
       }
       return store;
     }
-    // A store that joins: whoever needs it asks again.
+    // The store is still joining; the next lookup retries.
     if (meta.address === "") return store;
-    // The epoch stays: regions keep the store, whose next request goes to the new address. What is
-    // open to the old one would only be found out by a store-not-match error.
+    // Keep the epoch, so that cached regions simply use the new address. Close the old connections now
+    // instead of waiting for StoreNotMatch.
     if (store.update(meta)) {
       observe({ type: "store", storeId, state: "moved", address: meta.address, previousAddress: before });
       closeAddress(before);
@@ -279,7 +278,7 @@ export class StoreCache {
       return liveness;
     } catch (error) {
       if (signal.aborted) throw error;
-      // Whatever kept the probe from an answer keeps requests from one too.
+      // Any error that fails the probe would also fail requests.
       return "unreachable";
     } finally {
       const durationMs = deadline.elapsedMs();
@@ -301,7 +300,7 @@ export class StoreCache {
     this.#watch(store, WATCH_MS);
   }
 
-  // Probes once after `ms`, and goes on until the store answers or is removed.
+  // Probes after `ms`, and repeats until the store is reachable or removed.
   #watch(store: CachedStore, ms: number, rounds = 1): void {
     this.#stopWatching(store);
     if (this.#background.signal.aborted) return;
@@ -311,7 +310,7 @@ export class StoreCache {
         const address = store.address;
         const liveness = await this.#probe(store, signal);
         if (store.state === "tombstone") return;
-        // It moved meanwhile: the answer is about an address that does not matter any more.
+        // The store moved during the probe, so the result is obsolete.
         if (address !== store.address) return this.#watch(store, 0);
         store.liveness = liveness;
         if (liveness === "reachable") {
@@ -345,11 +344,11 @@ export class StoreCache {
         }
       }
     };
-    // It goes on long after the call that met the first store.
+    // The loop outlives the operation that resolved the first store.
     this.#isRefreshing = outside(() => this.#background.start("refresh the stores", refresh));
   }
 
-  /** Reads all stores that were not removed, and returns their ids. */
+  /** Loads all stores except tombstones, and returns their IDs. */
   async #readAll(signal: AbortSignal): Promise<ReadonlySet<bigint>> {
     const metas = await this.#options.meta.stores({ deadline: this.#deadline(signal) });
     for (const meta of metas) {
@@ -358,7 +357,7 @@ export class StoreCache {
     return new Set(metas.map(({ id }) => id));
   }
 
-  // One question for all stores instead of one for each; what is missing in the answer is asked for.
+  // Uses one GetAllStores, then GetStore for each cached store that it omits.
   async #refresh(signal: AbortSignal): Promise<void> {
     const listed = await this.#readAll(signal);
     for (const store of this.all()) {
@@ -374,7 +373,7 @@ export class StoreCache {
   }
 }
 
-// Resolves after `ms`, rejects when it has to end before; does not keep the process alive.
+// A cancellable sleep that does not keep the process alive.
 function backgroundSleep(clock: Environment["clock"], ms: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const onAbort = (): void => {
@@ -390,11 +389,11 @@ function backgroundSleep(clock: Environment["clock"], ms: number, signal: AbortS
   });
 }
 
-// client-go's loop (`startHealthCheckLoop`) probes every second as well, but asks PD each half minute
-// only: a store that came back at another address would be out of reach for so long.
+// client-go's `startHealthCheckLoop` also probes every second, but re-resolves only every 30 s, which leaves
+// a store that restarted at a new address unreachable for that long.
 const WATCH_MS = 1_000;
 const RESOLVE_ROUNDS = 3;
-// client-go asks for each by itself.
+// Up to this many stores are resolved individually, as client-go does for all.
 const FEW_STORES = 8;
-// Time for PD to be asked at another member when one does not answer.
+// Multiplies the PD timeout, to allow failover to another member.
 const META_TRIES = 3;
