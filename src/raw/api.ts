@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What users see of raw data. The implementation is in `view.ts`.
+// The public raw KV interfaces, implemented in `view.ts` and `raw.ts`.
 
 import type { ReadonlyKeyMap } from "../bytes/key_map.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
@@ -40,7 +40,7 @@ export type PutEntry<K, V> =
  *
  * A call copies its `Uint8Array` keys and values before it returns. Large batches are encoded in time slices
  * so that they do not block the event loop: do not modify the entry objects, or objects that a codec encodes,
- * until the call settles. The list itself may be modified at once.
+ * until the call settles. The list itself may be modified immediately.
  */
 export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues> {
   /** Reads the value of a key; `undefined` if there is none. An empty value is a value. */
@@ -164,13 +164,13 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
    */
   count(range: RawRange<K>, options?: CallOptions): Promise<number>;
 
-  /** Reads the first entries of several ranges; one list for each range, in their order. */
+  /** Reads the first entries of several ranges. Returns one list per range, in request order. */
   batchScan(
     ranges: Iterable<RawRange<K>>,
     options: BatchScanOptions,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[][]>;
 
-  /** Reads the first keys of several ranges; one list for each range, in their order. */
+  /** Reads the first keys of several ranges. Returns one list per range, in request order. */
   batchScanKeys(ranges: Iterable<RawRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]>;
 
   /**
@@ -341,7 +341,7 @@ export interface AtomicRaw<K extends KeyCodec<unknown> = ByteKeys, V extends Cod
 
 /** The arguments of a compare-and-swap. */
 export interface Swap<V> {
-  /** The value that the key must have; `null`: the key must not exist. */
+  /** The expected value, or `null` if the key must not exist. */
   readonly expect: ValueIn<V> | null;
   /** The value to write. */
   readonly value: ValueIn<V>;
@@ -353,21 +353,21 @@ export interface Swap<V> {
 export interface SwapResult<V> {
   /** Whether the value was written. */
   readonly swapped: boolean;
-  /** The value before; `undefined` if there was none. */
+  /** The previous value; `undefined` if the key did not exist. */
   readonly previous: ValueOut<V> | undefined;
 }
 
 /** A request to a coprocessor plugin. */
 export interface CoprocessorRequest<K extends KeyCodec<unknown> = ByteKeys> {
-  /** Such as `"^1.0"`. */
+  /** A SemVer range that the plugin must satisfy, such as `"^1.0"`. */
   readonly version: string;
   /** The ranges to process. */
   readonly ranges: Iterable<RawRange<K>>;
-  /** The plugin's own request, the same for all regions or made for the ranges of one. */
+  /** The request payload, or a function that builds it from one region's ranges. */
   readonly data: Uint8Array | ((ranges: readonly CoprocessorRange[]) => Uint8Array);
 }
 
-/** A range of whole keys, with the view's prefix, as a plugin gets it. */
+/** A key range as passed to a plugin, including the view's prefix. */
 export interface CoprocessorRange {
   /** The first key. */
   readonly start: Uint8Array;
@@ -377,7 +377,7 @@ export interface CoprocessorRange {
 
 /** A plugin's response for one region. */
 export interface CoprocessorReply {
-  /** The ranges that the region has, in the order in which they were given. */
+  /** The ranges within the region, in request order. */
   readonly ranges: readonly CoprocessorRange[];
   /** The plugin's response payload. */
   readonly data: Uint8Array;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Requests for many keys, in bytes: grouped by region, cut into requests of bounded size.
+// RawBatchGet, RawBatchPut and RawBatchDelete, grouped by region and split into bounded requests.
 
 import type { Operation } from "../async/operation.ts";
 import { KeyMap, KeySet } from "../bytes/key_map.ts";
@@ -11,16 +11,15 @@ import type { RawScope } from "./scope.ts";
 import { assertNoError, assertNoPairError } from "./server_error.ts";
 import { writeCommandsOf } from "./write_commands.ts";
 
-/** One write of a batch. */
 export interface BatchEntry {
   readonly key: Uint8Array;
-  /** A string stands for its UTF-8, which is made when it is sent. */
+  /** Strings are encoded as UTF-8 when the request is built. */
   readonly value: KeyInput;
-  /** In seconds; 0: none. */
+  /** In seconds; 0 means no expiry. */
   readonly ttl: bigint;
 }
 
-/** Reads keys. Each is in the map once, in their order; undefined is what does not exist. */
+/** Returns the deduplicated keys in request order. Missing keys map to undefined. */
 export async function getValues(
   scope: RawScope,
   keys: readonly Uint8Array[],
@@ -40,7 +39,7 @@ export async function getValues(
     },
     take: ({ pairs }) => {
       for (const { key, value, error } of pairs) {
-        // client-go takes a pair that could not be read for one that is not there.
+        // client-go treats a pair with an error as a missing key.
         assertNoPairError("RawBatchGet", error);
         found.replace(key, value);
       }
@@ -49,7 +48,7 @@ export async function getValues(
   return found;
 }
 
-/** Writes entries. Of several with the same key only the last is sent. */
+/** For duplicate keys, only the last entry is sent. */
 export async function putValues(
   scope: RawScope,
   entries: readonly BatchEntry[],
@@ -60,7 +59,7 @@ export async function putValues(
   await sendItems(routing, {
     items: entries,
     keyOf: (entry) => entry.key,
-    // From the end on, so that the last one of a key is known before the first request goes out.
+    // Iterate backwards so that deduplication keeps the last entry of each key.
     isReverse: true,
     admits: ({ key }) => sent.tryAdd(key),
     most: PUT_BYTES_PER_REQUEST,
@@ -69,7 +68,7 @@ export async function putValues(
       routing.sender.request(writeCommandsOf(scope).RawBatchPut, {
         pairs: items.map(({ key, value }) => ({ key, value: toBytes(value) })),
         cf: scope.columnFamily,
-        // Stores that keep a TTL want one for each pair; those of old read the first one only.
+        // TiKV expects one TTL per pair in `ttls`; older versions read only `ttl`.
         ttl: items[0]?.ttl ?? 0n,
         ttls: items.map((entry) => entry.ttl),
         forCas: scope.isAtomic,
@@ -78,7 +77,6 @@ export async function putValues(
   }, operation);
 }
 
-/** Removes keys, whether they are there or not. */
 export async function deleteKeys(
   scope: RawScope,
   keys: readonly Uint8Array[],

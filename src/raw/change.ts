@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Values that are made of the value before: read, changed, and written if nobody else was faster.
 
 import type { Operation } from "../async/operation.ts";
 import { copyBytes } from "../bytes/concat.ts";
@@ -7,31 +6,31 @@ import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { getValue, swapValue } from "./point.ts";
 import { assertEntrySize, type RawScope } from "./scope.ts";
 
-/** A value that is made of the one before. */
+/** A read-modify-write of one key. */
 export interface ValueChange {
   readonly key: Uint8Array;
-  /** In seconds; 0: none. */
+  /** In seconds; 0 means no expiry. */
   readonly ttl: bigint;
-  /** The new value; undefined leaves the key as it is. May be asked several times. */
+  /** Returns the new value, or undefined to leave the key unchanged. Called once per attempt. */
   readonly change: (current: Uint8Array | undefined) => Promise<Uint8Array | undefined>;
 }
 
-/** Changes a value by compare-and-swap, until no one else was faster. Returns what the key then has. */
+/** Runs a compare-and-swap loop until it succeeds, and returns the resulting value. */
 export async function changeValue(
   scope: RawScope,
   { key, ttl, change }: ValueChange,
   operation: Operation,
 ): Promise<Uint8Array | undefined> {
   let current = await getValue(scope, key, operation);
-  // A function that never ends does not outlive the client either.
+  // Closing the client must also abort a callback that never settles.
   const deadline = operation.deadline.withSignal(scope.session.closing);
   for (let failures = 0;; failures++) {
-    // A copy: the function may change the bytes in place, and these are compared with.
+    // Pass a copy: the callback may mutate it, and `current` is the expected value of the swap.
     const changing = change(current === undefined ? undefined : copyBytes(current));
     const value = await deadline.race(changing, "run the update callback");
     if (value === undefined) return current;
     assertEntrySize(scope, key, value);
-    // When its answer is lost this throws: whether it was written decides what the next value would be.
+    // Throws `undetermined` if the response is lost, because a retry could apply the change twice.
     const { isSwapped, previous } = await swapValue(scope, { key, expect: current, value, ttl }, operation);
     if (isSwapped) return value;
     current = previous;
@@ -39,7 +38,7 @@ export async function changeValue(
   }
 }
 
-/** Gives the value of a key a new TTL, if there is one. */
+/** Resets a key's TTL. Returns whether the key exists. */
 export async function touchValue(
   scope: RawScope,
   { key, ttl }: { readonly key: Uint8Array; readonly ttl: bigint },
@@ -56,7 +55,7 @@ export async function touchValue(
   return false;
 }
 
-/** The first ones go on at once: somebody has got further by their failure. */
+/** The first retries skip backoff: a failed swap means that another writer made progress. */
 async function giveWay(
   { session }: RawScope,
   failures: number,
@@ -71,7 +70,7 @@ async function giveWay(
   );
 }
 
-// A value that is put in its own place can be put there twice.
+// Swapping a value for itself is idempotent.
 const REPEATABLE = { ...COMMANDS.RawCompareAndSwap, isIdempotent: true };
 const EAGER_TRIES = 3;
 const MOST_PAUSE_MS = 64;

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What goes in: the caller's keys and values as bytes, checked against the limits.
 
 import { EMPTY } from "../bytes/concat.ts";
 import type { Clock } from "../async/clock.ts";
@@ -14,7 +13,7 @@ import { checkTtl } from "./options.ts";
 import { assertKeySize } from "../plan/key_size.ts";
 import { assertEntrySize, type RawScope } from "./scope.ts";
 
-/** Encodes what the callers of one view pass in. */
+/** Encodes a view's keys and values and checks their size limits. */
 export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly #scope: RawScope;
   readonly #coding: Coding<K, V>;
@@ -28,7 +27,7 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return assertKeySize(this.#scope.session.settings, this.#coding.encodeKey(key));
   }
 
-  /** A key for the time of one call. */
+  /** Encodes a key into a short-lived buffer that must not outlive the call. */
   briefKey(key: KeyIn<K>): Uint8Array {
     return assertKeySize(this.#scope.session.settings, this.#coding.encodeKeyBriefly(key));
   }
@@ -37,7 +36,7 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return encodeAll(iterable(keys, "keys"), (key) => this.briefKey(key), this.#clock);
   }
 
-  /** An entry for the time of one call. */
+  /** Encodes an entry into short-lived buffers that must not outlive the call. */
   entry(key: KeyIn<K>, value: ValueIn<V>, ttl: bigint): PointEntry {
     const coding = this.#coding;
     const entry = {
@@ -58,7 +57,6 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return this.#scope.session.settings.environment.clock;
   }
 
-  /** One write of a batch. */
   putEntry(entry: PutEntry<K, V>, ttlOfAll: bigint): BatchEntry {
     if (isPair(entry)) {
       if (entry.length !== 2) {
@@ -75,7 +73,8 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const text = this.#coding.textOf(value);
     if (text === undefined) return this.entry(key, value, ttl);
     const encoded = this.briefKey(key);
-    // A character has at most three bytes, and a fourth covers TiKV's overhead. What may be too large is measured.
+    // A UTF-16 code unit takes at most 3 bytes, and a fourth covers TiKV's overhead. Larger values are
+    // encoded and measured.
     const isSmall = encoded.length + text.length * 4 <= this.#scope.session.settings.maxEntryBytes;
     return isSmall ? { key: encoded, value: text, ttl } : this.entry(key, value, ttl);
   }

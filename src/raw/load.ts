@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// Entries of a source that may be endless: read as fast as the stores take them.
+// Bulk loading from a possibly unbounded source, with backpressure.
 
 import { isPromise } from "../async/is_promise.ts";
 import * as schema from "../config/schema.ts";
 import type { PutOptions } from "./options.ts";
 
-/** What {@linkcode RawView.load} has written so far. */
+/** The progress of {@linkcode RawView.load}. */
 export interface LoadProgress {
   /** Number of source entries written, with no gaps. */
   readonly entries: number;
@@ -19,32 +19,30 @@ export interface LoadOptions extends PutOptions {
   readonly onProgress?: ((progress: LoadProgress) => void) | undefined;
 }
 
-/** What a source becomes when it is written. */
+/** An encoded entry. */
 interface Sized {
   readonly key: Uint8Array;
   readonly value: { readonly length: number };
 }
 
-/** A source, and where it goes. */
 export interface Load<T, E extends Sized> {
   readonly source: AsyncIterable<T> | Iterable<T>;
-  /** Makes what is written of an entry; throws for one that cannot be. */
+  /** Throws if the entry is invalid. */
   readonly encode: (entry: T) => E;
-  /** Writes a batch; the next one is read meanwhile. */
+  /** Writes a batch. The next batch is read concurrently. */
   readonly write: (entries: readonly E[]) => Promise<void>;
   readonly onProgress: ((progress: LoadProgress) => void) | undefined;
-  /** Ends the load at once, also while the source is waited for. */
+  /** Aborts the load, even while it waits for the source. */
   readonly signal: AbortSignal | undefined;
 }
 
-/** Checks the options of a load at once. */
 export function checkLoadOptions(options: LoadOptions | undefined): void {
   if (options !== undefined) LOAD.ofCall(options);
 }
 
 /**
- * Writes a source in batches, one after the other, so that the last of equal keys counts and what is written
- * is always the beginning of the source.
+ * Writes batches sequentially, so the last of duplicate keys wins and the reported progress is always a
+ * prefix of the source.
  */
 export async function loadEntries<T, E extends Sized>(load: Load<T, E>): Promise<LoadProgress> {
   return await new Loader(load).run();
@@ -56,7 +54,7 @@ class Loader<T, E extends Sized> {
   readonly #failed: Promise<never>;
   #fail: (error: unknown) => void = () => {};
   #isOver = false;
-  /** The source has been asked, and has not answered yet. */
+  /** Whether the source's `next()` is pending. */
   #isWaiting = false;
   #entries: E[] = [];
   #bytes = 0;
@@ -71,7 +69,7 @@ class Loader<T, E extends Sized> {
 
   async run(): Promise<LoadProgress> {
     const { signal } = this.#load;
-    // A write that is under way ends by the same signal, and says whether it may have happened.
+    // An in-flight write is aborted by the same signal, and its error reports whether it is undetermined.
     const onAbort = (): void => {
       if (this.#writing === undefined) this.#fail(signal?.reason);
     };
@@ -81,9 +79,9 @@ class Loader<T, E extends Sized> {
       return await Promise.race([this.#failed, this.#pump()]);
     } catch (error) {
       this.#isOver = true;
-      // Nobody waits for a source that may never answer.
+      // Not awaited: the source may never settle.
       void leave(this.#source);
-      // But for what is being written: nothing of it may come after what the caller does next.
+      // Wait for the in-flight write, so that it is ordered before the caller's next write.
       await this.#writing?.catch(() => {});
       throw error;
     } finally {
@@ -102,7 +100,7 @@ class Loader<T, E extends Sized> {
       this.#bytes += entry.key.length + entry.value.length;
       while (this.#isFull && !this.#isOver) {
         this.#flush();
-        // What is read stays in memory until it is written, so no more is read.
+        // Backpressure: stop reading until the previous batch is written.
         if (this.#isFull) await this.#writing;
       }
     }
@@ -118,7 +116,7 @@ class Loader<T, E extends Sized> {
     return this.#bytes >= BATCH_BYTES || this.#entries.length >= BATCH_ENTRIES;
   }
 
-  /** A slow source is not waited for to fill a batch. */
+  /** Flushes a partial batch instead of waiting for a slow source to fill it. */
   async #answerOf(step: Promise<IteratorResult<T>>): Promise<IteratorResult<T>> {
     this.#isWaiting = true;
     this.#flush();
@@ -129,14 +127,14 @@ class Loader<T, E extends Sized> {
     }
   }
 
-  /** Begins to write what there is, unless something is being written. */
+  /** Starts writing the buffered entries, unless a write is in flight. */
   #flush(): void {
     if (this.#writing !== undefined || this.#entries.length === 0 || this.#isOver) return;
     const [entries, bytes] = [this.#entries, this.#bytes];
     this.#entries = [];
     this.#bytes = 0;
     this.#writing = this.#write(entries, bytes);
-    // At once, also while the source is waited for.
+    // Fail immediately, even while waiting for the source.
     this.#writing.catch(this.#fail);
   }
 
@@ -159,7 +157,7 @@ async function leave(source: AsyncIterator<unknown> | Iterator<unknown>): Promis
   try {
     await source.return?.();
   } catch {
-    // The load has failed before; that is what the caller is told.
+    // The load has already failed, and the caller receives that error.
   }
 }
 
@@ -167,6 +165,6 @@ const LOAD = schema.call<LoadOptions, Pick<LoadOptions, "ttlSeconds">>({
   ttlSeconds: schema.any(),
   onProgress: schema.callback(),
 });
-// A batch is cut by region and into requests of 16 KiB, several of which are under way.
+// Each batch is split by region into concurrent requests of 16 KiB.
 const BATCH_BYTES = 1024 * 1024;
 const BATCH_ENTRIES = 8_192;

@@ -28,21 +28,20 @@ export interface BatchScanOptions extends CallOptions {
   readonly reverse?: boolean | undefined;
 }
 
-/** The TTL of a write as it is sent, 0 for never; `ofView` where none is given. */
+/** Validates a TTL and returns its wire value (0 for no expiry), or the view's default. */
 export function checkTtl(ttlSeconds: number | undefined, ofView: bigint): bigint {
   if (ttlSeconds === undefined) return ofView;
   if (ttlSeconds === Infinity) return 0n;
   return BigInt(checkNumber("ttlSeconds", ttlSeconds, TTL_RULE));
 }
 
-/** The options of a put, checked. */
+/** Validates the options and returns the TTL. */
 export function checkPutOptions(options: PutOptions | undefined, ofView: bigint): bigint {
   if (options === undefined) return ofView;
   checkCallOptions(options, PUT_NAMES);
   return checkTtl(options.ttlSeconds, ofView);
 }
 
-/** The options of a scan of several ranges, checked and completed. */
 export function checkBatchScanOptions(options: BatchScanOptions): CheckedScan {
   const { eachLimit: limit, ...others } = BATCH_SCAN.read("the options of the scan", options);
   return checkScanOptions({ ...others, limit });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Requests for one key, in bytes.
+// Single-key raw requests, and the compare-and-swap loops built on them.
 
 import type { Operation } from "../async/operation.ts";
 import { EMPTY } from "../bytes/concat.ts";
@@ -13,7 +13,6 @@ import type { RawScope } from "./scope.ts";
 import { assertNoError } from "./server_error.ts";
 import { writeCommandsOf } from "./write_commands.ts";
 
-/** The value of a key; undefined if there is none. */
 export async function getValue(
   scope: RawScope,
   key: Uint8Array,
@@ -25,7 +24,6 @@ export async function getValue(
   return valueOf(first === STALE ? await sendToKey(routing, key, { request, operation }) : first);
 }
 
-/** Builds the request that reads a key. */
 export function getRequestOf(scope: RawScope, key: Uint8Array): RegionRequest<RawGetBody, RawGetReply> {
   return scope.session.routing.sender.request(COMMANDS.RawGet, { ...EMPTY_GET, key, cf: scope.columnFamily });
 }
@@ -36,15 +34,13 @@ export function valueOf(reply: RawGetReply): Uint8Array | undefined {
   return reply.notFound ? undefined : reply.value;
 }
 
-/** What is written to one key. */
 export interface PointEntry {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** In seconds; 0: none. */
+  /** In seconds; 0 means no expiry. */
   readonly ttl: bigint;
 }
 
-/** Writes a value. */
 export async function putValue(
   scope: RawScope,
   { key, value, ttl }: PointEntry,
@@ -58,7 +54,6 @@ export async function putValue(
   assertNoError("RawPut", reply.error);
 }
 
-/** Removes a key, whether it is there or not. */
 export async function deleteKey(scope: RawScope, key: Uint8Array, operation: Operation): Promise<void> {
   const { routing } = scope.session;
   const body = { key, cf: scope.columnFamily, forCas: scope.isAtomic };
@@ -67,15 +62,15 @@ export async function deleteKey(scope: RawScope, key: Uint8Array, operation: Ope
   assertNoError("RawDelete", reply.error);
 }
 
-/** The seconds that a key has left: `Infinity` if it never expires, undefined if it is not there. */
+/** Returns the remaining TTL in seconds: `Infinity` without expiry, undefined for a missing key. */
 export async function getTtl(
   scope: RawScope,
   key: Uint8Array,
   operation: Operation,
 ): Promise<number | undefined> {
   const { routing, settings } = scope.session;
-  // A store without TTL does not refuse the question: its process panics (`RawStore::V1` of
-  // `raw_get_key_ttl` in `src/storage/raw/store.rs` of TiKV). So it must never be asked.
+  // Never send RawGetKeyTTL to a store without TTL support: it panics (`RawStore::V1` in `raw_get_key_ttl`,
+  // TiKV's `src/storage/raw/store.rs`).
   if (settings.apiVersion === "v1") throw noTtlError();
   const body = { key, cf: scope.columnFamily ?? "" };
   const request = routing.sender.request(COMMANDS.RawGetKeyTTL, body);
@@ -96,17 +91,17 @@ function noTtlError(): TikvError {
   );
 }
 
-/** What a compare-and-swap compares with and writes; `expect` is undefined for "no such key". */
+/** A compare-and-swap. An undefined `expect` requires that the key does not exist. */
 export interface SwapRequest {
   readonly key: Uint8Array;
   readonly expect: Uint8Array | undefined;
   readonly value: Uint8Array;
   readonly ttl: bigint;
-  /** The command that is sent; by default the one that is not sent again when its answer is lost. */
+  /** Defaults to the non-idempotent command, which is not retried after a lost response. */
   readonly command?: Descriptors["RawCompareAndSwap"] | undefined;
 }
 
-/** Writes the value if the key has the expected one, and tells what it had. */
+/** Sends RawCompareAndSwap and returns the previous value. */
 export async function swapValue(
   scope: RawScope,
   { key, expect, value, ttl, command = COMMANDS.RawCompareAndSwap }: SwapRequest,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Requests for ranges that go to each of their regions, in bytes.
+// Raw range requests, sent to every region that overlaps the range.
 
 import type { Operation } from "../async/operation.ts";
 import { compareBytes } from "../bytes/compare.ts";
@@ -17,10 +17,10 @@ import type { RawScope } from "./scope.ts";
 import { assertNoError } from "./server_error.ts";
 import { writeCommandsOf } from "./write_commands.ts";
 
-/** Removes all keys of a range, region by region. */
 export async function deleteRange(scope: RawScope, range: KeyRange, operation: Operation): Promise<void> {
   const { routing, settings } = scope.session;
-  // Stores limit the bounds like keys, but only those of the first and last region would reject them.
+  // TiKV applies the key size limit to the bounds. Check first, since only the first and last region would
+  // reject them.
   if (!isEmptyRange(range)) [range.start, range.end].forEach((bound) => assertKeySize(settings, bound));
   await sendRange(routing, {
     range,
@@ -38,13 +38,12 @@ export async function deleteRange(scope: RawScope, range: KeyRange, operation: O
 export interface RawChecksum {
   /** The XOR of the CRC-64 of every key-value pair; independent of region boundaries. */
   readonly checksum: bigint;
-  /** How many keys the range has. */
+  /** The number of keys in the range. */
   readonly totalKeys: bigint;
   /** Bytes of keys and values. In API version 2 each key counts with its 4 bytes of prefix. */
   readonly totalBytes: bigint;
 }
 
-/** The digest of a range. */
 export async function checksumOf(
   scope: RawScope,
   range: KeyRange,
@@ -70,7 +69,6 @@ export async function checksumOf(
   return withJson({ checksum, totalKeys, totalBytes });
 }
 
-/** What is asked of a coprocessor plugin. */
 export interface PluginRequest {
   readonly plugin: string;
   readonly version: string;
@@ -78,13 +76,13 @@ export interface PluginRequest {
   readonly dataOf: (ranges: readonly KeyRange[]) => Uint8Array;
 }
 
-/** What a plugin answered for the ranges of one region. */
+/** A plugin's response for one region. */
 export interface PluginReply {
   readonly ranges: readonly KeyRange[];
   readonly data: Uint8Array;
 }
 
-/** Asks a coprocessor plugin, one request for each region with ranges. */
+/** Sends one RawCoprocessor request per region. */
 export async function askPlugin(
   scope: RawScope,
   { plugin, version, ranges, dataOf }: PluginRequest,
@@ -112,7 +110,7 @@ export async function askPlugin(
 }
 
 interface RangesPart {
-  /** Absent while the regions of the ranges are not looked up yet. */
+  /** Undefined until the ranges are grouped by region. */
   readonly region: Region | undefined;
   readonly ranges: readonly KeyRange[];
 }
@@ -134,6 +132,6 @@ async function groupByRegion(
 }
 
 function startOf({ ranges }: PluginReply): Uint8Array {
-  // Each part has at least one range.
+  // Every batch has at least one range.
   return (ranges[0] as KeyRange).start;
 }

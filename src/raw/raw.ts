@@ -29,7 +29,7 @@ import { askPlugin } from "./range.ts";
 import { narrowScope, type RawScope, rootScope, runCall, type ViewOptions } from "./scope.ts";
 import { BaseView } from "./view.ts";
 
-/** The raw data of a client. */
+/** Creates `client.raw`. */
 export function createRaw(session: Session, defaults: CallOptions = {}): Raw {
   return new PlainView<ByteKeys, ByteValues>(rootScope(session, defaults), ROOT_CODING);
 }

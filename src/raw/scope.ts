@@ -33,24 +33,23 @@ export interface ViewOptions extends CallOptions {
   readonly resourceGroup?: string | undefined;
 }
 
-/** The settings of one view: what its calls start with. Immutable. */
+/** The immutable settings of one view. */
 export interface RawScope {
   readonly session: Session;
   readonly defaults: CallOptions;
-  /** Absent or empty for the default one, as the wire has it. */
+  /** Undefined or empty for the default column family, as on the wire. */
   readonly columnFamily: string | undefined;
-  /** Writes take part in the latches of compare-and-swap. */
+  /** Sets `for_cas`, so that writes take the same latches as compare-and-swap. */
   readonly isAtomic: boolean;
-  /** Of writes that say nothing else; 0: none. */
+  /** The default TTL in seconds; 0 means no expiry. */
   readonly ttl: bigint;
 }
 
-/** The scope of a new client. */
 export function rootScope(session: Session, defaults: CallOptions): RawScope {
   return { session, defaults, columnFamily: undefined, isAtomic: false, ttl: 0n };
 }
 
-/** The same scope with other defaults; what is not given stays as it is. */
+/** Returns a scope with the given defaults overridden. */
 export function narrowScope(scope: RawScope, options: ViewOptions): RawScope {
   const { columnFamily, resourceGroup } = VIEW.read("the options of a view", options);
   return {
@@ -67,13 +66,13 @@ function inGroup(session: Session, resourceGroup: string): Session {
   return { ...session, routing: { ...routing, sender: namedSender(routing.sender, resourceGroup) } };
 }
 
-/** The scope of a scan: one that was made before the client was closed may read all of its pages. */
+/** A scan created before the client closes may still fetch its remaining pages. */
 export function scopeOfScan(scope: RawScope): RawScope {
   const { session } = scope;
   return session.running?.isShut === true ? scope : { ...scope, session: sessionOfBegun(session) };
 }
 
-/** Does the work of a public call. */
+/** Runs a public call as an operation with the view's defaults. */
 export function runCall<T>(
   { session, defaults }: RawScope,
   name: string,
@@ -85,7 +84,7 @@ export function runCall<T>(
   return runOperation(session, { name, options, defaults }, work);
 }
 
-/** Refuses an entry that no store takes. */
+/** Throws `too-large` for an entry that TiKV would reject. */
 export function assertEntrySize(scope: RawScope, key: Uint8Array, value: Uint8Array): void {
   const { settings } = scope.session;
   assertKeySize(settings, key);

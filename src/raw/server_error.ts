@@ -4,20 +4,20 @@ import { serverError } from "../plan/server_error.ts";
 
 export { serverError } from "../plan/server_error.ts";
 
-/** Throws when an answer has an error text. */
+/** Throws if a response's `error` field is set. */
 export function assertNoError(method: string, text: string): void {
   if (text !== "") throw serverError(method, text);
 }
 
-/** An error of a single pair of an answer, as far as raw answers use it. */
+/** The fields of `kvrpcpb.KeyError` that raw responses use. */
 interface PairError {
   readonly retryable?: string | undefined;
   readonly abort?: string | undefined;
 }
 
 /**
- * Throws when a pair of an answer has an error. A store that could not read at all answers with
- * one pair that has nothing else, so it must not be taken for an entry.
+ * Throws if a pair has an error. TiKV reports a failed read as a single pair with only `error` set, which
+ * must not be mistaken for an entry.
  */
 export function assertNoPairError(method: string, error: PairError | undefined): void {
   if (error === undefined) return;

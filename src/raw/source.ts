@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Raw reads in bytes.
 
 import type { Clock } from "../async/clock.ts";
 import type { Operation } from "../async/operation.ts";
@@ -28,7 +27,7 @@ import { checksumOf } from "./range.ts";
 import { type RawScope, runCall, scopeOfScan } from "./scope.ts";
 import { assertNoPairError } from "./server_error.ts";
 
-/** The reads of one raw view. */
+/** The byte-level reads of a raw view. */
 export class RawSource implements ByteSource {
   readonly names: ReadNames = NAMES;
   readonly clock: Clock;
@@ -81,7 +80,7 @@ export class RawSource implements ByteSource {
   }
 }
 
-/** The first entries of each range, in the order of the ranges. */
+/** Returns the first entries of each range, in request order. */
 export async function scanRanges(
   scope: RawScope,
   scans: readonly ScanRequest[],

@@ -32,7 +32,7 @@ import { ViewEncoder } from "./encode.ts";
 import { type RawScope, runCall } from "./scope.ts";
 import { RawSource, scanRanges } from "./source.ts";
 
-/** The calls that all views have; see `api.ts` for what each promises. */
+/** The methods shared by plain and atomic views, documented in `api.ts`. */
 export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements RawView<K, V> {
   readonly #scope: RawScope;
@@ -185,8 +185,8 @@ function sourceOf<T>(entries: AsyncIterable<T> | Iterable<T>): AsyncIterable<T> 
   return isAsync ? entries : iterable(entries, "entries");
 }
 
-// A bound that was named but is undefined is a variable that was not set: taken for "no bound", it
-// would empty more than was meant, for good.
+// An explicitly undefined bound is probably an unset variable. Treating it as unbounded would delete more
+// than intended.
 function refuseUndefinedBounds(range: object): void {
   for (const [name, bound] of Object.entries(range)) {
     if (bound === undefined) {

@@ -4,18 +4,15 @@ import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { Descriptors } from "../rpc/commands/table.ts";
 import type { RawScope } from "./scope.ts";
 
-/** The commands that write, but for compare-and-swap. */
+/** The write commands other than compare-and-swap. */
 export type WriteCommands = Pick<
   Descriptors,
   "RawPut" | "RawBatchPut" | "RawDelete" | "RawBatchDelete" | "RawDeleteRange"
 >;
 
 /**
- * The commands with which a view writes.
- *
- * A plain write whose answer was lost is sent again: it ends in the same state. Next to
- * compare-and-swap it does not, because somebody may have swapped the value in between; there a lost
- * answer is undetermined.
+ * A plain write is idempotent and is retried after a lost response. In an atomic view a retry could overwrite
+ * a concurrent compare-and-swap, so the write is undetermined instead.
  */
 export function writeCommandsOf(scope: RawScope): WriteCommands {
   return scope.isAtomic ? ONCE : RETRIED;

@@ -28,25 +28,24 @@ import { type BufferCheckpoint, UndoLog } from "./undo_log.ts";
 
 export type { BufferEntry, BufferView, BufferWalkOptions, PendingWrite } from "./pending_write.ts";
 
-/** Options of a {@linkcode WriteBuffer}. */
 export interface WriteBufferOptions extends BufferLimits {
-  /** What can be done when it is full, for the error that says so. */
+  /** A hint appended to the error when the buffer is full. */
   readonly advice?: string | undefined;
-  /** Called with {@linkcode WriteBuffer.memoryBytes} whenever a write has changed it. */
+  /** Called when a write changes {@linkcode WriteBuffer.memoryBytes}. */
   readonly onMemoryChange?: ((memoryBytes: number) => void) | undefined;
 }
 
-/** Keeps a buffer as it is until it is released. */
+/** Makes a buffer read-only until released. */
 export interface BufferHold extends Disposable {
-  /** Lets the buffer be written again; does nothing the second time. */
+  /** Idempotent. */
   release(): void;
 }
 
 /**
- * The writes of a transaction that nobody else has seen, in the order of their keys.
+ * A transaction's uncommitted writes in key order, like client-go's `MemDB`.
  *
- * Every method is synchronous, and a write that does not fit changes nothing. Keys and values are
- * copied on their way in; what comes out stays as it is, also when the key is written again.
+ * All methods are synchronous, and a write that exceeds a limit has no effect. Keys and values are copied in,
+ * and returned bytes are never overwritten by later writes.
  */
 export class WriteBuffer implements BufferView {
   readonly #limits: Readonly<Record<keyof BufferLimits, number>>;
@@ -62,52 +61,52 @@ export class WriteBuffer implements BufferView {
   #hasValues = true;
   #holds = 0;
 
-  /** Makes an empty buffer; a limit that is negative or not a number is a `RangeError`. */
+  /** Throws a `RangeError` if a limit is negative or NaN. */
   constructor(options: WriteBufferOptions = {}) {
     this.#limits = toBufferLimits(options);
     this.#advice = options.advice;
     this.#onMemoryChange = options.onMemoryChange;
   }
 
-  /** How many keys there are, lock-only ones and tombstones included. */
+  /** The number of keys, including lock-only keys and tombstones. */
   get keyCount(): number {
     return this.#keyCount + this.#log.stamped.length;
   }
 
-  /** How many keys are written: those that are not lock-only. */
+  /** The number of keys, excluding lock-only keys. */
   get writeCount(): number {
     return this.keyCount - this.#lockOnlyCount;
   }
 
-  /** Bytes of all keys with their newest values. */
+  /** The total size of all keys and their current values. */
   get sizeBytes(): number {
     return this.#sizeBytes + this.#stampedBytes;
   }
 
-  /** The stamped writes, in the order of their calls. They are not among the entries. */
+  /** The stamped writes in call order. `entries()` does not include them. */
   get stamped(): readonly StampedWrite[] {
     return this.#log.stamped;
   }
 
-  /** Bytes of memory that all this takes; 0 before the first write. */
+  /** Allocated memory; 0 before the first write. */
   get memoryBytes(): number {
     return this.#store.capacityBytes + this.#log.capacityBytes + (this.#hasValues ? this.#stampedBytes : 0);
   }
 
-  /** How many stages are open. */
+  /** The number of open stages. */
   get depth(): number {
     return this.#log.depth;
   }
 
   /**
-   * Whether anything was written outside of a stage or came out of a released one, or a flag was set
-   * that outlives its stage. Going back to a checkpoint does not make it clean again.
+   * Set by a write outside any stage, by releasing the outermost stage with changes, or by a persistent flag.
+   * Reverting to a checkpoint does not clear it.
    */
   get isDirty(): boolean {
     return this.#isDirty;
   }
 
-  /** What happens to a key, with a copy of its value; `undefined` if the buffer does not know it. */
+  /** Returns a copy of a key's pending write, or undefined if the key is not buffered. */
   get(key: Uint8Array): PendingWrite | undefined {
     this.#assertValues("read a value");
     const number = this.#store.find(key);
@@ -115,7 +114,6 @@ export class WriteBuffer implements BufferView {
     return copyOf(pendingWriteOf(this.#store, this.#store.states, number));
   }
 
-  /** The flags of a key; `undefined` if the buffer does not know it. */
   flags(key: Uint8Array): KeyFlags | undefined {
     const { states } = this.#store;
     const number = this.#store.find(key);
@@ -123,9 +121,8 @@ export class WriteBuffer implements BufferView {
   }
 
   /**
-   * Sets the value of a key, and then changes its flags.
-   *
-   * An empty value is a `RangeError`: TiDB and other clients take it for a missing key.
+   * Sets a value and then applies the flag changes. An empty value is a `RangeError`, because TiDB and other
+   * clients treat it as a missing key.
    */
   put(key: Uint8Array, value: Uint8Array, changes: readonly FlagChange[] = NO_CHANGES): void {
     if (value.length === 0) {
@@ -151,15 +148,14 @@ export class WriteBuffer implements BufferView {
     this.#afterChange(0);
   }
 
-  /** Notes that a key is to be deleted, and then changes its flags. */
+  /** Writes a tombstone and then applies the flag changes. */
   delete(key: Uint8Array, changes: readonly FlagChange[] = NO_CHANGES): void {
     this.#write(key, undefined, changes);
   }
 
   /**
-   * Changes the flags of a key; a key that is not known becomes lock-only, within the limits.
-   *
-   * Before a lock is asked for, a call without changes makes sure that there is room to note it.
+   * Applies flag changes, adding the key as lock-only if necessary. Call it without changes before a lock
+   * request to check that the key fits the limits.
    */
   updateFlags(key: Uint8Array, changes: readonly FlagChange[]): void {
     this.#assertFree("change flags");
@@ -176,13 +172,13 @@ export class WriteBuffer implements BufferView {
     this.#afterChange(flags);
   }
 
-  /** Opens a stage: the writes from here on can be undone together. Returns its handle. */
+  /** Opens a stage, whose writes can be undone together, and returns its handle. */
   stage(): number {
     this.#assertFree("open a stage");
     return this.#log.stage();
   }
 
-  /** Ends a stage and keeps its writes. Not the newest stage: `TikvError` of kind `"misuse"`. */
+  /** Closes a stage and keeps its writes. Throws `misuse` unless it is the innermost stage. */
   release(handle: number): void {
     this.#assertFree("release a stage");
     const hasChanges = this.#log.release(handle);
@@ -190,12 +186,11 @@ export class WriteBuffer implements BufferView {
   }
 
   /**
-   * Ends a stage and undoes its writes; keys that it added are forgotten.
+   * Closes a stage and undoes its writes and flag changes.
    *
-   * Flags go back as well, except for the persistent ones: what is held in the cluster is held
-   * whatever happens here, and a key that was added and has such a flag stays as lock-only. Handle 0
-   * and stages that are not open are ignored; a stage with open ones inside is a `TikvError` of kind
-   * `"misuse"`.
+   * Persistent flags survive, because the locks they record are still held in TiKV; a key added by the stage
+   * with such a flag becomes lock-only. Ignores handle 0 and closed stages, and throws `misuse` if a nested
+   * stage is open.
    */
   cleanup(handle: number): void {
     this.#assertFree("clean up a stage");
@@ -203,18 +198,16 @@ export class WriteBuffer implements BufferView {
     this.#reclaim();
   }
 
-  /** Marks this place, to get back to it with {@linkcode WriteBuffer.revert}. */
+  /** Creates a checkpoint for {@linkcode WriteBuffer.revert}. */
   checkpoint(): BufferCheckpoint {
     this.#assertFree("make a checkpoint");
     return this.#log.checkpoint();
   }
 
   /**
-   * Undoes every write after the checkpoint, as {@linkcode WriteBuffer.cleanup} does. The checkpoint
-   * can be used again, later ones cannot.
-   *
-   * A checkpoint that the buffer is already past, of another buffer, or with a stage opened after it
-   * that is still open, is a `TikvError` of kind `"misuse"`.
+   * Undoes the writes since a checkpoint, like {@linkcode WriteBuffer.cleanup}, and invalidates later
+   * checkpoints. Throws `misuse` if the checkpoint is invalid or belongs to another buffer, or if a later
+   * stage is still open.
    */
   revert(checkpoint: BufferCheckpoint): void {
     this.#assertFree("revert to the checkpoint");
@@ -223,10 +216,8 @@ export class WriteBuffer implements BufferView {
   }
 
   /**
-   * The keys of a range, in order; tombstones are there, lock-only keys if asked for.
-   *
-   * The buffer may be written meanwhile: the walk goes on after the key it gave last and shows each
-   * key as it is when its turn comes.
+   * Iterates over a range in key order, including tombstones and optionally lock-only keys. The buffer may be
+   * modified during iteration, which resumes after the last key yielded.
    */
   *entries(
     range: KeyRange = ALL_KEYS,
@@ -244,17 +235,14 @@ export class WriteBuffer implements BufferView {
   }
 
   /**
-   * The buffer as it was when the stage was opened, which by default is the outermost one: what a
-   * statement reads that must not see its own writes.
-   *
-   * It holds while that stage is open; used later, or taken of a stage that is not open, it is a
-   * `TikvError` of kind `"misuse"`.
+   * Returns the buffer as of the start of a stage (by default the outermost), for a statement that must not
+   * see its own writes. Creating or using it while the stage is not open throws `misuse`.
    */
   snapshot(handle: number = 1): BufferSnapshot {
     return new BufferSnapshot(this.#store, this.#log, handle);
   }
 
-  /** The keys that were written since the stage was opened, each once, with what happens to them now. */
+  /** Yields the current entry of each key written since the stage was opened. */
   *changes(handle: number): Generator<BufferEntry, void, undefined> {
     const position = this.#log.startOf(handle);
     if (position === undefined) {
@@ -268,10 +256,7 @@ export class WriteBuffer implements BufferView {
     }
   }
 
-  /**
-   * What happens to a key, and what happened to it at each open stage and checkpoint with another
-   * value, newest first.
-   */
+  /** Yields a key's current write, then its earlier ones at open stages and checkpoints, newest first. */
   *history(key: Uint8Array): Generator<PendingWrite, void, undefined> {
     this.#assertValues("read a value");
     const found = this.#store.find(key);
@@ -281,7 +266,7 @@ export class WriteBuffer implements BufferView {
     }
   }
 
-  /** Refuses every change until it is released: whoever goes over the writes across waits holds them. */
+  /** Rejects changes until released, so that the writes can be iterated across awaits. */
   hold(): BufferHold {
     let isHeld = true;
     this.#holds++;
@@ -293,9 +278,8 @@ export class WriteBuffer implements BufferView {
   }
 
   /**
-   * Moves all writes to a buffer of their own, for a flush, and goes on without any. Keys of which there are
-   * flags only stay, as those are for a write that comes later. What was written stays dirty. Not with an open
-   * stage: `TikvError` of kind `"misuse"`.
+   * Moves all writes into a new buffer for a pipelined flush. Lock-only keys stay, because their flags apply
+   * to a later write. The dirty flag stays set. Throws `misuse` if a stage is open.
    */
   take(): WriteBuffer {
     this.#assertFree("flush the writes");
@@ -316,7 +300,7 @@ export class WriteBuffer implements BufferView {
     return taken;
   }
 
-  /** Frees the values; keys and flags stay. From here on, writing or reading a value is a misuse. */
+  /** Frees the values but keeps keys and flags. Reading or writing a value then throws `misuse`. */
   discardValues(): void {
     this.#hasValues = false;
     this.#store.discardValues();
@@ -354,7 +338,7 @@ export class WriteBuffer implements BufferView {
     if (number === 0) number = store.add(key);
     this.#log.note(number);
     const now = states.flags(number);
-    // A new value needs a check of its own, or none.
+    // A new value clears the deferred constraint check, unless `changes` sets it again.
     const flags = applyFlagChanges(now & ~CONSTRAINT_CHECK, changes);
     if (!isKnown) {
       this.#keyCount++;
@@ -368,7 +352,7 @@ export class WriteBuffer implements BufferView {
     this.#afterChange(flags);
   }
 
-  /** Takes an entry out of the counts, before it is changed. */
+  /** Subtracts an entry from the counters. Call it before modifying the entry. */
   #discount(number: number): void {
     const { states } = this.#store;
     if (!states.isPresent(number)) return;
@@ -377,7 +361,7 @@ export class WriteBuffer implements BufferView {
     this.#sizeBytes -= this.#store.keyBytes(number) + states.valueBytes(number);
   }
 
-  /** Counts an entry, with its new flags. */
+  /** Sets an entry's flags and adds it to the counters. */
   #count(number: number, flags: KeyFlags): void {
     const { states } = this.#store;
     states.setFlags(number, flags);

@@ -3,33 +3,30 @@
 import { TikvError } from "../../errors.ts";
 import { mostValueBytes } from "../../plan/entry_size.ts";
 
-/** How much a buffer takes. Everything is unlimited by default, as in client-go. */
+/** Size limits of a write buffer. All are unlimited by default, as in client-go. */
 export interface BufferLimits {
-  /** Bytes of one key with its value. */
+  /** The size of one key plus its value. */
   readonly maxEntryBytes?: number | undefined;
-  /** Bytes of all keys with their values. */
+  /** The total size of all keys and values. */
   readonly maxTotalBytes?: number | undefined;
-  /** Keys, lock-only ones and tombstones included. */
+  /** The number of keys, including lock-only keys and tombstones. */
   readonly maxKeys?: number | undefined;
 }
 
-/** What a write would do to a buffer of this size. */
+/** The sizes of a write, and of the buffer before it. */
 export interface PlannedWrite {
-  /** Keys in the buffer before the write. */
   readonly keyCount: number;
-  /** Bytes of the buffer before the write. */
   readonly sizeBytes: number;
-  /** Length of the key. */
   readonly keyBytes: number;
-  /** Length of the new value; 0 for a tombstone and for flags. */
+  /** 0 for a tombstone or a flag update. */
   readonly valueBytes: number;
-  /** Length of the value that it replaces; absent if the key is not in the buffer. */
+  /** The size of the replaced value; undefined for a new key. */
   readonly replacedBytes: number | undefined;
-  /** What can be done when the buffer is full; part of the message. */
+  /** A hint appended to the error when the buffer is full. */
   readonly advice?: string | undefined;
 }
 
-/** Limits with every field; a limit that is negative or not a number is a `RangeError`. */
+/** Fills in the defaults. Throws a `RangeError` if a limit is negative or NaN. */
 export function toBufferLimits(limits: BufferLimits): Readonly<Record<keyof BufferLimits, number>> {
   const { maxEntryBytes = Infinity, maxTotalBytes = Infinity, maxKeys = Infinity } = limits;
   const all = { maxEntryBytes, maxTotalBytes, maxKeys };
@@ -40,10 +37,8 @@ export function toBufferLimits(limits: BufferLimits): Readonly<Record<keyof Buff
 }
 
 /**
- * Refuses a write that does not fit, with a `TikvError` of kind `"too-large"`.
- *
- * Must be called before anything is changed. (client-go tells that a transaction became too large
- * after it has taken the write.)
+ * Throws `too-large` if a write would exceed a limit. Call it before modifying the buffer; client-go checks
+ * the total size only after applying the write.
  */
 export function assertFits(
   { maxEntryBytes, maxTotalBytes, maxKeys }: Readonly<Record<keyof BufferLimits, number>>,
@@ -58,7 +53,7 @@ export function assertFits(
   }
   const isNew = replacedBytes === undefined;
   const growthBytes = isNew ? entryBytes : valueBytes - replacedBytes;
-  // What makes a full buffer smaller, or leaves it as large as it is, always fits.
+  // A write that does not grow the buffer always fits.
   if (growthBytes > 0 && sizeBytes + growthBytes > maxTotalBytes) {
     throw tooLarge("the transaction", sizeBytes + growthBytes, `${maxTotalBytes} bytes`, advice);
   }
@@ -76,5 +71,5 @@ function tooLarge(what: string, seen: number, limit: string, advice?: string): T
   );
 }
 
-/** The longest key of client-go's buffer. The store's own limit can be lower; it depends on its settings. */
+/** The key size limit of client-go's `MemDB`. TiKV's configured limit may be lower. */
 const MAX_KEY_BYTES = 65_535;

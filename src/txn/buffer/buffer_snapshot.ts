@@ -14,18 +14,13 @@ import {
 } from "./pending_write.ts";
 import type { UndoLog } from "./undo_log.ts";
 
-/**
- * A buffer as it was when one of its stages was opened; made by `WriteBuffer.snapshot()`.
- *
- * The buffer may be written meanwhile, also during a walk: that changes nothing here.
- */
+/** A write buffer as of the start of an open stage. Later writes do not affect it, even during iteration. */
 export class BufferSnapshot implements BufferView {
   readonly #store: EntryStore;
   readonly #log: UndoLog;
   readonly #handle: number;
   readonly #position: number;
 
-  /** Looks at the start of a stage, which must be open. */
   constructor(store: EntryStore, log: UndoLog, handle: number) {
     this.#store = store;
     this.#log = log;
@@ -34,7 +29,7 @@ export class BufferSnapshot implements BufferView {
     this.#assertOpen();
   }
 
-  /** What happened to a key; `undefined` if the buffer did not know it, or had only flags of it. */
+  /** Returns undefined if the key was absent or lock-only. */
   get(key: Uint8Array): PendingWrite | undefined {
     this.#assertOpen();
     const found = this.#store.find(key);
@@ -44,7 +39,6 @@ export class BufferSnapshot implements BufferView {
     return copyOf(pendingWriteOf(this.#store, states, number));
   }
 
-  /** The keys with values and tombstones, and lock-only ones if asked for. */
   *entries(
     range: KeyRange = ALL_KEYS,
     options: BufferWalkOptions = {},
@@ -60,7 +54,9 @@ export class BufferSnapshot implements BufferView {
     }
   }
 
-  /** A stage that was ended and opened again has another start, or the same start with the same writes. */
+  /**
+   * A reopened stage has either a different position, or the same position and therefore the same contents.
+   */
   #assertOpen(): void {
     if (this.#log.startOf(this.#handle) === this.#position) return;
     throw new TikvError("misuse", `Cannot read the buffer as of stage ${this.#handle}: it is not open`);

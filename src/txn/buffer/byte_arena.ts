@@ -4,25 +4,22 @@ import { copyInto } from "../../bytes/concat.ts";
 import { youngArray } from "../../bytes/young_array.ts";
 
 /**
- * Many short byte strings in few large blocks.
- *
- * A `Uint8Array` of its own costs a runtime some 100 to 200 bytes, whatever its length; here a string
- * costs its own bytes. An address is a plain number: the block above the lowest 20 bits, the offset in them.
+ * An append-only arena for byte strings, which avoids the 100 to 200 bytes of overhead per `Uint8Array`. An
+ * address holds the offset in its low 20 bits and the block index above them.
  */
 export class ByteArena {
   readonly #blocks: Uint8Array<ArrayBuffer>[] = youngArray();
-  // The block that is being filled, from `#at` to its end; strings too long for blocks have their own.
+  // The current block, free from `#at` to `#end`. Large strings get dedicated blocks.
   #open = -1;
   #at = 0;
   #end = 0;
   #capacity = 0;
 
-  /** Bytes of all blocks. */
   get capacityBytes(): number {
     return this.#capacity;
   }
 
-  /** Copies a string in, and returns its address. */
+  /** Copies bytes into the arena and returns their address. */
   add(bytes: Uint8Array): number {
     const length = bytes.length;
     if (length > this.#end - this.#at || this.#open < 0) {
@@ -35,16 +32,12 @@ export class ByteArena {
     return this.#open * BLOCK_SPAN + at;
   }
 
-  /** The string itself, not a copy. */
   view(address: number, length: number): Uint8Array {
     const at = address & OFFSET_MASK;
     return this.#blockOf(address).subarray(at, at + length);
   }
 
-  /**
-   * Compares the string, from its byte `from` on, with the same part of other bytes: in the order of
-   * keys, negative if the string comes first.
-   */
+  /** Compares a string with `other` lexicographically, starting at offset `from`. */
   compare(address: number, length: number, from: number, other: Uint8Array): number {
     const block = this.#blockOf(address);
     const start = address & OFFSET_MASK;
@@ -56,16 +49,16 @@ export class ByteArena {
     return length - other.length;
   }
 
-  /** Tells whether the string begins with other bytes. */
+  /** Returns whether the bytes at `address` start with `other`. */
   equals(address: number, other: Uint8Array): boolean {
     const block = this.#blockOf(address);
     const start = address & OFFSET_MASK;
-    // Keys that follow each other differ at the end.
+    // Compare backwards: consecutive keys usually differ at the end.
     for (let i = other.length - 1; i >= 0; i--) if (block[start + i] !== other[i]) return false;
     return true;
   }
 
-  /** How many bytes at the start, of at most `limit`, the string shares with other bytes. */
+  /** Returns the length of the common prefix with `other`, at most `limit`. */
   sharedPrefix(address: number, from: number, limit: number, other: Uint8Array): number {
     const block = this.#blockOf(address);
     const start = address & OFFSET_MASK;
@@ -74,7 +67,7 @@ export class ByteArena {
     return i;
   }
 
-  /** The next three bytes, and how many there are: 3 for more. */
+  /** Packs the first three bytes and the length, capped at 4, into a 32-bit sort key. */
   digest(address: number, length: number): number {
     const block = this.#blockOf(address);
     const at = address & OFFSET_MASK;
@@ -91,7 +84,7 @@ export class ByteArena {
     return this.#blocks[Math.floor(address / BLOCK_SPAN)] as Uint8Array;
   }
 
-  /** Blocks double, so that a few keys take little and many take few blocks. */
+  /** Block sizes double, so small buffers stay small and large ones need few blocks. */
   #openBlock(atLeast: number): void {
     let size = Math.min(BLOCK_SPAN, Math.max(SMALL_BLOCK_BYTES, this.#end * 2));
     while (size < atLeast) size *= 2;
@@ -110,7 +103,10 @@ export class ByteArena {
 const BLOCK_SPAN = 1 << 20;
 const OFFSET_MASK = BLOCK_SPAN - 1;
 const SMALL_BLOCK_BYTES = 512;
-/** Node has arrays of this size in its heap, which is many times cheaper; often there is one key only. */
+/**
+ * V8 allocates typed arrays up to this size on the heap, which is much cheaper. Many transactions have one
+ * key.
+ */
 const FIRST_BLOCK_BYTES = 64;
-// A string of this length would leave too much of the open block unused.
+// Strings of this size get a dedicated block, to limit fragmentation.
 const OWN_BLOCK_BYTES = BLOCK_SPAN >> 2;

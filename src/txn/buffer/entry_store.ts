@@ -9,11 +9,10 @@ import { type IndexPosition, KeyIndex } from "./key_index.ts";
 import type { UndoLog } from "./undo_log.ts";
 
 /**
- * Keys with their states and values, by number and in the order of keys.
+ * Keys, values and flags, addressed by entry ID and iterable in key order.
  *
- * Bytes that were handed out are never written again: an overwritten value, and a key without a state,
- * stay where they are until more than half of everything is such waste; then the rest is copied to new
- * blocks, and every key gets a new number.
+ * Returned bytes are never overwritten. Replaced values and removed keys remain as garbage until they exceed
+ * half the capacity; compaction then copies the live data to new blocks and reassigns all IDs.
  */
 export class EntryStore {
   readonly states: EntryStates;
@@ -21,45 +20,40 @@ export class EntryStore {
   #values: ByteArena = new ByteArena();
   #wasteBytes = 0;
 
-  /** Makes an empty store. */
   constructor() {
     const rows = new IntList();
     this.states = new EntryStates(rows);
     this.#index = new KeyIndex(rows);
   }
 
-  /** Bytes of everything, used or not. */
   get capacityBytes(): number {
     return this.#index.capacityBytes + this.#values.capacityBytes;
   }
 
-  /** The number of a key; 0 if there is none. A key may have a number and no state any more. */
+  /** Returns a key's ID, or 0. A removed key keeps its ID until compaction. */
   find(key: Uint8Array): number {
     return this.#index.find(key);
   }
 
-  /** Gives a number to the key that {@linkcode EntryStore.find} just did not find. */
+  /** Assigns an ID to a key. Must directly follow a failed {@linkcode EntryStore.find} of that key. */
   add(key: Uint8Array): number {
     return this.#index.insert(key);
   }
 
-  /** The bytes of a key. */
   key(number: number): Uint8Array {
     return this.#index.key(number);
   }
 
-  /** Length of a key. */
   keyBytes(number: number): number {
     return this.#index.keyLength(number);
   }
 
-  /** The bytes of a value that some states have. */
   value(states: EntryStates, number: number): Uint8Array {
     const length = states.length(number);
     return length === EMPTY ? new Uint8Array(0) : this.#values.view(states.address(number), length);
   }
 
-  /** Copies a value in, or makes the key one that is to be deleted. */
+  /** Copies a value in, or writes a tombstone for undefined. */
   setValue(number: number, value: Uint8Array | undefined): void {
     this.#wasteBytes += this.states.valueBytes(number);
     if (value === undefined) this.states.setValue(number, 0, DELETED);
@@ -67,26 +61,24 @@ export class EntryStore {
     else this.states.setValue(number, this.#values.add(value), value.length);
   }
 
-  /** Puts a state back; what it replaces is waste then. */
+  /** Restores a value from an undo record. */
   restore(number: number, from: EntryStates, source: number): void {
     this.#wasteBytes += this.states.valueBytes(number);
     this.states.setValue(number, from.address(source), from.length(source));
   }
 
-  /** Notes that a key has no state any more. */
+  /** Counts a removed key as garbage. */
   abandon(number: number): void {
     this.#wasteBytes += this.keyBytes(number) + NUMBER_BYTES;
   }
 
-  /** Frees all values; keys and flags stay. */
   discardValues(): void {
     this.#values = new ByteArena();
   }
 
   /**
-   * The numbers of the keys in a range, in order or in reverse, also of those without a state.
-   *
-   * Keys may be added meanwhile: the walk goes on behind the key that it gave last.
+   * Yields the IDs in a range, including those of removed keys. If keys are added during iteration, it
+   * resumes after the last key yielded.
    */
   *walk(range: KeyRange, isReverse: boolean): Generator<number, void, undefined> {
     let index = this.#index;
@@ -109,12 +101,11 @@ export class EntryStore {
     }
   }
 
-  /** Whether it is time for {@linkcode EntryStore.reclaim}. */
   get isWasteful(): boolean {
     return this.#wasteBytes > WASTE_BYTES && this.#wasteBytes * 2 > this.capacityBytes;
   }
 
-  /** Gets rid of the waste. Every number changes; what the log needs stays. */
+  /** Drops the garbage and reassigns all IDs, keeping everything that the undo log references. */
   reclaim(log: UndoLog): void {
     const [old, oldValues, rows] = [this.#index, this.#values, new IntList()];
     const states = new EntryStates(rows);
@@ -157,7 +148,7 @@ function firstAfter(index: KeyIndex, key: Uint8Array): IndexPosition {
     : position;
 }
 
-/** Less waste than this is not worth the copying. */
+/** Less garbage than this is not worth compacting. */
 const WASTE_BYTES = 64 * 1024;
-/** About what the arrays have for one key. */
+/** The approximate per-key overhead of the rows and the index. */
 const NUMBER_BYTES = 32;

@@ -2,32 +2,24 @@
 
 import { youngArray } from "../../bytes/young_array.ts";
 
-/**
- * Whole numbers of 32 bits by their index, 0 where none was set.
- *
- * In blocks: a long list grows without being copied, and without room that it may never need.
- */
+/** A growable, zero-filled array of 32-bit integers. Fixed-size blocks avoid copying and over-allocation. */
 export class IntList {
-  // The first block doubles until it is a whole one.
+  // Only the first block is resized, until it reaches `BLOCK_LENGTH`.
   readonly #blocks: Int32Array<ArrayBuffer>[] = youngArray();
   #length = 0;
 
-  /** Bytes of all blocks. */
   get capacityBytes(): number {
     return this.#length * Int32Array.BYTES_PER_ELEMENT;
   }
 
-  /** Makes room for indexes below this length. */
   reserve(length: number): void {
     while (this.#length < length) this.#grow();
   }
 
-  /** The number at an index below the length. */
   get(index: number): number {
     return (this.#blocks[index >>> BLOCK_BITS] as Int32Array)[index & BLOCK_MASK] as number;
   }
 
-  /** Sets the number at an index below the length. */
   set(index: number, value: number): void {
     (this.#blocks[index >>> BLOCK_BITS] as Int32Array)[index & BLOCK_MASK] = value;
   }

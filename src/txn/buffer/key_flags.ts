@@ -1,36 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** What is known of a key besides its value, one bit each; see {@linkcode KEY_FLAG}. */
+/** A bit set of {@linkcode KEY_FLAG}, like client-go's `KeyFlags`. */
 export type KeyFlags = number;
 
-/** The bits of {@linkcode KeyFlags}. */
 export const KEY_FLAG = {
   /** An insert: the key must not exist. */
   presumeNotExists: 1 << 0,
   /** The transaction holds a pessimistic lock on the key. */
   locked: 1 << 1,
-  /** That lock is shared. */
+  /** The lock is a shared lock. */
   lockedInShareMode: 1 << 2,
   /** The key had a value when it was locked. */
   lockedValueExists: 1 << 3,
-  /** This transaction made the key, so deleting it leaves nothing to delete. */
+  /** This transaction inserted the key, so a later delete needs no tombstone. */
   newlyInserted: 1 << 4,
-  /** The prewrite asserts that the key exists. With `assertNotExist`: the caller cannot tell. */
+  /** Prewrite asserts that the key exists. Together with `assertNotExist`, it means unknown. */
   assertExist: 1 << 5,
   /** The prewrite asserts that the key does not exist. */
   assertNotExist: 1 << 6,
-  /** The prewrite has to check what no lock has checked so far. */
+  /** Prewrite must run the conflict and constraint checks, because no pessimistic lock has. */
   needConstraintCheckInPrewrite: 1 << 7,
 } as const satisfies Readonly<Record<string, KeyFlags>>;
 
-/**
- * The flags that outlive a stage that is undone: the locks are held in the cluster, whatever
- * happens to the values here.
- */
+/** Flags that survive an undo, because they describe locks that are still held in TiKV. */
 export const PERSISTENT_FLAGS: KeyFlags = KEY_FLAG.locked | KEY_FLAG.lockedInShareMode |
   KEY_FLAG.lockedValueExists | KEY_FLAG.needConstraintCheckInPrewrite;
 
-/** One change to the flags of a key; {@linkcode applyFlagChanges} has what each does. */
+/** A flag operation, like client-go's `FlagsOp`. */
 export type FlagChange =
   | "presume-not-exists"
   | "unmark-presume-not-exists"
@@ -48,7 +44,6 @@ export type FlagChange =
   | "need-constraint-check"
   | "no-constraint-check";
 
-/** The flags after the changes, made in order. */
 export function applyFlagChanges(flags: KeyFlags, changes: readonly FlagChange[]): KeyFlags {
   let changed = flags;
   for (const change of changes) {
@@ -59,19 +54,16 @@ export function applyFlagChanges(flags: KeyFlags, changes: readonly FlagChange[]
 }
 
 /**
- * The flags of a key that goes back to what it was `then`.
- *
- * What is held in the cluster stays; the rest goes back with the value. client-go never takes flags
- * back, so that a delete is lost when an insert after it, which set `newlyInserted`, is undone.
+ * Returns a key's flags after an undo: persistent flags from `now`, the others from `then`. client-go never
+ * restores flags, so it loses a delete when a later insert, which set `newlyInserted`, is undone.
  */
 export function flagsAfterUndo(now: KeyFlags, then: KeyFlags, hadValue: boolean): KeyFlags {
   const kept = (now & PERSISTENT_FLAGS) | (then & ~PERSISTENT_FLAGS);
-  // The check that the older value owed is owed again, unless a lock has made it since.
+  // Restore the old value's deferred constraint check, unless a lock has performed it since.
   if (!hadValue || hasFlag(now, KEY_FLAG.locked)) return kept;
   return kept | (then & KEY_FLAG.needConstraintCheckInPrewrite);
 }
 
-/** Tells whether all bits of `flag` are there. */
 export function hasFlag(flags: KeyFlags, flag: KeyFlags): boolean {
   return (flags & flag) === flag;
 }
@@ -90,7 +82,7 @@ const CHANGES = {
   "unlocked": { clear: KEY_FLAG.locked },
   "locked-in-share-mode": { set: KEY_FLAG.lockedInShareMode },
   "not-locked-in-share-mode": { clear: KEY_FLAG.lockedInShareMode },
-  // What the lock found out needs no second check in the prewrite.
+  // The lock request has checked existence, so prewrite need not.
   "locked-value-exists": { set: KEY_FLAG.lockedValueExists, clear: KEY_FLAG.needConstraintCheckInPrewrite },
   "locked-value-missing": { clear: KEY_FLAG.lockedValueExists | KEY_FLAG.needConstraintCheckInPrewrite },
   "newly-inserted": { set: KEY_FLAG.newlyInserted },

@@ -4,31 +4,28 @@ import { ByteArena } from "./byte_arena.ts";
 import type { IntList } from "./int_list.ts";
 
 /**
- * Keys by their numbers 1, 2, 3 …, in the order in which they come.
- *
- * In typed arrays: no object per key, so a million keys are a dozen objects for the garbage collector.
+ * Keys by ID, in insertion order. Typed arrays hold them without per-key objects, so a million keys are about
+ * a dozen objects for the garbage collector.
  */
 export class KeyList {
   readonly #bytes = new ByteArena();
   readonly #rows: IntList;
   #count = 0;
 
-  /** Makes an empty list; what else is kept by number is in the same rows. */
   constructor(rows: IntList) {
     this.#rows = rows;
   }
 
-  /** How many keys there are; also the number of the newest. */
+  /** The number of keys, which is also the latest ID. */
   get count(): number {
     return this.#count;
   }
 
-  /** Bytes of everything, used or not. */
   get capacityBytes(): number {
     return this.#bytes.capacityBytes + this.#rows.capacityBytes;
   }
 
-  /** Copies a key in, and returns its number. */
+  /** Copies a key in and returns its ID. */
   add(key: Uint8Array): number {
     const number = ++this.#count;
     const at = number * ROW_LENGTH;
@@ -38,27 +35,28 @@ export class KeyList {
     return number;
   }
 
-  /** The bytes of a key: the list's own, do not change them. */
+  /** Returns a view that must not be modified. */
   key(number: number): Uint8Array {
     return this.#bytes.view(this.#address(number), this.keyLength(number));
   }
 
-  /** Length of a key. */
   keyLength(number: number): number {
     return this.#rows.get(number * ROW_LENGTH + KEY_LENGTH) & KEY_LENGTH_MASK;
   }
 
-  /** Compares a key with other bytes, both from byte `from` on; negative if the key comes first. */
+  /** Compares a key with `other`, starting at offset `from`. */
   compare(number: number, from: number, other: Uint8Array): number {
     return this.#bytes.compare(this.#address(number), this.keyLength(number), from, other);
   }
 
-  /** Whether a key has these bytes. */
   equals(number: number, other: Uint8Array): boolean {
     return this.keyLength(number) === other.length && this.#bytes.equals(this.#address(number), other);
   }
 
-  /** How many bytes at the start, of which `from` are known to be, a key shares with the first `limit` of others. */
+  /**
+   * Returns the length of the common prefix with `other`, at most `limit`. The first `from` bytes are known
+   * to match.
+   */
   sharedPrefix(
     number: number,
     { from, limit, other }: { readonly from: number; readonly limit: number; readonly other: Uint8Array },
@@ -67,10 +65,7 @@ export class KeyList {
     return this.#bytes.sharedPrefix(this.#address(number), from, length, other);
   }
 
-  /**
-   * Three bytes of a key as a number in their order, and whether there are so many and more: digests of two
-   * keys that begin with the same `from` bytes are the same only if the next three are.
-   */
+  /** Returns an order-preserving 32-bit sort key of the three bytes at offset `from`. */
   digest(number: number, from: number): number {
     return this.#bytes.digest(this.#address(number) + from, this.keyLength(number) - from);
   }
@@ -80,11 +75,9 @@ export class KeyList {
   }
 }
 
-/** Elements of a row. The first is where the key is. */
+/** Integers per row. Column 0 is the key's arena address. */
 export const ROW_LENGTH = 5;
-/** Element with the length of the key in its lower half, and the flags in the other. */
+/** Column 1 holds the key length in its low 16 bits and the flags in its high 16 bits. */
 export const KEY_LENGTH = 1;
-/** The bits of the length. */
 export const KEY_LENGTH_MASK = 0xffff;
-/** How far the flags are shifted to the left. */
 export const FLAGS_SHIFT = 16;

@@ -4,39 +4,31 @@ import type { KeyList } from "./key_list.ts";
 import { sortKeys } from "./key_sort.ts";
 import type { KeyTable } from "./key_table.ts";
 
-/** Where a walk is; 0 is nowhere. It holds until the next key comes. */
+/** An iterator position, or 0 for none. Valid until the next insert. */
 export type IndexPosition = number;
 
-/**
- * The numbers of a list's keys in the order of keys, brought up to date when somebody looks for a place in it.
- *
- * They are in chunks, so that a key that comes between two walks moves few others.
- */
+/** Key IDs in key order, updated lazily on each seek. Chunks keep an insert between two iterations cheap. */
 export class KeyOrder {
   readonly #keys: KeyList;
   readonly #table: KeyTable;
   #chunks: Int32Array[] = [];
-  // How much of each chunk is used.
+  // The used length of each chunk.
   #sizes: number[] = [];
   #count = 0;
 
-  /** Makes the order of a list of keys; its table knows whether they came in order. */
   constructor(keys: KeyList, table: KeyTable) {
     this.#keys = keys;
     this.#table = table;
   }
 
-  /** Bytes of all chunks, about. */
   get capacityBytes(): number {
     return this.#count * 4;
   }
 
-  /** The key at a position. */
   at(position: IndexPosition): number {
     return (this.#chunks[position >>> CHUNK_BITS] as Int32Array)[position & CHUNK_MASK] as number;
   }
 
-  /** The first key that is not before this one; 0 if there is none. */
   seek(key: Uint8Array): IndexPosition {
     this.#update();
     const chunk = this.#chunkOf(key);
@@ -45,26 +37,22 @@ export class KeyOrder {
     return slot < (this.#sizes[chunk] as number) ? positionOf(chunk, slot) : this.#firstOf(chunk + 1);
   }
 
-  /** The last key that is before this one; 0 if there is none. */
   seekBefore(key: Uint8Array): IndexPosition {
     this.#update();
     const chunk = this.#chunkOf(key);
     return chunk === 0 ? 0 : this.#before(chunk, this.#slotOf(chunk, key));
   }
 
-  /** The first key of all; 0 if there is none. */
   first(): IndexPosition {
     this.#update();
     return this.#firstOf(1);
   }
 
-  /** The last key of all; 0 if there is none. */
   last(): IndexPosition {
     this.#update();
     return this.#lastOf(this.#chunks.length - 1);
   }
 
-  /** The position behind this one; 0 if there is none. */
   after(position: IndexPosition): IndexPosition {
     const chunk = position >>> CHUNK_BITS;
     return (position & CHUNK_MASK) + 1 < (this.#sizes[chunk] as number)
@@ -72,7 +60,6 @@ export class KeyOrder {
       : this.#firstOf(chunk + 1);
   }
 
-  /** The position before this one; 0 if there is none. */
   before(position: IndexPosition): IndexPosition {
     return this.#before(position >>> CHUNK_BITS, position & CHUNK_MASK);
   }
@@ -89,7 +76,7 @@ export class KeyOrder {
     return chunk > 0 ? positionOf(chunk, (this.#sizes[chunk] as number) - 1) : 0;
   }
 
-  /** The last chunk that begins before a key, or the first one; 0 if there is none. */
+  /** Returns the last chunk whose first key is below `key`, or else the first chunk; 0 if there are none. */
   #chunkOf(key: Uint8Array): number {
     let low = 1;
     let high = this.#chunks.length;
@@ -101,7 +88,7 @@ export class KeyOrder {
     return low < high ? low : 0;
   }
 
-  /** The first slot of a chunk whose key is not before this one; the size if there is none. */
+  /** Returns the first slot whose key is >= `key`, or the chunk's size. */
   #slotOf(chunk: number, key: Uint8Array): number {
     const numbers = this.#chunks[chunk] as Int32Array;
     let low = 0;
@@ -114,7 +101,7 @@ export class KeyOrder {
     return low;
   }
 
-  /** Takes in the keys that came since the last time: one by one, or all anew if they are many. */
+  /** Inserts the keys added since the last update, or sorts all keys if many are new. */
   #update(): void {
     const { count } = this.#keys;
     if ((count - this.#count) * 4 > this.#count) this.#sort();
@@ -156,7 +143,7 @@ export class KeyOrder {
     this.#sizes[chunk] = (this.#sizes[chunk] as number) + 1;
   }
 
-  /** Makes a full chunk longer, or two out of it; tells how many numbers stay in it. */
+  /** Grows or splits a full chunk, and returns how many IDs remain in it. */
   #makeRoom(chunk: number, slot: number): number {
     const numbers = this.#chunks[chunk] as Int32Array;
     const size = numbers.length;
@@ -164,7 +151,7 @@ export class KeyOrder {
       this.#chunks[chunk] = copyOf(numbers, Math.min(CHUNK_SLOTS, size * 2));
       return size;
     }
-    // Keys that come in order leave full chunks behind.
+    // When appending, split at the end so that sequential inserts fill their chunks.
     const kept = slot === size ? size - 1 : size >>> 1;
     this.#chunks.splice(chunk + 1, 0, copyOf(numbers.subarray(kept), CHUNK_SLOTS));
     this.#sizes.splice(chunk + 1, 0, size - kept);

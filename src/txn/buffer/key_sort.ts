@@ -3,11 +3,10 @@
 import type { KeyList } from "./key_list.ts";
 
 /**
- * Brings the numbers of different keys into the order of the keys.
+ * Sorts the IDs of distinct keys by key, with an MSD radix sort.
  *
- * The runtime sorts whole numbers many times faster than it calls a function to compare: three bytes of each
- * key, behind what all of them begin with, are put in front of its number. Keys of which these are the same
- * are sorted again by what follows.
+ * The native integer sort is many times faster than a comparator, so each ID is packed with the three key
+ * bytes that follow the common prefix. Ties are sorted again by the next bytes.
  */
 export function sortKeys(keys: KeyList, numbers: Int32Array): void {
   if (numbers.length <= FEW_KEYS) return sortFew(keys, { numbers, start: 0, end: numbers.length, from: 0 });
@@ -38,7 +37,7 @@ export function sortKeys(keys: KeyList, numbers: Int32Array): void {
   }
 }
 
-/** Keys that begin with the same `from` bytes. */
+/** A run of IDs whose keys share their first `from` bytes. */
 interface Range {
   readonly numbers: Int32Array;
   readonly start: number;
@@ -68,5 +67,5 @@ function sharedPrefix(keys: KeyList, { numbers, start, end, from }: Range): numb
 }
 
 const FEW_KEYS = 16;
-/** Which half of a 64-bit number has its lower bits in the memory of this machine. */
+/** The index of the low word of a 64-bit integer, which depends on endianness. */
 const LOW_WORD = new Uint8Array(Uint16Array.of(1).buffer)[0] === 1 ? 0 : 1;

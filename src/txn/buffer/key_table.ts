@@ -4,53 +4,51 @@ import { contentOf } from "../../bytes/key_text.ts";
 import type { KeyList } from "./key_list.ts";
 
 /**
- * Finds the numbers of keys: by a hash of their bytes, in an open table in one typed array.
+ * An open-addressing hash table from key to ID.
  *
- * Keys that come in order need no table until a key comes, or is looked for, that is not behind them. Then they
- * go into it little by little, so that nobody waits for a million of them at once; the rest is searched by halves.
+ * Keys inserted in sorted order are not hashed until the first out-of-order insert or lookup. They are then
+ * hashed incrementally to avoid a long pause, and the remainder is binary-searched.
  */
 export class KeyTable {
   readonly #keys: KeyList;
-  // For each slot two elements: the hash and the number of a key; number 0 is a free slot. The highest bits of a
-  // hash are its place, and a slot that is taken passes a key on to the next one. So a table of twice the size is
-  // written from start to end, not all over: that is what growing would cost most.
+  // Each slot is a (hash, ID) pair, with ID 0 if free. Collisions use linear probing. The slot index is the
+  // hash's high bits, so rehashing into a larger table writes sequentially.
   #slots: Int32Array<ArrayBuffer> = NO_SLOTS;
-  // How far a hash is shifted to the right to be a slot.
+  // `hash >>> #shift` is the slot index.
   #shift = 32 - FIRST_BITS;
-  // The first keys that came in order, all rising or all falling, and how many of them the table has.
+  // The first `#ordered` keys were inserted in ascending or descending order; `#filled` of them are hashed.
   #ordered = 0;
   #isRising = true;
   #filled = 0;
   #newestFound = 0;
-  // Takes the place of the slots once too many keys want the same one.
+  // Replaces the slots after hash flooding.
   #flooded: Map<string, number> | undefined;
   #isCrowded = false;
-  // What the last search found out of a key that is new: it is next in order, or its hash and a slot for it.
+  // Saved by a failed `find()` for `add()`: whether the key extends the sorted run, or else its hash and free
+  // slot.
   #isNext = true;
   #hash = 0;
   #free = 0;
 
-  /** Makes an empty table over a list of keys. */
   constructor(keys: KeyList) {
     this.#keys = keys;
   }
 
-  /** Bytes of the table. */
   get capacityBytes(): number {
     return this.#slots.byteLength;
   }
 
-  /** The order in which all keys came so far, if they came in order. */
+  /** The insertion order, if all keys were inserted sorted. */
   get order(): "rising" | "falling" | undefined {
     if (this.#ordered < this.#keys.count) return undefined;
     return this.#isRising ? "rising" : "falling";
   }
 
-  /** The number of a key; 0 if it is not in the list. */
+  /** Returns a key's ID, or 0. */
   find(key: Uint8Array): number {
     const keys = this.#keys;
     const { count } = keys;
-    // Whoever goes over the keys again mostly does so in the order in which they came.
+    // Fast path: keys are usually revisited in insertion order.
     const next = this.#newestFound + 1;
     if (next <= count && keys.equals(next, key)) return this.#newestFound = next;
     this.#isNext = this.#ordered === count && this.#isBehind(key);
@@ -60,14 +58,14 @@ export class KeyTable {
     return number;
   }
 
-  /** Notes the newest key of the list: that of the last {@linkcode KeyTable.find}, which found nothing. */
+  /** Indexes the newest key. Must directly follow a failed {@linkcode KeyTable.find} of that key. */
   add(number: number): void {
     if (this.#flooded !== undefined) this.#flooded.set(contentOf(this.#keys.key(number)), number);
     if (this.#isNext) this.#ordered = number;
     else if (this.#flooded === undefined && number > FEW_KEYS) this.#put(this.#free, this.#hash, number);
   }
 
-  /** Whether a key comes behind all others, which came in order. */
+  /** Whether a key extends the sorted run. */
   #isBehind(key: Uint8Array): boolean {
     const { count } = this.#keys;
     if (count === 0) return true;
@@ -85,7 +83,7 @@ export class KeyTable {
   #lookUp(key: Uint8Array): number {
     const keys = this.#keys;
     if (this.#flooded !== undefined) return this.#lookUpFlooded(key);
-    // One more than there are: the key that is looked for may be added.
+    // Keep the load factor below 3/4, counting the key that may be added next.
     while ((keys.count + 1) * 4 > this.#slots.length / 2 * 3) this.#grow();
     this.#fill();
     if (this.#filled < this.#ordered) {
@@ -107,7 +105,7 @@ export class KeyTable {
     return 0;
   }
 
-  /** Puts some of the keys into the table that are not in it yet: the few first ones at once. */
+  /** Hashes the next batch of unhashed keys, including at least the first `FEW_KEYS`. */
   #fill(): void {
     const end = Math.max(FEW_KEYS, Math.min(this.#ordered, this.#filled + FILLED_AT_ONCE));
     while (this.#filled < end) {
@@ -117,7 +115,7 @@ export class KeyTable {
     }
   }
 
-  /** Searches the keys that came in order and are not in the table yet. */
+  /** Binary-searches the sorted keys that are not hashed yet. */
   #amongOrdered(key: Uint8Array): number {
     let low = this.#filled + 1;
     let high = this.#ordered;
@@ -141,7 +139,7 @@ export class KeyTable {
     return at;
   }
 
-  /** Goes on with a map of the language, for whose hashes nobody can choose keys. */
+  /** Falls back to a native `Map`, whose hash function resists flooding. */
   #lookUpFlooded(key: Uint8Array): number {
     if (this.#flooded === undefined) {
       this.#flooded = new Map<string, number>();
@@ -169,7 +167,7 @@ export class KeyTable {
   }
 }
 
-/** 32 bits that depend on every byte; the highest are mixed best. */
+/** A 32-bit multiplicative hash; the high bits are mixed best. */
 function hashOf(key: Uint8Array): number {
   const length = key.length;
   let hash = length;
@@ -187,12 +185,15 @@ function hashOf(key: Uint8Array): number {
   return Math.imul(hash, FACTOR);
 }
 
-/** So many keys are compared one by one: that is faster than a table, and needs none. */
+/** Up to this many keys, linear search is faster than hashing. */
 const FEW_KEYS = 16;
 const FILLED_AT_ONCE = 32;
-/** Far more than slots of which three of four are taken have in a row by chance, a hundred million keys included. */
+/**
+ * The probe length that indicates flooding: far above any random cluster at load factor 3/4, even with 10^8
+ * keys.
+ */
 const MAX_STEPS = 4_096;
 const FIRST_BITS = 6;
-/** Odd, with its bits well spread: 2 ** 32 over the golden ratio. */
+/** 2 ** 32 divided by the golden ratio, as in Fibonacci hashing. */
 const FACTOR = 0x9e3779b1;
 const NO_SLOTS: Int32Array<ArrayBuffer> = new Int32Array(0);

@@ -10,50 +10,49 @@ export interface BufferCheckpoint {
   readonly position: number;
 }
 
-/** Puts an entry back to what `states` have under `record`; tells whether it is that now, flags included. */
+/**
+ * Restores an entry from an undo record. Returns false if persistent flags keep it from matching the record.
+ */
 export type UndoOne = (entry: number, states: EntryStates, record: number) => boolean;
 
 /**
- * What has to be undone to get back to a stage or to a checkpoint.
+ * Undo records for stages and checkpoints, together called marks.
  *
- * Nothing is kept while there is neither. Otherwise one record is kept per entry and mark, however
- * often the entry is written. Every overwrite is noted, whatever its length: a checkpoint must be
- * safe also where no stage is open.
+ * Nothing is logged while there is no mark. Otherwise each entry is logged at most once per mark. Overwrites
+ * of any length are logged, so that a checkpoint is also safe outside a stage.
  */
 export class UndoLog {
   /** Append-only, so an undo truncates it. `totalBytes` includes the earlier writes. */
   readonly stamped: (StampedWrite & { readonly totalBytes: number })[] = [];
   readonly #states: EntryStates;
   readonly #undoOne: UndoOne;
-  // One record is what an entry was before it was changed, and which record of it is the older one.
+  // A record holds an entry's previous state, its ID, and the position of its previous record.
   #records: EntryStates = new EntryStates();
   #entries: number[] = [];
   #older: number[] = [];
-  // Position of the newest record by entry; absent or below the oldest mark if there is none.
+  // The position of each entry's newest record; absent or below the oldest mark if it has none.
   #newest: number[] = [];
-  // Positions never go back below this, so that records that were dropped are before every mark.
+  // The position of record 0. It only grows, so dropped records precede every mark.
   #base = 0;
   #marks: Mark[] = [];
   #depth = 0;
 
-  /** Makes an empty log over entries whose present is in `states` and that `undoOne` changes back. */
   constructor(states: EntryStates, undoOne: UndoOne) {
     this.#states = states;
     this.#undoOne = undoOne;
   }
 
-  /** How many stages are open. */
+  /** The number of open stages. */
   get depth(): number {
     return this.#depth;
   }
 
-  /** Bytes of the records, about. */
   get capacityBytes(): number {
     return this.#records.capacityBytes +
       (this.#entries.length + this.#older.length + this.#newest.length) * 8;
   }
 
-  /** Has to be called before an entry is changed or made. */
+  /** Must be called before an entry is created or modified. */
   note(entry: number): void {
     const mark = this.#marks.at(-1);
     if (mark === undefined) return;
@@ -68,14 +67,14 @@ export class UndoLog {
     this.#newest[entry] = this.#base + record;
   }
 
-  /** Opens a stage inside the open ones, and gives its handle: how many are open then. */
+  /** Opens a nested stage and returns its handle, which is the new depth. */
   stage(): number {
     this.#depth++;
     this.#marks.push({ position: this.#end(), stage: this.#depth, stampedCount: this.stamped.length });
     return this.#depth;
   }
 
-  /** Ends the newest stage and keeps its changes; tells whether there were any. */
+  /** Closes the innermost stage and keeps its changes. Returns whether it had any. */
   release(handle: number): boolean {
     if (handle !== this.#depth || handle === 0) throw wrongStage("release", handle, this.#depth);
     const at = this.#marks.findLastIndex((mark) => mark.stage === handle);
@@ -86,7 +85,7 @@ export class UndoLog {
     return hasChanges;
   }
 
-  /** Ends the newest stage and undoes its changes. A stage that is not open any more is ignored. */
+  /** Closes the innermost stage and undoes its changes. Ignores a closed stage. */
   cleanup(handle: number): void {
     if (handle === 0 || handle > this.#depth) return;
     if (handle !== this.#depth) throw wrongStage("clean up", handle, this.#depth);
@@ -99,10 +98,10 @@ export class UndoLog {
     if (this.#marks.length === 0) this.#drop();
   }
 
-  /** Marks this place. */
   checkpoint(): BufferCheckpoint {
     const top = this.#marks.at(-1);
-    // The same place needs no second mark, so that the marks are bounded by the writes.
+    // Reuse a checkpoint at the same position, so that the number of marks is bounded by the number of
+    // writes.
     const mark: Mark = { position: this.#end(), stage: undefined, stampedCount: this.stamped.length };
     const isSame = top?.position === mark.position && top.stampedCount === mark.stampedCount;
     if (isSame && top.stage === undefined) return top;
@@ -110,7 +109,7 @@ export class UndoLog {
     return mark;
   }
 
-  /** Undoes what was changed after the checkpoint, which stays; later ones do not. */
+  /** Undoes the changes since a checkpoint, and invalidates later checkpoints. */
   revert(checkpoint: BufferCheckpoint): void {
     const at = this.#marks.findIndex((mark) => mark === checkpoint);
     if (at < 0) {
@@ -131,24 +130,21 @@ export class UndoLog {
     this.#undoTo(checkpoint.position);
   }
 
-  /** Where a stage began; `undefined` if it is not open. */
+  /** Returns a stage's start position, or undefined if it is not open. */
   startOf(handle: number): number | undefined {
     return this.#marks.find((mark) => mark.stage === handle)?.position;
   }
 
-  /** The entries that were changed since a position, the newest first change first, each once. */
+  /** Yields each entry changed since a position, in reverse order of first change. */
   *changedSince(position: number): Generator<number, void, undefined> {
     for (let record = this.#entries.length - 1; record >= position - this.#base; record--) {
       const entry = this.#entries[record] as number;
-      // What an entry was at the position is in its oldest record since; the newer ones are skipped.
+      // Deduplicate by yielding only for the entry's oldest record since the position.
       if ((this.#older[record] as number) < position) yield entry;
     }
   }
 
-  /**
-   * What an entry was, from now back: each with the number under which `states` have it. Stops before
-   * what it was at the oldest mark became what it is.
-   */
+  /** Yields an entry's versions, from the current one back to the one at the oldest mark. */
   *history(entry: number): Generator<{ readonly states: EntryStates; readonly number: number }> {
     yield { states: this.#states, number: entry };
     const oldest = this.#marks[0]?.position ?? Infinity;
@@ -157,7 +153,7 @@ export class UndoLog {
     }
   }
 
-  /** What an entry was at a position: the states that have it, and the number under which they do. */
+  /** Locates an entry's version at a position. */
   asOf(entry: number, position: number): { readonly states: EntryStates; readonly number: number } {
     let states = this.#states;
     let number = entry;
@@ -170,7 +166,8 @@ export class UndoLog {
   }
 
   /**
-   * Gives every entry another number. The same log goes on: marks stay where they are.
+   * Remaps entry IDs after compaction; marks are unaffected. `ids` maps old IDs to new ones, and `move`
+   * relocates a record's value.
    *
    * @param numbers the new number by the old one
    * @param move gives a value that a record has a new address
@@ -187,7 +184,7 @@ export class UndoLog {
     this.#newest = newest;
   }
 
-  /** The entries that records are about; some more than once. */
+  /** The IDs that records reference, with duplicates. */
   recorded(): readonly number[] {
     return this.#entries;
   }
@@ -199,11 +196,12 @@ export class UndoLog {
       const entry = this.#entries[record] as number;
       const older = this.#older[record] as number;
       this.#newest[entry] = older;
-      // The older record tells what the entry was at the position, whatever it was in between.
+      // An older record holds the entry's state at the position.
       if (older >= position) continue;
       if (!this.#undoOne(entry, this.#records, record)) kept.push(record);
     }
-    // What is not as it was is noted still: to the marks that are left it is a change.
+    // Keep the records of entries with surviving persistent flags: they still differ from the remaining
+    // marks.
     let end = start;
     for (const record of kept.reverse()) {
       const entry = this.#entries[record] as number;
@@ -217,7 +215,7 @@ export class UndoLog {
     this.#older.length = this.#entries.length;
   }
 
-  /** Forgets all records; there is nothing to go back to. */
+  /** Drops all records once no mark remains. */
   #drop(): void {
     this.#base = this.#end();
     this.#records = new EntryStates();
@@ -232,7 +230,7 @@ export class UndoLog {
 }
 
 interface Mark extends BufferCheckpoint {
-  /** Handle of the stage that begins here; absent for a checkpoint. */
+  /** Undefined for a checkpoint. */
   readonly stage: number | undefined;
   readonly stampedCount: number;
 }
