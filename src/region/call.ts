@@ -24,36 +24,34 @@ import { STALE, type Stale } from "./stale.ts";
 import { actionOfFailure, isCancelledByPeer } from "./failure/transport.ts";
 import { sendAttempt } from "./traced_attempt.ts";
 
-/** How an attempt ended: with a reply, which may carry a region error, or without one. */
+/** The result of an attempt: a response, which may carry a region error, or a send error. */
 export type Outcome<O> = { readonly reply: O } | { readonly error: unknown };
 
-/** What is sent where. */
 export interface CallParts<I, O> {
   readonly region: Region;
   readonly request: RegionRequest<I, O>;
   readonly operation: Operation;
 }
 
-/** What follows from an attempt that did not succeed. */
+/** How to proceed after a failed attempt. */
 interface Verdict {
-  /** Name of the reason, for events. */
+  /** The reason reported in events. */
   readonly reason: string;
   readonly next: "same" | "next-replica" | "relocate";
   readonly cause: unknown;
-  /** A wait was taken, so the same replica may be asked at once. */
+  /** A backoff was already taken, so the same replica may be retried immediately. */
   readonly hasWaited: boolean;
-  /** The region can be looked up again without a wait. */
+  /** The cache already has the new regions, so the lookup needs no backoff. */
   readonly isSettled: boolean;
 }
 
-/** A request to a region from its first trouble on: replica after replica, until one has answered. */
+/** The retry loop of one request to one region. See the overview at the top of this file. */
 export class RegionCall<I, O> {
   readonly #options: SenderOptions;
   readonly #parts: CallParts<I, O>;
   readonly #selector: ReplicaSelector;
-  // A follower did not have the region: the leader is asked although the region was given up.
+  // Set after RegionNotFound from a follower: the leader is still tried, although the region is invalidated.
   #mayUseInvalid = false;
-  // Attempts in a row without a wait in between.
   #hastyAttempts = 0;
   #attempts = 0;
 
@@ -73,7 +71,7 @@ export class RegionCall<I, O> {
     });
   }
 
-  /** Goes on after a first attempt at the leader. */
+  /** Continues after the fast path's first attempt on the leader. */
   async runAfter(outcome: Outcome<O>): Promise<O | Stale> {
     this.#attempts = 1;
     const target = this.#selector.adopt();
@@ -82,7 +80,7 @@ export class RegionCall<I, O> {
     return await this.#goOn(target, await this.#judge(target, outcome));
   }
 
-  /** Starts with whatever replica can be asked. */
+  /** Starts with the replica that the selector picks. */
   async run(): Promise<O | Stale> {
     return await this.#goOn(undefined, undefined);
   }
@@ -90,7 +88,7 @@ export class RegionCall<I, O> {
   async #goOn(last: Target | undefined, verdict: Verdict | undefined): Promise<O | Stale> {
     const { region, operation } = this.#parts;
     for (;;) {
-      // Somebody else may have found out meanwhile that the region is gone.
+      // A concurrent request may have invalidated the region.
       if (verdict?.next === "relocate" || (!region.isValid && !this.#mayUseInvalid)) {
         return await this.#giveUp(verdict);
       }
@@ -112,9 +110,9 @@ export class RegionCall<I, O> {
     }
   }
 
-  // Waits that the replica is owed, and never asks the same one twice without any wait. Replicas that
-  // name each other as the leader, or a leader that moves faster than it can be followed, would
-  // otherwise be asked as fast as they answer until the deadline.
+  // Takes the replica's pending backoff. Also backs off before retrying the same replica or after too many
+  // immediate retries: peers with circular leader hints, or a rapidly moving leader, would otherwise cause a
+  // busy loop until the deadline.
   async #beforeNext(target: Target, last: Target | undefined, verdict: Verdict | undefined): Promise<void> {
     const { replica } = target;
     const { owed } = replica;
@@ -133,7 +131,7 @@ export class RegionCall<I, O> {
   async #try(target: Target): Promise<Outcome<O>> {
     const { region, request, operation } = this.#parts;
     this.#attempts++;
-    // Throws here when nothing was sent, and rejects when something was.
+    // Throws synchronously if nothing was sent, so that only send errors are caught below.
     const answer = sendAttempt(this.#options, {
       region,
       peer: target.replica.peer,
@@ -158,12 +156,12 @@ export class RegionCall<I, O> {
     return this.#options.settings.environment.clock.now() - this.#parts.request.sentAt;
   }
 
-  // The reply in the caller's keys, unless it carries an error of the region.
+  // Returns the response with decoded keys, or undefined after a send error or region error.
   #answerOf(target: Target, outcome: Outcome<O>): { readonly value: O } | undefined {
     const { region, request, operation } = this.#parts;
     if ("error" in outcome || regionErrorOf(outcome.reply, request.command) !== undefined) return undefined;
     if (target.proxy !== undefined) region.proxyIndex = target.proxy.index;
-    // Whoever answers what only the leader may answer is the leader.
+    // Only the leader can serve a request without a replica read flag.
     if (target.state === "probe" || target.state === "suspect") {
       this.#options.regions.updateLeader(region, target.replica.index);
     }
@@ -218,7 +216,7 @@ export class RegionCall<I, O> {
     const { deadline } = operation;
     const isLost = command.isWrite && (deadline.isAbortReason(error) || isMaybeExecuted(error));
     if (isLost) operation.markUndetermined("open");
-    // The caller left, or ran out of time: nothing is tried any more, nor found out.
+    // After an abort or an expired deadline, neither retry nor probe the store.
     if (deadline.isAborted) throw deadline.signal?.reason;
     if (isLost && !command.isIdempotent) {
       throw new UndeterminedError(`Outcome of ${command.name} is undetermined: the response was lost`, {
@@ -244,7 +242,7 @@ export class RegionCall<I, O> {
         isSettled: false,
       };
     }
-    // It accepted the request and said nothing, twice: it may have lost its group.
+    // A leader that times out twice may be partitioned from its Raft group.
     if (isTimeout) this.#selector.onDoubt(target.replica);
     await this.#probe(target);
     const passesOn = this.#selector.readsReplicas;
@@ -255,7 +253,7 @@ export class RegionCall<I, O> {
     return { reason: "tikvRPC", next: "next-replica", cause: error, hasWaited: !passesOn, isSettled: false };
   }
 
-  /** A store of another cluster has the address: ours may have moved, or nothing is right here. */
+  /** Handles a cluster ID mismatch: relocates if PD has a new address for the store, and throws otherwise. */
   async #findStore(target: Target, cause: unknown): Promise<Verdict> {
     const { regions, stores, client } = this.#options;
     const { region, operation } = this.#parts;
@@ -271,7 +269,7 @@ export class RegionCall<I, O> {
   async #probe({ replica, proxy }: Target): Promise<void> {
     const { stores, settings } = this.#options;
     const { store } = (proxy ?? replica).peer;
-    // With forwarding the leader stays the target although it cannot be reached from here.
+    // With forwarding, an unreachable leader remains the target, so its peers must not become stale.
     const keepsEpoch = settings.allowForwarding === true && proxy === undefined;
     await stores.onSendFailure(store, this.#parts.operation.deadline, { keepsEpoch });
   }
@@ -304,7 +302,7 @@ export class RegionCall<I, O> {
       if (row.kind === "undetermined") operation.markUndetermined("open");
       throw cause;
     }
-    // What only has to pass at this replica need not be waited for when others can answer as well.
+    // A replica read tries another replica instead of waiting out a transient error on this one.
     const isMoved = row.next === "same" && this.#selector.readsReplicas;
     let hasWaited = false;
     if (row.backoff !== undefined) {
@@ -317,7 +315,7 @@ export class RegionCall<I, O> {
     }
     if (!hasWaited) this.#tell(name, target);
     const next = isMoved ? "next-replica" : row.next;
-    // The lookup is immediate only if it can return another region.
+    // Skip the backoff only if the lookup can return a different region.
     const isSettled = row.isSettled === true && !region.isValid &&
       !this.#options.regions.noteStaleEpoch(region);
     return { reason: name, next, cause, hasWaited, isSettled };
@@ -393,7 +391,7 @@ export class RegionCall<I, O> {
     });
   }
 
-  // A retry without a wait is told here, others are told by the wait.
+  // Emits the event for an immediate retry. A backoff emits its own.
   #tell(reason: string, target: Target): void {
     const { region, operation } = this.#parts;
     this.#options.settings.observe({
@@ -410,7 +408,7 @@ export class RegionCall<I, O> {
   #errorOf(name: RegionErrorName, target: Target, error: RegionError): TikvError {
     const { request, region } = this.#parts;
     const { kind } = REGION_ERRORS[name];
-    // Both the text and the fields may name keys of the user.
+    // Both the message and the fields may contain user keys.
     const cause = namesKeys(error) ? ifRevealed(error, this.#options.settings.revealKeys) : error;
     const seen = error.message === "" || cause === undefined ? name : `${name}: ${error.message}`;
     const message = `Region error (${request.command.name} in region ${region.id}): ${seen}`;
@@ -432,11 +430,11 @@ function namesKeys({ keyNotInRegion, epochNotMatch, bucketVersionNotMatch }: Reg
     (epochNotMatch !== undefined && epochNotMatch.currentRegions.length > 0);
 }
 
-// Unless it is certain that the request never arrived.
+// True unless the request certainly never reached the store.
 function isMaybeExecuted(error: unknown): boolean {
   if (error instanceof RpcError) return error.isMaybeExecuted;
   return !TikvError.is(error) || error.kind === "timeout" || error.kind === "connection";
 }
 
-/** As many as a leader that has moved needs, with some to spare. */
+/** Enough to follow a leader transfer, with some margin. */
 const MAX_HASTY_ATTEMPTS = 5;

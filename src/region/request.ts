@@ -27,76 +27,71 @@ import type { ReadRoute } from "./replica/selector.ts";
 import type { RegionLoader } from "./cache/loader.ts";
 import type { StoreCache } from "./cache/stores.ts";
 
-/** Who has answered a read. */
+/** Describes the attempt that served a read. */
 export interface ReadAnswer {
   readonly isLeader: boolean;
-  /** It was one of the past, for which a replica need not ask its leader. */
+  /** The route requested a stale read. */
   readonly isStale: boolean;
-  /** Nobody was asked before. */
+  /** It was the first attempt. */
   readonly isFirst: boolean;
 }
 
-/** What a request may say about itself. */
 export interface RequestOptions {
-  /** Fields of the request's context, for example its priority. */
+  /** Fields of `kvrpcpb.Context`, such as the priority. */
   readonly context?: ContextFields | undefined;
-  /** Time for the first attempt, when it is not the usual one of the command. */
+  /** Overrides the command's timeout for the first attempt. */
   readonly firstAttemptTimeoutMs?: number | undefined;
-  /** Lets a read go to other replicas than the leader; other requests take no notice of it. */
+  /** Enables replica reads. Ignored by commands that only the leader can serve. */
   readonly route?: ReadRoute | undefined;
-  /** Is told who has answered a read that had a route. */
+  /** Called when a read with a `route` succeeds. */
   readonly onAnswer?: ((answer: ReadAnswer) => void) | undefined;
-  /** A part of it was sent before, for example before its region was split. */
+  /** Some of its keys were sent before, for example before a region split. */
   readonly isRetry?: boolean | undefined;
-  /** Hears attempts out that have ended without an answer. */
+  /** Receives responses that arrive after their attempt was abandoned. */
   readonly late?: LateAnswers | undefined;
 }
 
-/**
- * Who wants to know what became of attempts that nobody waits for any more: stores go on with what they
- * have got, whoever has left.
- */
+/** Observes the outcome of abandoned attempts, which TiKV keeps executing after the client stops waiting. */
 export interface LateAnswers {
-  /** How long after an attempt its answer is of interest, in milliseconds. */
+  /** How long to wait for a response, measured from sending the attempt. */
   readonly withinMs: number;
   /**
-   * Called for each attempt that ends without an answer, with the one that may come, as the store gives
-   * it; it rejects when none will.
+   * Called for each abandoned attempt with its undecoded response, a promise that rejects if none arrives.
    */
   readonly take: (answer: Promise<unknown>) => void;
 }
 
-/** A request that is sent to one region, perhaps several times. */
+/** A request to one region, across all its attempts. */
 export interface RegionRequest<I, O> {
   readonly command: Descriptor<I, O>;
-  /** In the keys of the cluster. */
+  /** With keyspace-encoded keys. */
   readonly body: I;
   readonly options: RequestOptions;
-  /** The body as bytes, once it was sent. */
+  /** The serialized body, cached by the first attempt. */
   encoded: Encoding | undefined;
-  /** It went out before, whatever came of it. */
+  /** Whether it was sent before, regardless of the outcome. */
   isRetry: boolean;
-  /** When it went out last, on the clock. */
+  /** Clock time of the last attempt. */
   sentAt: number;
-  /** Who was asked first and how, for the statistics of stores; only known where it has a source. */
+  /** The first attempt's read type, such as `stale_follower`. Set only if there is a `request_source`. */
   firstRead?: string | undefined;
-  /** What it cost its resource group, where somebody keeps account of that. */
+  /** Set if resource control is enabled. */
   units?: SpentUnits | undefined;
-  /** What its resource group has used at other stores, as the message that the store is told. */
+  /** The encoded `penalty` of the resource control context: the group's consumption on other stores. */
   penalty?: Uint8Array | undefined;
   /** If set, receives a record of each attempt. */
   records?: AttemptRecord[] | undefined;
 }
 
-/** What a request cost its resource group. */
+/** The request units charged to a request's resource group. */
 export interface SpentUnits extends RequestUnits {
-  /** Time that it waited for its turn. */
+  /** Time spent throttled. */
   readonly waitMs: number;
-  /** The whole, in units of version 2. */
+  /** The total in RU v2. */
   readonly version2: number;
 }
 
-/** What requests to regions are sent with. */
+/** The dependencies of a `RegionSender`. */
 export interface SenderOptions {
   readonly client: Pick<StoreClient, "call" | "closeAddress">;
   readonly regions: Pick<
@@ -115,16 +110,15 @@ export interface SenderOptions {
     readonly observe: Observer;
     readonly attemptTimeoutMs: number;
     readonly longAttemptTimeoutMs: number;
-    /** What requests say of the trace that they belong to. */
+    /** Supplies the trace fields of the request context. */
     readonly requestTrace?: RequestTracer | undefined;
-    /** Shows texts of stores that may name keys. */
+    /** Includes TiKV messages that may contain keys in errors. */
     readonly revealKeys?: boolean | undefined;
-    /** Lets another store pass requests on to a leader that cannot be reached from here. */
+    /** Lets another store forward requests to a leader that this client cannot reach. */
     readonly allowForwarding?: boolean | undefined;
   };
 }
 
-/** One attempt. */
 export interface Attempt<I, O> {
   readonly region: Region;
   readonly peer: RegionPeer;
@@ -132,15 +126,15 @@ export interface Attempt<I, O> {
   readonly operation: Operation;
   readonly kind?: ReadKind | undefined;
   readonly busyThresholdMs?: number | undefined;
-  /** Passes the request on to the peer's store. */
+  /** Forwards the request to the peer's store. */
   readonly proxy?: RegionPeer | undefined;
-  /** Shows it to whoever traces the operation. */
+  /** Set if the operation is traced. */
   readonly span?: ActiveSpan | undefined;
 }
 
 /**
- * Sends one request once. The reply is as it came, in the keys of the cluster. What keeps the
- * request from being sent at all is thrown, not rejected with.
+ * Sends one attempt and returns its response, with keys still encoded. Throws synchronously if nothing was
+ * sent.
  */
 export function attempt<I, O>(
   options: SenderOptions,
@@ -161,13 +155,13 @@ export function attempt<I, O>(
     region,
     peer,
     fields: requestTrace === undefined ? fields : withTrace(fields, requestTrace(span?.traceId)),
-    // The store stops working on it when nobody waits any more.
+    // Lets TiKV drop the request once the client has stopped waiting.
     maxExecutionMs: endsFirst ? timeoutMs : Math.max(1, Math.floor(deadline.at - now)),
     isRetry: request.isRetry,
     kind,
     busyThresholdMs,
   });
-  // Stores take it as "this may have been executed before", which a region error does not undo.
+  // `is_retry_request` means "may have been executed before", which remains true after a region error.
   request.isRetry = true;
   request.sentAt = now;
   operation.attempts++;
@@ -204,7 +198,7 @@ function encodeBody<I, O>({ command, body }: RegionRequest<I, O>): Encoding {
   return command.quirks.encodeInChunks?.(body) ?? command.encode(body);
 }
 
-/** The answer, if it comes in time. */
+/** Waits for the response until the deadline. On failure, passes the pending response to `late`. */
 function heardOut<O>(
   answer: Promise<O>,
   { deadline, what, late }: {
@@ -232,7 +226,8 @@ function heardOut<O>(
   });
 }
 
-// Stores count reads by the beginning of the source, and limit them by what is behind it.
+// Prefixes `request_source` with the read type. TiKV labels metrics by the prefix and applies limits by the
+// rest.
 function fieldsOf<I, O>(
   request: RegionRequest<I, O>,
   role: "leader" | "follower",
@@ -268,7 +263,7 @@ interface ContextParts {
   readonly busyThresholdMs: number;
 }
 
-// Most requests to a peer have the same context as the one before: its bytes are kept.
+// Consecutive requests to a peer usually have the same context, so its encoding is cached.
 function contextOf(options: SenderOptions, parts: ContextParts): Uint8Array {
   const { region, peer, fields, maxExecutionMs, isRetry, kind, busyThresholdMs } = parts;
   const bucketsVersion = region.buckets?.version;

@@ -17,7 +17,9 @@ import type { Stale } from "./stale.ts";
 export type { RegionRequest, RequestOptions, SenderOptions } from "./request.ts";
 export { STALE, type Stale } from "./stale.ts";
 
-/** Sends requests to regions, and goes on until one of the replicas has answered. */
+/**
+ * Sends requests to regions. The first attempt takes a fast path to the leader; `RegionCall` handles retries.
+ */
 export class RegionSender {
   readonly #options: SenderOptions;
 
@@ -25,7 +27,7 @@ export class RegionSender {
     this.#options = options;
   }
 
-  /** Makes a request of a body in the caller's keys. It can be sent to one region after the other. */
+  /** Creates a request, applying the keyspace prefix to its keys. It can be resent to a different region. */
   request<I, O>(
     command: Descriptor<I, O>,
     body: I,
@@ -38,9 +40,9 @@ export class RegionSender {
   }
 
   /**
-   * The reply in the caller's keys, or {@linkcode STALE} when the region has to be looked up again;
-   * the wait that goes before that is over then. A write whose answer was lost is sent again if
-   * that does no harm, and is an `UndeterminedError` otherwise.
+   * Returns the response with decoded keys or, after any backoff, {@linkcode STALE} if the region must be
+   * looked up again. If a write's response is lost, retries an idempotent write and otherwise throws an
+   * `UndeterminedError`.
    */
   async send<I, O>(region: Region, request: RegionRequest<I, O>, operation: Operation): Promise<O | Stale> {
     const answer = this.askLeader(region, request, operation);
@@ -58,8 +60,8 @@ export class RegionSender {
   }
 
   /**
-   * Sends the first attempt to a leader that seems alive; returns undefined if a replica has to be selected.
-   * Throws if nothing was sent. This runs for every request, and allocates only what the attempt needs.
+   * Sends the first attempt to a reachable leader, or returns undefined if a replica must be selected. Throws
+   * if nothing was sent. This runs for every request, and allocates only what the attempt needs.
    */
   askLeader<I, O>(
     region: Region,
@@ -77,21 +79,21 @@ export class RegionSender {
     return sendAttempt(this.#options, { region, peer, request, operation });
   }
 
-  /** Returns the response of `askLeader()` in the caller's keys, or undefined if it needs a `retry()`. */
+  /** Returns the response of `sendToLeader()` with decoded keys, or undefined if it needs a `retry()`. */
   accept<I, O>({ region, request: { command }, operation }: CallParts<I, O>, reply: O): O | undefined {
     if (regionErrorOf(reply, command) !== undefined) return undefined;
-    // An answer settles what an earlier attempt had left open.
+    // A response resolves an earlier attempt's undetermined outcome.
     if (operation.isUndetermined) settleByAnswer(command, reply, operation);
     if (command.quirks.returnsBucketsVersion) noteBuckets(region, reply);
     return this.#options.api.decodeReply(command, reply);
   }
 
-  /** Continues after an `askLeader()` that failed or was not accepted. */
+  /** Continues after a `sendToLeader()` that failed or was not accepted. */
   retry<I, O>(parts: CallParts<I, O>, outcome: Outcome<O>): Promise<O | Stale> {
     return new RegionCall(this.#options, parts).runAfter(outcome);
   }
 
-  /** The options with the tag of this request instead of the function that makes it. */
+  /** Replaces the `resourceGroupTag` callback with its result for this request. */
   #tagged(options: RequestOptions, request: TaggedRequest): RequestOptions {
     const { context } = options;
     const tagger = context?.resourceGroupTag;
@@ -103,7 +105,7 @@ export class RegionSender {
         throw new TypeError(`The callback returned ${nameOf(made)}: expected bytes`);
       }
     } catch (cause) {
-      // It is for statistics: the request is counted elsewhere, and done all the same.
+      // The tag only affects statistics, so send the request untagged.
       const message = `Cannot tag ${request.method}: "resourceGroupTag" failed`;
       this.#options.settings.observe({ type: "warning", message, cause });
     }
@@ -128,7 +130,7 @@ class UnsentRequest<I, O> implements RegionRequest<I, O> {
   }
 }
 
-/** A region that was loaded before it had buckets, or by a PD that did not know of them, is loaded again. */
+/** Schedules a reload if TiKV reports a newer bucket version than the cached one. */
 function noteBuckets(region: Region, reply: unknown): void {
   const { latestBucketsVersion: latest = 0n } = reply as { readonly latestBucketsVersion?: bigint };
   if (latest > (region.buckets?.version ?? 0n)) region.reloadLater();

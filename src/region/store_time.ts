@@ -4,8 +4,8 @@ import type { ExecDetailsV2, WriteDetail } from "../../gen/kvrpcpb_pb.ts";
 import type { PastSpan } from "../async/tracing.ts";
 
 /**
- * The time that a store spent on a request, with the names that client-go has for its parts. A store tells how long
- * each took, not when it was: as there, the whole is drawn up to the answer, and the parts one behind the other.
+ * Converts `ExecDetailsV2` to a span tree with client-go's span names. TiKV reports only durations, so as in
+ * client-go the root ends when the response arrives and its children are laid out sequentially.
  */
 export function storeTimeOf(
   { timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan, writeDetail: write }: ExecDetailsV2,
@@ -22,7 +22,7 @@ export function storeTimeOf(
     { name: "tikv.LatchWait", ms: msOf(write?.latchWaitNanos) },
     {
       name: "tikv.Process",
-      // Of writes a store tells it elsewhere.
+      // Writes report their processing time in `WriteDetail`.
       ms: Math.max(readMs, msOf(write?.processNanos)),
       parts: write === undefined
         ? [{ name: "tikv.RocksDBBlockRead", ms: msOf(scan?.rocksdbBlockReadNanos) }]
@@ -41,14 +41,14 @@ export function storeTimeOf(
 
 interface Part {
   readonly name: string;
-  /** How long it took; absent for as long as its parts. */
+  /** Defaults to the duration of its children. */
   readonly ms?: number | undefined;
   readonly parts?: readonly Part[] | undefined;
-  /** The next one has begun at the same time. */
+  /** Runs concurrently with the next phase. */
   readonly isBeside?: boolean | undefined;
 }
 
-/** From the proposal of a write until it was applied (`WriteDetail` in kvproto). */
+/** The time from proposing a write until it is applied (`WriteDetail` in kvproto). */
 function writeTimeOf(write: WriteDetail): Part {
   return {
     name: "tikv.AsyncWrite",
@@ -58,7 +58,7 @@ function writeTimeOf(write: WriteDetail): Part {
       {
         name: "tikv.PersistLog",
         ms: msOf(write.persistLogNanos),
-        // The other replicas write it meanwhile.
+        // Replication (CommitLog) overlaps the local write.
         isBeside: true,
         parts: [
           { name: "tikv.RaftDBWriteWait", ms: msOf(write.raftDbWriteLeaderWaitNanos) },
@@ -86,7 +86,7 @@ function msOfPart({ ms, parts = [] }: Part): number {
   return ms ?? durationOf(parts);
 }
 
-/** Of parts one behind the other. */
+/** Returns the total duration of consecutive phases, counting overlaps once. */
 function durationOf(parts: readonly Part[]): number {
   let endMs = 0;
   let longestMs = 0;
@@ -98,7 +98,7 @@ function durationOf(parts: readonly Part[]): number {
   return longestMs;
 }
 
-/** What took no time is left out. */
+/** Omits phases with zero duration. */
 function spanOf(whole: Part, startedAt: number): PastSpan {
   const parts: PastSpan[] = [];
   let at = startedAt;

@@ -9,7 +9,7 @@ import { regionErrorOf } from "./failure/reply_error.ts";
 import { type Attempt, attempt, type SenderOptions } from "./request.ts";
 import { storeTimeOf } from "./store_time.ts";
 
-/** As {@linkcode attempt}, and shows it to whoever traces the operation. */
+/** Calls {@linkcode attempt}, in a span if the operation is traced. */
 export function sendAttempt<I, O>(options: SenderOptions, sent: Attempt<I, O>): Promise<O> {
   const { tracing } = sent.operation;
   return tracing === undefined ? attempt(options, sent) : traced(tracing, options, sent);
@@ -32,7 +32,7 @@ function traced<I, O>(tracing: Tracing, options: SenderOptions, sent: Attempt<I,
     },
   });
   if (unsent === undefined) return answer;
-  // That nothing was sent has to be thrown, and not rejected with.
+  // Like `attempt()`, throw synchronously if nothing was sent.
   answer.catch(() => {});
   throw (unsent as { readonly error: unknown }).error;
 }
@@ -41,13 +41,13 @@ function attributesOf<I, O>({ region, peer, proxy, request }: Attempt<I, O>): Sp
   return {
     "rpc.method": request.command.name,
     ...attributesOfServer((proxy ?? peer).store.address),
-    // Wider than a number of JavaScript.
+    // Strings, because a u64 may not fit a JavaScript number.
     "tikv.region.id": `${region.id}`,
     "tikv.store.id": `${peer.storeId}`,
   };
 }
 
-/** Adds what the answer tells of the store's own time, and why the region was refused. */
+/** Adds the response's execution details and region error to the span. */
 async function watched<I, O>(
   answer: Promise<O>,
   { options, sent: { request }, span }: {

@@ -9,16 +9,15 @@ import type { AttemptRecord } from "../rpc/attempt_record.ts";
 export interface TrafficTally {
   readonly sentBytes: number;
   readonly receivedBytes: number;
-  /** Of the bytes sent, those to stores in other zones. */
+  /** The part of `sentBytes` that went to other zones. */
   readonly otherZoneSentBytes: number;
-  /** Of the bytes received, those from stores in other zones. */
+  /** The part of `receivedBytes` that came from other zones. */
   readonly otherZoneReceivedBytes: number;
 }
 
-/** The label of stores that names their zone (`DCLabelKey` of client-go). */
+/** The store label for the zone (client-go's `DCLabelKey`). */
 export const ZONE_LABEL = "zone";
 
-/** Sums the bytes of attempts. */
 export function trafficOf(records: readonly AttemptRecord[]): TrafficTally {
   const sum = { sentBytes: 0, receivedBytes: 0, otherZoneSentBytes: 0, otherZoneReceivedBytes: 0 };
   for (const { event: { sentBytes = 0, answerBytes = 0, isSameZone } } of records) {

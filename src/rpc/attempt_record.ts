@@ -13,7 +13,7 @@ export type RpcEvent = Extract<ClientEvent, { type: "rpc" }>;
  */
 export class AttemptRecord implements MeasuredReply {
   readonly event: RpcEvent;
-  /** With the keys of the cluster; undefined if there was no response. */
+  /** With keyspace-encoded keys; undefined if there was no response. */
   readonly reply: MeasuredReply | undefined;
   #details: ExecDetailsV2 | undefined;
 
@@ -29,8 +29,8 @@ export class AttemptRecord implements MeasuredReply {
 }
 
 /**
- * Returns the record that a response came with, whose details are decoded once for all consumers. A response
- * without one, such as an interceptor's, stands for itself.
+ * Returns a response's record, so that its details are decoded once for all consumers. Falls back to the
+ * response itself, for example if an interceptor supplied it.
  */
 export function measuredOf(reply: MeasuredReply, records: readonly AttemptRecord[] = []): MeasuredReply {
   const { execDetailsV2Bytes: bytes } = reply;

@@ -1,27 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
-// What is known of a write that its region has lost sight of.
 
 import type { Operation } from "../../async/operation.ts";
 import { type ErrorContext, UndeterminedError } from "../../errors.ts";
 import type { Descriptor } from "../../rpc/commands/descriptor.ts";
 import { textErrorOf } from "./reply_error.ts";
 
-/** A write whose answer was an error that is also given to what was proposed. */
+/** A write that got a region error which TiKV also returns after proposing (StaleCommand, RegionNotFound). */
 export interface LostProposal {
   readonly command: Pick<Descriptor<unknown, unknown>, "name" | "isIdempotent">;
   readonly mayBeCommitted: "always" | "late";
-  /** Time since it was sent. */
+  /** Time since the attempt was sent. */
   readonly elapsedMs: number;
   readonly cause: unknown;
   readonly context: ErrorContext;
 }
 
 /**
- * Notes the doubt, and throws where the write cannot be sent again.
+ * Marks the operation undetermined, and throws unless the write can be retried.
  *
- * What must not happen twice is sent again all the same when its region is not found soon: it was
- * somewhere else by then. A proposal outlives its leader unnoticed only if another one was elected that
- * had it, and that happens no sooner than an election timeout after it came.
+ * A non-idempotent write is still retried if RegionNotFound arrives within an election timeout, because the
+ * peer was then already gone. A proposal can commit without its proposer's knowledge only under a new leader,
+ * whose election takes at least that long.
  */
 export function doubtProposal(proposal: LostProposal, operation: Operation): void {
   const { command, mayBeCommitted, elapsedMs, cause, context } = proposal;
@@ -37,8 +36,8 @@ export function doubtProposal(proposal: LostProposal, operation: Operation): voi
 }
 
 /**
- * Ends the doubt of a write that was answered, unless the answer says only that this attempt has failed, or
- * may be one to its own first try.
+ * Clears the undetermined state after a retry got a response. Keeps it if the response is an error string,
+ * which describes only this attempt. Throws if the response may reflect the earlier attempt's write.
  */
 export function settleByAnswer<O>(command: Descriptor<unknown, O>, reply: O, operation: Operation): void {
   if (textErrorOf(reply) !== undefined) return;
@@ -51,6 +50,6 @@ export function settleByAnswer<O>(command: Descriptor<unknown, O>, reply: O, ope
   operation.settleDoubt();
 }
 
-// A tenth of what stores wait for their leader by default (`raft-base-tick-interval` times
-// `raft-election-timeout-ticks`); other clusters are quicker, but not that much.
+// A tenth of TiKV's default election timeout (`raft-base-tick-interval` × `raft-election-timeout-ticks`), as
+// a margin for clusters with shorter timeouts.
 const ELECTION_MS = 1_000;

@@ -9,7 +9,7 @@ import type { Effect } from "./region_error.ts";
 import type { Replica, ReplicaSelector } from "../replica/selector.ts";
 import type { SenderOptions } from "../request.ts";
 
-/** An error of a region, and where it was met. */
+/** A region error and the attempt that received it. */
 export interface ErrorSite {
   readonly region: Region;
   readonly operation: Operation;
@@ -19,7 +19,7 @@ export interface ErrorSite {
   readonly selector: ReplicaSelector;
 }
 
-/** Remembers what an error tells, apart from giving the region up. */
+/** Updates the caches and the selector after a region error. The caller handles `invalidates`. */
 export async function applyEffect(effect: Effect, options: SenderOptions, site: ErrorSite): Promise<void> {
   const { regions, stores, client, settings } = options;
   const { region, operation, error, replica, proxy, selector } = site;

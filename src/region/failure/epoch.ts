@@ -8,7 +8,10 @@ import type { Region } from "../cache/region.ts";
 import type { RegionErrorFacts } from "./region_error.ts";
 import type { SenderOptions } from "../request.ts";
 
-/** Tells what an epoch-not-match error says about the region that the request was sent to. */
+/**
+ * Compares the regions in an EpochNotMatch with the cached one. `behind` means that the store's epoch is
+ * older.
+ */
 export function epochsOf(region: Region, error: RegionError): RegionErrorFacts["epochs"] {
   const regions = error.epochNotMatch?.currentRegions ?? [];
   if (regions.length === 0) return "none";
@@ -17,20 +20,16 @@ export function epochsOf(region: Region, error: RegionError): RegionErrorFacts["
   return isBehind ? "behind" : "newer";
 }
 
-/** What is adopted from whom. */
 export interface Adoption {
   readonly region: Region;
-  /** With borders in the caller's keys. */
+  /** With decoded region boundaries. */
   readonly error: RegionError;
-  /** The store that told: it leads, as far as anybody knows. */
+  /** The store that returned the error, assumed to lead the new regions. */
   readonly storeId: bigint;
   readonly operation: Operation;
 }
 
-/**
- * Caches the regions that an epoch-not-match error tells of. That spares a question to PD, which
- * may be behind the store.
- */
+/** Caches the current regions from an EpochNotMatch. This saves a request to PD, which may lag the store. */
 export async function adoptRegions(
   { loader, regions }: Pick<SenderOptions, "loader" | "regions">,
   { region, error, storeId, operation }: Adoption,
@@ -48,11 +47,11 @@ export async function adoptRegions(
       next.updateBuckets(region.buckets);
       regions.insert(next);
     } catch (cause) {
-      // Its stores could not be looked up now; PD is asked for the region when it is needed.
+      // Its stores could not be resolved; the region is loaded from PD on demand.
       if (operation.deadline.isOver()) throw cause;
     }
   }
 }
 
-// The borders went through the codec of the keyspace with the rest of the reply.
+// An identity codec: the keyspace codec already decoded the boundaries with the rest of the response.
 const DECODED = v1Codec("raw");

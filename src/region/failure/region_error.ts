@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the errors of a region mean, as data. Nothing else in the library interprets them.
+// The region error table: the only place that maps an `errorpb.Error` to a cache update, backoff and retry.
 
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type { BackoffName } from "../../async/backoff.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { InvalidReason } from "../cache/region.ts";
 
-/** The errors that a store answers with instead of a result, told apart by what is done about them. */
+/** Region errors, subdivided where the same error needs different handling. */
 export type RegionErrorName =
   | "undeterminedWrite"
   | "undeterminedRead"
@@ -45,80 +45,80 @@ export type RegionErrorName =
   | "timestampMissing"
   | "unknown";
 
-/** What has to be known besides the error to tell the rows apart. */
+/** The request state that classification needs in addition to the error. */
 export interface RegionErrorFacts {
   readonly isWrite: boolean;
-  /** A transactional read, which may be sent to a follower after a replica took too long. */
+  /** A transactional read, which may fall back to a follower after a timeout. */
   readonly isTimedRead: boolean;
   /** The request went to a replica other than the cached leader. */
   readonly isFollower: boolean;
-  /** The request said for how long it is willing to wait. */
+  /** The request set `busy_threshold_ms`. */
   readonly hasBusyThreshold: boolean;
-  /** No request went to the leader so far. */
+  /** No attempt has gone to the leader yet. */
   readonly isLeaderUntried: boolean;
-  /** The peer that a not-leader error names as the leader. */
+  /** The state of the leader hint in NotLeader. */
   readonly hint: "none" | "usable" | "unreachable" | "unknown";
-  /** What an epoch-not-match error tells of regions. */
+  /** How the regions in EpochNotMatch compare with the cached one. */
   readonly epochs: "none" | "behind" | "newer";
 }
 
-/** What is remembered, apart from giving the region up. */
+/** An update to the caches or the selector, other than invalidating the region. */
 export type Effect =
   | "none"
-  /** The replica is not asked again in this call. */
+  /** Skips the replica for the rest of this request. */
   | "flag-not-leader"
-  /** As before, and the hinted peer is the leader from now on. */
+  /** Like `flag-not-leader`, and switches to the hinted leader. */
   | "switch-leader"
-  /** The leader may be asked although the region is given up. */
+  /** Tries the leader although the region is invalidated. */
   | "leader-once"
-  /** As before, and reads of followers are over. */
+  /** Stops replica reads for this request. */
   | "leader-mode"
-  /** The regions that the error carries are cached. */
+  /** Caches the regions in the error. */
   | "adopt-regions"
   | "adopt-buckets"
-  /** The store said for how long it will be busy. */
+  /** Records the store's estimated wait. */
   | "record-load"
-  /** As before, and others are asked first by this call. */
+  /** Like `record-load`, and this request prefers other replicas. */
   | "flag-busy"
-  /** The second time in a row the leader may be one that has lost its group without knowing. */
+  /** Marks the store slow. The second time, suspects the leader of being partitioned from its Raft group. */
   | "count-busy"
-  /** The connections to the address are dropped, and PD is asked where the store is. */
+  /** Closes the connections to the address and reloads the store from PD. */
   | "forget-address"
-  /** The replica does not have all of what the read wants to see: it has to ask its leader the next time. */
+  /** The replica's safe timestamp is too old for the stale read; a retry on it must use ReadIndex. */
   | "flag-behind"
-  /** The replica took too long and is passed over; a follower may answer. */
+  /** Skips the replica, which timed out. A follower may serve the read. */
   | "flag-deadline"
   | "warn";
 
-/** One row of the table. */
+/** The handling of one region error. */
 export interface RegionErrorRow {
   readonly is: (error: RegionError, facts: RegionErrorFacts) => boolean;
   readonly effect: Effect;
-  /** The region is given up for this reason. */
+  /** Invalidates the cached region with this reason. */
   readonly invalidates?: InvalidReason;
-  /** What is waited for before the next attempt. */
+  /** The backoff before the next attempt. */
   readonly backoff?: BackoffName;
-  /** The wait is owed by the replica: another one can be asked at once. */
+  /** Defers the backoff until this replica is retried, so that another can be tried immediately. */
   readonly isOwed?: true;
   /**
-   * `same`: this replica again; `next-replica`: the one that the selector picks; `relocate`: the
-   * region has to be looked up again; `fatal`: trying again does not help.
+   * `same` retries this replica, `next-replica` consults the selector, `relocate` looks up the region again,
+   * and `fatal` fails the request.
    */
   readonly next: "same" | "next-replica" | "relocate" | "fatal";
   /**
-   * Stores also give it to writes that they had proposed, and that may be committed all the same
-   * (`find_proposal` and `ready_to_destroy` in raftstore's `peer.rs`; `apply.rs`). Whatever came of them is
-   * decided by then. `late`: mostly the write came too late to be proposed. It was, and is committed, only
-   * if another leader was elected since it was sent, which takes a while.
+   * TiKV also returns this error for proposed writes, which may still have been committed (`find_proposal`
+   * and `ready_to_destroy` in raftstore's `peer.rs`; `apply.rs`). Their outcome is final by then, but
+   * unknown. `late`: usually the write was never proposed; it can have been committed only if a new leader
+   * was elected since it was sent.
    */
   readonly mayBeCommitted?: "always" | "late";
-  /** The error told where the keys are now: they can be looked up without a wait (BO-009). */
+  /** The error carries the current regions, so the lookup needs no backoff. */
   readonly isSettled?: true;
-  /** What the caller gets when this ends the call. */
+  /** The error kind if the request fails with this error. */
   readonly kind: ErrorKind;
 }
 
-/** The field of `errorpb.Error` that says what is wrong; the name of the row where only the text does. */
+/** Returns the name of the `errorpb.Error` field that is set, or `name` if there is only a message. */
 export function fieldOf(error: RegionError, name: RegionErrorName): string {
   for (const [field, value] of Object.entries(error)) {
     if (typeof value === "object" && value !== null && !field.startsWith("$")) return field;
@@ -126,7 +126,7 @@ export function fieldOf(error: RegionError, name: RegionErrorName): string {
   return name;
 }
 
-/** Whether a region has refused a request for this reason. */
+/** Returns whether the error was caused by this flashback region error. */
 export function isRegionError(
   error: unknown,
   reason: "FlashbackInProgress" | "FlashbackNotPrepared",
@@ -135,21 +135,21 @@ export function isRegionError(
   return (error.cause as Partial<RegionError>)[reason] !== undefined;
 }
 
-/** The start timestamp of the flashback for which a region has refused a request; undefined for other errors. */
+/** Returns the flashback's start timestamp if the error was caused by FlashbackInProgress. */
 export function flashbackStartOf(error: unknown): bigint | undefined {
   if (!TikvError.is(error)) return undefined;
   return (error.cause as Partial<RegionError> | undefined)?.FlashbackInProgress?.flashbackStartTs;
 }
 
-/** Finds the row of an error. */
+/** Returns the first row of `REGION_ERRORS` that matches. */
 export function classify(error: RegionError, facts: RegionErrorFacts): RegionErrorName {
   for (const name of NAMES) if (REGION_ERRORS[name].is(error, facts)) return name;
   return "unknown";
 }
 
 /**
- * The rows, in the order in which they are tried: client-go's `onRegionError`
- * (`internal/locate/region_request.go` at b75f6efa), except where a row says otherwise.
+ * In matching order. Follows client-go's `onRegionError` (`internal/locate/region_request.go` at b75f6efa),
+ * except where noted.
  */
 export const REGION_ERRORS = {
   undeterminedWrite: {
@@ -170,7 +170,7 @@ export const REGION_ERRORS = {
     next: "next-replica",
     kind: "region-unavailable",
   },
-  // A group that hibernates elects a new leader only when a follower is asked: go there instead.
+  // A hibernated Raft group elects a new leader only after a follower receives a request, so try a follower.
   notLeaderHintUnreachable: {
     is: (e, f) => e.notLeader !== undefined && f.hint === "unreachable",
     effect: "flag-not-leader",
@@ -191,7 +191,7 @@ export const REGION_ERRORS = {
     next: "next-replica",
     kind: "region-unavailable",
   },
-  // client-go hands the region error on when the time is up; here it is an error like others.
+  // When its backoff is exhausted, client-go returns the region error to its caller; here the request fails.
   diskFull: {
     is: (e) => e.diskFull !== undefined,
     effect: "none",
@@ -291,8 +291,8 @@ export const REGION_ERRORS = {
     next: "next-replica",
     kind: "server-busy",
   },
-  // The read itself asked to be refused: whoever is asked next, or the same without that limit, owes
-  // nothing. client-go waits for two seconds.
+  // The read's own busy threshold caused the rejection, so retry without backoff, on another replica or
+  // without the threshold. client-go backs off for 2 s.
   serverIsBusyForRead: {
     is: (e, f) => e.serverIsBusy !== undefined && e.serverIsBusy.estimatedWaitMs > 0 && f.hasBusyThreshold,
     effect: "flag-busy",
@@ -315,7 +315,7 @@ export const REGION_ERRORS = {
     next: "next-replica",
     kind: "server-busy",
   },
-  // client-go does not wait here and asks the same leader up to ten times at once.
+  // client-go retries the same leader up to ten times without backoff.
   staleCommand: {
     is: (e) => e.staleCommand !== undefined,
     effect: "none",
@@ -405,8 +405,10 @@ export const REGION_ERRORS = {
   },
 } satisfies Record<RegionErrorName, RegionErrorRow> as Readonly<Record<RegionErrorName, RegionErrorRow>>;
 
-/** Texts of errors for which TiKV has no field (`client-go`, `isDeadlineExceeded`, `isInvalidMaxTsUpdate`),
- * and one that client-go fails with. */
+/**
+ * Messages of errors that have no `errorpb` field. See client-go's `isDeadlineExceeded` and
+ * `isInvalidMaxTsUpdate`; it does not retry `noTs`.
+ */
 const TEXTS = {
   busy: "deadline is exceeded",
   deadline: "Deadline is exceeded",

@@ -5,7 +5,7 @@ import * as compact from "../../../gen/compact.ts";
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type { Descriptor } from "../../rpc/commands/descriptor.ts";
 
-/** The places in which replies carry an error that is not one of the region. */
+/** The response fields that can carry an error. */
 interface ErrorPlaces {
   readonly regionError?: RegionError | undefined;
   readonly error?: string | KeyErrorText | undefined;
@@ -19,8 +19,8 @@ interface KeyErrorText {
 }
 
 /**
- * The error of the region that a reply carries instead of its answer. Some that are about the store or
- * the region, and pass, come as a text only, in the place of errors that stay; they are told apart here.
+ * Returns a response's region error. TiKV reports some transient store and region errors only as strings, in
+ * the fields for permanent errors; these are converted to region errors.
  */
 export function regionErrorOf(
   reply: unknown,
@@ -36,30 +36,29 @@ export function regionErrorOf(
   return known === undefined ? undefined : create(compact.errorpb_Error, known.errorOf(text));
 }
 
-/** The text of a reply that says only that the request failed, for a reason that no field has. */
+/** Returns the response's `error` field if it is a non-empty string. */
 export function textErrorOf(reply: unknown): string | undefined {
   const { error } = reply as ErrorPlaces;
   return typeof error === "string" && error !== "" ? error : undefined;
 }
 
 interface KnownText {
-  /** As the error is shown, and as it is shown for debugging, which answers with key errors have. */
+  /** Substrings of the error's `Display` form, and of the `Debug` form that key errors use. */
   readonly words: readonly string[];
   readonly errorOf: (text: string) => MessageInitShape<typeof compact.errorpb_Error>;
 }
 
-/** Errors of `src/storage/errors.rs` of TiKV at 8e964719 for which it makes no region error. */
+/** Errors in TiKV's `src/storage/errors.rs` (8e964719) that it does not convert to region errors. */
 const TEXTS: readonly KnownText[] = [
-  // A write of raw data in API version 2 needs a timestamp, and PD is away (`get_causal_ts`). Nothing was
-  // written.
+  // An API V2 raw write could not get a timestamp from PD (`get_causal_ts`). Nothing was written.
   { words: ["Fail to get ts"], errorOf: (message) => ({ message }) },
-  // The region has no leader with a quorum: no snapshot of it could be taken (`snapshot` in
-  // `components/tikv_kv/src/lib.rs`), which comes before any write.
+  // Taking the snapshot timed out because the region has no leader with a quorum (`snapshot` in
+  // `components/tikv_kv/src/lib.rs`). That precedes any write.
   {
     words: ["timeout after ", "Error(Timeout("],
     errorOf: (text) => ({ message: `Deadline is exceeded: ${text}` }),
   },
-  // The store is being stopped while the write is under way.
+  // The store is shutting down with the write in flight.
   {
     words: ["undetermined write result", "stale command"],
     errorOf: (message) => ({ message, undeterminedResult: { message } }),

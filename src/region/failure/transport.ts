@@ -1,41 +1,39 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a request that got no answer means for its next attempt, as data.
 
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import { GRPC, RpcError } from "../../rpc/grpc_status.ts";
 
 /**
- * - `probe`: the store may be dead: ask it, wait, go on with the replica that is picked next.
- * - `fatal`: another attempt at this or another replica would end the same way.
+ * The handling of an attempt that got no response.
+ * - `probe`: check the store's liveness, back off, and retry on the replica that the selector picks.
+ * - `fatal`: a retry on any replica would fail the same way.
  */
 export type FailureAction = "probe" | "fatal";
 
-/** Tells what to do after an attempt that failed below the level of its region. */
 export function actionOfFailure(error: unknown): FailureAction {
   if (!TikvError.is(error)) return "fatal";
-  // A status that the store itself sent, for reasons that may pass.
+  // A gRPC status from the store that may be transient.
   if (error.kind === "server" && error instanceof RpcError && PASSING_CODES.has(error.code)) return "probe";
   return ACTION_OF_KIND[error.kind];
 }
 
-/** Tells whether the connection was given up by the other side although nobody asked for it. */
+/** Returns whether the RPC was cancelled, but not by the caller. */
 export function isCancelledByPeer(error: unknown): error is RpcError {
   return error instanceof RpcError && error.code === GRPC.CANCELLED && error.origin !== "caller";
 }
 
 const ACTION_OF_KIND: Readonly<Record<ErrorKind, FailureAction>> = {
   "connection": "probe",
-  // Of the attempt; when the whole operation is out of time there is no next attempt.
+  // The attempt's timeout. An expired operation deadline is handled earlier.
   "timeout": "probe",
   "server-busy": "probe",
   "region-unavailable": "probe",
-  // The same certificates meet the same store next time.
+  // A retry would present the same certificates.
   "tls": "fatal",
   "closed": "fatal",
   "unsupported": "fatal",
-  // Unchanged it is as large the next time.
   "too-large": "fatal",
-  // A limit of this client: more attempts make it worse.
+  // A client-side limit, which retries would make worse.
   "overloaded": "fatal",
   "protocol": "fatal",
   "server": "fatal",

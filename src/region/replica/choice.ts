@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Which of the replicas of a region suits a read best, as a sum of marks.
 
 import type { BackoffName } from "../../async/backoff.ts";
 import type { Random } from "../../async/clock.ts";
@@ -7,48 +6,52 @@ import type { Region, RegionPeer } from "../cache/region.ts";
 import type { CachedStore } from "../cache/store.ts";
 
 /**
- * Which replicas a read likes best.
- *
- * - `leader`: only that one, but for a leader that is busier than the read is willing to wait.
- * - `follower`: any but the leader.
- * - `mixed`: all alike.
- * - `learner`: those that do not vote.
+ * The replicas that a read prefers.
+ * - `leader`: only the leader, unless its estimated wait exceeds the busy threshold.
+ * - `follower`: any replica except the leader.
+ * - `mixed`: all replicas equally.
+ * - `learner`: non-voting replicas.
  * - `prefer-leader`: the leader, unless its store is slow.
  */
 export type ReplicaMode = "leader" | "follower" | "mixed" | "learner" | "prefer-leader";
 
-/** How a read picks among replicas. All but `mode: "leader"` are preferences: others are asked in need. */
+/**
+ * How a read selects replicas. Except for `mode: "leader"`, these are preferences, with other replicas as
+ * fallback.
+ */
 export interface ReadRoute {
   readonly mode: ReplicaMode;
-  /** The timestamp is old enough for a replica to answer by itself, without asking its leader. */
+  /** A stale read: the timestamp is old enough for a replica to serve it without ReadIndex. */
   readonly isStale: boolean;
-  /** Labels of the stores that come first; none: all the same. */
+  /** Labels of preferred stores; empty for no preference. */
   readonly labels: ReadonlyMap<string, string>;
-  /** Ids of the stores that come first; none: all the same. */
+  /** IDs of preferred stores; empty for no preference. */
   readonly storeIds: ReadonlySet<bigint>;
-  /** A store that would let the read wait for longer says so, and another one is asked; 0: none does. */
+  /**
+   * A store whose estimated wait is longer returns ServerIsBusy, and another replica is tried. 0 disables it.
+   */
   readonly busyThresholdMs: number;
 }
 
-/** What happened to one replica in this call. */
+/** The state of one replica during one request. */
 export class Replica {
   readonly #region: Region;
   readonly index: number;
   attempts = 0;
   attemptedMs = 0;
-  /** It said that it is not the leader. */
+  /** Returned NotLeader. */
   isNotLeader = false;
-  /** It took too long for a read with a time limit. */
+  /** A read on it timed out. */
   isTimedOut = false;
-  /** It may be a leader without a group. */
+  /** May be a leader that is partitioned from its Raft group. */
   isSuspect = false;
-  /** It does not have all of what a stale read wants to see. */
+  /** Returned DataIsNotReady for a stale read. */
   isBehind = false;
-  /** It would have let the read wait for too long. */
+  /** Its estimated wait exceeded the busy threshold. */
   isBusy = false;
-  /** Answers in a row that make it suspect. */
+  /** Timeouts and ServerIsBusy errors that count toward `isSuspect`. */
   doubts = 0;
-  /** A wait that is due before it is asked again. */
+  /** The backoff to take before retrying this replica. */
   owed: Owed | undefined;
 
   constructor(region: Region, index: number) {
@@ -56,19 +59,17 @@ export class Replica {
     this.index = index;
   }
 
-  /** As the region has it at the moment: it is another one after somebody has vouched for it. */
+  /** Not cached, because `Region.setLeader()` replaces the peer object. */
   get peer(): RegionPeer {
     return this.#region.peerAt(this.index) as RegionPeer;
   }
 }
 
-/** A wait that was put off. */
 export interface Owed {
   readonly backoff: BackoffName;
   readonly cause: unknown;
 }
 
-/** What is known besides the replicas. */
 export interface Choice {
   readonly leader: Replica;
   readonly route: ReadRoute;
@@ -76,7 +77,7 @@ export interface Choice {
   readonly isSlow: (store: CachedStore) => boolean;
 }
 
-/** The best of the replicas that may be asked, by chance among equals; undefined if there is none. */
+/** Returns the candidate with the highest score, breaking ties randomly, or undefined if there is none. */
 export function chooseReplica(replicas: readonly Replica[], choice: Choice): Replica | undefined {
   let most = -1;
   let equals = 0;
@@ -86,17 +87,16 @@ export function chooseReplica(replicas: readonly Replica[], choice: Choice): Rep
     else if (marks === most) equals++;
   }
   if (most < 0) return undefined;
-  // Without a list of them: this runs for each read of a replica.
+  // Avoids allocating a list of ties: this runs for every replica read.
   let left = equals === 1 ? 0 : Math.floor(choice.random.next() * equals);
   return replicas.find((replica) => marksOf(replica, choice) === most && left-- === 0);
 }
 
-/** One of a list, by chance. */
 export function pick<T>(list: readonly T[], random: Random): T | undefined {
   return list.length < 2 ? list[0] : list[Math.floor(random.next() * list.length)];
 }
 
-/** Tells whether the store of a peer was found dead or removed since the region was loaded. */
+/** Returns whether the peer's store was found unreachable or removed since the region was loaded. */
 export function isStale(peer: RegionPeer): boolean {
   return peer.store.epoch !== peer.storeEpoch;
 }
@@ -105,16 +105,16 @@ function mayBeAsked(replica: Replica, { leader, route, isSlow }: Choice): boolea
   const { peer } = replica;
   if (isStale(peer) || peer.store.liveness === "unreachable") return false;
   const isLeader = replica === leader;
-  // A replica that is behind can still ask its leader; a leader is not behind itself.
+  // After DataIsNotReady, a follower gets a second attempt as a replica read.
   if (replica.attempts >= (replica.isBehind && !isLeader ? 2 : 1)) return false;
   return isLeader || route.mode !== "prefer-leader" || !isSlow(peer.store);
 }
 
-// Each mark outweighs all that come before it, as in client-go (`calculateScore` in
-// `internal/locate/replica_selector.go`).
+// Each bit outweighs all lower ones, as in client-go's `calculateScore`
+// (`internal/locate/replica_selector.go`).
 const MARKS = { isUntried: 1, isWanted: 2, isPreferred: 4, isMatch: 8, isFast: 16 };
 
-// -1 for one that may not be asked.
+// Returns -1 if the replica is not a candidate.
 function marksOf(replica: Replica, choice: Choice): number {
   if (!mayBeAsked(replica, choice)) return -1;
   const { leader, route, isSlow } = choice;
@@ -130,7 +130,7 @@ function marksOf(replica: Replica, choice: Choice): number {
 function marksOfLeader({ mode, labels }: ReadRoute, isFast: boolean): number {
   if (mode === "prefer-leader") return isFast ? MARKS.isPreferred : MARKS.isWanted;
   if (mode !== "mixed") return 0;
-  // It needs no question to anybody else: of several that are close, it is the best.
+  // The leader needs no ReadIndex round trip, so it wins among replicas with matching labels.
   return labels.size > 0 ? MARKS.isPreferred : MARKS.isWanted;
 }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Which replica the next attempt of a request goes to: the leader, for all writes and raw requests
-// and for reads that say nothing else; whichever suits best, for reads that may be answered by others.
+// Selects the replica for each attempt. Writes, raw requests and reads without a route go to the leader;
+// replica reads go to the replica with the highest score.
 
 import type { Random } from "../../async/clock.ts";
 import { BACKOFF_KINDS } from "../../async/backoff.ts";
@@ -11,19 +11,18 @@ import type { CachedStore } from "../cache/store.ts";
 export { isStale, type ReadRoute, Replica } from "./choice.ts";
 
 /**
- * Where the selector stands.
- *
- * - `leader`: the peer that is known as the leader is asked; ends when it cannot be asked again.
- * - `suspect`: it answers but never as a leader should. Another peer is asked, as if it were the
- *   leader, to hear who is; happens once, and ends with that answer.
- * - `probe`: the leader cannot be asked. The others are asked as if they were the leader, each
- *   once: their answers name the leader, which leads back to `leader`.
- * - `replica-read`: another replica answers a read, after it has heard from its leader how far it has
- *   to be; because the read asked for that, or the leader took too long or is too busy for it.
- * - `stale-read`: a replica answers a read of the past without asking its leader. One that does not
- *   have all of it leads to `leader`, and from there to `replica-read`.
- * - `proxy`: the leader's store cannot be reached from here, and another store passes requests on.
- * - `exhausted`: nobody is left to ask. Final.
+ * The selector's state.
+ * - `leader`: sends to the cached leader for as long as it is a candidate.
+ * - `suspect`: the leader keeps timing out or returning ServerIsBusy. Sends one leader request to another
+ *   peer, whose NotLeader hint identifies the real leader. Happens at most once.
+ * - `probe`: the leader is unusable. Sends a leader request to each other peer once; a leader hint returns to
+ *   `leader`.
+ * - `replica-read`: a follower serves the read after ReadIndex, because the route requests it or the leader
+ *   timed out or is busy.
+ * - `stale-read`: a replica serves the read without ReadIndex. DataIsNotReady leads to `leader`, then to
+ *   `replica-read`.
+ * - `proxy`: the leader's store is unreachable from this client, and another store forwards to it.
+ * - `exhausted`: no candidate is left. Terminal.
  */
 export type SelectorState =
   | "leader"
@@ -34,7 +33,6 @@ export type SelectorState =
   | "proxy"
   | "exhausted";
 
-/** The moves that there are. */
 export const SELECTOR_MOVES = {
   "leader": ["leader", "suspect", "probe", "replica-read", "stale-read", "proxy", "exhausted"],
   "suspect": ["leader", "probe", "replica-read", "proxy", "exhausted"],
@@ -45,28 +43,26 @@ export const SELECTOR_MOVES = {
   "exhausted": [],
 } as const satisfies Record<SelectorState, readonly SelectorState[]>;
 
-/** Who is asked next. */
+/** The destination of an attempt. */
 export interface Target {
   readonly state: Exclude<SelectorState, "exhausted">;
   readonly replica: Replica;
-  /** How the request may be answered by who is not the leader. */
   readonly kind: ReadKind;
-  /** Sent along with the request; see {@linkcode ReadRoute}. */
+  /** See {@linkcode ReadRoute}. */
   readonly busyThresholdMs: number;
-  /** The replica whose store passes the request on. */
+  /** The replica whose store forwards the request. */
   readonly proxy: Replica | undefined;
 }
 
-/** Options of a new {@linkcode ReplicaSelector}. */
 export interface SelectorOptions {
   readonly random: Random;
-  /** A follower may answer when the leader takes too long. */
+  /** A follower may serve the read if the leader times out. */
   readonly isTimedRead: boolean;
   readonly allowForwarding: boolean;
-  /** Absent: the leader, as long as there is one. */
+  /** Defaults to the leader. */
   readonly route?: ReadRoute | undefined;
   readonly isSlow: (store: CachedStore) => boolean;
-  /** The time, for how long stores said they are busy. */
+  /** The clock, for stores' wait estimates. */
   readonly now: () => number;
 }
 
@@ -77,10 +73,10 @@ export class ReplicaSelector {
   readonly #replicas: readonly Replica[];
   #state: SelectorState = "leader";
   #hadSuspect = false;
-  // Followers may not be read any more.
+  // Disables follower reads.
   #isLeaderOnly = false;
   #readsReplicas: boolean;
-  // Waits that are longer make the read go elsewhere; 0 once nobody is left who is faster.
+  // The current busy threshold; reset to 0 once every replica is busy.
   #thresholdMs: number;
   #reads = 0;
 
@@ -101,24 +97,24 @@ export class ReplicaSelector {
     return this.#replicas[this.#region.leaderIndex] as Replica;
   }
 
-  /** Some replica was passed over because it took too long: the region itself may be right. */
+  /** Whether a replica was skipped for a timeout, which does not imply that the cached region is stale. */
   get hasTimedOut(): boolean {
     return this.#replicas.some((replica) => replica.isTimedOut);
   }
 
-  /** Whoever suits the read is asked, and each replica once. */
+  /** Whether replicas are selected by score, each once. */
   get readsReplicas(): boolean {
     return this.#readsReplicas;
   }
 
-  /** The first attempt, which was made without a selector. */
+  /** Records the first attempt, which the fast path sent to the leader without a selector. */
   adopt(): Target {
     const { leader } = this;
     leader.attempts++;
     return { state: "leader", replica: leader, kind: "plain", busyThresholdMs: 0, proxy: undefined };
   }
 
-  /** The replica to ask now; undefined when nobody is left. */
+  /** Returns the next target, or undefined if the replicas are exhausted. */
   next(): Target | undefined {
     const { leader } = this;
     const { route } = this.#options;
@@ -142,7 +138,7 @@ export class ReplicaSelector {
         this.#hadSuspect = true;
         return this.#move("suspect", other);
       }
-      // Nobody knows better: it is asked again after all.
+      // No peer reported another leader, so retry this one.
       leader.isSuspect = false;
       return this.#move("leader", leader);
     }
@@ -151,18 +147,18 @@ export class ReplicaSelector {
     return this.#move(mayRead ? "replica-read" : "probe", other);
   }
 
-  /** The same replica again, if it has attempts left; otherwise as `next()`. */
+  /** Retries the same replica if it has attempts left; otherwise calls `next()`. */
   again(target: Target): Target | undefined {
     if (!hasAttemptsLeft(target.replica) || isStale(target.replica.peer)) return this.next();
     target.replica.attempts++;
     return target;
   }
 
-  /** Makes another peer the leader, because one of its group said so. */
+  /** Handles a leader hint from NotLeader. */
   onLeaderKnown(index: number): void {
     const replica = this.#replicas[index];
     if (replica === undefined) return;
-    // One more try each time it is named: followers are asked once, so this ends.
+    // Each hint grants one more attempt. This terminates because each follower is tried once.
     if (!hasAttemptsLeft(replica)) {
       replica.attempts = MAX_LEADER_ATTEMPTS - 1;
       replica.attemptedMs = 0;
@@ -170,11 +166,11 @@ export class ReplicaSelector {
     replica.isNotLeader = false;
     replica.isSuspect = false;
     replica.doubts = 0;
-    // It was named by one that the read did not suit: it knows best.
+    // A replica redirected the read, so follow its hint instead of the route.
     if (canLead(replica)) this.#readsReplicas = false;
   }
 
-  /** From now on the leader only, although it may have taken too long before. */
+  /** Restricts the request to the leader, even if the leader timed out earlier. */
   onLeaderOnly(): void {
     this.#isLeaderOnly = true;
     this.#readsReplicas = false;
@@ -182,20 +178,19 @@ export class ReplicaSelector {
     this.leader.isTimedOut = false;
   }
 
-  /** Notes an answer that a leader with its group would not give again and again. */
+  /** Counts a timeout or ServerIsBusy. A healthy leader would not return them repeatedly. */
   onDoubt(replica: Replica): void {
     if (replica !== this.leader || this.#hadSuspect) return;
     replica.doubts++;
     if (replica.doubts >= DOUBTS) replica.isSuspect = true;
   }
 
-  /** Whether another replica than the leader would be asked next, so that a wait can be put off. */
+  /** Returns whether the next attempt would go to a follower, so that a backoff can be deferred. */
   canGoElsewhere(): boolean {
     const { leader } = this;
     return this.#readsReplicas || !canLead(leader) || leader.isSuspect;
   }
 
-  /** The longest of the waits that were put off. */
   largestOwed(): Owed | undefined {
     let largest: Owed | undefined;
     for (const { owed } of this.#replicas) {
@@ -204,23 +199,23 @@ export class ReplicaSelector {
     return largest;
   }
 
-  // Each mode of reading has its own favourites, but asks all replicas in the end.
+  // Every mode eventually tries all replicas, in order of score.
   #nextForRead(route: ReadRoute): Target | undefined {
     const { leader } = this;
     this.#reads++;
-    // Whoever is behind may be so for long, and the leader never is.
+    // Retry a failed stale read on the leader: a lagging follower may keep lagging.
     if (route.isStale && this.#reads === 2 && leader.attempts === 0 && canLead(leader)) {
       return this.#move("leader", leader);
     }
-    // Those that were behind are asked again, now with a question to the leader, unless the leader was
-    // too slow itself: the question would be, too.
+    // Once the leader has been tried, retry lagging followers with ReadIndex. If it timed out or is busy,
+    // ReadIndex would be slow too, so continue with stale reads.
     const isAlone = route.isStale && (leader.attempts === 0 || leader.isTimedOut || leader.isBusy);
     const untried = isAlone ? this.#replicas.filter(({ attempts }) => attempts === 0) : this.#replicas;
     let chosen = this.#choose(route, untried) ?? this.#choose(route);
     if (chosen === undefined && this.#liftThreshold()) chosen = this.#choose(route);
     if (chosen === undefined) return this.#exhaust();
-    // A leader is asked as for any other read. For a stale one it would not take care that what commits
-    // from now on is later: what was read could change. client-go does ask it like that.
+    // Unlike client-go, send the leader a normal read. A stale read would not advance its max_ts, so a later
+    // commit could change the snapshot.
     if (chosen === leader) return this.#move("leader", leader);
     return this.#move(isAlone ? "stale-read" : "replica-read", chosen);
   }
@@ -230,7 +225,7 @@ export class ReplicaSelector {
     return chooseReplica(among, { leader: this.leader, route, random, isSlow });
   }
 
-  // Everybody is too busy: now they are asked to answer all the same.
+  // If every replica is busy, retry them without the threshold.
   #liftThreshold(): boolean {
     const busy = this.#replicas.filter(({ isBusy }) => isBusy);
     if (this.#thresholdMs === 0 || busy.length === 0) return false;
@@ -242,7 +237,7 @@ export class ReplicaSelector {
     return true;
   }
 
-  // Instead of a leader that is too busy for the read; undefined when nobody has more time.
+  // If the leader exceeds the busy threshold, returns a replica that does not, if any.
   #pickIdle(leader: Replica): Replica | undefined {
     const { route, now } = this.#options;
     if (this.#thresholdMs === 0 || route === undefined || this.#isLeaderOnly) return undefined;
@@ -270,7 +265,7 @@ export class ReplicaSelector {
     return undefined;
   }
 
-  // Whoever may know the leader: voters first, by chance among equals, so that clients spread.
+  // Picks a peer to probe for the leader: voters first, at random to spread clients.
   #pickOther(): Replica | undefined {
     const others = this.#replicas.filter((replica) =>
       replica.attempts === 0 && !replica.isNotLeader && !isStale(replica.peer) &&
@@ -280,7 +275,7 @@ export class ReplicaSelector {
     return pick(voters.length > 0 ? voters : others, this.#options.random);
   }
 
-  // Stays with the proxy that worked before, as long as it can.
+  // Prefers the proxy that last worked.
   #pickProxy(leader: Replica): Replica | undefined {
     const usable = this.#replicas.filter((replica) =>
       replica !== leader && replica.attempts === 0 && !isStale(replica.peer) &&
@@ -295,14 +290,14 @@ function kindOf(state: Target["state"]): ReadKind {
   return state === "replica-read" ? "replica" : "plain";
 }
 
-// Its store is back, or the region has another leader: PD knows, but there is no hurry to ask.
+// The store has recovered or the leader has probably changed. Either calls for a reload, but not urgently.
 function isOutdated(replica: Replica, leader: Replica): boolean {
   const { peer } = replica;
   return isStale(peer) && (peer.store.liveness === "reachable" || replica === leader);
 }
 
-// A leader has to be reachable for certain, other replicas only not certainly unreachable: a group
-// that hibernates wakes up when a follower is asked, not when a dead leader is.
+// The leader must be known to be reachable, whereas followers may have unknown liveness: only a request to a
+// follower wakes a hibernated group whose leader is down.
 function canLead(leader: Replica): boolean {
   return leader.peer.store.liveness === "reachable" && !isStale(leader.peer) && hasAttemptsLeft(leader) &&
     !leader.isNotLeader && !leader.isTimedOut;
@@ -319,5 +314,5 @@ function baseMs(owed: Owed): number {
 // `maxReplicaAttempt` and `maxReplicaAttemptTime` of client-go.
 const MAX_LEADER_ATTEMPTS = 10;
 const MAX_LEADER_MS = 50_000;
-// A leader is doubted when it says twice that it is busy without saying for how long.
+// Timeouts or ServerIsBusy errors without a wait estimate after which a leader is suspect.
 const DOUBTS = 2;

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Decodes the responses of a batch and settles their entries.
 
 import type { Reader } from "../../bytes/reader.ts";
 import type { Entry } from "./entry.ts";
@@ -17,7 +16,7 @@ export class PendingResponse {
   }
 }
 
-/** A message has about this much decoded at a time. */
+/** Approximate number of bytes decoded between yields. */
 export const SLICE_BYTES = 256 * 1024;
 
 /**
@@ -37,7 +36,7 @@ export async function deliverInSlices(responses: readonly PendingResponse[], rea
   }
 }
 
-/** Reads a `BatchCommandsResponse.Response`, whose only field is the answer. */
+/** Decodes a `BatchCommandsResponse.Response` and settles its entry. */
 export function deliver(entry: Entry, reader: Reader): void {
   const expected = (entry.tag << 3 | BYTES) >>> 0;
   let reply: unknown;
@@ -74,5 +73,5 @@ export function deliver(entry: Entry, reader: Reader): void {
 
 const BYTES = 2;
 
-/** About the microtasks between a scan's response and its caller. */
+/** Approximate number of microtasks between a scan's response and its caller. */
 const RESUME_STEPS = 24;

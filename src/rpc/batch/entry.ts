@@ -8,20 +8,19 @@ import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestPurpose } from "./request_purpose.ts";
 import type { BatchItem } from "./wire.ts";
 
-/** What an entry tells its owner when it leaves. */
+/** Notified when an entry settles. */
 export interface EntryOwner {
   readonly address: string;
-  /** The entry has its answer or its error, which is the outcome. */
+  /** `outcome` is the response or the error. */
   onSettled(entry: Entry, isError: boolean, outcome: unknown): void;
 }
 
-/** Where an entry is kept until it is answered. */
+/** The queue or stream that holds a pending entry. */
 export interface EntryHolder {
-  /** The entry was settled without its answer. */
+  /** Called when the entry settles without a response. */
   abandon(entry: Entry): void;
 }
 
-/** What is asked for with an entry. */
 export interface EntryRequest {
   readonly command: Descriptor<unknown, unknown>;
   readonly context: Uint8Array;
@@ -34,8 +33,8 @@ export interface EntryRequest {
 }
 
 /**
- * One command that has not been answered. It lives from the call until its answer, its deadline,
- * the caller's abort, or the loss of the stream that carries it, whichever comes first.
+ * A pending command. It settles on its response, its deadline, the caller's abort or the loss of its stream,
+ * whichever comes first.
  */
 export class Entry implements BatchItem, AbortListener {
   readonly id: number;
@@ -43,21 +42,18 @@ export class Entry implements BatchItem, AbortListener {
   readonly tag: number;
   readonly context: Uint8Array;
   readonly body: Encoding;
-  /** What the body was encoded from. */
+  /** The body before serialization. */
   readonly plain: unknown;
-  /** Bytes of it in a batch, about. */
+  /** Approximate encoded size in a batch. */
   readonly size: number;
   readonly deadline: Deadline;
   readonly priority: number;
   readonly startedAt: number;
   readonly purpose: RequestPurpose | undefined;
-  /** The queue that it waits in, or the stream that it was sent on. */
   holder: EntryHolder | undefined;
-  /** Whether it was handed to the network. */
+  /** Whether it was written to a stream. */
   isSent = false;
-  /** When that was, on the clock. */
   sentAt = 0;
-  /** Bytes of its answer. */
   answerBytes = 0;
   isSettled = false;
   readonly #owner: EntryOwner;
@@ -90,7 +86,7 @@ export class Entry implements BatchItem, AbortListener {
     if (this.#signal !== undefined) listenToAbort(this.#signal, this);
   }
 
-  /** For its signal: the command itself listens, which costs no closure. */
+  /** The entry is its own `AbortListener`, which saves a closure. */
   get isDone(): boolean {
     return this.isSettled;
   }
@@ -113,27 +109,26 @@ export class Entry implements BatchItem, AbortListener {
     reject(reason);
   }
 
-  /** Ends it because its deadline has passed. */
   expire(now: number): void {
     const waited = `${Math.round(now - this.startedAt)} ms`;
     const seen = this.isSent ? `no response within ${waited}` : `it could not be sent within ${waited}`;
     this.reject(this.error("timeout", seen, GRPC.DEADLINE_EXCEEDED));
   }
 
-  /** Ends it because its answer cannot be read. The command was executed. */
+  /** Rejects because the response is malformed. The command was executed. */
   garble(seen: string, cause?: unknown): void {
     this.reject(this.error("protocol", seen, GRPC.INTERNAL, cause));
   }
 
-  /** Ends it because its answer is larger than this client takes. The command was executed. */
+  /** Rejects because the response exceeds the size limit. The command was executed. */
   refuse(size: number, limit: number): void {
     const seen = `the response has ${size} bytes, the limit is ${limit}; raise "maxResponseBytes"`;
     this.reject(this.error("too-large", seen, GRPC.RESOURCE_EXHAUSTED));
   }
 
   /**
-   * Ends it because the store is older than the command. It sees nothing of what it cannot read, and answers
-   * that with nothing (`handle_batch_commands_request` in TiKV's `src/server/service/kv.rs`).
+   * Rejects because the store predates the command. TiKV ignores the unknown field and returns an empty
+   * response (`handle_batch_commands_request` in `src/server/service/kv.rs`).
    */
   decline(since: string): void {
     const { address } = this.#owner;
@@ -149,7 +144,7 @@ export class Entry implements BatchItem, AbortListener {
     );
   }
 
-  /** The error for a command that went to a store of another cluster, which takes none of it on. */
+  /** Creates the error for a command sent to a store of another cluster, which does not execute it. */
   misdirect(cause: unknown): RpcError {
     const { address } = this.#owner;
     const method = this.command.name;
@@ -163,7 +158,7 @@ export class Entry implements BatchItem, AbortListener {
     });
   }
 
-  /** An error of this side about this command. */
+  /** Creates a client-side error for this command. */
   error(
     kind: "timeout" | "protocol" | "overloaded" | "closed" | "too-large",
     seen: string,
@@ -183,12 +178,12 @@ export class Entry implements BatchItem, AbortListener {
 
   #leave(isError: boolean, outcome: unknown): void {
     this.isSettled = true;
-    // They hold the promise, and it the reply. An entry that has waited long is among the old objects by then,
-    // where it keeps all of that from being freed until the next full collection.
+    // These retain the promise and thus the response. An entry promoted to the old generation would keep both
+    // alive until the next full GC.
     this.#resolve = forgotten;
     this.#reject = forgotten;
     if (this.#signal !== undefined) noteListenerDone(this.#signal);
-    // An answered one was forgotten by its stream before it was decoded.
+    // On success, the stream already removed the entry before decoding.
     if (isError) this.holder?.abandon(this);
     this.#owner.onSettled(this, isError, outcome);
   }

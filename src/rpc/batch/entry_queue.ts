@@ -3,8 +3,8 @@
 import type { Entry, EntryHolder } from "./entry.ts";
 
 /**
- * Commands that wait to be sent: the highest priority first, and in order of arrival within one
- * priority. Settled ones stay until they are passed over, and never make up most of the queue.
+ * A priority queue of unsent commands, FIFO within a priority. Settled entries are removed lazily, and
+ * compacted once they make up half of the queue.
  */
 export class EntryQueue implements EntryHolder {
   #entries: Entry[] = [];
@@ -12,12 +12,12 @@ export class EntryQueue implements EntryHolder {
   #live = 0;
   #bytes = 0;
 
-  /** Commands that still wait. */
+  /** Number of unsettled entries. */
   get length(): number {
     return this.#live;
   }
 
-  /** Bytes of the commands that still wait. */
+  /** Total size of the unsettled entries. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -38,7 +38,6 @@ export class EntryQueue implements EntryHolder {
     entries.push(entry);
   }
 
-  /** The next command, which stays where it is. */
   peek(): Entry | undefined {
     const entries = this.#entries;
     while (this.#head < entries.length) {
@@ -50,7 +49,7 @@ export class EntryQueue implements EntryHolder {
     return undefined;
   }
 
-  /** Takes the command that `peek()` showed. */
+  /** Removes the entry that `peek()` returned. */
   shift(): void {
     const entry = this.#entries[this.#head] as Entry;
     this.#head++;
@@ -59,7 +58,6 @@ export class EntryQueue implements EntryHolder {
     if (this.#head === this.#entries.length) this.#reset();
   }
 
-  /** Counts out a command that was settled while it waited. */
   abandon(entry: Entry): void {
     this.#live--;
     this.#bytes -= entry.size;
@@ -69,12 +67,12 @@ export class EntryQueue implements EntryHolder {
     this.#head = 0;
   }
 
-  /** The commands that still wait, in order. */
+  /** Returns the unsettled entries, in order. */
   waiting(): Entry[] {
     return this.#entries.slice(this.#head).filter((entry) => !entry.isSettled);
   }
 
-  /** Takes all of them, in order. */
+  /** Removes and returns the unsettled entries, in order. */
   takeAll(): Entry[] {
     const waiting = this.waiting();
     for (const entry of waiting) entry.holder = undefined;
@@ -90,5 +88,5 @@ export class EntryQueue implements EntryHolder {
   }
 }
 
-// A queue shorter than this is not worth tidying.
+// Shorter queues are not compacted.
 const MIN_COMPACT = 64;

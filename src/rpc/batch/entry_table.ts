@@ -3,10 +3,10 @@
 import type { Entry } from "./entry.ts";
 
 /**
- * The commands that wait for their answers, by their ids.
+ * In-flight entries by request ID, in a hash table with linear probing.
  *
- * Not a `Map`, for the reason that `async/waiting_line.ts` has against a `Set`. Here a slot forgets its command, and
- * a table knows of no other.
+ * V8 links a `Map`'s outgrown tables to their successors, which keeps deleted entries alive until a full GC.
+ * This table clears a slot on deletion.
  */
 export class EntryTable {
   #slots: (Entry | undefined)[] = emptySlots(LEAST_SLOTS);
@@ -20,20 +20,20 @@ export class EntryTable {
     return this.#slots[this.#slotOf(id)];
   }
 
-  /** Adds a command whose id is not there. */
+  /** The entry's ID must be absent. */
   add(entry: Entry): void {
     if (++this.#size * 2 > this.#slots.length) this.#grow();
     this.#slots[this.#slotOf(entry.id)] = entry;
   }
 
-  /** Tells whether it was there. */
   delete(id: number): boolean {
     const slots = this.#slots;
     const mask = slots.length - 1;
     let hole = this.#slotOf(id);
     if (slots[hole] === undefined) return false;
     this.#size--;
-    // Those behind it move up, unless they are where they are looked for first.
+    // Backward-shift deletion: move later entries into the hole, unless that would put them before their home
+    // slot.
     for (let at = (hole + 1) & mask;; at = (at + 1) & mask) {
       const entry = slots[at];
       if (entry === undefined) break;
@@ -45,7 +45,7 @@ export class EntryTable {
     return true;
   }
 
-  /** All of them, in the order of their ids. */
+  /** Returns the entries in ID order. */
   values(): Entry[] {
     return this.#slots.filter((entry) => entry !== undefined).sort((a, b) => a.id - b.id);
   }
@@ -55,7 +55,7 @@ export class EntryTable {
     this.#size = 0;
   }
 
-  /** Where a command is, or would be. */
+  /** Returns the slot that holds the ID, or the free slot where it belongs. */
   #slotOf(id: number): number {
     const slots = this.#slots;
     const mask = slots.length - 1;
@@ -78,10 +78,7 @@ export class EntryTable {
   }
 }
 
-/**
- * Where a command is looked for first. Ids count up: side by side they would be one row without a gap, and each that
- * is deleted would look at all behind it. Steps of the golden ratio spread them evenly.
- */
+/** Fibonacci hashing. Sequential IDs would otherwise form one cluster, which every deletion would scan. */
 function homeOf(id: number, mask: number): number {
   return Math.imul(id, 0x9e3779b9) >>> Math.clz32(mask);
 }
@@ -90,5 +87,5 @@ function emptySlots(count: number): (Entry | undefined)[] {
   return new Array<Entry | undefined>(count).fill(undefined);
 }
 
-/** A power of two, as every length of a table. */
+/** Table sizes must be powers of two. */
 const LEAST_SLOTS = 64;

@@ -1,40 +1,39 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * The commands of a stream whose callers have left. Their answers are no surprise when they come, and as
- * long as the store may work on them they count as under way. No longer: some are never answered, such as
- * proposals of a group that has lost its majority.
+ * Tracks the IDs of sent commands that were cancelled or timed out, so that their responses are recognized.
+ * They count as in flight only while TiKV may still be executing them, because some never get a response,
+ * such as proposals in a Raft group without a quorum.
  */
 export class GivenUp {
-  // Until when each counts, by id.
+  // By ID, the time until which a command counts as in flight.
   readonly #until = new Map<number, number>();
-  // Those that do not count any more, the oldest first.
+  // IDs that no longer count as in flight, oldest first.
   readonly #late = new Set<number>();
   #nextAt = Infinity;
 
-  /** How many count as under way. */
+  /** Number of commands that count as in flight. */
   get count(): number {
     return this.#until.size;
   }
 
-  /** How many were not answered. */
+  /** Number of commands without a response. */
   get unanswered(): number {
     return this.#until.size + this.#late.size;
   }
 
-  /** Adds one that has this deadline on the clock. */
   add(id: number, deadlineAt: number, now: number): void {
     const until = Math.min(deadlineAt, now + LONGEST_MS) + GRACE_MS;
     this.#until.set(id, until);
     this.#nextAt = Math.min(this.#nextAt, until);
   }
 
-  /** Takes the answer to one; false when there is no such command. */
+  /** Removes a command when its response arrives. Returns false if the ID is unknown. */
   answer(id: number): boolean {
     return this.#until.delete(id) || this.#late.delete(id);
   }
 
-  /** Stops counting what the store does not work on any more; returns when there may be more of that. */
+  /** Stops counting expired commands as in flight, and returns the next expiry time. */
   expire(now: number): number {
     if (now < this.#nextAt) return this.#nextAt;
     this.#nextAt = Infinity;
@@ -59,9 +58,11 @@ export class GivenUp {
   }
 }
 
-/** A store is told how long it may take, and measures that from when the command has reached it. */
+/**
+ * TiKV measures `max_execution_duration_ms` from the command's arrival, so it stops later than the client.
+ */
 const GRACE_MS = 100;
-/** For a command without a deadline. */
+/** Applies to commands without a deadline. */
 const LONGEST_MS = 60_000;
-/** Answers to older ones would be told of as unknown. */
+/** Responses to older commands are reported as unknown. */
 const MAX_LATE = 16_384;
