@@ -3,34 +3,31 @@
 import type { ContextFields } from "../../rpc/commands/context.ts";
 
 /**
- * What is known of transactions whose locks were in the way of reads: which of them a store may look
- * past, and which it may look through at what they write. True at one timestamp only.
+ * The transactions whose locks a read may ignore (`resolved_locks`) or read through (`committed_locks`).
+ * Valid for one read timestamp only.
  */
 export class KnownLocks {
   readonly #fields: ContextFields | undefined;
-  // Most reads never meet a lock.
+  // Allocated lazily: most reads encounter no lock.
   #ignored: Set<bigint> | undefined;
   #readThrough: Set<bigint> | undefined;
   #context: ContextFields | undefined;
 
-  /** The fields that requests have besides. */
   constructor(fields: ContextFields | undefined) {
     this.#fields = fields;
     this.#context = fields;
   }
 
-  /** What requests say of themselves and of locks; undefined when that is nothing. */
+  /** The request context, including both lists; undefined if it is empty. */
   get context(): ContextFields | undefined {
     return this.#context;
   }
 
-  /** Looks past the locks of transactions from now on. */
   ignore(startTs: Iterable<bigint>): void {
     addTo(this.#ignored ??= new Set(), startTs);
     this.#update();
   }
 
-  /** Looks through the locks of transactions from now on. */
   readThrough(startTs: Iterable<bigint>): void {
     addTo(this.#readThrough ??= new Set(), startTs);
     this.#update();
@@ -39,7 +36,7 @@ export class KnownLocks {
   #update(): void {
     this.#context = {
       ...this.#fields,
-      // Those that the caller named are its own: they are never forgotten.
+      // Locks that the caller specified are never evicted.
       resolvedLocks: [...this.#fields?.resolvedLocks ?? [], ...this.#ignored ?? []],
       committedLocks: [...this.#readThrough ?? []],
     };
@@ -48,12 +45,12 @@ export class KnownLocks {
 
 function addTo(known: Set<bigint>, startTs: Iterable<bigint>): void {
   for (const one of startTs) known.add(one);
-  // What is forgotten is found out again from what the resolver remembers.
+  // An evicted transaction is rediscovered from the lock resolver's status cache.
   for (const oldest of known) {
     if (known.size <= MAX_KNOWN) break;
     known.delete(oldest);
   }
 }
 
-/** Each request carries all of them: about 9 KiB. client-go has no limit. */
+/** Every request carries the whole list, about 9 KiB at this size. client-go has no limit. */
 const MAX_KNOWN = 1_024;

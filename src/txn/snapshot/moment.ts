@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The moment that a snapshot reads: its timestamp, what it knows of locks, and how its requests are made.
 
 import type { Operation } from "../../async/operation.ts";
 import { TikvError } from "../../errors.ts";
@@ -20,7 +19,7 @@ import type { SafePoint } from "./safe_point.ts";
 import type { SnapshotSettings } from "./snapshot_options.ts";
 import type { StaleTime } from "./stale_time.ts";
 
-/** What snapshots of a client share. */
+/** The client-wide dependencies of snapshots. */
 export interface SnapshotParts {
   readonly session: Session;
   readonly locks: LockResolver;
@@ -31,23 +30,21 @@ export interface SnapshotParts {
   readonly limitLockWait?: LockWaitLimit | undefined;
 }
 
-/** What is wanted of a value besides the value. */
 export interface ReadFacts {
-  /** The timestamp from which on it is visible. */
+  /** Requests the commit timestamp of each value. */
   readonly needsCommitTs?: boolean | undefined;
-  /** The keys were locked a moment ago. */
+  /** An earlier request found these keys locked. */
   readonly hasMetLock?: boolean | undefined;
 }
 
-/** Which of the requests of a read one is. */
 export interface RequestTurn extends RoutedRequest {
-  /** Nothing of the read was sent before. */
+  /** Whether this is the read's first request. */
   readonly isFirst: boolean;
-  /** What the read knows of locks; what the snapshot does when absent. */
+  /** Defaults to the snapshot's resolved locks. */
   readonly known?: KnownLocks | undefined;
 }
 
-/** What every read of one timestamp needs. What is known of locks holds for that timestamp only. */
+/** The state shared by all reads at one timestamp: settings, resolved locks and request options. */
 export class Moment {
   readonly ts: Timestamp;
   readonly parts: SnapshotParts;
@@ -62,12 +59,15 @@ export class Moment {
     this.#known = new KnownLocks(settings.context);
   }
 
-  /** Each read sees the newest that is committed when it gets there. */
+  /** Whether each read returns the latest committed version. */
   get isLatest(): boolean {
     return this.ts === MAX_TS;
   }
 
-  /** What comes before every request, so that the result can be relied on. */
+  /**
+   * Prefetches the GC safe point and verifies that the timestamp is not in the future. Must precede every
+   * read.
+   */
   prepare(operation: Operation): void | Promise<void> {
     if (this.isLatest) return;
     this.parts.safePoint.prepare();
@@ -78,14 +78,13 @@ export class Moment {
   }
 
   /**
-   * What a new read knows of locks. A transaction that one read of the latest data was ordered before
-   * may be committed by the time of the next one: each of them starts with nothing.
+   * The resolved locks for a new read. At `"latest"` each read starts with none, because a transaction that
+   * one read ignored may commit before the next.
    */
   get known(): KnownLocks {
     return this.isLatest ? new KnownLocks(this.settings.context) : this.#known;
   }
 
-  /** Options of a request; what is known of locks goes along. */
   requestOptions(turn: RequestTurn): RequestOptions {
     const { routes } = this.settings;
     const { context } = turn.known ?? this.#known;
@@ -97,7 +96,7 @@ export class Moment {
     return { context, firstAttemptTimeoutMs, route, onAnswer: this.settings.details?.addAnswer };
   }
 
-  /** Sends something and counts it, if somebody wants to know. */
+  /** Sends a request and records it in `details`, if set. */
   counted<R>(
     request: RegionRequest<unknown, unknown>,
     operation: Operation,
@@ -107,13 +106,13 @@ export class Moment {
     return details === undefined ? send() : count(details, { request, operation, send });
   }
 
-  /** Refuses what would show several moments as one. */
+  /** Rejects multi-key reads at `"latest"`, which would not be consistent. */
   assertOneMoment(what: string): void {
     if (!this.isLatest) return;
     throw new TikvError("misuse", `Cannot ${what} at "latest": a consistent result needs a fixed timestamp`);
   }
 
-  /** The error for one of a key that is no lock. */
+  /** Converts a `KeyError` other than a lock. */
   errorOf(method: string, error: Parameters<typeof keyErrorOf>[0]): TikvError {
     const { revealKeys } = this.parts.session.settings;
     return keyErrorOf(error, { method, revealKeys });

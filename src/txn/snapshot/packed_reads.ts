@@ -3,20 +3,20 @@
 import { briefArray } from "../../bytes/brief_bytes.ts";
 import { copyInto } from "../../bytes/concat.ts";
 
-/** What is known of a key; without a value it does not exist. */
+/** A cached read; `value` is undefined if the key does not exist. */
 export interface KnownRead {
   readonly value: Uint8Array | undefined;
   readonly commitTs: bigint;
 }
 
-/** Copies of some reads in one piece of memory. They can be gone through, and not looked up. */
+/** Read results packed into one buffer. Supports iteration but not lookup. */
 export class PackedReads {
   readonly #bytes: Uint8Array;
   readonly #ends: { readonly key: number; readonly value: number | undefined; readonly commitTs: bigint }[] =
     [];
   #at = 0;
 
-  /** `sizeBytes` are those of all keys and values that are to come. */
+  /** `sizeBytes` is the total size of the keys and values to be added. */
   constructor(sizeBytes: number) {
     this.#bytes = briefArray(sizeBytes);
   }
@@ -29,7 +29,7 @@ export class PackedReads {
     });
   }
 
-  /** In their order, as views of that memory. */
+  /** Visits the reads in insertion order, as views of the buffer. */
   forEach(take: (key: Uint8Array, read: KnownRead) => void): void {
     const bytes = this.#bytes;
     let at = 0;
@@ -42,7 +42,7 @@ export class PackedReads {
     }
   }
 
-  /** Returns where they end. */
+  /** Returns the end offset. */
   #append(bytes: Uint8Array): number {
     copyInto(this.#bytes, this.#at, bytes);
     return this.#at += bytes.length;

@@ -27,7 +27,7 @@ export interface ScanTally {
   readonly totalVersions: bigint;
   /** Blocks that were read from disk. */
   readonly blockReads: bigint;
-  /** Bytes of the returned versions. */
+  /** Bytes of the blocks read from disk. */
   readonly blockReadBytes: bigint;
   /** Block cache hits. */
   readonly blockCacheHits: bigint;
@@ -83,9 +83,9 @@ export interface ReplicaTally {
 
 /** Request units (RU) consumed; tracked only with `resourceControl`. */
 export interface UnitTally {
-  /** Request units of reading. */
+  /** Read request units. */
   readonly read: number;
-  /** Request units of writing. */
+  /** Write request units. */
   readonly write: number;
   /** Total in version 2 units, which do not throttle; 0 if stores do not report them. */
   readonly version2: number;
@@ -123,7 +123,7 @@ export class ReadDetails {
   #replicas: ReplicaTally = NO_REPLICAS;
   #units: UnitTally = NO_UNITS;
   #traffic: TrafficTally = trafficOf([]);
-  /** What was taken of operations already: they are asked more than once. */
+  /** The backoffs already counted per operation, since `addWaits()` is called repeatedly. */
   readonly #counted = new WeakMap<Operation, Map<string, RetryCause>>();
 
   /** Requests by the name of their RPC. */
@@ -242,7 +242,7 @@ export class ReadDetails {
   }
 
   /**
-   * Adds what an operation has waited for since the last time.
+   * Adds an operation's backoffs since the previous call.
    *
    * @internal
    */
@@ -320,7 +320,7 @@ function scanOf({ scanDetailV2: one }: ExecDetailsV2): ScanTally {
   };
 }
 
-/** Older stores tell in milliseconds, newer ones in nanoseconds as well. */
+/** Older TiKV versions report only milliseconds; newer ones also report nanoseconds. */
 function timeOf({ timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan }: ExecDetailsV2): TimeTally {
   const ofEngine = {
     snapshotMs: Number(scan?.getSnapshotNanos ?? 0n) / NS_PER_MS,

@@ -44,31 +44,30 @@ export interface ReplicaReadOptions {
   readonly busyThresholdMs?: number | undefined;
 }
 
-/** A request of a read. */
+/** The properties of a read request that affect replica selection. */
 export interface RoutedRequest {
-  /** Keys that it may return. */
+  /** The maximum number of keys returned. */
   readonly keys: number;
-  /** The read has met a lock before. */
+  /** Whether the read has encountered a lock. */
   readonly hasMetLock: boolean;
 }
 
-/** Where the requests of reads go. */
+/** The replica selection policy of a snapshot or transaction. */
 export interface Routes {
-  /** Replicas answer by themselves, without asking their leader. */
+  /** Stale read: replicas serve reads without a ReadIndex request. */
   readonly isStale: boolean;
-  /** Labels of the stores that come first. */
+  /** The labels of preferred stores. */
   readonly labels: ReadonlyMap<string, string>;
-  /** Where a request goes; undefined when that is the leader anyway. */
+  /** Returns undefined for a plain leader read. */
   readonly of: (request: RoutedRequest) => ReadRoute | undefined;
 }
 
-/** {@linkcode ReplicaReadOptions} checked and completed. */
 export type CheckedRoute = schema.Checked<
   ReplicaReadOptions,
   { matchLabels: ReadonlyMap<string, string>; matchStores: ReadonlySet<bigint> }
 >;
 
-/** The rows of {@linkcode ReplicaReadOptions}. */
+/** The schema of {@linkcode ReplicaReadOptions}. */
 export const ROUTE: schema.Fields<ReplicaReadOptions, CheckedRoute> = {
   replicaRead: schema.asGiven((_, value) => typeof value === "function" || checkReplicas(value)),
   matchLabels: schema.custom(checkLabels).default(new Map()),
@@ -77,7 +76,7 @@ export const ROUTE: schema.Fields<ReplicaReadOptions, CheckedRoute> = {
   busyThresholdMs: schema.integer(0, 0xffff_ffff).default(0).orNull(),
 };
 
-/** Combines the options with the client's labels; undefined where all reads go to the leader. */
+/** Combines the options with the client's labels. Returns undefined if all reads go to the leader. */
 export function routesOf(
   options: CheckedRoute,
   { isStale, labels }: { readonly isStale: boolean; readonly labels: ReadonlyMap<string, string> },
@@ -107,7 +106,8 @@ export function routesOf(
   throw new TypeError('Cannot use "matchLabels" or "matchStores" with "leader": expected "replicaRead"');
 }
 
-// What became of a lock may not have come to a replica that does not ask its leader: the leader knows.
+// A stale read that encountered a lock is retried on the leader: a follower may not have applied its
+// resolution yet.
 function pastLock(route: ReadRoute | undefined, { hasMetLock }: RoutedRequest): ReadRoute | undefined {
   return hasMetLock && route?.isStale === true ? undefined : route;
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What transactions and snapshots have in common for who only reads.
+// The read interface shared by snapshots and transactions.
 
 import type { ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import type { KeyInput } from "../../bytes/utf8.ts";

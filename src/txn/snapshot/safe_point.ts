@@ -12,9 +12,8 @@ import type { SnapshotBound } from "../../pd/snapshot_bounds.ts";
 import type { Timestamp } from "../../types.ts";
 import { MAX_TS } from "../timestamps.ts";
 
-/** Options of a new {@linkcode SafePoint}. */
 export interface SafePointOptions {
-  /** Asks PD. */
+  /** Loads the safe point from PD. */
   readonly load: (operation: Operation) => Promise<SnapshotBound>;
   readonly background: Pick<Background, "start" | "signal">;
   readonly environment: Environment;
@@ -22,66 +21,64 @@ export interface SafePointOptions {
 }
 
 /**
- * The timestamp before which garbage collection may remove what a snapshot sees. Checked after
- * each read, because what a store did not find may have been removed while it was asked. What became of a
- * transaction goes as well, and with it what stores find conflicts by.
+ * Caches the GC safe point, below which GC may remove versions that a snapshot needs. It is checked after
+ * each read, because GC may run during the read. GC also removes the commit records that transaction status
+ * checks and conflict detection rely on.
  *
- * Nobody collects before a safe point has been known for a while, so one that was read a moment
- * ago is good enough. Before PD 9, a collector can skip the announcement, so the safe point is read far
- * more often, and such a collector is noticed a few seconds late at most. It is read when it is needed: a
- * client that does not read asks nothing.
+ * GC starts only some time after its safe point is published, so a recently loaded value is sufficient.
+ * Before PD 9, a GC worker can skip that announcement; the value is then refreshed much more often, and such
+ * a GC is detected at most a few seconds late. It is loaded on demand, so an idle client sends no requests.
  */
 export class SafePoint {
   readonly #options: SafePointOptions;
   #known: (SnapshotBound & { readonly at: Instant }) | undefined;
   #loading: Promise<void> | undefined;
-  /** Not before this is it tried again after a failure. */
+  /** The earliest time to retry after a failed load. */
   #restUntil = -Infinity;
 
   constructor(options: SafePointOptions) {
     this.#options = options;
   }
 
-  /** Begins to read it, if it is not known, so that the check need not wait for it. */
+  /** Starts a load if the cache has expired, so that `check()` need not wait. */
   prepare(): void {
     if (!this.#isValid) this.#refresh();
   }
 
-  /** Throws a {@linkcode SnapshotTooOldError} when what was read at the timestamp need not be all there was. */
+  /** Throws {@linkcode SnapshotTooOldError} if `ts` is below the safe point. */
   check(ts: Timestamp, operation: Operation): void | Promise<void> {
-    // The newest of each key is never collected.
+    // GC never removes the latest version.
     if (ts === MAX_TS) return;
     return this.#check({ ts, maxAgeMs: Infinity, errorOf: readError }, operation);
   }
 
   /**
-   * Throws a {@linkcode SnapshotTooOldError} when a transaction that has read at the timestamp, `ageMs`
-   * ago, need not have a conflict any more with what others have written since: of a key that was
-   * deleted, nothing is left (`actions/gc.rs` of TiKV).
+   * Throws {@linkcode SnapshotTooOldError} if GC may have removed evidence of a write conflict since `ts`: a
+   * deleted key leaves no version behind (TiKV's `actions/gc.rs`). `ageMs` is the transaction's age.
    *
-   * Nobody is asked for the sake of a short transaction. One that has lasted wants to know what was true in
-   * the second half of its time, which costs little beside that. While PD does not tell, what it has said last
-   * is good enough for as long as for reads.
+   * A short transaction never waits for PD. A longer one requires a safe point loaded in the second half of
+   * its lifetime, which is cheap by comparison. If PD is unavailable, the cached value is valid for as long
+   * as it is for reads.
    */
   checkCommit(ts: Timestamp, ageMs: number, operation: Operation): void | Promise<void> {
     const isShort = ageMs < SHORT_MS;
-    // Nobody collects what is that new.
+    // GC does not reach such a recent timestamp.
     if (isShort && !this.#isValid) return;
     const maxAgeMs = isShort ? Infinity : ageMs / 2;
     return this.#check({ ts, maxAgeMs, errorOf: commitError }, operation);
   }
 
   /**
-   * Tells whether what became of a transaction may have been collected before now: then stores know nothing
-   * of one that was committed, and say that it was not. While PD is away, what it has said last is good enough
-   * for as long as for reads, and a transaction that began a moment ago has not been collected.
+   * Returns whether GC may have removed a transaction's commit record, in which case TiKV reports a committed
+   * transaction as not committed. If PD is unavailable, uses the cached value while it is valid, and assumes
+   * that a recent transaction is not collected.
    */
   async hasPassed(
     { startTs, ageMs }: { readonly startTs: bigint; readonly ageMs: number },
     operation: Operation,
   ): Promise<boolean> {
     const isNew = ageMs < NEW_MS;
-    // What is under way may have been answered before the store was.
+    // An in-flight load may predate the store's response, so wait for it and load again.
     if (this.#loading !== undefined) await this.#reload(operation, isNew);
     await this.#reload(operation, isNew);
     return this.#known !== undefined && startTs < this.#known.ts;
@@ -119,7 +116,7 @@ export class SafePoint {
   async #checkLater(use: Use, operation: Operation): Promise<void> {
     const isJoined = this.#loading !== undefined;
     await this.#reload(operation);
-    // A load that was already in flight can return a value that has expired by now.
+    // A load that was already in flight can return a value that has since expired.
     if (isJoined && !this.#isValid) await this.#reload(operation);
     if (this.#known !== undefined) assertUncollected(use, this.#known.ts);
   }
@@ -136,7 +133,7 @@ export class SafePoint {
     return this.#age < this.#times.validMs;
   }
 
-  /** Reads it once for all who need it. Rejects for those who wait; nobody else need. */
+  /** Starts a load, or joins the one in flight. Callers may ignore the promise. */
   #refresh(): Promise<void> {
     if (this.#loading !== undefined) return this.#loading;
     if (this.#now() < this.#restUntil) return Promise.resolve();
@@ -155,12 +152,12 @@ export class SafePoint {
     const { load, background, environment, observe } = this.#options;
     return new Promise((resolve, reject) => {
       const isStarted = background.start(NAME, async (signal) => {
-        // Before it is asked for, so that the age is never taken for less than it is.
+        // Taken before the request, so that the age is never underestimated.
         const at = new Instant(environment.clock);
         const deadline = Deadline.after(environment.clock, LOAD_MS, signal);
         try {
           const bound = await load(new Operation(NAME, { deadline, environment, observer: observe }));
-          // It never goes back; a PD that has just taken over may be behind what the last one said.
+          // Keep it monotonic: a new PD leader may return an older value.
           const known = this.#known?.ts ?? bound.ts;
           this.#known = { ...bound, ts: known > bound.ts ? known : bound.ts, at };
           resolve();
@@ -177,10 +174,10 @@ export class SafePoint {
   }
 }
 
-/** What the safe point is to be known for. */
+/** A timestamp to check against the safe point. */
 interface Use {
   readonly ts: Timestamp;
-  /** How old the reading may be, if that is less than it is good for. */
+  /** The maximum age of the cached value, if shorter than its normal validity. */
   readonly maxAgeMs: number;
   readonly errorOf: (ts: Timestamp, seen: string) => string;
 }
@@ -202,21 +199,21 @@ function commitError(ts: Timestamp, seen: string): string {
 const NAME = "txn.safePoint";
 const WHAT = "read the GC safe point";
 /**
- * As often as client-go polls (`pollTxnSafePointInterval`), and as long as it relies on one
- * (`gcSafePointCacheInterval` less one poll): nobody collects before that long after it was set.
+ * Matches client-go: `pollTxnSafePointInterval`, and `gcSafePointCacheInterval` minus one poll. GC waits at
+ * least that long after publishing a safe point.
  */
 const STANDING = { refreshMs: 10_000, validMs: 90_000 };
-/** Stores begin to collect within 10 s of it (`POLL_SAFE_POINT_INTERVAL_SECS` of TiKV), or at once. */
+/** TiKV starts GC within 10 s of a new safe point (`POLL_SAFE_POINT_INTERVAL_SECS`), possibly immediately. */
 const COLLECTING = { refreshMs: 2_000, validMs: 5_000 };
-/** As client-go (`pollTxnSafePointQuickRepeatInterval`). */
+/** client-go's `pollTxnSafePointQuickRepeatInterval`. */
 const REST_MS = 1_000;
 const LOAD_MS = 10_000;
 const RETRY_MS = 100;
-/** The kinds with which a load fails when PD is unavailable for all of its time. */
+/** The error kinds of a load during which PD was unavailable. */
 const TRANSIENT: readonly string[] = ["timeout", "connection"];
-/** Time for PD to answer as long as there is an older reading. */
+/** The timeout for PD when a fallback exists. */
 const PATIENCE_MS = 1_000;
-/** The age of a transaction from which on the safe point may be read for it alone. */
+/** A younger transaction never triggers a safe point load at commit. */
 const SHORT_MS = 1_000;
-/** Far below the time that anybody keeps history for; TiDB takes no less than 10 minutes. */
+/** Far below any practical GC life time; TiDB's minimum is 10 minutes. */
 const NEW_MS = 60_000;

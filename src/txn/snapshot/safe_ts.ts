@@ -8,18 +8,16 @@ import { Operation } from "../../async/operation.ts";
 import type { Observer } from "../../observe/events.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 
-/** A store that can be asked. */
 export interface SafeTsStore {
   readonly id: bigint;
   readonly address: string;
   readonly labels: ReadonlyMap<string, string>;
 }
 
-/** Options of a new {@linkcode SafeTs}. */
 export interface SafeTsOptions {
-  /** The stores that serve. */
+  /** Lists the stores that are up. */
   readonly stores: (operation: Operation) => Promise<readonly SafeTsStore[]>;
-  /** Asks one store up to which timestamp its replicas have everything; 0 when it has none. */
+  /** Fetches a store's safe timestamp; 0 if it has no replicas. */
   readonly ask: (store: SafeTsStore, operation: Operation) => Promise<bigint>;
   readonly background: Pick<Background, "start">;
   readonly environment: Environment;
@@ -32,13 +30,13 @@ interface StoreReading {
 }
 
 /**
- * Up to which timestamp the replicas on stores have everything. Stores are asked when somebody wants to
- * know, and no more than every two seconds.
+ * Caches each store's safe timestamp, up to which its replicas can serve stale reads. Refreshed on demand, at
+ * most every two seconds.
  */
 export class SafeTs {
   readonly #options: SafeTsOptions;
   readonly #latest = new Map<bigint, bigint>();
-  /** Stores that answered the last time. */
+  /** The stores that responded to the last refresh. */
   #readings: readonly StoreReading[] = [];
   #readAt = -Infinity;
   #reading: Promise<void> | undefined;
@@ -48,14 +46,14 @@ export class SafeTs {
   }
 
   /**
-   * The smallest timestamp of the stores with all these labels, or of all stores when none has them; 0
-   * when no store tells. Stores that do not answer are not counted: others are read from.
+   * Returns the minimum safe timestamp of the stores that match all labels, or of all stores if none matches;
+   * 0 if unknown. Unresponsive stores are excluded, since reads go to other replicas.
    */
   async minimum(labels: ReadonlyMap<string, string>, operation: Operation): Promise<bigint> {
     const age = this.#options.environment.clock.now() - this.#readAt;
     if (age >= REFRESH_MS) {
       const reading = this.#refresh();
-      // An old answer is as true as a new one, but no help to who wants something new.
+      // An old safe timestamp is still correct, but makes the read needlessly stale.
       if (age >= OLD_MS) await operation.deadline.race(reading, "get safe timestamps from the stores");
     }
     const wanted = this.#readings.filter((one) => matches(one.labels, labels));
@@ -63,7 +61,7 @@ export class SafeTs {
     return known.reduce((least, ts) => least === 0n || ts < least ? ts : least, 0n);
   }
 
-  // Never rejects: what could not be found out is not known.
+  // Never rejects: a failure keeps the cached values.
   #refresh(): Promise<void> {
     if (this.#reading !== undefined) return this.#reading;
     const { background, environment, observe } = this.#options;
@@ -83,7 +81,7 @@ export class SafeTs {
       });
       if (!isStarted) resolve();
     });
-    // Nothing that began was over at once.
+    // The task cannot finish synchronously, so its `finally` runs after this assignment.
     this.#reading = reading;
     return reading;
   }
@@ -96,7 +94,7 @@ export class SafeTs {
       try {
         const ts = await ask(store, operation.fork());
         this.#tell(store, ts);
-        // 0: no replica, or none that knows. What is above all timestamps is a mistake.
+        // 0 means that no replica has a safe timestamp. A reserved timestamp is invalid.
         return ts > 0n && ts < FIRST_RESERVED_TS
           ? [{ labels: store.labels, ts: this.#raise(store.id, ts) }]
           : [];
@@ -125,7 +123,7 @@ export class SafeTs {
     observe({ type: "safe-ts", storeId, address, result, lagMs });
   }
 
-  // It never goes back; an answer that was slow may be behind another.
+  // Keep it monotonic: responses may arrive out of order.
   #raise(storeId: bigint, ts: bigint): bigint {
     const before = this.#latest.get(storeId) ?? 0n;
     const raised = ts > before ? ts : before;
@@ -140,8 +138,8 @@ function matches(labels: ReadonlyMap<string, string>, wanted: ReadonlyMap<string
 }
 
 const NAME = "txn.safeTs";
-// As often as client-go polls (`safeTSUpdateInterval`), which does so whether anybody reads or not.
+// client-go's `safeTSUpdateInterval`; client-go also polls while idle.
 const REFRESH_MS = 2_000;
 const OLD_MS = 10_000;
-/** Time for all stores; who has not answered by then is left out. */
+/** The timeout of a refresh. Stores that miss it are excluded. */
 const ROUND_MS = 2_000;

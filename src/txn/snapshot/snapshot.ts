@@ -113,7 +113,7 @@ export interface Snapshot<K extends KeyCodec<unknown> = ByteKeys, V extends Code
   at(ts: Timestamp): Snapshot<K, V>;
 }
 
-/** Makes snapshots of a client; `ts` is asked for unless the options have it. */
+/** Opens a snapshot, calling `timestamp` unless the options determine the read timestamp. */
 export async function openSnapshot(
   parts: SnapshotParts,
   options: SnapshotOptions,

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Many keys at one timestamp, each asked for until no lock is in the way.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
@@ -16,18 +15,18 @@ import type { Versioned } from "./snapshot_cache.ts";
 import { versionedOf } from "./snapshot_get.ts";
 import { LockedRead } from "./snapshot_locks.ts";
 
-/** Keys that are read by one request. */
+/** The keys of one BatchGet request. */
 interface ReadPart extends ItemsPart<Uint8Array> {
-  /** They were asked for before: of a region that has changed, or with too many others. */
+  /** Set when the batch is resent after a region error or an oversized response. */
   readonly isRetry?: boolean | undefined;
 }
 
 interface BatchRead extends ReadFacts {
-  /** Takes what is found; keys that do not exist are left out. */
+  /** Receives the values of existing keys. */
   readonly found: { set(key: Uint8Array, value: Versioned): unknown };
 }
 
-/** Reads keys of any regions, several requests at a time. */
+/** Reads keys with concurrent BatchGet requests, grouped by region. */
 export function batchGetFromStores(
   moment: Moment,
   keys: readonly Uint8Array[],
@@ -49,7 +48,7 @@ export function batchGetFromStores(
   );
 }
 
-/** Keys that were asked for before, by the regions that they are in now. */
+/** Regroups keys by region after a region error. */
 async function partsAgain(
   moment: Moment,
   keys: readonly Uint8Array[],
@@ -68,7 +67,7 @@ function sizeOf(): number {
   return 1;
 }
 
-/** Reads the keys of one request until none of them is locked. */
+/** Reads one batch, resolving locks and retrying the locked keys. */
 async function readPart(
   moment: Moment,
   { region, items, isRetry = false }: ReadPart,
@@ -95,13 +94,13 @@ async function readPart(
       try {
         reply = await moment.counted(request, operation, send);
       } catch (error) {
-        // The values are too many for one answer: the keys are asked for again in halves.
+        // If the response was too large, split the batch in half. Other errors are rethrown.
         return halvesOf({ region, items: pending }, error).map((half) => ({ ...half, isRetry: true }));
       }
       if (reply === STALE) return await partsAgain(moment, pending, operation);
       const { locks, lockedKeys } = takeReply(moment, reply, read);
       if (locks.length === 0) return undefined;
-      // An error of the whole answer means that the pairs are not all: everything is asked again.
+      // After a response-level error the pairs are incomplete, so all keys are retried.
       if (reply.error === undefined) {
         const stillLocked = new KeySet(lockedKeys);
         pending = pending.filter((key) => stillLocked.has(key));
@@ -114,7 +113,7 @@ async function readPart(
   }
 }
 
-/** Keeps the values of an answer, and tells what stood in the way of the others. */
+/** Stores the values of a response and returns the locks that blocked the other keys. */
 function takeReply(
   moment: Moment,
   { error, pairs }: BatchGetReply,

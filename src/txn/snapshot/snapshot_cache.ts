@@ -5,10 +5,10 @@ import { copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "../../bytes/concat.ts";
 import { KeyMap, type ReadonlyKeyMap, setNew } from "../../bytes/key_map.ts";
 import { type KnownRead, PackedReads } from "./packed_reads.ts";
 
-/** A value with the timestamp from which on it is visible. */
+/** A value with its commit timestamp. */
 export interface Versioned {
   readonly value: Uint8Array;
-  /** 0 when it was not asked for. */
+  /** 0 unless requested. */
   readonly commitTs: bigint;
 }
 
@@ -17,16 +17,16 @@ interface CachedEntry extends KnownRead {
 }
 
 /**
- * What a snapshot has read, also that there was nothing. It never changes, because a snapshot does
- * not; what was read first goes first when it is full.
+ * A FIFO cache of a snapshot's reads, including missing keys. Snapshots are immutable, so it needs no
+ * invalidation.
  */
 export class SnapshotCache {
   readonly #limitBytes: number;
   readonly #entries = new KeyMap<CachedEntry>();
   #sizeBytes = 0;
-  /** A first batch, until the cache is used again: most snapshots are not. */
+  /** The first batch stays packed until the next access, which most snapshots never make. */
   #packed: PackedReads | undefined;
-  /** Where the next small copies go. */
+  /** The current block for small copies. */
   #block = EMPTY;
   #blockAt = 0;
 
@@ -34,27 +34,26 @@ export class SnapshotCache {
     this.#limitBytes = limitBytes;
   }
 
-  /** Bytes of keys and values, and what each entry takes besides, about. */
+  /** The approximate size, including per-entry overhead. */
   get sizeBytes(): number {
     return this.#sizeBytes;
   }
 
-  /** What is known of a key; with `needsCommitTs` only if that includes its timestamp. */
+  /** With `needsCommitTs`, a value cached without its commit timestamp is a miss. */
   get(key: Uint8Array, needsCommitTs: boolean): KnownRead | undefined {
     this.#unpack();
     const found = this.#entries.get(key);
     if (found === undefined || found.value === undefined) return found;
     if (needsCommitTs && found.commitTs === 0n) return undefined;
-    // A copy: whoever gets it may write into it.
+    // Return a copy, which the caller may modify.
     return { value: found.value.slice(), commitTs: needsCommitTs ? found.commitTs : 0n };
   }
 
-  /** Keeps what was read of a key. */
   set(key: Uint8Array, read: Versioned | undefined): void {
     this.#set(key, read, key.length + (read?.value.length ?? 0));
   }
 
-  /** Keeps what was read of keys that differ; of more than there is room for the last. */
+  /** Caches the results for distinct keys. If they exceed the limit, only the last ones are kept. */
   async setAll(
     keys: readonly Uint8Array[],
     reads: ReadonlyKeyMap<Versioned | undefined>,
@@ -85,7 +84,7 @@ export class SnapshotCache {
     }
   }
 
-  /** Copies of the keys; none if there are more than `limit`. */
+  /** Returns copies of the keys, or none if there are more than `limit`. */
   keys(limit: number): Uint8Array[] {
     this.#unpack();
     return this.#entries.size > limit ? [] : Array.from(this.#entries.keys(), copyBytes);
@@ -104,10 +103,10 @@ export class SnapshotCache {
     this.#packed = undefined;
   }
 
-  /** `comingBytes` are the bytes of this one and of those that follow at once. */
+  /** `comingBytes`, the size of this entry and the rest of its batch, sizes the next block. */
   #set(key: Uint8Array, read: Versioned | undefined, comingBytes: number): void {
     const size = sizeOfRead(key, read?.value);
-    // A single one must not push all others out.
+    // One large entry must not evict all the others.
     if (size > this.#limitBytes / 4) return;
     this.#unpack();
     this.#remove(key);
@@ -117,7 +116,7 @@ export class SnapshotCache {
     this.#sizeBytes += size;
   }
 
-  /** For this one and many after it: finding the oldest takes longer than removing it. */
+  /** Evicts in bulk, because finding the oldest entry costs more than removing it. */
   #makeRoom(size: number): void {
     const roomBytes = Math.max(size, this.#limitBytes / 8);
     for (const oldest of this.#entries.keys()) {
@@ -133,10 +132,7 @@ export class SnapshotCache {
     this.#sizeBytes -= before.size;
   }
 
-  /**
-   * The caller has the original. Small copies that are made at once share a block of memory: one for each would
-   * cost more than all else here.
-   */
+  /** Small copies share a block, because one allocation each would dominate the cost of caching. */
   #copy(bytes: Uint8Array, comingBytes: number): Uint8Array {
     const { length } = bytes;
     if (length > MAX_SHARED_BYTES || HAS_CHEAP_ARRAYS) return copyBytes(bytes);
@@ -152,17 +148,16 @@ export class SnapshotCache {
   }
 }
 
-/** What a read takes in a cache, about. */
 function sizeOfRead(key: Uint8Array, value: Uint8Array | undefined): number {
-  // An array with its header, a map entry and its text.
+  // The overhead covers the typed array, the map entry and its string key.
   return key.length + (value?.length ?? 0) + OVERHEAD_BYTES;
 }
 
 const OVERHEAD_BYTES = 256;
-/** What is left of a block keeps no more than this. */
+/** Bounds the memory that one surviving entry retains. */
 const BLOCK_BYTES = 4 * 1024;
-/** A larger one is worth memory of its own. */
+/** Larger values get a separate allocation. */
 const MAX_SHARED_BYTES = 512;
-/** One read that is left of such a batch keeps all of it. */
+/** One surviving entry retains the whole packed batch. */
 const MAX_PACKED_BYTES = 64 * 1024;
 const EMPTY = new Uint8Array(0);

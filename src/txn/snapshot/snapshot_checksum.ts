@@ -17,21 +17,19 @@ import type { Timestamp } from "../../types.ts";
 import type { Moment } from "./moment.ts";
 import { LockedRead } from "./snapshot_locks.ts";
 
-/** What the stores report for a range. */
 export interface RangeTotals {
   readonly checksum: bigint;
   readonly keys: number;
   readonly bytes: number;
 }
 
-/** A range to sum up. */
 export interface ChecksumRange {
   readonly range: KeyRange;
-  /** The keyspace prefix of the stored keys, to leave out of the checksum and the bytes. */
+  /** The keyspace prefix, which is excluded from the checksum and the byte count. */
   readonly keyPrefix: Uint8Array;
 }
 
-/** Sums up the entries of each region where they are: no entry travels. */
+/** Computes a range's checksum and totals on the stores, without transferring entries. */
 export async function sumUp(
   moment: Moment,
   { range, keyPrefix }: ChecksumRange,
@@ -66,8 +64,8 @@ export async function sumUp(
 }
 
 /**
- * Whether anything in a part within a region is locked by a transaction that writes and has begun by then. The
- * store reads the part for it, also while it is flashed back.
+ * Returns whether a range within one region has a write lock that started at or before `ts`. The store scans
+ * the range, even during a flashback.
  */
 export async function hasLock(
   { routing: { sender }, settings }: Session,
@@ -102,14 +100,14 @@ async function checkFlashback(
   return undefined;
 }
 
-/** Asks for the digest of a part within a region, until no lock is in the way. */
+/** Sends the checksum request for one region, resolving locks and retrying. */
 async function askRegion(
   moment: Moment,
   { region, range, rule }: { readonly region: Region; readonly range: KeyRange; readonly rule: Uint8Array },
   operation: Operation,
 ): Promise<Uint8Array | typeof STALE> {
   const { routing: { sender }, settings } = moment.parts.session;
-  // The coprocessor takes an empty end for the first key, as a reverse scan does.
+  // The coprocessor treats an empty end as the smallest key, as a reverse scan does.
   const { startKey: end } = requestBounds(range, true, settings);
   const body = { tp: CHECKSUM, data: rule, startTs: moment.ts, ranges: [{ start: range.start, end }] };
   let locked: LockedRead | undefined;
@@ -144,7 +142,7 @@ function refusal(text: string): TikvError {
   });
 }
 
-/** `tipb.ChecksumRequest` with a rule: keys count without the prefix of their keyspace. */
+/** Encodes a `tipb.ChecksumRequest` with a rewrite rule that strips the keyspace prefix. */
 function ruleWithout(keyPrefix: Uint8Array): Uint8Array {
   const writer = new Writer(32);
   if (keyPrefix.length === 0) return writer.finish();
@@ -154,7 +152,7 @@ function ruleWithout(keyPrefix: Uint8Array): Uint8Array {
   return writer.join(rule).finish();
 }
 
-/** `tipb.ChecksumResponse`. */
+/** Decodes a `tipb.ChecksumResponse`. */
 function readTotals(data: Uint8Array): RangeTotals {
   const reader = new Reader(data);
   let [checksum, keys, bytes] = [0n, 0, 0];

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// One key at one timestamp, asked for until no lock is in the way.
+// Get and BatchGet at a snapshot. Both resolve the locks they encounter and retry.
 
 import type { Operation } from "../../async/operation.ts";
 import { TikvError } from "../../errors.ts";
@@ -13,7 +13,6 @@ import type { Moment } from "./moment.ts";
 import type { Versioned } from "./snapshot_cache.ts";
 import { LockedRead } from "./snapshot_locks.ts";
 
-/** The value of a key; undefined if there is none. */
 export async function getFromStore(
   moment: Moment,
   key: Uint8Array,
@@ -30,7 +29,7 @@ export async function getFromStore(
       const request = sender.request(COMMANDS.KvGet, body, moment.requestOptions(turn));
       const reply = await moment.counted(request, operation, () => send(moment, key, { request, operation }));
       if (reply.error === undefined) {
-        // An empty value is one: this client writes none, others may.
+        // An empty value counts as existing: other clients may write one.
         return reply.notFound ? undefined : versionedOf(reply, needsCommitTs);
       }
       const locks = locksInError(reply.error);
@@ -43,7 +42,7 @@ export async function getFromStore(
   }
 }
 
-/** A value with the facts that were asked for; throws where the store did not send them. */
+/** Throws `unsupported` if the commit timestamp was requested but the store did not return it. */
 export function versionedOf(
   { value, commitTs }: { readonly value: Uint8Array; readonly commitTs: bigint },
   needsCommitTs: boolean,

@@ -9,17 +9,19 @@ import { ownerText } from "../locks/lock.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";
 import type { Moment } from "./moment.ts";
 
-/** How locks of one read are dealt with. */
 export interface LockedReadOptions {
-  /** What the requests of the read say of locks. */
+  /** The resolved locks that the read's requests carry. */
   readonly known: KnownLocks;
-  /** Only the locks that were met are taken away. */
+  /** Resolves only the encountered keys, not all of the transaction's locks in the region. */
   readonly isLite: boolean;
-  /** What is asked for is not in the locks, so that the read has to wait until they are gone. */
+  /**
+   * Waits until the locks are removed instead of reading through them, because a lock has no commit
+   * timestamp.
+   */
   readonly needsCleanUp: boolean;
 }
 
-/** A read that met locks: what it waits for, and what it has found out about them. */
+/** The lock resolution state of one read across its retries. */
 export class LockedRead {
   readonly #moment: Moment;
   readonly #options: LockedReadOptions;
@@ -33,7 +35,7 @@ export class LockedRead {
     this.#watch = moment.parts.locks.waits.watch(moment.ts);
   }
 
-  /** Returns when the read is worth another try. */
+  /** Resolves locks, backing off if any is still alive. The caller then retries the read. */
   async settle(locks: readonly LockInfo[], operation: Operation): Promise<void> {
     const moment = this.#moment;
     const { known, isLite, needsCleanUp } = this.#options;
@@ -57,19 +59,19 @@ export class LockedRead {
       this.#hastyRounds = 0;
       await operation.backoffs.wait("txnLockFast", this.#error(locks), { maxMs: waitMs });
     } else if (++this.#hastyRounds > MAX_HASTY_ROUNDS) {
-      // Whatever the store does not understand about these locks, it must not be asked without end.
+      // Avoid a busy loop if the store keeps returning locks that were resolved.
       await operation.backoffs.wait("txnLockFast", this.#error(locks));
     }
   }
 
-  /** It waits no more. */
+  /** Unregisters the read's lock wait. */
   done(): void {
     this.#watch.done();
   }
 
   /**
-   * A read of the latest data may be ordered before every transaction but the one that it met
-   * first: others that come in between need not be waited for, or a busy key could never be read.
+   * A read at `"latest"` waits only for the first transaction it encounters. It can be ordered before later
+   * ones, and waiting for those could starve it on a hot key.
    */
   #isOverridden(locks: readonly LockInfo[]): boolean {
     const first = this.#firstLockTs ??= locks[0]?.lockVersion;
@@ -88,5 +90,4 @@ export class LockedRead {
   }
 }
 
-/** Tries without a wait before one is taken all the same. */
 const MAX_HASTY_ROUNDS = 3;

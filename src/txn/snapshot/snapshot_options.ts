@@ -96,25 +96,25 @@ export interface SnapshotScanOptions<K = never> extends ReadScanOptions<K> {
   readonly sampleStep?: number | undefined;
 }
 
-/** {@linkcode SnapshotOptions} checked and completed, without the timestamp. */
+/** Validated {@linkcode SnapshotOptions}, without the timestamp. */
 export interface SnapshotSettings {
-  /** What requests say of themselves; undefined when that is nothing. */
+  /** Request context fields; undefined if all have their defaults. */
   readonly context: ContextFields | undefined;
-  /** Undefined where all reads go to the leader. */
+  /** Undefined if all reads go to the leader. */
   readonly routes: Routes | undefined;
   readonly firstAttemptTimeoutMs: number | undefined;
   readonly cacheBytes: number;
   readonly details: ReadDetails | undefined;
 }
 
-/** The moment of a snapshot; no field for a new timestamp. */
+/** Selects the read timestamp. If no field is set, it is fetched from the TSO. */
 export interface Moment {
   readonly ts?: Timestamp | undefined;
   readonly staleMs?: number | undefined;
   readonly maxStaleMs?: number | undefined;
 }
 
-/** Checks options of a snapshot; `labels` say where the client is. */
+/** Validates snapshot options. `labels` are the client's location labels. */
 export function checkSnapshotOptions(
   options: SnapshotOptions,
   labels: ReadonlyMap<string, string>,
@@ -152,7 +152,7 @@ export function checkSnapshotOptions(
   return { ts, staleMs, maxStaleMs, context, routes, firstAttemptTimeoutMs, cacheBytes, details };
 }
 
-/** How a transaction reads: with those of its fields that are for reads as well. */
+/** Returns a transaction's read settings, with only the context fields that apply to reads. */
 export function transactionReads(
   context: ContextFields | undefined,
   routes: Routes | undefined,
@@ -166,14 +166,14 @@ export function transactionReads(
   };
 }
 
-/** The timestamp of a snapshot as requests have it; undefined for a new one. */
+/** Validates the `ts` option and maps `"latest"` to `MAX_TS`. */
 export function checkReadTs(ts: Timestamp | "latest" | undefined): Timestamp | undefined {
   if (ts === undefined) return undefined;
   if (ts === "latest") return MAX_TS as Timestamp;
   if (typeof ts !== "bigint") {
     throw new TypeError(`Cannot use ${nameOf(ts)} as "ts": expected a timestamp or "latest"`);
   }
-  // What is above is reserved: the largest is "latest", the others mean something to stores.
+  // Reject reserved timestamps other than `MAX_TS`; they have special meanings in TiKV.
   if (ts !== MAX_TS) assertOfCluster("ts", ts);
   return ts;
 }

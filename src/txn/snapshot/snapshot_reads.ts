@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reads at one timestamp, in bytes.
 
 import { isPromise } from "../../async/is_promise.ts";
 import type { Operation } from "../../async/operation.ts";
@@ -21,9 +20,9 @@ import { scanSnapshot, type SnapshotScan } from "./snapshot_scan.ts";
 export type { ReadFacts, SnapshotParts } from "./moment.ts";
 export type { Versioned } from "./snapshot_cache.ts";
 
-/** The reads of one snapshot, and what it has read already. Another timestamp has reads of its own. */
+/** The byte-level reads of one snapshot, with its cache. */
 export class SnapshotReads extends Moment {
-  /** Absent where what was read need not stay true. */
+  /** Undefined if disabled, and at `"latest"`, where results can change. */
   readonly cache: SnapshotCache | undefined;
 
   constructor(parts: SnapshotParts, ts: Timestamp, settings: SnapshotSettings) {
@@ -33,12 +32,11 @@ export class SnapshotReads extends Moment {
       : new SnapshotCache(settings.cacheBytes);
   }
 
-  /** The value of a key; undefined if there is none. */
   async get(key: Uint8Array, operation: Operation): Promise<Uint8Array | undefined> {
     return (await this.getVersioned(key, operation))?.value;
   }
 
-  /** The values of keys. Those that do not exist are not in the map. */
+  /** Omits missing keys. */
   async batchGet(
     keys: readonly Uint8Array[],
     operation: Operation,
@@ -47,23 +45,21 @@ export class SnapshotReads extends Moment {
     return (await this.batchGetVersioned(keys, operation, facts)).mapDefined((found) => found?.value);
   }
 
-  /** The pages of a range, read one ahead. */
+  /** Scans a range, prefetching one page. */
   scanPages(scan: SnapshotScan, calls: PageCalls): Pages {
     return scanSnapshot(this, scan, calls);
   }
 
-  /** The keys in the cache; none if there are more than `limit`. */
+  /** Returns the cached keys, or none if there are more than `limit`. */
   cachedKeys(limit: number): Uint8Array[] {
     return this.cache?.keys(limit) ?? [];
   }
 
-  /** The number of keys in a range. */
   async count(range: KeyRange, operation: Operation): Promise<number> {
     this.assertOneMoment("count");
     return (await sumUp(this, { range, keyPrefix: EMPTY }, operation)).keys;
   }
 
-  /** As {@linkcode SnapshotReads.get}, with the facts that are asked for. */
   async getVersioned(
     key: Uint8Array,
     operation: Operation,
@@ -88,10 +84,7 @@ export class SnapshotReads extends Moment {
     }
   }
 
-  /**
-   * As {@linkcode SnapshotReads.batchGet}, with the facts that are asked for; in the order of the keys, those
-   * included that do not exist.
-   */
+  /** Returns the keys in request order. Missing keys map to undefined. */
   async batchGetVersioned(
     encoded: readonly Uint8Array[] | Promise<readonly Uint8Array[]>,
     operation: Operation,
@@ -100,7 +93,7 @@ export class SnapshotReads extends Moment {
     const keys = isPromise(encoded) ? await encoded : encoded;
     this.assertOneMoment("read several keys");
     const cache = this.cache?.sizeBytes === 0 ? undefined : this.cache;
-    // Every key has its place from the start; answers come in any order.
+    // Insert every key up front to keep request order, since responses arrive in any order.
     const found = new KeyMap<Versioned | undefined>().reserve(keys.length);
     const rest: Uint8Array[] = [];
     const pace = new Pace(operation.deadline.clock);

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Scans at one timestamp, in bytes.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
@@ -25,10 +24,8 @@ import type { Versioned } from "./snapshot_cache.ts";
 import { LockedRead } from "./snapshot_locks.ts";
 import type { SnapshotScanOptions } from "./snapshot_options.ts";
 
-/** A scan at one timestamp. */
 export type SnapshotScan = ScanRequest & Pick<SnapshotScanOptions, "sampleStep">;
 
-/** The pages of a range. */
 export function scanSnapshot(moment: Moment, scan: SnapshotScan, calls: PageCalls): Pages {
   moment.assertOneMoment("scan");
   return scanPages(scan, (page, operation) => loadPage(moment, { page, scan }, operation), calls);
@@ -62,7 +59,9 @@ async function loadPage(
   }
 }
 
-/** Asks for a page until the store has looked at all of it. Locks of single pairs stay in it. */
+/**
+ * Sends a Scan request, retrying after response-level lock errors. Per-key lock errors remain in the result.
+ */
 async function sendUntilWhole(
   moment: Moment,
   { page, scan }: PageOf,
@@ -105,7 +104,7 @@ async function sendUntilWhole(
   }
 }
 
-/** A page in which some keys were locked: these are read by themselves, all at once. */
+/** Completes a page by rereading its locked keys with BatchGet. */
 async function unlockedPage(
   moment: Moment,
   { page, scan, pairs }: PageOf & { readonly pairs: readonly ScannedEntry[] },
@@ -123,12 +122,12 @@ async function unlockedPage(
   const entries = pairs.flatMap((pair): readonly Entry[] => {
     if (pair.error === undefined) return [pair];
     const key = keyOf(pair);
-    // By the value, also where keys only are wanted: the key may not exist at this timestamp.
+    // Needed even for a key-only scan: the key may not exist at this timestamp.
     const value = values.get(key)?.value;
     return value === undefined ? [] : [{ key, value: scan.isKeysOnly ? EMPTY : value }];
   });
   const last = pairs.at(-1);
-  // Locked keys count for the limit of the store, whether they turn out to be entries or not.
+  // Locked keys count toward the store's limit, even if they turn out not to exist.
   const lastKey = last === undefined || pairs.length < page.limit ? undefined : keyOf(last);
   return { entries: entriesOf(entries, moment.parts.session.settings), lastKey };
 }

@@ -9,7 +9,6 @@ import { physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import type { LockClock } from "../locks/lock_clock.ts";
 import type { SafeTs } from "./safe_ts.ts";
 
-/** Options of a new {@linkcode StaleTime}. */
 export interface StaleTimeOptions {
   readonly clock: Pick<LockClock, "timestamp" | "last">;
   readonly safeTs: Pick<SafeTs, "minimum">;
@@ -19,9 +18,8 @@ export interface StaleTimeOptions {
 }
 
 /**
- * Timestamps of the past, without a round trip for each: from the last one that PD gave, and the time
- * since. One that is younger than what is asked for is enough, because the result is then older than
- * it: never a moment that the cluster has not reached, however wrong the local clock goes.
+ * Derives stale read timestamps from the last TSO response and the time since, without a round trip. The
+ * result is capped at that timestamp, so local clock drift cannot produce a future timestamp.
  */
 export class StaleTime {
   readonly #options: StaleTimeOptions;
@@ -31,7 +29,7 @@ export class StaleTime {
     this.#options = options;
   }
 
-  /** The timestamp of this long ago. Asks PD only when nobody has for as long. */
+  /** Returns the timestamp of `ms` ago. Waits for PD only if the last TSO response is older than that. */
   async ago(ms: number, operation: Operation): Promise<Timestamp> {
     const { clock } = this.#options;
     const age = this.#age();
@@ -47,9 +45,7 @@ export class StaleTime {
     return ago < last.ts ? ago : last.ts;
   }
 
-  /**
-   * The newest timestamp up to which stores with these labels have everything, but not older than this.
-   */
+  /** Returns the safe timestamp of the stores that match `labels`, but at most `maxMs` in the past. */
   async newest(
     maxMs: number,
     labels: ReadonlyMap<string, string>,
@@ -59,7 +55,7 @@ export class StaleTime {
     const oldest = await this.ago(maxMs, operation);
     const safe = await safeTs.minimum(labels, operation);
     const { last } = clock;
-    // What stores say is never above what PD has handed out, but only PD's word counts.
+    // A safe timestamp never exceeds the TSO, but trust only a timestamp received from PD.
     const newest = last !== undefined && safe > last.ts ? last.ts : safe;
     return newest > oldest ? newest as Timestamp : oldest;
   }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What users see of a transaction. The implementation is in `view.ts`.
+// The public transaction interfaces, implemented in `view.ts`.
 
 import type { ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import type { KeyInput } from "../../bytes/utf8.ts";
@@ -191,8 +191,8 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    */
   lock(keys: Iterable<KeyIn<K>>, options?: LockOptions): Promise<void>;
   /**
-   * Locks a key and reads it in one step. In a pessimistic transaction that is the newest value, which may
-   * be newer than what {@linkcode Reader.get} has shown before.
+   * Locks a key and reads it in one step. A pessimistic transaction reads the latest value, which may be
+   * newer than an earlier {@linkcode Reader.get} returned.
    */
   getForUpdate(key: KeyIn<K>, options?: ReadLockOptions): Promise<ValueOut<V> | undefined>;
   /** Locks a key and returns whether it exists, without transferring the value. */
@@ -247,7 +247,7 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    *
    * A pessimistic transaction locks the key first. In an optimistic one, a concurrent write conflicts at
    * commit and `client.transaction()` retries. If another call in the same transaction changes the key
-   * meanwhile, the callback is rerun.
+   * concurrently, the callback is rerun.
    */
   update(
     key: KeyIn<K>,

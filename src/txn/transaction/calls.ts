@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** How a call of a transaction is noted. */
 export interface NotedCall {
-  /** As in errors, such as `"txn.get"`. */
+  /** The name used in errors, such as `"txn.get"`. */
   readonly name: string;
-  /** It ends when a function of the user's does, which nothing can hurry. */
+  /** Whether it runs a user callback, which cannot be cancelled. */
   readonly isUsers?: boolean | undefined;
-  /** Names of the calls that it makes by itself. */
+  /** The names of its nested calls. */
   readonly parts?: readonly string[] | undefined;
 }
 
@@ -15,25 +14,23 @@ interface RunningCall extends NotedCall {
 }
 
 /**
- * The awaited calls of one transaction that are under way: a commit must not begin before they are
- * over, and none of them may fail unseen once the transaction is.
+ * Tracks a transaction's in-flight calls, so that commit can reject while one is pending and none becomes an
+ * unhandled rejection when the transaction ends.
  */
 export class TransactionCalls {
   readonly #running = new Set<RunningCall>();
 
-  /** Whether nothing runs. */
   get isIdle(): boolean {
     return this.#running.size === 0;
   }
 
-  /** The names of what runs, each once; what a call is made of is not told beside it. */
+  /** The distinct names of the in-flight calls, excluding nested calls. */
   get names(): readonly string[] {
     const names = new Set(Array.from(this.#running, ({ name }) => name));
     for (const { parts = [] } of this.#running) for (const part of parts) names.delete(part);
     return [...names];
   }
 
-  /** Begins a call; the promise is the caller's. */
   begin<T>(call: NotedCall, work: () => Promise<T>): Promise<T> {
     const running: RunningCall = { ...call, promise: undefined };
     this.#running.add(running);
@@ -43,14 +40,14 @@ export class TransactionCalls {
   }
 
   /**
-   * Takes what runs for forgotten: somebody is told of it by another error, so that what it rejects
-   * with is not unhandled. What the user awaits rejects all the same.
+   * Suppresses unhandled rejections of the in-flight calls, because another error reports the failure.
+   * Awaiting them still throws.
    */
   forget(): void {
     for (const { promise } of this.#running) promise?.catch(() => {});
   }
 
-  /** Settles when everything has that ends by itself or by the signal of the transaction. */
+  /** Waits for the in-flight calls, except those that run user callbacks. */
   async settled(): Promise<void> {
     const ends = Array.from(this.#running, ({ promise, isUsers }) => isUsers === true ? undefined : promise);
     await Promise.allSettled(ends);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The commit of a transaction, from its buffer to what its caller is told.
+// Drives a commit: plans the mutations, takes local latches, runs the committer and reports the outcome.
 
 import type { Operation } from "../../async/operation.ts";
 import { withJson } from "../../bytes/json_form.ts";
@@ -20,17 +20,15 @@ import type { CommitInfo } from "./options.ts";
 import { type CommitPlan, planOf } from "./plan.ts";
 import type { SnapshotSource } from "./source.ts";
 
-/** What a commit needs of its transaction. */
 export interface CommitSource {
   readonly data: TransactionData;
   readonly commitWait: CommitWait | undefined;
-  /** Begins to keep the primary alive. */
+  /** Starts the TTL heartbeat of the primary lock. */
   readonly keepAlive: (primary: Uint8Array, options: AliveOptions) => void;
-  /** Gets the committer's run once there is one: from then on it is the committer that cleans up. */
+  /** Called when the committer starts; from then on the committer is responsible for cleanup. */
   readonly onRun: (run: CommitRun) => void;
 }
 
-/** Commits what a transaction has written. */
 export async function commitWrites(source: CommitSource, operation: Operation): Promise<CommitResult> {
   const { data, onRun } = source;
   const { txn, settings, locks, reads, pipeline } = data;
@@ -50,7 +48,7 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
   return await commitLatched(data, { ...YOUNG, mutations, operation }, async () => {
     const run = new CommitRun(committerOptionsOf(source, plan, isContended));
     onRun(run);
-    // Whatever it has read comes before it, also where no store is asked for a timestamp.
+    // The commit timestamp must exceed every read timestamp, even if the commit skips the TSO request.
     run.raiseMinCommitTs(reads.newestTs + 1n);
     const size = { keys: mutations.length, sizeBytes: run.sizeBytes };
     settings.details?.addMutations(size.keys, size.sizeBytes);
@@ -75,7 +73,7 @@ function storedOf({ reads }: TransactionData): Pick<SnapshotSource, "batchGet"> 
   return { batchGet: (keys, operation) => reads.many(keys, { operation, writes, validates: "nothing" }) };
 }
 
-/** Commits what has mostly left the buffer before. */
+/** Commits a pipelined transaction: flushes the remaining writes, then commits the primary. */
 async function commitFlushed(
   source: CommitSource,
   pipeline: Pipeline,
@@ -119,7 +117,7 @@ function sizeOf({ keyCount, sizeBytes }: Pipeline): { readonly keys: number; rea
   return { keys: keyCount, sizeBytes };
 }
 
-/** Tells those who observe the client. */
+/** Emits the `commit` event. */
 function tellCommit(
   run: CommitRun,
   operation: Operation,
@@ -149,7 +147,7 @@ function tellCommit(
   });
 }
 
-/** What `onCommit` is told when the last flush has failed. */
+/** The `onCommit` argument when the final flush fails. */
 function flushInfoOf(
   { startTs }: TransactionData["txn"],
   end: Pick<CommitInfo, "commitTs" | "error">,
@@ -164,7 +162,6 @@ function flushInfoOf(
   });
 }
 
-/** What is committed, and how. */
 function committerOptionsOf(
   { data, commitWait, keepAlive }: CommitSource,
   plan: CommitPlan,
@@ -192,7 +189,6 @@ function committerOptionsOf(
   };
 }
 
-/** What `onCommit` is told. */
 function commitInfoOf(
   run: CommitRun,
   { commitTs, error }: Pick<CommitInfo, "commitTs" | "error">,

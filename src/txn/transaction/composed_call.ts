@@ -1,30 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
-// Calls of the package that are made of several calls of a transaction. The transaction has to know the whole of
-// one: its user awaits that, and may forget to.
+// Library calls that consist of several transaction calls, such as a collection's `put`. The transaction
+// tracks each as a whole, so that commit detects a missing `await`.
 
-/** What a transaction does with such a call. */
 export interface ComposedCall {
-  /** As in errors, such as `"collection.put"`. */
+  /** The name used in errors, such as `"collection.put"`. */
   readonly name: string;
-  /** Names of the calls that it makes, which errors do not list beside it. */
+  /** The names of its nested calls, which errors omit. */
   readonly parts: readonly string[];
 }
 
 // Registered globally, because after a hot reload the transaction belongs to another copy of this module.
-/** How transactions of this package take such a call. */
+/** The transaction method that tracks a composed call. */
 export const COMPOSED: unique symbol = Symbol.for("@tikv/client/composedCall");
-/** How they report the length of the longest key that a view accepts. */
+/** The transaction method that returns a view's maximum key length. */
 export const MAX_KEY_BYTES: unique symbol = Symbol.for("@tikv/client/maxKeyBytes");
-/** How they expose their core and the prefix of a view, to the log and to live queries. */
+/** The transaction method that exposes the core and the view's prefix to logs and live queries. */
 export const CORE: unique symbol = Symbol.for("@tikv/client/transactionCore");
 
-/** Whatever takes such calls. */
 export interface Composing {
   [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T>;
   [MAX_KEY_BYTES](): number;
 }
 
-/** Runs the work as one call of `target`, if that is a transaction. */
+/** Runs `work` as one tracked call if `target` is a transaction. */
 export function runComposed<T>(target: object, call: ComposedCall, work: () => Promise<T>): Promise<T> {
   return COMPOSED in target ? (target as Composing)[COMPOSED](call, work) : work();
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// One transaction in bytes: its buffer, its locks, its state. What users see is in `view.ts`.
+// The byte-level transaction: write buffer, locks and lifecycle. `view.ts` wraps it in the public API.
 
 import { onAborted } from "../../async/abort_listeners.ts";
 import type { Operation } from "../../async/operation.ts";
@@ -35,11 +35,10 @@ import { TransactionReads } from "./reads.ts";
 import type { SnapshotSource } from "./source.ts";
 import { type WriteGuard, WriteGuards } from "./write_guards.ts";
 
-/** What a transaction is made of. */
 export interface TransactionParts {
   readonly txn: TxnIdentity;
   readonly settings: TxnSettings;
-  /** The moment that it reads: its start, or one before that. */
+  /** The start timestamp, or an earlier one from the `startTs` option. */
   readonly readTs: Timestamp;
   readonly defaults: CallOptions;
   readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
@@ -48,7 +47,7 @@ export interface TransactionParts {
   readonly hooks?: AttemptHooks | undefined;
 }
 
-/** The life of one transaction. */
+/** Owns a transaction's state machine (see `state.ts`) and releases its resources when it ends. */
 export class TransactionCore implements TransactionData {
   readonly txn: TxnIdentity;
   readonly settings: TxnSettings;
@@ -60,15 +59,15 @@ export class TransactionCore implements TransactionData {
   readonly hooks: AttemptHooks | undefined;
   readonly #heartbeat: Heartbeat;
   readonly #defaults: CallOptions;
-  /** Aborted when the transaction is over; made when somebody begins to wait for something. */
+  /** Aborted when the transaction ends. Created lazily by the first async call. */
   #over: AbortController | undefined;
   readonly #calls = new TransactionCalls();
   #state: TransactionState = states.active();
   #run: CommitRun | undefined;
   #guards: WriteGuards | undefined;
-  /** Set while it would be told that the client is closed. */
+  /** Unsubscribes from the client's `closing` signal. */
   #stopWatching: (() => void) | undefined;
-  /** Held until it ends. */
+  /** Keeps the client from becoming idle until the transaction ends. */
   #idleness: Idleness | undefined;
   #afterLife: Timer | undefined;
   #commitWait: CommitWait | undefined;
@@ -116,48 +115,43 @@ export class TransactionCore implements TransactionData {
     return this.#state;
   }
 
-  /** Whether its writes have pessimistic locks when it is committed. */
   get commitsLocked(): boolean {
     return this.settings.isPessimistic || this.reads.ts !== this.txn.startTs;
   }
 
-  /** Whether there is nothing of it that could be committed, now or later. */
+  /** Whether the transaction is rolled back or rolling back. */
   get isUndone(): boolean {
     return this.#state.name === "rolled-back" || this.#state.name === "rolling-back";
   }
 
-  /** Whether nothing was written nor locked. */
   get isReadOnly(): boolean {
     return this.keyCount === 0 && (!this.settings.isPessimistic || this.locks.size === 0);
   }
 
-  /** Keys that it has written or locked. */
+  /** The number of keys written or locked, including flushed ones. */
   get keyCount(): number {
     return this.buffer.keyCount + (this.pipeline?.keyCount ?? 0);
   }
 
-  /** Bytes of what it has written. */
   get sizeBytes(): number {
     return this.buffer.sizeBytes + (this.pipeline?.sizeBytes ?? 0);
   }
 
-  /** Bytes of memory that its writes take. */
   get memoryBytes(): number {
     return this.buffer.memoryBytes + (this.pipeline?.memoryBytes ?? 0);
   }
 
-  /** The names of the calls that its user awaits. */
+  /** The names of the in-flight calls. */
   get callNames(): readonly string[] {
     return this.#calls.names;
   }
 
-  /** Throws when the transaction is over, or about to be. */
   assertActive(what: string): void {
     if (this.#state.name !== "active") throw overError(what, this.#state);
     this.pipeline?.assertAlive();
   }
 
-  /** The defaults of calls that end with the transaction. */
+  /** Call defaults, with a signal that aborts when the transaction or the current statement ends. */
   get defaults(): CallOptions {
     const { signal, timeoutMs } = this.#defaults;
     const { signal: end } = this.#over ??= new AbortController();
@@ -165,14 +159,15 @@ export class TransactionCore implements TransactionData {
     return { timeoutMs, signal: eitherOf(signal, over) };
   }
 
-  /** Begins a call that its user awaits. The commit refuses to go on while it runs. */
+  /** Tracks an async call. Commit is rejected while it is in flight. */
   call<T>(call: NotedCall, work: () => Promise<T>): Promise<T> {
     return this.#calls.begin(call, work);
   }
 
   /**
-   * Undoes what a pipelined transaction has flushed when nobody can commit it any more: its locks would be kept
-   * alive for a day. Locks that a pessimistic one has taken stay, as they may be all that it is there for.
+   * Rolls back a pipelined transaction that has flushed if `handle`, which every view references, is
+   * garbage-collected. Otherwise the heartbeat would keep its locks alive for a day. Pessimistic locks are
+   * kept, because holding them may be the transaction's whole purpose.
    *
    * @param handle what everybody has who can end it
    */
@@ -181,7 +176,7 @@ export class TransactionCore implements TransactionData {
     if (pipeline === undefined) return;
     const { environment: { clock }, observe } = session.settings;
     this.#afterLife = clock.afterLife?.(handle, async () => {
-      // Somebody may wait for what it reads.
+      // A caller may still be awaiting a read.
       await this.#calls.settled();
       if (this.#state.name !== "active" || !pipeline.hasFlushed) return;
       const message =
@@ -191,7 +186,7 @@ export class TransactionCore implements TransactionData {
     });
   }
 
-  /** Does one awaited call as an operation. */
+  /** Runs an async call as an operation with the transaction's defaults. */
   async run<T>(
     name: string,
     options: CallOptions | undefined,
@@ -203,13 +198,13 @@ export class TransactionCore implements TransactionData {
     return await runOperation(this.txn.session, start, work);
   }
 
-  /** Does a step that the caller waits for; see `details`. */
+  /** Runs a foreground step and records its duration in `details`. */
   measured<T>(step: TransactionStep, operation: Operation, work: () => Promise<T>): Promise<T> {
     const { details } = this.settings;
     return measured({ details, session: this.txn.session }, { ...YOUNG, step, operation }, work);
   }
 
-  /** Locks keys before anything is read, and reads from then on at the moment of the locks. */
+  /** Locks keys before the first read, and advances the read timestamp to their forUpdateTs. */
   async lockAhead(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
     this.#watchClosing({ holdsLocks: true });
     await this.measured("lock", operation, () => lockAhead(this, keys, operation));
@@ -219,12 +214,12 @@ export class TransactionCore implements TransactionData {
     return this.#guards;
   }
 
-  /** Has the value that a buffered write replaces checked before the write is sent. */
+  /** Registers a check of the stored value, which runs before the key's write is sent. */
   guard(key: Uint8Array, guard: WriteGuard): void {
     (this.#guards ??= new WriteGuards()).add(key, guard);
   }
 
-  /** Adds to what the commit has to wait for; `timeoutMs` is what the caller gave for it. */
+  /** Raises the commit-wait timestamp. `timeoutMs`, if given, replaces the previous timeout. */
   commitAfter(wait: CommitWait, timeoutMs: number | undefined): void {
     const before = this.#commitWait ?? wait;
     this.#commitWait = {
@@ -233,7 +228,7 @@ export class TransactionCore implements TransactionData {
     };
   }
 
-  /** Commits, as one call of the user's. Called again it is the same commit. */
+  /** Idempotent: later calls return the same promise. */
   commit(options?: CallOptions): Promise<CommitResult> {
     return this.#ending ??
       this.#begin((work) =>
@@ -241,7 +236,10 @@ export class TransactionCore implements TransactionData {
       );
   }
 
-  /** Ends the transaction as a body that is done wants it: by its own end, or with a commit. */
+  /**
+   * Commits after the callback of `client.transaction()` returns, unless the callback has already committed
+   * or rolled back.
+   */
   async finish(operation: Operation): Promise<void> {
     this.#calls.forget();
     if (this.#ending === undefined && this.#rollback !== undefined) return await this.#rollback;
@@ -253,10 +251,10 @@ export class TransactionCore implements TransactionData {
       }));
   }
 
-  /** Takes the locks away and forgets the writes. Called again it is the same rollback. */
+  /** Releases the locks and discards the writes. Idempotent. */
   rollback(options?: CallOptions): Promise<void> {
     if (this.#rollback !== undefined) return this.#rollback;
-    // A commit that has failed has done it already.
+    // A failed commit has already rolled back.
     if (this.#state.name === "rolled-back") return Promise.resolve();
     if (this.#state.name !== "active") return Promise.reject(overError("roll back", this.#state));
     this.txn.session.running?.assertInScope();
@@ -268,7 +266,7 @@ export class TransactionCore implements TransactionData {
     );
   }
 
-  /** Ends the transaction for a reason, within an operation that may be over itself. */
+  /** Rolls back after a failure, in the background if the operation has expired or the client is closing. */
   async abandon(reason: unknown, operation: Operation): Promise<void> {
     this.#calls.forget();
     if (this.#state.name === "committing") await this.#ending?.catch(() => {});
@@ -279,7 +277,7 @@ export class TransactionCore implements TransactionData {
     await this.#rollback;
   }
 
-  /** Ends the transaction for a reason at once; its locks are taken away in the background. */
+  /** Marks the transaction rolled back immediately, and releases its locks in the background. */
   fail(reason: unknown): void {
     if (this.#state.name !== "active") return;
     this.#move(states.rollingBack(reason));
@@ -294,7 +292,7 @@ export class TransactionCore implements TransactionData {
     this.#move(states.rolledBack(reason));
   }
 
-  /** At the end of a scope: what is not committed is rolled back, and nothing is thrown. */
+  /** Implements `await using`: rolls back unless a commit has started, and ignores a commit's error. */
   async dispose(): Promise<void> {
     if (this.#state.name === "committing") await this.#ending?.catch(() => {});
     else if (this.#state.name === "active" || this.#state.name === "rolling-back") {
@@ -336,14 +334,15 @@ export class TransactionCore implements TransactionData {
     } catch (error) {
       if (this.#run?.doubt !== undefined && error === this.#run.doubt) {
         this.#move(states.undetermined(error));
-        // What has been written stays; what has not would keep others away for as long as its lock lives. A
-        // prewrite that is still on its way needs no lock where nobody has written meanwhile.
+        // Prewritten locks are unaffected. Release the remaining pessimistic locks, which would block others
+        // until their TTL expires. An in-flight prewrite still succeeds without its lock if there is no newer
+        // write.
         this.locks.releaseInBackground("committed");
         this.#settle(this.#run.options.primary);
       } else {
         this.#move(states.rollingBack(error));
         this.pipeline?.undo();
-        // The committer cleans up what it knows of, once there is one.
+        // Once started, the committer rolls back its own mutations.
         if (this.#run === undefined) this.locks.releaseInBackground("undone");
         else this.locks.releaseDoubtful("undone");
         this.#move(states.rolledBack(error));
@@ -355,8 +354,8 @@ export class TransactionCore implements TransactionData {
   }
 
   /**
-   * Ends in the background what nobody knows the end of: its locks would keep others away for as long as they
-   * live. What is on its way has time to arrive before that.
+   * Resolves an undetermined transaction in the background, so that its locks do not block others until their
+   * TTL expires. The delay lets in-flight requests arrive first.
    */
   #settle(primary: Uint8Array): void {
     const { settings: { environment: { clock } }, closing } = this.txn.session;
@@ -378,13 +377,13 @@ export class TransactionCore implements TransactionData {
     this.pipeline?.undo();
     if (this.#hasLoose) {
       try {
-        // A lock that is still being taken is given back with the others.
+        // Wait for in-flight lock requests, so that their locks are released too.
         await run(async (operation) => {
           await operation.deadline.race(this.#calls.settled(), "wait for pending calls");
           await this.locks.release(operation);
         });
       } catch (error) {
-        // Nobody keeps them alive, so they go away by themselves if that does not help either.
+        // The heartbeat has stopped, so the locks expire even if this fails too.
         this.locks.releaseInBackground("undone");
         const message = "Failed to release the locks of a transaction in time; continuing in the background";
         this.txn.session.settings.observe({ type: "warning", message, cause: error });
@@ -393,12 +392,12 @@ export class TransactionCore implements TransactionData {
     this.#move(states.rolledBack(reason));
   }
 
-  /** Whether something of it has to be looked after when it is over. */
+  /** Whether the transaction may hold locks or has calls in flight. */
   get #hasLoose(): boolean {
     return this.locks.mayHold || this.#calls.names.length > 0;
   }
 
-  /** Ends what runs and lets nothing begin any more. */
+  /** Stops the heartbeat and the pipeline, aborts in-flight calls and frees the buffered values. */
   #end(): void {
     const state = this.#state;
     if (state.name === "rolling-back" || state.name === "rolled-back") {
@@ -410,9 +409,9 @@ export class TransactionCore implements TransactionData {
     this.#heartbeat.close();
     this.pipeline?.stop();
     this.#calls.forget();
-    // Mostly nobody is there to be told why, and an error of its own would be the dearest part of the end.
+    // Creating an error would dominate the cost of ending, so share one if no call is in flight.
     this.#over?.abort(this.#calls.isIdle ? OVER : overError("go on", this.#state));
-    // Whoever keeps a handle that is over does not keep what it has written.
+    // A retained handle of a finished transaction must not retain its values.
     this.buffer.discardValues();
     this.#guards = undefined;
     this.reads.readSet?.drop();
@@ -437,7 +436,7 @@ export class TransactionCore implements TransactionData {
     });
   }
 
-  /** A client that is closed takes the locks of what is still going on away. */
+  /** Rolls back when the client closes, if the transaction holds locks. */
   #watchClosing({ holdsLocks = this.settings.isPessimistic } = {}): void {
     if (this.#stopWatching !== undefined || (!holdsLocks && this.pipeline?.hasFlushed !== true)) return;
     const { closing } = this.txn.session;
@@ -449,7 +448,7 @@ export class TransactionCore implements TransactionData {
   }
 }
 
-/** What helps against a full buffer. */
+/** The hint in the error for a full buffer. */
 function adviceFor({ pipelined, isPessimistic }: TxnSettings): string | undefined {
   if (pipelined !== undefined) return "await txn.ready() between writes to let the buffer drain";
   return isPessimistic ? undefined : "{ pipelined: true } allows larger transactions";
@@ -461,10 +460,10 @@ function flagsOf({ exists, isShared }: HeldLock): FlagChange[] {
   return flags;
 }
 
-/** Requests of a commit that was given up seldom arrive later than this. */
+/** Requests of an abandoned commit rarely arrive later than this. */
 const LATE_MS = 5_000;
 /** client-go's `PessimisticRollback` budget. */
 const ROLLBACK_MS = 20_000;
 
-/** Ends what was read ahead of the user, who is not told of it. */
+/** The abort reason for prefetches, which the caller never sees. */
 const OVER = new DOMException("The transaction has ended", "AbortError");

@@ -7,8 +7,8 @@ import type { TransactionRead } from "./reads.ts";
 import type { SnapshotSource } from "./source.ts";
 
 /**
- * Counts the keys that a scan of the transaction would return: the stores count its snapshot, and the keys that
- * the transaction sees differently are taken out and counted separately.
+ * Counts the keys that a scan would return. The stores count the snapshot, and the total is corrected for
+ * keys that the transaction has written or locked.
  */
 export async function countKeys(
   { buffer, reads }: TransactionData,

@@ -11,7 +11,10 @@ import type { TxnSettings } from "./options.ts";
 import type { TransactionReads } from "./reads.ts";
 import type { WriteGuards } from "./write_guards.ts";
 
-/** What a transaction has, for whatever works on it. Its life is not among it: only the core ends it. */
+/**
+ * The transaction state that reads, writes and commit operate on. Only `TransactionCore` changes the
+ * lifecycle state.
+ */
 export interface TransactionData {
   readonly txn: TxnIdentity;
   readonly settings: TxnSettings;
@@ -20,21 +23,24 @@ export interface TransactionData {
   readonly reads: TransactionReads;
   /** Opens the snapshot in which a serializable commit repeats its reads. */
   readonly validationSource: ValidationSource;
-  /** What has left the buffer before the commit; undefined where nothing does. */
+  /** Undefined unless the transaction is pipelined. */
   readonly pipeline: Pipeline | undefined;
   /** Undefined unless a write has a guard. */
   readonly guards: WriteGuards | undefined;
-  /** Undefined unless it is an attempt of a call that can queue for its keys. */
+  /** Set for attempts of `client.transaction()` that can queue for contended keys. */
   readonly hooks: AttemptHooks | undefined;
-  /** Whether its writes have pessimistic locks when it is committed. */
+  /** Whether the written keys are pessimistically locked before prewrite. */
   readonly commitsLocked: boolean;
-  /** Throws when the transaction is over, or about to be. */
+  /** Throws `misuse` once commit or rollback has started. */
   assertActive(what: string): void;
 }
 
-/** What a retried call observes of its attempts. */
+/** Hooks by which the retry loop observes each attempt. */
 export interface AttemptHooks {
-  /** Throws a conflict if the commit has no chance. Returns whether it must fail rather than wait for a lock. */
+  /**
+   * Throws a write conflict if the commit is bound to fail. Returns whether it must fail instead of waiting
+   * for a lock.
+   */
   beforeCommit(data: TransactionData): boolean;
   /** Called while the writes and the read set still exist. */
   onRollback(data: TransactionData, cause: unknown): void;

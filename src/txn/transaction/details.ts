@@ -17,7 +17,7 @@ export interface WriteTally {
   readonly totalMs: number;
   /** Time with at least one request in flight. */
   readonly busyMs: number;
-  /** How many regions they went to. */
+  /** The number of distinct regions. */
   readonly regions: number;
   /** The slowest request. */
   readonly slowest: SlowestRequest;
@@ -27,7 +27,7 @@ export interface WriteTally {
 export interface SlowestRequest {
   readonly ms: number;
   readonly regionId: bigint;
-  /** The store that led the region when it was sent. */
+  /** The store of the region's leader when the request was sent. */
   readonly storeId: bigint;
 }
 
@@ -41,7 +41,7 @@ export interface StepTally {
 export interface WriteTime {
   /** Time waiting for latches held by other writes to the same keys. */
   readonly latchMs: number;
-  /** Waiting for pessimistic locks of others. */
+  /** Time waiting for other transactions' pessimistic locks. */
   readonly lockWaitMs: number;
   /** Processing time before the Raft proposal. */
   readonly processMs: number;
@@ -92,7 +92,7 @@ export class TransactionDetails {
   readonly reads: ReadDetails = new ReadDetails();
   readonly #requests = new Map<string, Tally>();
   readonly #steps = new Map<TransactionStep, StepTally>();
-  /** Waits, locks that were met, and time of stores. */
+  /** Reused for the backoffs, locks and server timings of writes. */
   readonly #writes = new ReadDetails();
   #writeTime: WriteTime = NO_WRITE_TIME;
   #attempts = 0;
@@ -255,7 +255,7 @@ export class TransactionDetails {
   }
 
   /**
-   * Notes a request that goes out; what it returns notes its end.
+   * Records the start of a request, and returns a function that records its end.
    *
    * @internal
    */
@@ -313,7 +313,7 @@ interface Tally {
   totalMs: number;
   busyMs: number;
   slowest: SlowestRequest;
-  /** The regions. */
+  /** Region IDs. */
   readonly ids: Set<bigint>;
   inFlight: number;
   busySince: number;
@@ -321,7 +321,7 @@ interface Tally {
 
 function writeTimeOf({ writeDetail: one }: ExecDetailsV2): WriteTime {
   if (one === undefined) return NO_WRITE_TIME;
-  // Both parts of the log go on at the same time; the slower one counts.
+  // Local persistence and replication run in parallel, so the slower one counts.
   const logNs = [one.persistLogNanos, one.commitLogNanos].reduce((a, b) => (a > b ? a : b));
   return {
     latchMs: Number(one.latchWaitNanos) / NS_PER_MS,

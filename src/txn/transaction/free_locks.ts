@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Locks of keys that nobody else has locked: the others are passed over.
 
 import type { Operation } from "../../async/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
@@ -9,11 +8,9 @@ import type { TransactionData } from "./data.ts";
 import { type LockedValue, lockKeys, type LockRequest } from "./locks.ts";
 
 /**
- * Locks those of the keys that are free, and tells of them.
- *
- * A store that must not wait refuses a whole request for its first locked key, and names that
- * (`AcquirePessimisticLock` in `src/storage/txn/commands/acquire_pessimistic_lock.rs` of TiKV at 8e964719). So
- * this costs one request more for each key that is passed over.
+ * Implements `skipLocked`: locks the keys that no other transaction holds. In no-wait mode TiKV fails the
+ * whole request at the first locked key (`commands/acquire_pessimistic_lock.rs` at 8e964719), so each skipped
+ * key costs one more request.
  */
 export async function lockFreeKeys(
   data: TransactionData,

@@ -7,8 +7,8 @@ import type { CommitMutation } from "../commit/mutation.ts";
 import type { CommitResult, TransactionData } from "./data.ts";
 
 /**
- * Commits under the latches of the client, if it has any. A transaction that has locked its keys has done so
- * in the cluster, which keeps others away for longer than a latch would.
+ * Commits under the client's local latches, if enabled. A transaction with pessimistic locks skips them,
+ * since its locks already exclude other writers.
  */
 export async function commitLatched(
   data: TransactionData,
@@ -41,7 +41,7 @@ export async function commitLatched(
     hold.release(result.commitTs, new KeySet(checked));
     return result;
   } finally {
-    // What failed, or may have, teaches the others nothing.
+    // A failed or undetermined commit records no commit timestamp in the latches.
     hold.release();
   }
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Locking as a transaction does it: in an optimistic one that is a note for the commit.
+// Key locking. A pessimistic transaction sends lock requests; an optimistic one only flags the keys for
+// prewrite.
 
 import type { Operation } from "../../async/operation.ts";
 import { compareBytes } from "../../bytes/compare.ts";
@@ -12,25 +13,23 @@ import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.t
 import type { TransactionData } from "./data.ts";
 import type { Validated } from "./reads.ts";
 
-/** What is locked, and what is to be known of it. */
 export interface LockRequest {
   readonly keys: readonly Uint8Array[];
   readonly waitMs: number;
   readonly isShared: boolean;
   readonly wants: "nothing" | "existence" | "values";
   readonly onlyIfExists: boolean;
-  /** A serializable commit does not validate what is read. */
+  /** Excludes the result from serializable validation. */
   readonly isUnvalidated?: boolean | undefined;
 }
 
-/** What is known of a key that was locked. */
 export interface LockedValue {
   readonly exists: boolean;
-  /** Undefined when it was not asked for, or there is none. */
+  /** Undefined if the value was not requested or the key does not exist. */
   readonly value: Uint8Array | undefined;
 }
 
-/** Locks keys, and tells of them what was asked for. The transaction's own writes count. */
+/** Locks keys and returns their existence or values, with the transaction's own writes applied. */
 export async function lockKeys(
   data: TransactionData,
   request: LockRequest,
@@ -77,19 +76,19 @@ async function lockNow(
     if (isShared && isWritten(data, key)) {
       throw new TikvError("misuse", "Cannot lock the key in share mode: the transaction has written it");
     }
-    // Room for what is to be noted of it is made sure of while there is no lock yet.
+    // Check the buffer limits before acquiring the lock.
     if (!onlyIfExists) buffer.updateFlags(key, []);
     targets.push({ key, shouldNotExist: isInsert(data, key) });
   }
   const values = wants === "values" || onlyIfExists;
-  // What is not there is not locked: that it was not there is as of a time then.
+  // Missing keys stay unlocked, so fix the statement's read timestamp before observing their absence.
   if (onlyIfExists) await statement?.source(operation);
   const wishes = {
     forUpdateTs: statement?.readTs,
     waitMs,
     isShared,
     returnsValues: values,
-    // What a later insert has to know; a lock that is held is not asked for again.
+    // A later insert needs the key's existence, and a held lock is not requested again.
     checksExistence: !values,
     locksOnlyIfExists: onlyIfExists,
     isFair: data.settings.fairLocking,
@@ -99,7 +98,7 @@ async function lockNow(
     locked = await locks.lock(targets, wishes, operation);
   } catch (error) {
     if (!operation.deadline.isAbortReason(error)) statement?.onLockFailure(error, targets);
-    // The caller may catch it and go on, knowing that the key exists.
+    // The caller may catch the error and depend on the key's existence.
     if (error instanceof KeyExistsError) {
       log?.addKey({ key: error.key, exists: true, value: undefined, ts: 0n });
     }
@@ -114,7 +113,7 @@ async function lockNow(
     if (validates === "nothing" || log === undefined || isWritten(data, key)) continue;
     log.addKey({ key, exists, value: validates === "values" ? value : undefined, ts });
   }
-  // Those that were locked before. Nobody has written them since.
+  // Read the keys that were already locked; no other transaction can have written them since.
   const known = wants === "nothing" ? [] : keys.filter((key) => !result.has(key));
   if (known.length > 0) {
     const found = await data.reads.many(known, { operation, writes: data.buffer, validates });
@@ -131,7 +130,7 @@ function validatedOf({ wants, isUnvalidated }: LockRequest): Validated {
   return isUnvalidated === true ? "nothing" : wants;
 }
 
-/** What the transaction has written itself is what it sees. */
+/** Applies the transaction's buffered writes to the result. */
 function overlay({ buffer }: Pick<TransactionData, "buffer">, result: KeyMap<LockedValue>): void {
   for (const key of result.keys()) {
     const pending = buffer.get(key);

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a transaction is built on, with a note of what everything takes. Nothing of this is there for
-// those who do not ask.
+// Wrappers that record `TransactionDetails`. They are installed only if the `details` option is set.
 
 import type { Operation } from "../../async/operation.ts";
 import type { RequestSender } from "../../plan/dispatch.ts";
@@ -12,7 +11,7 @@ import type { LockBreaker } from "../identity.ts";
 import type { TransactionDetails, TransactionStep } from "./details.ts";
 import type { TxnSession } from "../session.ts";
 
-/** The session whose requests and timestamps are counted. */
+/** Wraps a session to record its requests and TSO waits. */
 export function measuredSession(session: TxnSession, details: TransactionDetails): TxnSession {
   const { routing, oracle, settings } = session;
   const now = (): number => settings.environment.clock.now();
@@ -29,7 +28,7 @@ export function measuredSession(session: TxnSession, details: TransactionDetails
   };
 }
 
-/** The resolver of locks, with a note of what it is asked. */
+/** Wraps the lock resolver to record the number of locks and the time spent on them. */
 export function measuredLocks(
   locks: LockBreaker,
   { session, details }: { readonly session: TxnSession; readonly details: TransactionDetails },
@@ -48,13 +47,13 @@ export function measuredLocks(
   };
 }
 
-/** What is measured, and the operation whose waits belong to it. */
+/** A step, and the operation whose backoffs are attributed to it. */
 export interface MeasuredStep {
   readonly step: TransactionStep;
   readonly operation?: Operation | undefined;
 }
 
-/** Does something that a caller waits for, and notes how long that took. */
+/** Runs a foreground step and records its duration. */
 export async function measured<T>(
   { details, session }: {
     readonly details: TransactionDetails | undefined;

@@ -41,7 +41,7 @@ export interface CommitInfo {
   readonly hasOnePcFallback: boolean;
   /** Commit-wait statistics, if the commit had to wait; see `commitWait`. */
   readonly lag: CommitLag | undefined;
-  /** Why it failed; undefined when it did not. */
+  /** The error; undefined on success. */
   readonly error: unknown;
 }
 
@@ -51,9 +51,9 @@ export interface PlannedWrite {
   readonly key: Uint8Array;
   /** Undefined for a delete. */
   readonly value: Uint8Array | undefined;
-  /** It was written by `insert()`. */
+  /** Whether it was written by `insert()`. */
   readonly isInsert: boolean;
-  /** The transaction has locked the key. */
+  /** Whether the transaction has locked the key. */
   readonly isLocked: boolean;
 }
 
@@ -176,7 +176,7 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
    */
   readonly onFullDisk?: "refuse" | "write-almost-full" | "write-full" | undefined;
   /**
-   * Asks stores to sync writes to disk. TiKV 5.0 and later always do.
+   * Requires stores to sync writes to disk. TiKV 5.0 and later always do.
    *
    * @default {false}
    */
@@ -241,7 +241,7 @@ export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
 interface Converted extends schema.Call, CheckedRoute, CheckedContext {
   mode: BeginOptions["mode"];
   isolation: BeginOptions["isolation"];
-  /** Undefined where nothing is written before the commit. */
+  /** Undefined unless the transaction is pipelined. */
   pipelined: PipelinedSettings | undefined;
   commitWait: CommitWait | undefined;
   assertions: AssertionLevel;
@@ -252,7 +252,7 @@ interface Converted extends schema.Call, CheckedRoute, CheckedContext {
 
 type CheckedBegin = schema.Checked<BeginOptions, Converted>;
 
-/** {@linkcode BeginOptions} checked and completed, with what follows from them. */
+/** Validated {@linkcode BeginOptions}, with defaults and derived settings. */
 export interface TxnSettings extends CheckedBegin {
   readonly isPessimistic: boolean;
   readonly isSerializable: boolean;
@@ -262,23 +262,23 @@ export interface TxnSettings extends CheckedBegin {
   /** See {@linkcode CommitterOptions.yieldsToLocks}. */
   readonly yieldsToLocks?: boolean | undefined;
   readonly queueRole?: QueueRole | undefined;
-  /** Of all requests. */
+  /** Context fields of all requests. */
   readonly context: ContextFields | undefined;
-  /** Of those that write its data: with what changes how they are written. */
+  /** Context fields of write requests, which add `diskFullOpt` and `txnSource`. */
   readonly writeContext: ContextFields | undefined;
-  /** Undefined where all reads go to the leader. */
+  /** Undefined if all reads go to the leader. */
   readonly routes: Routes | undefined;
   readonly limits: BufferLimits;
 }
 
 type OfClient = Pick<Settings, "maxEntryBytes" | "labels" | "isolation">;
 
-/** Checks the options of a transaction that its caller ends. */
+/** Validates the options of `client.begin()`. */
 export function checkBeginOptions(options: BeginOptions, client: OfClient): TxnSettings {
   return withDerived(BEGIN.read(WHAT, options), client);
 }
 
-/** Checks the options of a retried transaction. */
+/** Validates the options of `client.transaction()`. */
 export function checkTransactionOptions(
   options: TransactionOptions,
   client: OfClient,
@@ -286,7 +286,6 @@ export function checkTransactionOptions(
   return withDerived(RUN.read(WHAT, options), client);
 }
 
-/** Checks and completes what the commit has to wait for. */
 export function checkCommitWait(wait: CommitWaitOptions): CommitWait {
   return COMMIT_WAIT.check("commitWait", wait);
 }
@@ -322,7 +321,7 @@ function withDerived<T extends Omit<CheckedBegin, "startTs"> & Pick<BeginOptions
   };
 }
 
-/** Refuses what cannot be had together with `pipelined`. */
+/** Rejects options that are incompatible with `pipelined`. */
 function assertPipelined(
   { mode, startTs, filter, commit }: Pick<BeginOptions, "mode" | "startTs" | "filter" | "commit">,
 ): void {
@@ -339,7 +338,7 @@ function assertPipelined(
   throw new TypeError(`Cannot use "pipelined" together with "${seen[0]}": ${seen[1]}`);
 }
 
-/** client-go's `PipelinedRequestSource`: dashboards know large transactions by it. */
+/** client-go's `PipelinedRequestSource`, by which dashboards identify pipelined transactions. */
 const PIPELINED_SOURCE = "external_pdml";
 
 const WHAT = "the options of the transaction";
@@ -357,7 +356,7 @@ const ASSERTION_LEVELS = {
 // `kvrpcpb.DiskFullOpt`.
 const DISK_FULL = { "refuse": 0, "write-almost-full": 1, "write-full": 2 };
 
-/** The rows that `begin()` and `transaction()` share. */
+/** The schema fields shared by `begin()` and `transaction()`. */
 const SHARED: schema.Fields<Omit<BeginOptions, "startTs">, CheckedBegin> = {
   ...schema.CALL,
   ...ROUTE,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What of a transaction has to be committed, and how that may be done.
+// Turns the write buffer into mutations, and selects the primary key and the eligible commit protocols.
 
 import { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
@@ -32,30 +32,28 @@ import { validatorOf } from "../serializable/validator_of.ts";
 import type { TransactionData } from "./data.ts";
 import { stampWrites } from "./stamp.ts";
 
-/** What is committed. */
 export interface CommitPlan {
-  /** In the order of their keys; not empty. */
+  /** Sorted by key; never empty. */
   readonly mutations: readonly CommitMutation[];
   readonly primary: Uint8Array;
   readonly canUseAsyncCommit: boolean;
   readonly canUseOnePc: boolean;
-  /** What is wrong by what its own locks have told. */
+  /** An assertion failure detected from the results of pessimistic locks. */
   readonly stashedError: TikvError | undefined;
-  /** Locks keys that the prewrite was to insert and others have locked; see {@linkcode lockUnlocked}. */
+  /** Locks the keys of lazy inserts whose prewrite encountered a lock; see {@linkcode lockUnlocked}. */
   readonly lockInserts: CommitterOptions["lockInserts"];
   readonly validate: CommitterOptions["validate"];
   readonly stamp?: CommitterOptions["stamp"];
 }
 
 /**
- * Plans the commit; undefined when there is nothing to commit. A pessimistic transaction locks here
- * what it has written without a lock: as of its reads, so that whoever wrote in between is noticed.
+ * Plans the commit, or returns undefined if there is nothing to commit. A pessimistic transaction first locks
+ * its unlocked writes with its read timestamp as forUpdateTs, which detects writes since then.
  *
- * So does every transaction that reads an older moment than its start. A prewrite finds only what was
- * written after the start, as the start is all that it knows. A pessimistic lock names a moment of its own,
- * and is a conflict when there is anything newer (`acquire_pessimistic_lock.rs` of TiKV). Such a lock may be
- * lost with its leader, and a prewrite takes its place when there is nothing newer than the start, which is
- * not enough here: so that looks at the moment as well, as for a lazy insert.
+ * So does a transaction whose read timestamp precedes its startTs: prewrite only detects conflicts after
+ * startTs, whereas a pessimistic lock detects those after forUpdateTs (TiKV's `acquire_pessimistic_lock.rs`).
+ * Such a lock can be lost in a leader change, and prewrite amends it if nothing is newer than startTs. That
+ * is too weak here, so these mutations use the constraint check, like lazy inserts.
  */
 export async function planOf(
   data: TransactionData,
@@ -64,7 +62,7 @@ export async function planOf(
 ): Promise<CommitPlan | undefined> {
   const { isPessimistic } = data.settings;
   if (isPessimistic && !hasWrites(data)) {
-    // What is written shows whether the locks are still there; here it is all there is to know.
+    // Without a prewrite to detect lost locks, only the local check remains.
     data.locks.assertKept();
     return undefined;
   }
@@ -91,13 +89,15 @@ export async function planOf(
   if (mutations.length === 0) return undefined;
   const { commit, acceptsCommitTs } = data.settings;
   const isShared = mutations.some(({ op }) => op === "shared-lock");
-  // A transaction of which something seems to be wrong must not be committed before that is found out.
+  // A commit that may still be rejected after prewrite needs 2PC: 1PC and async commit are decided by the
+  // prewrite.
   const validate = validatorOf(data, mutations);
   const isDecidable = !isShared && acceptsCommitTs === undefined && stashedError === undefined &&
     validate === undefined;
-  // A failed check leaves no trace, so recovery would find all locks of an async commit and commit it.
+  // A failed CheckNotExists writes nothing, so async commit recovery would find all locks and commit.
   const isRecoverable = mutations.every(({ op }) => op !== "check-not-exists");
-  // Readers wait for the prewrites of a validated commit, unseen by the deadlock detector. The holder may be one.
+  // Bound the wait: readers block on a validated commit's prewrite locks, invisibly to the deadlock detector,
+  // and the lock holder may be such a reader.
   const waitMs = validate === undefined ? Infinity : MAX_LOCK_WAIT_MS;
   const primary = primaryOf(data, mutations);
   if (data.commitsLocked) data.locks.usePrimary(primary);
@@ -121,7 +121,7 @@ function hasWrites({ buffer }: Pick<TransactionData, "buffer">): boolean {
   return buffer.stamped.length > 0 || !buffer.entries().next().done;
 }
 
-/** Keys whose write the caller does not want committed. Each is asked for once. */
+/** Returns the keys that the `filter` option excludes. Calls it once per key. */
 function filteredKeys(data: TransactionData): KeySet | undefined {
   const { filter } = data.settings;
   if (filter === undefined) return undefined;
@@ -139,9 +139,9 @@ function filteredKeys(data: TransactionData): KeySet | undefined {
 }
 
 /**
- * Locks keys of lazy inserts that turned out to be locked by others. That is how any write of a pessimistic
- * transaction waits: in line, and not for somebody who waits for this one. A store would tell the prewrite
- * to take such locks away, whoever has them: it is made for keys that have no locks of their own.
+ * Pessimistically locks the keys of lazy inserts that another transaction has locked, so that the wait is
+ * queued and deadlocks are detected. For such keys TiKV tells a pessimistic prewrite to resolve the lock even
+ * if its owner is alive, which is meant for keys that are never locked directly.
  */
 async function lockUnlocked(
   { buffer, locks, reads, txn }: TransactionData,
@@ -162,7 +162,7 @@ interface MissingLocks extends Pick<CommitterOptions, "isContended"> {
   readonly operation: Operation;
 }
 
-/** Returns the keys that it has locked. */
+/** Locks the mutated keys that have no pessimistic lock yet, and returns them. */
 async function lockMissing(
   data: TransactionData,
   { filtered, operation, isContended }: MissingLocks,
@@ -170,14 +170,14 @@ async function lockMissing(
   const { buffer, locks, reads, settings, txn } = data;
   const targets: LockTarget[] = [];
   const pace = new Pace(operation.deadline.clock);
-  // What an optimistic transaction only locks is a wish until now.
+  // An optimistic transaction's lock-only keys have not been locked in TiKV yet.
   for (const entry of buffer.entries(ALL_KEYS, { lockOnly: !settings.isPessimistic })) {
     if (pace.isOver()) await pace.next();
     const { key, flags } = entry;
     const facts = factsOf(data, entry, filtered);
     const shouldNotExist = isInsert(flags);
-    // What is not written needs no lock, and what the prewrite checks has none. An insert that was
-    // deleted again still has to find out that it was allowed to be one.
+    // Keys without a mutation need no lock, nor do lazy inserts, which prewrite checks. An insert that was
+    // later deleted still needs its existence check.
     const isOwed = opOf(facts) !== undefined || (shouldNotExist && !facts.isFiltered);
     const isLazy = !reads.isPast && hasFlag(flags, KEY_FLAG.needConstraintCheckInPrewrite);
     const held = locks.heldLock(key);
@@ -203,7 +203,7 @@ async function lockMissing(
   return new KeySet(targets.map(({ key }) => key));
 }
 
-/** As many as are under way at a time anyway; all that is noted of more would hold others up. */
+/** No more keys are in flight concurrently anyway, and preparing more would block the event loop. */
 const LOCKS_AT_ONCE = 16_384;
 
 function isInsert(flags: number): boolean {
@@ -216,7 +216,7 @@ const AS_OF_READS = {
   checksExistence: true,
   locksOnlyIfExists: false,
   isShared: false,
-  // Whoever wrote in between is to be noticed.
+  // Fair locking would lock despite a newer write, which must be a conflict here.
   isFair: false,
 } as const satisfies LockWishes;
 
@@ -235,7 +235,7 @@ function factsOf(
 }
 
 function lockOf({ settings, locks }: TransactionData, key: Uint8Array, flags: number): MutationFacts["lock"] {
-  // In an optimistic transaction it is a wish that the commit grants.
+  // An optimistic transaction only flags the key; the commit locks it.
   if (!settings.isPessimistic) return hasFlag(flags, KEY_FLAG.locked) ? "exclusive" : "none";
   const held = locks.heldLock(key);
   if (held === undefined) return "none";
@@ -261,8 +261,8 @@ function mutationOf(
 }
 
 /**
- * Refuses what would have been refused at once, had its lock been there already: stores do not check
- * again what a lock has checked.
+ * Repeats the checks of a write that was buffered before its key was locked. Prewrite does not recheck locked
+ * keys.
  */
 function assertAllowed({ locks, txn }: TransactionData, { op, key }: CommitMutation): void {
   if (op !== "shared-lock") locks.assertExclusive(key);
@@ -270,7 +270,7 @@ function assertAllowed({ locks, txn }: TransactionData, { op, key }: CommitMutat
   throw new KeyExistsError(keyExistsMessage(key, txn.session.settings.revealKeys), { key });
 }
 
-/** Whether what a lock told of its key is not what is asserted of it. */
+/** Returns an error if the existence reported by a key's lock contradicts its assertion. */
 function contradictionOf(
   { locks, txn }: TransactionData,
   { key, assertion }: CommitMutation,
@@ -291,7 +291,9 @@ function contradictionOf(
   );
 }
 
-/** A key without a lock of its own would look like a transaction that was never there. */
+/**
+ * The primary must be prewritten with an exclusive lock, or CheckTxnStatus would not find the transaction.
+ */
 function primaryOf({ locks }: TransactionData, mutations: readonly CommitMutation[]): Uint8Array {
   const { primary } = locks;
   const chosen = primary === undefined
@@ -307,7 +309,7 @@ function primaryOf({ locks }: TransactionData, mutations: readonly CommitMutatio
   throw new TikvError("misuse", `Cannot commit the transaction: ${seen}`);
 }
 
-/** Whether the lock of the primary has room for the names of all others. */
+/** Whether all secondary keys fit in the primary lock, as async commit requires. */
 function isSmall({ txn }: TransactionData, mutations: readonly CommitMutation[]): boolean {
   const { asyncMaxKeys, asyncMaxKeyBytes } = { ...COMMIT_LIMITS, ...txn.session.limits };
   if (mutations.length > asyncMaxKeys) return false;
@@ -317,15 +319,15 @@ function isSmall({ txn }: TransactionData, mutations: readonly CommitMutation[])
     keyBytes += mutation.key.length;
     largestBytes = Math.max(largestBytes, sizeOfMutation(mutation));
   }
-  // Beside a value that just fits into an entry of a store's log there is none.
+  // The primary lock and its value must fit in one Raft entry.
   const { maxEntryBytes } = txn.session.settings;
   const lockBytes = LOCK_ROOM_BYTES + keyBytes + BYTES_PER_SECONDARY * mutations.length;
   return keyBytes <= asyncMaxKeyBytes && largestBytes + Math.max(MIN_LOCK_BYTES, lockBytes) <= maxEntryBytes;
 }
 
-/** Of a primary lock within the default limits of async commit, with some to spare. */
+/** The size of a primary lock at the default async commit limits, plus a margin. */
 const MIN_LOCK_BYTES = 16 * 1024;
-/** The keyspace prefix and the length of a key. */
+/** Per-key overhead: the keyspace prefix and the length. */
 const BYTES_PER_SECONDARY = 8;
-/** Of a primary lock without its secondaries. */
+/** The allowance for a primary lock, excluding its secondaries. */
 const LOCK_ROOM_BYTES = 10 * 1024;

@@ -23,7 +23,7 @@ import { countKeys } from "./count.ts";
 import type { ReadView } from "./reads.ts";
 import { scanTransaction } from "./scan.ts";
 
-/** The reads of a transaction in bytes, with its writes as they are now, or as a statement has found them. */
+/** The byte-level reads of a transaction view, over the current buffer or a statement's snapshot of it. */
 export class TransactionSource implements ByteSource {
   readonly names: ReadNames = NAMES;
   readonly #core: TransactionCore;

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reads of a transaction: what it has written itself, over what is there of the keys that it has locked,
-// over what was there when it began.
+// Transaction reads. Read order: the write buffer, then locked keys at forUpdateTs, then the snapshot.
 
 import type { Operation } from "../../async/operation.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
@@ -13,38 +12,33 @@ import type { KeyRead, ReadLog, ReadSet } from "../serializable/read_set.ts";
 import type { SnapshotSource } from "./source.ts";
 import type { StatementRun } from "./statement_run.ts";
 
-/** What the reads of a transaction are made with. */
 export interface TransactionReadsParts {
   readonly txn: Pick<TxnIdentity, "startTs">;
   readonly locks: Pick<PessimisticLocks, "size" | "forUpdateTs" | "heldLock">;
-  /** The moment that it reads: its start, or one before that. */
+  /** The start timestamp, or an earlier one from the `startTs` option. */
   readonly readTs: Timestamp;
   /** Undefined under snapshot isolation. */
   readonly readSet: ReadSet | undefined;
   readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
 }
 
-/** How a transaction reads. */
 export interface TransactionRead {
   readonly operation: Operation;
-  /** Its writes. */
   readonly writes: BufferView;
-  /** What a serializable commit validates of the result. */
   readonly validates: Validated;
 }
 
-/** How a view of a transaction reads. */
 export interface ReadView extends Pick<TransactionRead, "writes"> {
-  /** Its reads stay out of the read set. */
+  /** Excludes the view's reads from the read set. */
   readonly isUnvalidated: boolean;
 }
 
-/** The part of a read's result that the transaction depends on. */
+/** The part of a read's result that a serializable commit validates. */
 export type Validated = "values" | "existence" | "nothing";
 
-/** What a transaction reads, and as of when. */
+/** Selects the snapshot for each read and records the result in the read set. */
 export class TransactionReads {
-  /** The run of a statement on current data that is on. */
+  /** The running attempt of a `current` statement, if any. */
   statement: StatementRun | undefined;
   readonly #parts: TransactionReadsParts;
   #snapshot: SnapshotSource;
@@ -57,54 +51,52 @@ export class TransactionReads {
     this.#snapshot = parts.snapshotAt(parts.readTs);
   }
 
-  /** The moment that it reads: its start, unless it was begun for an older one, or has locked keys ahead. */
+  /** The read timestamp: startTs, unless the `startTs` option or `lockAhead()` changed it. */
   get ts(): Timestamp {
     return this.#ts;
   }
 
-  /** The newest moment that anything of it has read. */
+  /** The largest timestamp of any read so far. */
   get newestTs(): Timestamp {
     return this.#newestTs;
   }
 
-  /** Whether that is older than its start, from which on stores find conflicts by themselves. */
+  /** Whether the read timestamp precedes startTs, so that prewrite alone would miss conflicts. */
   get isPast(): boolean {
     return this.#ts < this.#parts.txn.startTs;
   }
 
-  /** What was there at the moment that it reads. */
   get snapshot(): SnapshotSource {
     return this.#snapshot;
   }
 
-  /** What was there at another moment. */
+  /** Opens a snapshot at another timestamp. */
   at(ts: Timestamp): SnapshotSource {
     if (ts > this.#newestTs) this.#newestTs = ts;
     return this.#parts.snapshotAt(ts);
   }
 
-  /** What it has read; undefined under snapshot isolation. */
+  /** Undefined under snapshot isolation. */
   get readSet(): ReadSet | undefined {
     return this.#parts.readSet;
   }
 
-  /** Records a read that begins now. */
+  /** The log for a read that starts now. */
   get log(): ReadLog | undefined {
     return this.statement?.log ?? this.#parts.readSet?.main;
   }
 
-  /** Reads another moment from now on. */
+  /** Changes the read timestamp. */
   moveTo(ts: Timestamp): void {
     this.#ts = ts;
     this.#snapshot = this.at(ts);
   }
 
-  /** What is read of what others have written: by the statement that is on, if there is one. */
+  /** Returns the running statement's snapshot, or else the transaction's. */
   async source(operation: Operation): Promise<SnapshotSource> {
     return this.statement === undefined ? this.#snapshot : await this.statement.source(operation);
   }
 
-  /** Reads one key. */
   async one(
     key: Uint8Array,
     { operation, writes, validates }: TransactionRead,
@@ -123,7 +115,7 @@ export class TransactionReads {
     return value;
   }
 
-  /** Reads many keys; those without a value are not in the map. */
+  /** Omits missing keys. */
   async many(
     keys: readonly Uint8Array[],
     { operation, writes, validates }: TransactionRead,
@@ -160,8 +152,8 @@ export class TransactionReads {
   }
 
   /**
-   * Whether a key is locked as of a later moment than the transaction reads at. What is there then is what
-   * its write will replace: an older value would not be worth the lock.
+   * Whether a key is locked with a forUpdateTs above the read timestamp. Reads of it must return the latest
+   * value, which is the one a write will replace.
    */
   isNewerByLock(key: Uint8Array): boolean {
     const { locks } = this.#parts;
@@ -172,7 +164,10 @@ export class TransactionReads {
     return moment === undefined || lock.forUpdateTs > moment;
   }
 
-  /** What locked keys are read from: nobody has written one since its lock, so the newest of them will do. */
+  /**
+   * The snapshot for locked keys. They cannot change while locked, so the largest forUpdateTs serves all of
+   * them.
+   */
   atLocks(): SnapshotSource {
     return this.at(this.#parts.locks.forUpdateTs as Timestamp);
   }

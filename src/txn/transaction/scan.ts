@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Scans of a transaction: what it has written itself, over what is there of the keys that it has locked,
-// over what was there when it began.
+// Transaction scans merge the write buffer, locked keys at forUpdateTs and the snapshot, in that order of
+// precedence.
 
 import { copyBytes, EMPTY } from "../../bytes/concat.ts";
 import { compareBytes } from "../../bytes/compare.ts";
@@ -19,7 +19,7 @@ import type { SnapshotSource } from "./source.ts";
 
 /** Prepares a scan that merges `writes` over the transaction's snapshot. */
 export function scanTransaction(core: TransactionCore, scan: ScanRequest, view: ReadView): ScanPass {
-  // The scan belongs to the statement that it was begun in.
+  // A scan stays bound to the statement in which it was created.
   const { statement } = core.reads;
   const { session } = core.txn;
   const log = view.isUnvalidated ? undefined : core.reads.log;
@@ -49,15 +49,15 @@ async function* pagesOfLater(
 
 interface Layers {
   readonly writes: BufferView;
-  /** Pages of what was there when the transaction began. */
+  /** Scans the snapshot. */
   readonly read: (part: ScanRequest) => Pages;
   /** Adds a page to the read set. Pages that were only prefetched do not count. */
   readonly record: ((page: Omit<ScannedPage, "ts">) => void) | undefined;
 }
 
 /**
- * The pages of both. Each is put together in one go when it is asked for: writes that are made while
- * one is worked on show from the next one on.
+ * Merges the snapshot with the buffer, like client-go's `UnionIter`. Each page is merged on demand, so writes
+ * made while the caller processes a page are visible from the next one.
  */
 async function* unionPages(
   core: TransactionCore,
@@ -75,8 +75,8 @@ async function* unionPages(
         core.assertActive(scan.name);
         const { done, value: page } = await core.call({ name: scan.name }, () => pages.next());
         core.assertActive(scan.name);
-        // Behind the last key of a page there may be more; behind the last page there is not, unless
-        // the limit ended it.
+        // A page covers the range up to its last key. The end of the scan covers the rest, unless the limit
+        // was reached.
         const last: Uint8Array | undefined = done === true ? undefined : lastKeyOf(page);
         if (done === true && seen >= wanted) break;
         const range: KeyRange = last === undefined ? rest : upTo(last, rest, scan.reverse);
@@ -96,18 +96,19 @@ async function* unionPages(
     } finally {
       await pages.return();
     }
-    // What was deleted here made it come out short. More at a time, so that few rounds are enough.
+    // Buffered deletes left the result short of the limit. Double the fetch size to bound the number of
+    // rounds.
     wanted *= 2;
   }
 }
 
 interface PageAndWrites {
-  /** All that the snapshot has in the range. */
+  /** All stored entries in the range. */
   readonly page: readonly Entry[];
   readonly writes: BufferView;
 }
 
-/** A page with the locked keys of its range as they are since their locks; see `isNewerByLock()`. */
+/** Replaces the locked keys in a page's range with their latest values; see `isNewerByLock()`. */
 async function withLocked(
   core: TransactionCore,
   scan: ScanRequest,
@@ -139,7 +140,7 @@ function newerByLock({ locks, reads, buffer }: TransactionCore, range: KeyRange)
   return locked.size === 0 ? undefined : locked;
 }
 
-/** What is in a range, as pages of bounded size; the caller may write between two of them. */
+/** Merges buffered writes into stored entries, in bounded pages. The caller may write between pages. */
 function* mergedPages(
   { range, limit, batchSize = MAX_PAGE_KEYS, reverse, isKeysOnly }: ScanRequest,
   { page, writes }: PageAndWrites,
@@ -176,7 +177,7 @@ function* mergedPages(
   }
 }
 
-/** Below 0: the buffer's entry is next; above 0: the other one; 0: both are of one key. */
+/** Negative if the buffered entry comes first, positive if the stored one does, 0 for the same key. */
 function orderOf(
   own: BufferEntry | undefined,
   there: Entry | undefined,
@@ -188,7 +189,7 @@ function orderOf(
   return isReverse ? -order : order;
 }
 
-/** The part of a range until a key, with it. */
+/** Truncates a range after `key` in scan direction. */
 function upTo(key: Uint8Array, { start, end }: KeyRange, isReverse: boolean): KeyRange {
   return isReverse ? { start: key, end } : { start, end: keyAfter(key) };
 }
@@ -199,5 +200,5 @@ function lastKeyOf(page: readonly Entry[]): Uint8Array | undefined {
   return last && copyBytes(last.key);
 }
 
-// Entries of the buffer alone are in memory anyway; more at a time would only hold up the others.
+// Buffered entries are already in memory; larger pages would only block the event loop.
 const MAX_PAGE_KEYS = 1_024;

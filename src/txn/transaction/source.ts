@@ -8,15 +8,15 @@ import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
 import type { SnapshotScan } from "../snapshot/snapshot_scan.ts";
 
-/** What was there at one timestamp, in bytes. */
+/** Byte-level reads at one timestamp. */
 export interface SnapshotSource {
   readonly ts: Timestamp;
   get(key: Uint8Array, operation: Operation): Promise<Uint8Array | undefined>;
-  /** Those without a value are not in the map. */
+  /** Omits missing keys. */
   batchGet(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>>;
-  /** The pages of a range, read one ahead. */
+  /** Scans a range, prefetching one page. */
   scanPages(scan: SnapshotScan, calls: PageCalls): Pages;
-  /** The keys that were read one by one or in batches; none if there are more than `limit`. */
+  /** Returns the keys read by `get` and `batchGet`, or none if there are more than `limit`. */
   cachedKeys?(limit: number): Uint8Array[];
   /** The number of committed keys in a range. */
   count(range: KeyRange, operation: Operation): Promise<number>;

@@ -36,7 +36,7 @@ export async function stampWrites(
     const suffix = new DataView(key.buffer, prefix.length);
     suffix.setBigUint64(0, deadlineOf(windowMs));
     suffix.setUint32(8, index);
-    // As a lazy insert: without the check, a late prewrite would ignore the record of its own rollback.
+    // As for a lazy insert: without the check, a late prewrite would ignore its own rollback record.
     return { op: "insert", key, value, assertion: "none", check: commitsLocked ? "constraint" : "none" };
   });
   const windowMs = writes.reduce((least, { windowMs }) => Math.min(least, windowMs), Infinity);

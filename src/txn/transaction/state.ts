@@ -68,7 +68,7 @@ export type TransactionState =
 /** The tag of a state. */
 export type TransactionStateName = TransactionState["name"];
 
-/** Where a transaction can go from each state. */
+/** The allowed state transitions. */
 export const TRANSACTION_MOVES = {
   "active": ["committing", "rolling-back"],
   "committing": ["committed", "undetermined", "rolling-back"],
@@ -78,42 +78,31 @@ export const TRANSACTION_MOVES = {
   "rolled-back": [],
 } as const satisfies Readonly<Record<TransactionStateName, readonly TransactionStateName[]>>;
 
-/** The state of a new transaction. */
 export function active(): ActiveState {
   return { name: "active" };
 }
 
-/** The state while the commit runs. */
 export function committing(): CommittingState {
   return { name: "committing" };
 }
 
-/** The state after the commit; without a timestamp if there was nothing to commit. */
 export function committed(commitTs: Timestamp | undefined): CommittedState {
   return { name: "committed", commitTs };
 }
 
-/** The state after the answer to the commit of the primary was lost. */
 export function undetermined(cause: unknown): UndeterminedState {
   return { name: "undetermined", cause };
 }
 
-/** The state while locks are being taken away. */
 export function rollingBack(cause?: unknown): RollingBackState {
   return { name: "rolling-back", cause };
 }
 
-/** The state after the rollback. */
 export function rolledBack(cause?: unknown): RolledBackState {
   return { name: "rolled-back", cause };
 }
 
-/**
- * Moves a transaction to its next state, and returns that.
- *
- * A move that {@linkcode TRANSACTION_MOVES} does not list is a `TikvError` of kind `"misuse"`; its
- * cause is why the transaction is where it is, as far as that is known.
- */
+/** Returns `to`, or throws `misuse` if {@linkcode TRANSACTION_MOVES} does not allow the transition. */
 export function moveTransaction<S extends TransactionState>(from: TransactionState, to: S): S {
   const allowed: readonly TransactionStateName[] = TRANSACTION_MOVES[from.name];
   if (allowed.includes(to.name)) return to;
@@ -127,7 +116,7 @@ export function moveTransaction<S extends TransactionState>(from: TransactionSta
   );
 }
 
-/** The error of a call on a transaction that is over or about to be; it says how that came about. */
+/** The error for a call made after commit or rollback has started. */
 export function overError(what: string, state: TransactionState): TikvError<"misuse"> {
   const cause = "cause" in state ? state.cause : undefined;
   // A verb phrase, or the name of a call such as `txn.get` or `assertExists`.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A part of a transaction that takes effect as a whole, or not at all.
+// Statements: groups of writes within a transaction that are applied or undone together.
 
 import { TikvError } from "../../errors.ts";
 import * as schema from "../../config/schema.ts";
@@ -11,10 +11,10 @@ import type { StatementOptions } from "./api.ts";
 import type { TransactionCore } from "./core.ts";
 import { lockKeys } from "./locks.ts";
 
-/** A part of a transaction; it gets the writes as it has found them, for as long as it runs. */
+/** A statement's callback. `before` is the buffer as of the statement's start, valid while it runs. */
 export type StatementBody<T> = (before: BufferView) => Promise<T> | T;
 
-/** Runs a part of a transaction, once or until it has worked on current data. */
+/** Runs a statement. A `current` statement is retried on conflict. */
 export async function runStatement<T>(
   core: TransactionCore,
   body: StatementBody<T>,
@@ -25,7 +25,7 @@ export async function runStatement<T>(
   return current ? await runCurrent(core, body, { maxRuns, waitMs }) : await runOnce(core, body);
 }
 
-/** Runs it, and undoes its writes when it fails. Statements may be in one another. */
+/** Runs a possibly nested statement, and undoes its writes if it fails. */
 async function runOnce<T>(core: TransactionCore, body: StatementBody<T>): Promise<T> {
   const stage = core.buffer.stage();
   const outcome = await settle(async () => await body(core.buffer.snapshot(stage)));
@@ -81,7 +81,7 @@ async function runCurrent<T>(
         makeFinal(core, stage);
         return outcome.value;
       }
-      // What the body made of it does not count: it has seen data that is not current.
+      // Discard the outcome: the callback read stale data.
       undo(core, stage, conflict.error);
       if (runs >= maxRuns) throw conflict.error;
       if (run.log !== undefined) earlier.push(run.log);
@@ -90,12 +90,12 @@ async function runCurrent<T>(
     }
   } finally {
     core.reads.statement = undefined;
-    // Also after an exception from anywhere: the next statement must not find this one running.
+    // Also on unexpected errors, so that the next statement does not start in fair locking mode.
     locks.cancelFair();
   }
 }
 
-/** What the body has written without a lock is locked as of its reads, as by a statement of SQL. */
+/** Locks the statement's unlocked writes at its read timestamp, as SQL DML does. */
 async function lockWrites(core: TransactionCore, stage: number, waitMs: number): Promise<void> {
   const keys: Uint8Array[] = [];
   for (const { key, flags, write } of core.buffer.changes(stage)) {
@@ -147,7 +147,7 @@ function makeFinal(core: TransactionCore, stage: number): void {
   try {
     core.locks.doneFair();
   } catch (error) {
-    // There was no room to note the locks. They are held, and released with the transaction.
+    // The locks exceed the buffer limits. They stay held and are released with the transaction.
     undo(core, stage, error);
     throw error;
   }
@@ -159,14 +159,16 @@ function keep(core: TransactionCore, stage: number): void {
   core.buffer.release(stage);
 }
 
-/** Undoes the writes; whoever is over has nothing to undo. */
+/** Undoes the statement's writes, unless the transaction has ended. */
 function undo(core: TransactionCore, stage: number, cause: unknown): void {
   if (core.state.name !== "active") return;
   assertInnermost(core, stage, cause);
   core.buffer.cleanup(stage);
 }
 
-/** Two statements at once have mixed writes: there is no way to undo one and keep the other. */
+/**
+ * Concurrent statements interleave their writes, which cannot be undone separately, so the transaction fails.
+ */
 function assertInnermost(core: TransactionCore, stage: number, cause?: unknown): void {
   if (core.buffer.depth === stage) return;
   const error = new TikvError(

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// One run of a statement that works on current data.
 
 import type { Operation } from "../../async/operation.ts";
 import { shortKey } from "../../bytes/redact.ts";
@@ -11,25 +10,22 @@ import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.t
 import type { ReadLog } from "../serializable/read_set.ts";
 import type { SnapshotSource } from "./source.ts";
 
-/** What a run is made with. */
 export interface StatementRunParts {
   readonly txn: TxnIdentity;
   readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
   readonly log: ReadLog | undefined;
 }
 
-/** Why a statement has to be run again. */
+/** The reason to retry a statement. */
 export interface StatementConflict {
   readonly error: TikvError;
-  /** The key is locked by now: nobody else can be faster the next time. */
+  /** Whether the key is now locked, so that the retry cannot conflict on it and needs no backoff. */
   readonly isLocked: boolean;
 }
 
 /**
- * One run: as of when it reads, and whether that turned out to be too old.
- *
- * Its timestamp is that of its first read. Before that its locks are as of any time; after it, a key
- * that was written later and is locked now means that the reads may have missed just that.
+ * One attempt of a `current` statement. Its first read fixes its timestamp. Locking a key that was committed
+ * after that timestamp is a conflict, because the reads may have missed that write.
  */
 export class StatementRun {
   /** Records its reads in a serializable transaction. */
@@ -47,30 +43,29 @@ export class StatementRun {
     this.#snapshotAt = snapshotAt;
   }
 
-  /** Aborted when the run is over: calls that it has started end with it. */
+  /** Aborts the attempt's remaining calls when it ends. */
   get over(): AbortSignal {
     return this.#over.signal;
   }
 
-  /** The timestamp of its reads; undefined before the first one. */
+  /** Undefined before the first read. */
   get readTs(): Timestamp | undefined {
     return this.#readTs;
   }
 
-  /** Why it has to be run again; undefined if it has not. */
   get conflict(): StatementConflict | undefined {
     return this.#conflict;
   }
 
-  /** What it reads from. */
+  /** Returns the attempt's snapshot, fetching its timestamp on first use. */
   async source(operation: Operation): Promise<SnapshotSource> {
     const ts = this.#readTs ?? await this.#txn.session.oracle.timestamp(operation);
-    // Who asked at the same time may have been faster.
+    // A concurrent read may have set it first.
     this.#readTs ??= ts;
     return this.#source ??= this.#snapshotAt(this.#readTs);
   }
 
-  /** Looks at what was locked; throws when its reads are older than that. */
+  /** Throws a write conflict if a locked key was committed after the read timestamp. */
   onLocked(locked: readonly LockedKey[]): void {
     const { session } = this.#txn;
     for (const { target, forUpdateTs } of locked) {
@@ -91,7 +86,7 @@ export class StatementRun {
     }
   }
 
-  /** Looks at why keys could not be locked: to run it again may help. */
+  /** Records a lock failure that retrying the statement can fix. */
   onLockFailure(error: unknown, targets: readonly LockTarget[]): void {
     const isLate = TikvError.is(error) && error.kind === "write-conflict";
     if (isLate || this.#isBrokenDeadlock(error, targets)) {
@@ -99,12 +94,11 @@ export class StatementRun {
     }
   }
 
-  /** Ends the run, for a reason that the calls that are left get. */
   end(): void {
     this.#over.abort(new TikvError("misuse", "Cannot continue: the statement has ended"));
   }
 
-  /** The circle was one because of keys of the call that failed, which are free again. */
+  /** Whether the deadlock cycle runs through a key of the failed call, whose locks have been released. */
   #isBrokenDeadlock(error: unknown, targets: readonly LockTarget[]): boolean {
     if (!(error instanceof DeadlockError)) return false;
     const keys = new KeySet(targets.map(({ key }) => key));

@@ -5,17 +5,17 @@ import type { Timestamp } from "../../types.ts";
 import { ownerText } from "../locks/lock.ts";
 import type { ResolvingLock } from "../locks/lock_registry.ts";
 
-/** What is known of a transaction whose body runs. */
+/** A transaction whose callback is still running. */
 export interface UnfinishedFacts {
   readonly startTs: Timestamp;
-  /** Who waits for which lock in this client. */
+  /** The lock waits in this client. */
   readonly waits: readonly ResolvingLock[];
-  /** The names of its calls that are under way. */
+  /** The names of its in-flight calls. */
   readonly calls: readonly string[];
   readonly revealKeys: boolean;
 }
 
-/** Why the body of a transaction has not come to its end, for the error when its time is up. */
+/** Describes what a transaction's callback is blocked on, for the timeout error. */
 export function whyUnfinished({ startTs, waits, calls, revealKeys }: UnfinishedFacts): string {
   const own = waits.find(({ callerTs }) => callerTs === startTs);
   if (own !== undefined) {
@@ -23,7 +23,7 @@ export function whyUnfinished({ startTs, waits, calls, revealKeys }: UnfinishedF
   }
   const other = waits.find(({ lockTs }) => lockTs === startTs);
   if (other !== undefined) {
-    // The usual way to get here: a transaction begun in the body, whose end the body awaits.
+    // Typically the callback has started another transaction and awaits it.
     return `it holds the lock on key ${shortKey(other.key, revealKeys)}, which ${
       ownerText(other.callerTs)
     } in this client is waiting for; ` +

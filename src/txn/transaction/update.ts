@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// A value that is made of the one before, within a transaction.
 
 import { equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
@@ -8,20 +7,20 @@ import type { BufferView } from "../buffer/pending_write.ts";
 import type { TransactionData } from "./data.ts";
 import { putKey } from "./writes.ts";
 
-/** How a value is changed, in bytes. */
+/** A read-modify-write of one key. */
 export interface KeyUpdate {
   readonly key: Uint8Array;
-  /** What is there, without what the transaction writes meanwhile. */
+  /** Reads the value as of the call; later buffered writes take precedence. */
   readonly read: () => Promise<Uint8Array | undefined>;
-  /** The new value; undefined leaves the key as it is. May be asked several times. */
+  /** Returns the new value, or undefined to leave the key unchanged. May be called repeatedly. */
   readonly change: (
     current: Uint8Array | undefined,
   ) => Uint8Array | undefined | Promise<Uint8Array | undefined>;
 }
 
 /**
- * Writes what is made of a value, and tells what the key has then. When another call of the same transaction
- * has written the key meanwhile, it is made again of that.
+ * Applies `change` and returns the resulting value. Retries if another call in the same transaction writes
+ * the key concurrently.
  */
 export async function updateKey(
   data: TransactionData,
@@ -32,7 +31,7 @@ export async function updateKey(
   let there = await read();
   for (let rounds = 0; rounds < MOST_ROUNDS; rounds++) {
     data.assertActive("update a value");
-    // What was written meanwhile may have left the buffer.
+    // A flush may have moved a concurrent write out of the buffer.
     if (pipeline?.generation !== generation) {
       generation = pipeline?.generation;
       there = await read();
@@ -40,9 +39,9 @@ export async function updateKey(
     }
     const own = ownWrite(buffer, key);
     const current = own === undefined ? there : own.value;
-    // A copy: the function may change the bytes in place, and is called again with those that were there.
+    // Pass a copy: the callback may mutate it, and a retry needs the original.
     const changing = change(current === undefined ? undefined : copyBytes(current));
-    // Without a wait nobody can come in between.
+    // Only an async callback can interleave with other writes.
     if (!(changing instanceof Uint8Array) && changing !== undefined) {
       const value = await changing;
       data.assertActive("update a value");
@@ -67,7 +66,7 @@ function write(
   return value;
 }
 
-/** What the transaction has written of a key; a value that is undefined is a delete. */
+/** Returns a key's buffered write, whose value is undefined for a delete. */
 function ownWrite(
   buffer: BufferView,
   key: Uint8Array,
@@ -84,5 +83,5 @@ function isSame(a: ReturnType<typeof ownWrite>, b: ReturnType<typeof ownWrite>):
   return equalBytes(a.value, b.value);
 }
 
-// A function that writes its own key would go on for ever.
+// Stops a callback that writes its own key from looping forever.
 const MOST_ROUNDS = 1_000;

@@ -54,7 +54,8 @@ import { StatementReader, TransactionSource } from "./reader.ts";
 import { COMPOSED, type ComposedCall, type Composing, CORE, MAX_KEY_BYTES } from "./composed_call.ts";
 
 /**
- * The transaction as its user sees it: all keys, as bytes.
+ * Creates the root view of a transaction. Every view references `handle`, so it is reachable while the
+ * transaction can still be ended.
  *
  * @param handle lives as long as anybody can end the transaction
  */
@@ -80,12 +81,12 @@ export interface ViewInternals {
   readonly prefix: Uint8Array;
 }
 
-/** A transaction through codecs; see `api.ts` for what each call promises. */
+/** A transaction with a key prefix and codecs. Its methods are documented in `api.ts`. */
 class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements Transaction<K, V>, Composing {
   readonly #core: TransactionCore;
   readonly #coding: Coding<K, V>;
-  /** Each view of the transaction has the same. */
+  /** Shared by all views; see `createTransactionView()`. */
   readonly #handle: object;
   readonly #isUnvalidated: boolean;
 
@@ -151,7 +152,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   put(key: KeyIn<K>, value: ValueIn<V>, options?: undefined): void {
-    // Without types an option of raw data would be lost without a word.
+    // In untyped code, a raw option such as `ttlSeconds` would otherwise be silently ignored.
     if (options !== undefined) throw optionsError(options);
     putKey(this.#core, this.#briefKeyOf(key), this.#coding.borrowValue(value));
     this.#guardVersion(key);
@@ -299,7 +300,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     body: (before: Reader<K, V>) => Promise<T> | T,
     options?: StatementOptions,
   ): Promise<T> {
-    // It must be over before the commit, as every call must.
+    // Tracked like any call, so that it must finish before commit.
     const call = { name: "txn.statement", isUsers: true };
     const [core, coding, isUnvalidated] = [this.#core, this.#coding, this.#isUnvalidated];
     return core.call(call, async () => {
@@ -339,7 +340,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     core.assertActive("wait for buffer space");
     const { pipeline } = core;
     if (pipeline === undefined) return;
-    // A loop that only awaits what is there already keeps everybody else waiting, the flushes as well.
+    // Yield to the event loop: a loop that only awaits resolved promises would starve the flushes.
     if (pipeline.pace.isOver()) await pipeline.pace.next();
     if (!pipeline.isDue) return;
     const name = "txn.ready";
@@ -352,7 +353,8 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     this.#core.commitAfter(checkCommitWait({ untilTs: ts, timeoutMs: options.timeoutMs }), options.timeoutMs);
   }
 
-  // The very promise of the end: whoever waits for that as well leaves nothing unhandled here.
+  // Not async: returns the core's own promise, so a rejection handled there is not reported as unhandled
+  // here.
   commit(options?: CallOptions): Promise<CommitResult> {
     try {
       checkCallOptions(options);
@@ -382,7 +384,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     },
   ): Promise<ValueOut<V> | undefined> {
     const [core, coding] = [this.#core, this.#coding];
-    // It ends when the function does, which nothing can hurry.
+    // The callback cannot be cancelled, so rollback must not wait for this call.
     return core.call({ name, isUsers: true }, async () => {
       checkCallOptions(options, UPDATE_NAMES);
       if (typeof change !== "function") {
@@ -433,7 +435,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T> {
-    // Each of its parts is waited for by itself.
+    // Rollback waits for the nested calls individually.
     return this.#core.call({ ...call, isUsers: true }, work);
   }
 
@@ -498,7 +500,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKey(key));
   }
 
-  /** For what is copied into the buffer. */
+  /** Encodes into a short-lived buffer, for keys that the write buffer copies. */
   #briefKeyOf(key: KeyIn<K>): Uint8Array {
     return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKeyBriefly(key), "txn");
   }
@@ -520,7 +522,9 @@ function optionsError(options: unknown): TypeError {
   );
 }
 
-/** Refuses what needs all writes in one place: those that were flushed cannot be taken back one by one. */
+/**
+ * Rejects features that pipelined transactions lack, because flushed writes cannot be undone individually.
+ */
 function assertWhole({ pipeline }: TransactionCore, what: string): void {
   if (pipeline === undefined) return;
   throw new TikvError("misuse", `Cannot ${what}: the transaction was begun with "pipelined"`);

@@ -1,6 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Checks of the values that blind writes replace. They run before the writes are sent, on the snapshot from which
-// write conflicts are detected, so the checked value is the one that a successful commit replaces.
 
 import type { Operation } from "../../async/operation.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
@@ -10,7 +8,10 @@ import type { SnapshotSource } from "./source.ts";
 /** Throws if the stored value of a key must not be replaced or deleted. */
 export type WriteGuard = (stored: Uint8Array, key: Uint8Array) => void;
 
-/** The guards of a transaction's buffered writes. */
+/**
+ * Checks the values that blind writes replace. Guards run before the writes are sent, on the snapshot used
+ * for conflict detection, so they see the value that a successful commit replaces.
+ */
 export class WriteGuards {
   #guards = new KeyMap<WriteGuard>();
 

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// Writes as a transaction takes them: what contradicts an earlier one of its own is refused at once.
+// Buffered writes. One that contradicts an earlier write or assertion of the transaction throws immediately.
 
 import { shortKey } from "../../bytes/redact.ts";
 import { KeyExistsError, TikvError } from "../../errors.ts";
 import { type FlagChange, hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { TransactionData } from "./data.ts";
 
-/** Writes a value over any that is there. An insert that came before stays one, with this value. */
+/** A put after an insert keeps the insert's existence check. */
 export function putKey(data: TransactionData, key: Uint8Array, value: Uint8Array): void {
   data.assertActive("put");
   data.locks.assertExclusive(key);
@@ -14,7 +14,7 @@ export function putKey(data: TransactionData, key: Uint8Array, value: Uint8Array
   data.pipeline?.onWrite();
 }
 
-/** Removes a key. After an insert that leaves the check that the key does not exist, and no write. */
+/** Deleting an inserted key leaves only the check that it did not exist. */
 export function deleteKey(data: TransactionData, key: Uint8Array): void {
   data.assertActive("delete");
   data.locks.assertExclusive(key);
@@ -22,15 +22,14 @@ export function deleteKey(data: TransactionData, key: Uint8Array): void {
   data.pipeline?.onWrite();
 }
 
-/** What is inserted. */
 export interface Insert {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** Leaves the check of a key that is not locked to the prewrite. */
+  /** Defers the existence check of an unlocked key to prewrite. */
   readonly isLazy: boolean;
 }
 
-/** Writes a value for a key that must not exist, here nor in the cluster. */
+/** Buffers a value for a key that must exist neither in the buffer nor in TiKV. */
 export function insertKey(data: TransactionData, insert: Insert): void {
   data.assertActive("insert");
   data.locks.assertExclusive(insert.key);
@@ -45,7 +44,7 @@ function insertInto(data: TransactionData, { key, value, isLazy }: Insert): void
     throw new KeyExistsError("Cannot insert the key: this transaction has written it already", { key });
   }
   const flags = buffer.flags(key) ?? 0;
-  // Over its own delete it is a put: what the cluster has of the key is gone by then.
+  // After this transaction's delete, an insert is a plain put.
   const isOverDelete = pending?.kind === "tombstone" && !hasFlag(flags, KEY_FLAG.presumeNotExists);
   if (isOverDelete) return buffer.put(key, value);
   if (hasFlag(flags, KEY_FLAG.assertExist)) throw contradiction(data, "insert", key, "exists");
@@ -62,7 +61,7 @@ function insertInto(data: TransactionData, { key, value, isLazy }: Insert): void
   buffer.put(key, value, changes);
 }
 
-/** Notes that a key exists before the transaction, or does not. */
+/** Asserts whether a key existed before the transaction. */
 export function assertKey(data: TransactionData, key: Uint8Array, assertion: "exists" | "not-exists"): void {
   const name = assertion === "exists" ? "assertExists" : "assertNotExists";
   data.assertActive(name);
@@ -77,7 +76,7 @@ export function assertKey(data: TransactionData, key: Uint8Array, assertion: "ex
   data.buffer.updateFlags(key, ["assert-exist"]);
 }
 
-/** One of the two cannot hold, so that the commit would fail whatever there is. */
+/** Contradictory assertions would always fail the commit. */
 function contradiction(
   { txn }: TransactionData,
   call: string,
