@@ -95,7 +95,7 @@ export type {
   UnfinishedFlashbackErrorOptions,
   WriteConflictErrorOptions,
   WriteConflictReason,
-  WriteFate,
+  WriteOutcome as WriteFate,
 } from "./src/errors.ts";
 export type { CallStep, StepTimes, StoreTimes } from "./src/async/call_times.ts";
 export type {

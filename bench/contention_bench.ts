@@ -159,7 +159,7 @@ async function measureGo(plan: (pick: Pick) => Plan, mode: string, size: Load): 
 async function newPrefix({ regions, calls }: Load): Promise<string> {
   assert.ok(admin !== undefined);
   const prefix = `bench-contention/${Date.now()}/`;
-  if (regions === 2) await admin.pd.split([prefix + SPLIT_KEY]);
+  if (regions === 2) await admin.pd.splitRegions([prefix + SPLIT_KEY]);
   await run.prepare(admin, prefix, calls);
   return prefix;
 }

@@ -36,7 +36,7 @@ export function adviceOf(error: unknown, about: Circumstances): string | undefin
     kind: TikvError.is(error) ? error.kind : undefined,
     code: codeOf(error) ?? "",
     isOtherService: hasCause(error, isUnimplemented),
-    waits: TikvError.is(error) ? (error.context.causes ?? []).map(({ reason }) => reason) : [],
+    waits: TikvError.is(error) ? (error.context.waits ?? []).map(({ reason }) => reason) : [],
   };
   return ADVICE.find(({ when }) => when(facts))?.advice;
 }

@@ -158,7 +158,7 @@ async function checkRawKeys(
     found = "has transactional data";
   } else if (hazard !== undefined) {
     // A backup or copy of a range that is still empty is visible only by its GC barrier.
-    const feed = (await client.pd.gc.state()).barriers.find(({ name, ttlMs }) =>
+    const feed = (await client.pd.safePoints.state()).barriers.find(({ name, ttlMs }) =>
       ttlMs > 0 && FEED.test(name)
     );
     if (feed !== undefined) found = `is followed by a change feed (GC barrier ${quoted(feed.name)})`;

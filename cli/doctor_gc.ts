@@ -17,7 +17,7 @@ export async function gcFindings(
   client: Client,
   { isTxn }: { readonly isTxn: boolean },
 ): Promise<GcFinding[]> {
-  const { txnSafePoint, gcSafePoint, barriers } = await client.pd.gc.state();
+  const { txnSafePoint, gcSafePoint, barriers } = await client.pd.safePoints.state();
   const all = [...barriers, ...await globalBarriersOf(client)];
   const nowMs = physicalMsOf(await client.pd.timestamp());
   const ageOf = (ts: Timestamp): number => Math.max(0, nowMs - physicalMsOf(ts));

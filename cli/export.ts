@@ -110,7 +110,7 @@ async function run(
     if (earlier?.next !== undefined) {
       // Older releases left a second barrier for an interrupted export.
       for (const name of [earlier.holder, `${earlier.holder}-waits`]) {
-        if (name !== holder) await client.pd.gc.deleteBarrier(name);
+        if (name !== holder) await client.pd.safePoints.deleteBarrier(name);
       }
     }
     file = await ExportFile.open(job, hash);

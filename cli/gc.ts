@@ -114,7 +114,7 @@ function stepOf({ step, regions, locks }: GcProgress): string {
 }
 
 async function show(client: Client, line: CommandLine, print: Print): Promise<void> {
-  const state = await client.pd.gc.state();
+  const state = await client.pd.safePoints.state();
   const globalBarriers = await globalBarriersOf(client);
   if (line.isJson) return await print(json({ ...state, globalBarriers }));
   const { txnSafePoint, gcSafePoint, barriers, expiredBarriers = [] } = state;
@@ -140,7 +140,7 @@ async function show(client: Client, line: CommandLine, print: Print): Promise<vo
 /** The barriers of all keyspaces, expired ones included. */
 export async function globalBarriersOf({ pd }: Pick<Client, "pd">): Promise<readonly PdGcBarrier[]> {
   try {
-    const { barriers, expiredBarriers = [] } = await pd.gc.states();
+    const { barriers, expiredBarriers = [] } = await pd.safePoints.states();
     return [...barriers, ...expiredBarriers];
   } catch (error) {
     // PD before version 9 has none.

@@ -50,7 +50,7 @@ async function splitAt(client: Client, line: CommandLine, print: Print): Promise
   const keys = line.operands.map((text) => parseBytes(text, line.keys));
   let missing: readonly Uint8Array[] = keys;
   for (let round = 0; round < ROUNDS && missing.length > 0; round++) {
-    await client.pd.split(missing);
+    await client.pd.splitRegions(missing);
     const found = await Promise.all(missing.map((key) => client.pd.region(key)));
     missing = missing.filter((key, at) => compareBytes(found[at]?.start ?? new Uint8Array(0), key) !== 0);
   }
@@ -95,7 +95,7 @@ async function scatterRaw(
   let regions = 0;
   let failed = 0;
   const flush = async (): Promise<void> => {
-    failed += (await client.pd.scatter(ids)).failedRegionIds.length;
+    failed += (await client.pd.scatterRegions(ids)).failedRegionIds.length;
     regions += ids.length;
     ids = [];
   };

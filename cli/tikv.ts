@@ -40,7 +40,7 @@ export async function main(args: readonly string[], print: Print = printToConsol
     }
     if (error instanceof InterruptedError) return error.exitCode;
     if (!TikvError.is(error)) return FAILED;
-    for (const { reason, count, waitedMs } of error.context.causes ?? []) {
+    for (const { reason, count, waitedMs } of error.context.waits ?? []) {
       console.error(`  backed off ${count} times for ${reason}, ${Math.round(waitedMs)} ms in total`);
       if (reason === "tikvDiskFull") {
         console.error("  a store's disk is full or almost full: see tikv doctor");

@@ -61,7 +61,7 @@ async function look(pd: Pd): Promise<Seen> {
     pd.members(),
     pd.stores(),
     pd.timestamp(),
-    pd.gc.state(),
+    pd.safePoints.state(),
   ]);
   const nowMs = physicalMsOf(timestamp);
   const stores = await Promise.all(known.map(async (store) => await pd.store(store.id) ?? store));

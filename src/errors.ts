@@ -101,7 +101,7 @@ export interface ErrorContext {
   /** Address as dialled. */
   readonly address?: string | undefined;
   /** Backoffs by reason, longest first. */
-  readonly causes?: readonly RetryCause[] | undefined;
+  readonly waits?: readonly RetryCause[] | undefined;
   /** Request latency by store, longest first. Includes successful requests only if `slowCallMs` is set. */
   readonly requests?: readonly StoreTimes[] | undefined;
   /** Time spent in other steps, if `slowCallMs` is set. */
@@ -188,7 +188,7 @@ export class TimeoutError extends TikvError<"timeout"> {
 }
 
 /** The final outcome of a write; `unknown` for raw writes, or if GC has removed the transaction's records. */
-export type WriteFate =
+export type WriteOutcome =
   | { readonly state: "committed"; readonly commitTs: Timestamp }
   | { readonly state: "rolled-back" }
   | { readonly state: "unknown" };
@@ -200,7 +200,7 @@ export interface UndeterminedErrorOptions extends TikvErrorOptions {
   /** The transaction's primary key. */
   readonly primary?: Uint8Array | undefined;
   /** Determines the outcome of the write. */
-  readonly resolve?: ((options?: CallOptions) => Promise<WriteFate>) | undefined;
+  readonly resolve?: ((options?: CallOptions) => Promise<WriteOutcome>) | undefined;
 }
 
 /**
@@ -214,7 +214,7 @@ export class UndeterminedError extends TikvError<"undetermined"> {
   readonly startTs: Timestamp | undefined;
   /** The transaction's primary key; undefined for raw data. */
   declare readonly primary: Uint8Array | undefined;
-  readonly #resolve: ((options?: CallOptions) => Promise<WriteFate>) | undefined;
+  readonly #resolve: ((options?: CallOptions) => Promise<WriteOutcome>) | undefined;
 
   /** Creates the error. */
   constructor(message: string, options: UndeterminedErrorOptions = {}) {
@@ -234,7 +234,7 @@ export class UndeterminedError extends TikvError<"undetermined"> {
    * Costs one round trip (two for async commit), plus one to PD if the transaction did not commit. Fails with
    * `timeout` after `timeoutMs`, which defaults to the client's. Safe to call again.
    */
-  async resolve(options?: CallOptions): Promise<WriteFate> {
+  async resolve(options?: CallOptions): Promise<WriteOutcome> {
     return await this.#resolve?.(options) ?? { state: "unknown" };
   }
 }

@@ -56,7 +56,7 @@ export interface LevelOptions {
    */
   readonly prefix?: string | undefined;
   /** The key prefix in TiKV, without that migration. It takes precedence over `prefix`. */
-  readonly keysBeginWith?: string | undefined;
+  readonly keyPrefix?: string | undefined;
   /** As in `abstract-level`. @default {"utf8"} */
   readonly keyEncoding?: unknown;
   /** As in `abstract-level`. @default {"utf8"} */
@@ -106,23 +106,23 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
   class TikvLevel extends AbstractLevel {
     readonly #client: Client;
     // Not `prefix`: by that name the package knows a sublevel.
-    readonly #keysBeginWith: string;
+    readonly #keyPrefix: string;
     readonly #needsMigration: boolean;
 
-    constructor(client: Client, { keysBeginWith, prefix, ...options }: LevelOptions = {}) {
+    constructor(client: Client, { keyPrefix, prefix, ...options }: LevelOptions = {}) {
       checkMethods("client", client, ["transaction", "snapshot"]);
       super(MANIFEST, options);
       this.#client = client;
-      this.#keysBeginWith = keysBeginWith ?? (prefix || DEFAULT_PREFIX);
-      this.#needsMigration = keysBeginWith === undefined && this.#keysBeginWith !== DEFAULT_PREFIX;
+      this.#keyPrefix = keyPrefix ?? (prefix || DEFAULT_PREFIX);
+      this.#needsMigration = keyPrefix === undefined && this.#keyPrefix !== DEFAULT_PREFIX;
     }
 
     async _open(): Promise<void> {
-      if (this.#needsMigration) await migrateIgnoredPrefix(this.#client, this.#keysBeginWith);
+      if (this.#needsMigration) await migrateIgnoredPrefix(this.#client, this.#keyPrefix);
     }
 
     async _close(): Promise<void> {
-      await writesSettled(this.#client, this.#keysBeginWith);
+      await writesSettled(this.#client, this.#keyPrefix);
     }
 
     async _get(
@@ -165,10 +165,10 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
         key: copyBytes(operation.key),
         value: operation.type === "put" ? concatBytes(MARK, operation.value) : undefined,
       }));
-      await writesOf(this.#client).submit(writes.map(({ key }) => this.#keysBeginWith + hex(key)), {
+      await writesOf(this.#client).submit(writes.map(({ key }) => this.#keyPrefix + hex(key)), {
         sizeBytes: writes.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0),
         apply: (txn) => {
-          const data = txn.sub(this.#keysBeginWith, BYTES);
+          const data = txn.sub(this.#keyPrefix, BYTES);
           for (const { key, value } of writes) {
             if (value === undefined) data.delete(key);
             else data.put(key, value);
@@ -179,7 +179,7 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
 
     async _clear(options: RangeOptions): Promise<void> {
       const bounds = boundsOf(options);
-      await writesSettled(this.#client, this.#keysBeginWith);
+      await writesSettled(this.#client, this.#keyPrefix);
       const data = await (options.snapshot?.data ?? this.#now());
       const { reverse, limit } = options;
       const keys = data.scanKeys(bounds, {
@@ -207,7 +207,7 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     }
 
     #now(ts?: "latest"): Promise<Snapshot> {
-      const data = this.#client.snapshot({ ts }).then((snapshot) => snapshot.sub(this.#keysBeginWith, BYTES));
+      const data = this.#client.snapshot({ ts }).then((snapshot) => snapshot.sub(this.#keyPrefix, BYTES));
       // It is asked for before anybody waits: who does is told.
       data.catch(() => {});
       return data;

@@ -97,7 +97,7 @@ class BackupGuard {
     const onDamaged = (key: string, cause: unknown): void =>
       observe({ type: "warning", message: `Ignoring the damaged backup record "${key}" in PD`, cause });
     const all = await this.#registry.list(this.#call(), onDamaged).catch((cause) => {
-      operation.deadline.throwIfOver(WHAT);
+      operation.deadline.throwIfExpired(WHAT);
       if (!TikvError.is(cause)) throw cause;
       // No backup runs on a PD without meta storage.
       if (cause.kind === "unsupported") return [];
@@ -142,7 +142,7 @@ class BackupGuard {
     const { backups, range, operation: { deadline } } = this.#removal;
     let quietTs = backup.checkpointTs;
     const over = new AbortController();
-    const stop = deadline.within(FEED_MS).onOver(WHAT, (reason) => over.abort(reason));
+    const stop = deadline.within(FEED_MS).onExpired(WHAT, (reason) => over.abort(reason));
     try {
       const shared = intersect(backup.range, range) ?? range;
       for await (const { kind, ts } of backups.changes(shared, { since: quietTs, signal: over.signal })) {
@@ -150,7 +150,7 @@ class BackupGuard {
         if (kind !== "resolved" || quietTs >= nowTs) break;
       }
     } catch (error) {
-      deadline.throwIfOver(WHAT);
+      deadline.throwIfExpired(WHAT);
       if (!TikvError.is(error)) throw error;
       if (error.kind === "snapshot-too-old") return undefined;
     } finally {
@@ -166,7 +166,7 @@ class BackupGuard {
 
   #call(): CallOptions {
     const { session: { settings }, operation: { deadline } } = this.#removal;
-    deadline.throwIfOver(WHAT);
+    deadline.throwIfExpired(WHAT);
     return { signal: deadline.signal, timeoutMs: Math.min(settings.timeoutMs, deadline.remainingMs()) };
   }
 }

@@ -149,7 +149,7 @@ export async function openRegions(
           "region-unavailable",
           `Region ${region.id} was closed again by a flashback`,
         );
-        operation.deadline.throwIfOver("reopen a range");
+        operation.deadline.throwIfExpired("reopen a range");
         await ofRegion.backoffs.wait("regionMiss", cause);
       }
       regions.onClosedBy?.(closedTs);
@@ -237,7 +237,7 @@ async function eachRegion(
     concurrency,
     lookUpMs: settings.timeoutMs,
     work: async (share, ofShare) => {
-      ofShare.deadline.throwIfOver("flash a region back");
+      ofShare.deadline.throwIfExpired("flash a region back");
       const deadline = Deadline.after(settings.environment.clock, REGION_MS);
       const ofRegion = ofShare.fork({ deadline, isolatesUndetermined: true });
       try {

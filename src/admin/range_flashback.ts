@@ -235,7 +235,7 @@ async function begin(run: Run, operation: Operation): Promise<Prepared> {
     const startTs = await oracle.timestamp(operation);
     if (!await prepareRegions(run, { to, startTs }, operation)) continue;
     const commitTs = await oracle.timestamp(operation);
-    operation.deadline.throwIfOver("flash a range back");
+    operation.deadline.throwIfExpired("flash a range back");
     try {
       return { to, startTs, commitTs, id: startTs, hold: await holdForResume(run, startTs, operation) };
     } catch (error) {

@@ -125,7 +125,7 @@ async function destroyOnAll(
       await destroyOn(store, { stores, range }, ofPart);
     } catch (error) {
       session.settings.observe({ type: "destroy-failure", storeId: store.id });
-      ofPart.deadline.throwIfOver("destroy a range");
+      ofPart.deadline.throwIfExpired("destroy a range");
       // The others can free their disks all the same.
       failures.push({ store, error });
       if (ofPart.doubt !== undefined) doubts.push(ofPart.doubt);

@@ -19,7 +19,7 @@ export function createRegionSplitter({ pd: { core, meta }, regions }: {
   return {
     async split(keys, operation): Promise<void> {
       const { deadline } = operation;
-      deadline.throwIfOver("split regions");
+      deadline.throwIfExpired("split regions");
       const options = (): CallOptions => ({
         timeoutMs: Math.max(1, deadline.remainingMs()),
         signal: deadline.signal,
@@ -42,7 +42,7 @@ export async function untilScattered(
   operation: Operation,
 ): Promise<void> {
   for (;;) {
-    operation.deadline.throwIfOver("wait for regions to be scattered");
+    operation.deadline.throwIfExpired("wait for regions to be scattered");
     const current = await operatorOf(id);
     if (current?.description !== "scatter-region" || current.status !== "running") return;
     const cause = new TikvError("timeout", `Region ${id} is still being moved`);

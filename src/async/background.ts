@@ -56,7 +56,7 @@ export class Background {
    */
   async close(deadline: Deadline): Promise<void> {
     this.#isClosed = true;
-    const stop = deadline.onOver("finish background work", () => this.#controller.abort());
+    const stop = deadline.onExpired("finish background work", () => this.#controller.abort());
     if (this.#size > 0) await new Promise<void>((resolve) => void this.#onNone.push(resolve));
     stop();
     this.#controller.abort();

@@ -204,7 +204,7 @@ export class Backoffs {
     const { reason, lastCause } = this.longest ?? { reason: name, lastCause: cause };
     const options: TikvErrorOptions = {
       cause: reason === name ? cause : lastCause ?? cause,
-      context: { elapsedMs: Math.round(this.#options.deadline.elapsedMs()), causes },
+      context: { elapsedMs: Math.round(this.#options.deadline.elapsedMs()), waits: causes },
     };
     const waits = causes.reduce((sum, { count }) => sum + count, 0);
     const { operation = "The operation" } = this.#options;

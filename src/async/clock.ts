@@ -29,7 +29,7 @@ export interface Clock {
   /**
    * Runs the callback after the object is garbage-collected, unless cancelled. Deterministic clocks omit it.
    */
-  afterLife?(object: object, callback: () => void): Timer;
+  onCollected?(object: object, callback: () => void): Timer;
   /** Stops a virtual clock until real work, such as loading a module, has settled. Real clocks omit it. */
   pauseFor?<T>(work: Promise<T>): Promise<T>;
 }
@@ -116,7 +116,7 @@ export const systemClock: Clock = {
   turn: (callback) => {
     setImmediate(callback);
   },
-  afterLife(object, callback): Timer {
+  onCollected(object, callback): Timer {
     const timer = { cancel: () => void forgotten?.unregister(timer) };
     forgotten?.register(object, callback, timer);
     return timer;

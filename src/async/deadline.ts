@@ -67,12 +67,12 @@ export class Deadline {
     return this.signal !== undefined && this.signal.aborted && error === this.signal.reason;
   }
 
-  isOver(): boolean {
+  isExpired(): boolean {
     return this.isAborted || this.clock.now() >= this.at;
   }
 
   /** Throws the signal's reason if it is aborted, or a {@linkcode TimeoutError} if the deadline has passed. */
-  throwIfOver(what: string): void {
+  throwIfExpired(what: string): void {
     if (this.signal?.aborted) throw this.signal.reason;
     if (this.clock.now() >= this.at) throw this.timeoutError(what);
   }
@@ -93,7 +93,7 @@ export class Deadline {
   race<T>(promise: Promise<T>, what: string): Promise<T> {
     if (this.at === Infinity && this.signal === undefined) return promise;
     return new Promise<T>((resolve, reject) => {
-      const stop = this.onOver(what, reject);
+      const stop = this.onExpired(what, reject);
       promise.then(
         (value) => {
           stop();
@@ -111,7 +111,7 @@ export class Deadline {
    * Calls back once with the reason when the deadline passes or the signal is aborted, at once
    * when it already has. The returned function takes every listener and timer away.
    */
-  onOver(what: string, callback: (reason: unknown) => void): () => void {
+  onExpired(what: string, callback: (reason: unknown) => void): () => void {
     const { signal } = this;
     if (signal?.aborted) {
       callback(signal.reason);
@@ -152,7 +152,7 @@ export class Deadline {
           reject(signal.reason);
         });
       } else {
-        this.onOver(what, reject);
+        this.onExpired(what, reject);
       }
     });
   }

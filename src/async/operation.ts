@@ -209,7 +209,7 @@ export class Operation {
   #withWait(error: TikvError): TikvError {
     const wait = this.#backoffs?.longest;
     // An error that knows what it waited for has said so.
-    if (!(error instanceof TimeoutError) || error.context.causes !== undefined) return error;
+    if (!(error instanceof TimeoutError) || error.context.waits !== undefined) return error;
     if (wait === undefined || !(wait.lastCause instanceof Error)) return error;
     return new TimeoutError(`${error.message}; the last error was: ${wait.lastCause.message}`, {
       cause: error.cause ?? wait.lastCause,
@@ -235,7 +235,7 @@ export class Operation {
       operation: this.name,
       attempts: this.#attempts,
       elapsedMs: Math.round(this.deadline.elapsedMs()),
-      ...(causes.length === 0 ? {} : { causes }),
+      ...(causes.length === 0 ? {} : { waits: causes }),
       ...(requests.length === 0 ? {} : { requests }),
       ...(Object.keys(steps).length === 0 ? {} : { steps }),
     };

@@ -55,7 +55,7 @@ export class Semaphore {
       if (permit !== undefined) return resolve(permit);
       const waiter: Waiter = { isDone: false, resolve, reject, stop: () => {} };
       this.#waiting.add(waiter);
-      waiter.stop = deadline.onOver(what, (reason) => {
+      waiter.stop = deadline.onExpired(what, (reason) => {
         waiter.isDone = true;
         this.#waiting.noteDone();
         reject(reason);

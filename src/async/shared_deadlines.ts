@@ -24,7 +24,7 @@ export class SharedDeadlines {
     this.#watch = new DeadlineWatch(clock, (now) => this.#expire(now));
   }
 
-  /** As {@linkcode Deadline.onOver}, for a deadline that is not over yet. */
+  /** As {@linkcode Deadline.onExpired}, for a deadline that is not over yet. */
   onOver(deadline: Deadline, callback: (reason: unknown) => void): () => void {
     const { signal } = deadline;
     const stop = (): void => {

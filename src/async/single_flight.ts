@@ -36,7 +36,7 @@ export class SingleFlight<K, V> {
 
   /** Joins the task of this key that runs, or starts it. */
   async run(key: K, task: Task<V>): Promise<V> {
-    task.deadline.throwIfOver(task.what);
+    task.deadline.throwIfExpired(task.what);
     const flight = this.#flights.get(key) ?? this.#start(key, task);
     flight.waiters++;
     try {

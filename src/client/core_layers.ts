@@ -113,7 +113,7 @@ async function lookUpKeyspace(
 ): Promise<Keyspace | undefined> {
   const { keyspace: name } = settings;
   if (name === undefined) return undefined;
-  deadline.throwIfOver("look up the keyspace");
+  deadline.throwIfExpired("look up the keyspace");
   const options = { timeoutMs: deadline.remainingMs(), signal: deadline.signal };
   return await runnerOf(core, { isInternal: true })(
     "pd.keyspaces.getEnabled",

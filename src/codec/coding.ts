@@ -55,7 +55,7 @@ export type ValueIn<V> =
  * A range of a view: `{ prefix }`, or `{ start, end }` with `start` inclusive and `end` exclusive. Both
  * bounds are optional; `{}` is the whole view.
  */
-export type RawRange<K> = PrefixInput<KeyArgument<PrefixOf<K>>> | BoundsInput<KeyArgument<BoundOf<K>>>;
+export type ViewRange<K> = PrefixInput<KeyArgument<PrefixOf<K>>> | BoundsInput<KeyArgument<BoundOf<K>>>;
 
 /** The codecs of a view. Omitted ones are inherited from the parent view. */
 export interface ViewCodecs<K, V> {
@@ -200,7 +200,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /** The range among all data. */
-  encodeRange(range: RawRange<K>): KeyRange {
+  encodeRange(range: ViewRange<K>): KeyRange {
     const own = this.#hasByteKeys
       ? toRange(range as RangeInput)
       : toKeyRange(this.keys, range as RangeInputOf<K>);

@@ -8,7 +8,7 @@ import { decodeBytes, encodeBytes } from "../bytes/memcomparable.ts";
 import { TikvError } from "../errors.ts";
 
 /** How a cluster stores keys: as they are (`v1`), with a TTL per value, or in keyspaces (`v2`). */
-export type ApiVersion = "v1" | "v1ttl" | "v2";
+export type ApiVersionName = "v1" | "v1ttl" | "v2";
 
 /** The data mode: raw or transactional. */
 export type KeyMode = "raw" | "txn";
@@ -18,7 +18,7 @@ export type KeyMode = "raw" | "txn";
  * keyspace.
  */
 export interface ApiKeyCodec {
-  readonly apiVersion: ApiVersion;
+  readonly apiVersion: ApiVersionName;
   readonly mode: KeyMode;
   /** {@linkcode NULL_KEYSPACE_ID} unless the API version is `v2`. */
   readonly keyspaceId: number;

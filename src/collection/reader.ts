@@ -5,7 +5,7 @@ import { equalBytes } from "../bytes/compare.ts";
 import type { ReadonlyKeyMap } from "../bytes/key_map.ts";
 import { copyTree } from "../bytes/ownership.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import type { KeyIn, KeyOut, RawRange, ValueOut } from "../codec/coding.ts";
+import type { KeyIn, KeyOut, ValueOut, ViewRange } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import type { TupleItem } from "../codec/tuple.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
@@ -45,15 +45,15 @@ export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return this.#entries.batchGet(keys, options);
   }
 
-  scan(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
+  scan(range: ViewRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
     return this.#entries.scan(range, options);
   }
 
-  scanKeys(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>> {
+  scanKeys(range: ViewRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>> {
     return this.#entries.scanKeys(range, options);
   }
 
-  count(range: RawRange<K>, options?: CallOptions): Promise<number> {
+  count(range: ViewRange<K>, options?: CallOptions): Promise<number> {
     return countKeys(this.#entries, range, options);
   }
 }
@@ -109,16 +109,16 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   }
 
   scan(range: IndexRange<AnyIndex>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
-    return this.#scan(range as RawRange<PartsCodec>, options);
+    return this.#scan(range as ViewRange<PartsCodec>, options);
   }
 
   scanKeys(range: IndexRange<AnyIndex>, options?: ScanOptions): ScanResult<KeyOut<K>> {
-    return this.#index.scan(range as RawRange<PartsCodec>, options)
+    return this.#index.scan(range as ViewRange<PartsCodec>, options)
       .mapPages((page) => page.map((entry) => this.#layout.coding.decodeKey(this.#leadOf(entry).own)));
   }
 
   count(range: IndexRange<AnyIndex>, options?: CallOptions): Promise<number> {
-    return countKeys(this.#index, range as RawRange<PartsCodec>, options);
+    return countKeys(this.#index, range as ViewRange<PartsCodec>, options);
   }
 
   #parts(value: TupleItem): readonly TupleItem[] {
@@ -129,7 +129,7 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
 
   /** With `length`, only index keys of that many items match. */
   #scan(
-    range: RawRange<PartsCodec>,
+    range: ViewRange<PartsCodec>,
     options: ScanOptions | undefined,
     length?: number,
   ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {

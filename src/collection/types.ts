@@ -3,7 +3,7 @@
 
 import type { KeyInput } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec, PrefixKeyCodec, ValueOf } from "../codec/codec.ts";
-import type { KeyIn, KeyOut, RawRange, ValueIn, ValueOut, ViewCodecs } from "../codec/coding.ts";
+import type { KeyIn, KeyOut, ValueIn, ValueOut, ViewCodecs, ViewRange } from "../codec/coding.ts";
 import type { Changed } from "../codec/counter.ts";
 import type { TupleItem, TuplePrefix } from "../codec/tuple.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
@@ -56,7 +56,7 @@ export type PartsOf<F> = IndexedBy<F> extends readonly TupleItem[] ? IndexedBy<F
 
 /** A range over an index, such as `{ prefix: ["Paris"] }` or `{ start: [18n], end: [65n] }`. */
 export type IndexRange<F> = PartsOf<F> extends infer P extends readonly TupleItem[]
-  ? RawRange<PrefixKeyCodec<P, TuplePrefix<P>>>
+  ? ViewRange<PrefixKeyCodec<P, TuplePrefix<P>>>
   : never;
 
 /** Entries in the order of an index. */

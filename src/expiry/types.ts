@@ -5,7 +5,7 @@ import type { Environment } from "../async/clock.ts";
 import type { ReadonlyKeyMap } from "../bytes/key_map.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import type { KeyIn, KeyOut, RawRange, ValueIn, ValueOut } from "../codec/coding.ts";
+import type { KeyIn, KeyOut, ValueIn, ValueOut, ViewRange } from "../codec/coding.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
 import type { ScanResult } from "../plan/scan_result.ts";
 import type { Reader, ReaderLike } from "../txn/snapshot/reader.ts";
@@ -52,16 +52,16 @@ export interface ExpiringReader<K extends KeyCodec<unknown>, V extends Codec<unk
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
   /** Reads the entries of a range in the order of their keys. */
   scan(
-    range: RawRange<K>,
+    range: ViewRange<K>,
     options?: ExpiringScanOptions<KeyIn<K>>,
   ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   /** Scans the keys of a range. Values are transferred, because they hold the expiry time, but not decoded. */
-  scanKeys(range: RawRange<K>, options?: ExpiringScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  scanKeys(range: ViewRange<K>, options?: ExpiringScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
   /**
    * Counts the entries of a range that have not expired. The stores count all entries, and the client reads
    * those that are due but not yet swept. `timeoutMs` applies to each of these steps.
    */
-  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  count(range: ViewRange<K>, options?: CallOptions): Promise<number>;
   /**
    * Returns the expiry time in Unix milliseconds: `Infinity` without a TTL, `undefined` for a missing key.
    */

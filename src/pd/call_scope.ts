@@ -29,7 +29,7 @@ export class CallScope {
    */
   async run<T>(deadline: Deadline, what: string, work: (deadline: Deadline) => Promise<T>): Promise<T> {
     this.throwIfClosed();
-    deadline.throwIfOver(what);
+    deadline.throwIfExpired(what);
     const { signal, release } = this.hold(deadline.signal);
     const inner = new Deadline(deadline.clock, deadline.at, signal, deadline.startedAt);
     try {

@@ -81,7 +81,7 @@ function summary(results: readonly SeedResult[], operation: Operation): TikvErro
   if (kinds.size === 1 && PERMANENT.has(kind)) return new TikvError(kind, message, { cause });
   // The timer of the last question may fire a part of a millisecond early.
   if (operation.deadline.remainingMs() >= 1) return new TikvError("connection", message, { cause });
-  return new TimeoutError(message, { cause, context: { causes: operation.backoffs.causes() } });
+  return new TimeoutError(message, { cause, context: { waits: operation.backoffs.causes() } });
 }
 
 /** What stays as it is however often the same address is asked. */

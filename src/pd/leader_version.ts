@@ -16,7 +16,7 @@ export async function withLeaderVersion(link: PdLink, { deadline }: PdCall): Pro
     const { version = "" } = await link.http(request, { deadline, isOnce: true }) as { version?: string };
     return { ...current, members: current.members.map((one) => one.isLeader ? { ...one, version } : one) };
   } catch (cause) {
-    if (deadline.isOver() || !TikvError.is(cause) || cause.kind === "closed") throw cause;
+    if (deadline.isExpired() || !TikvError.is(cause) || cause.kind === "closed") throw cause;
     link.observe({ type: "warning", message: "Failed to read the version of PD from its HTTP API", cause });
     return current;
   }

@@ -76,4 +76,4 @@ export type { CallOptions, RegionId, StoreId, Timestamp } from "../types.ts";
 export type { BoundsInput, KeyRange, PrefixInput, RangeInput } from "../bytes/key_range.ts";
 export type { KeyInput } from "../bytes/utf8.ts";
 export { v1Codec, v1TtlCodec, v2Codec } from "../codec/keyspace.ts";
-export type { ApiKeyCodec, ApiVersion, KeyMode } from "../codec/keyspace.ts";
+export type { ApiKeyCodec, ApiVersionName as ApiVersion, KeyMode } from "../codec/keyspace.ts";

@@ -139,7 +139,7 @@ export class PdChannel {
     const startedAt = clock.now();
     let isError = true;
     try {
-      deadline.throwIfOver(`call ${method} at ${address}`);
+      deadline.throwIfExpired(`call ${method} at ${address}`);
       const answer = await (tracing === undefined ? call() : tracing.run(method, {
         isCall: true,
         attributes: { "rpc.method": method, ...attributesOfServer(address) },

@@ -88,7 +88,7 @@ export interface PdStoresOptions extends CallOptions {
   readonly includeRemoved?: boolean | undefined;
 }
 
-/** Options of {@linkcode Pd.split}. */
+/** Options of {@linkcode Pd.splitRegions}. */
 export interface PdSplitOptions extends CallOptions {
   /**
    * Scatters the new regions across stores.
@@ -137,7 +137,7 @@ export class Pd {
   /** The global configuration, which components of a cluster share. */
   readonly config: PdConfig;
   /** GC safe points and barriers. */
-  readonly gc: PdGc;
+  readonly safePoints: PdGc;
   /** Replica placement rules. */
   readonly placement: PdPlacement;
   /** Region label rules. */
@@ -163,7 +163,7 @@ export class Pd {
     this.#state = new ClusterState(core.link);
     this.config = new PdConfig(this.#state, run, watch);
     this.storage = new PdStorage(core.storage, run, watch);
-    this.gc = new PdGc(new GcCalls(core.link), run, keys.keyspaceId);
+    this.safePoints = new PdGc(new GcCalls(core.link), run, keys.keyspaceId);
     this.#http = new HttpCalls(core.link, keys, hooks.checkMode);
     this.placement = new PdPlacement(this.#http, run);
     this.labels = new PdLabels(this.#http, run);
@@ -386,7 +386,7 @@ export class Pd {
    * await client.close();
    * ```
    */
-  split(keys: readonly KeyInput[], options: PdSplitOptions = {}): Promise<PdSplit> {
+  splitRegions(keys: readonly KeyInput[], options: PdSplitOptions = {}): Promise<PdSplit> {
     return this.#run("pd.split", options, async (call, { scatter, group }) => {
       const bytes = keys.map((key) => toOwnBytes(key));
       if (bytes.length === 0) return { finishedPercentage: 100, regionIds: [] };
@@ -400,7 +400,7 @@ export class Pd {
   }
 
   /** Scatters regions, so that their leaders are spread across stores. */
-  scatter(ids: readonly RegionId[], options: PdScatterOptions = {}): Promise<PdScatter> {
+  scatterRegions(ids: readonly RegionId[], options: PdScatterOptions = {}): Promise<PdScatter> {
     return this.#run("pd.scatter", options, (call, { group, retryLimit, skipStoreLimit }) => {
       for (const id of ids) checkId("id", id);
       return this.#meta.scatterRegions(ids, { ...call, isWrite: true, group, retryLimit, skipStoreLimit });

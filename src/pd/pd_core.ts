@@ -76,7 +76,7 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
   });
   const operation = link.operation("connect", deadline);
   try {
-    deadline.throwIfOver("connect to PD");
+    deadline.throwIfExpired("connect to PD");
     sendEarly(link, parts, deadline);
     link.members.start(await discover(link.members, operation, settings));
     // They may predate the election of this leader.

@@ -203,7 +203,7 @@ export class PdLink {
           });
         } catch (error) {
           if (deadline.isAborted) throw error;
-          if (deadline.isOver()) throw deadline.timeoutError(what, error);
+          if (deadline.isExpired()) throw deadline.timeoutError(what, error);
           last = error;
         }
       }
@@ -262,7 +262,7 @@ export class PdLink {
         try {
           return await this.members.refresh(deadline);
         } catch (error) {
-          if (deadline.isOver() || actionOf(error) === "fail") throw error;
+          if (deadline.isExpired() || actionOf(error) === "fail") throw error;
           await waitBeforeRetry(operation, error);
         }
       }
@@ -366,7 +366,7 @@ export class PdLink {
       call.attempt.isOpen = false;
       if (call.isWrite === true && mayHaveHappened(error)) operation.markUndetermined("open");
       this.noteFailure(route, error);
-      if (deadline.isOver()) throw deadline.timeoutError(what, error);
+      if (deadline.isExpired()) throw deadline.timeoutError(what, error);
       if (call.isOnce === true) throw error;
       if (route.isFollower && mayAskFollower) {
         // PD-012: whatever a follower cannot answer, the leader is asked once, without a wait.

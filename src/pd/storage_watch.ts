@@ -71,7 +71,7 @@ async function next(stream: WatchStream, operation: Operation): Promise<WatchRes
   try {
     return await stream.next();
   } catch (error) {
-    operation.deadline.throwIfOver(WHAT);
+    operation.deadline.throwIfExpired(WHAT);
     if (!canGoOn(error)) throw error;
     // A new leader may be asked at once; a stream that broke as soon as it was there may break again.
     if (stream.isMoved || stream.hasAnswered) return undefined;
@@ -114,7 +114,7 @@ class WatchStream {
     this.#address = link.members.current.leader.address;
     this.#deadline = new Deadline(deadline.clock, Infinity, this.#controller.signal);
     this.#stops = [
-      deadline.onOver(WHAT, (reason) => this.#controller.abort(reason)),
+      deadline.onExpired(WHAT, (reason) => this.#controller.abort(reason)),
       // A member that lost its lead may be cut off from the others, and tell nothing any more.
       link.members.onLeader(({ address }) => {
         this.isMoved = true;

@@ -103,7 +103,7 @@ export class Tso {
   #wait(deadline: Deadline, operation: Operation | undefined): Promise<Timestamp> {
     return new Promise((resolve, reject) => {
       if (this.#isClosed) throw closedError();
-      deadline.throwIfOver(WHAT);
+      deadline.throwIfExpired(WHAT);
       const waiter: Waiter = {
         resolve,
         reject,
@@ -314,7 +314,7 @@ export class Tso {
         const isOther = await this.#source.refresh(deadline.within(REFRESH_MS), failed);
         isNews = isOther || attempt === 1;
       } catch (error) {
-        deadline.throwIfOver(WHAT);
+        deadline.throwIfExpired(WHAT);
         for (const waiter of this.#waiting) waiter.lastError ??= error;
       }
       const state = { attempts: attempt - 1, lastMs: 0, random: environment.random };

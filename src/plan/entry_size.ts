@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // A store limits the Raft entry of a write, which is larger than its key and value.
 
-import type { ApiVersion } from "../codec/keyspace.ts";
+import type { ApiVersionName } from "../codec/keyspace.ts";
 
 /** How an entry is written: by a transaction, or as raw data of an API version. */
-export type EntryFormat = "txn" | ApiVersion;
+export type EntryFormat = "txn" | ApiVersionName;
 
 /**
  * The longest value that can fit into a Raft entry with a key. It assumes the smallest request header and, for a

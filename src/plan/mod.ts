@@ -27,8 +27,8 @@
  */
 
 export type { Command, CommandName, Commands } from "../rpc/commands/table.ts";
-export type { KvCommands, KvName } from "./kv.ts";
-export { Kv } from "./kv.ts";
+export type { RpcCommands as KvCommands, RpcName as KvName } from "./kv.ts";
+export { Rpc as Kv } from "./kv.ts";
 export type { Plan, PlanStart } from "./plan.ts";
-export type { RangeProgress, RangeRunOptions, RangeTally, RangeTask } from "./range_run.ts";
+export type { RangeProgress, RangeRunOptions, RangeStats as RangeTally, RangeTask } from "./range_run.ts";
 export { ScanResult } from "./scan_result.ts";

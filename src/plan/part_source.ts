@@ -49,7 +49,7 @@ export class ItemsSource<T> implements PartSource<ItemsPart<T>> {
       }
       if (parts.length > 0) return parts;
       if (pace.isOver(WINDOW)) await pace.next();
-      operation.deadline.throwIfOver("send a batch");
+      operation.deadline.throwIfExpired("send a batch");
     }
   }
 

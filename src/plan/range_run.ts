@@ -21,7 +21,7 @@ import { runShares } from "./range_task.ts";
 import { runOperation, type Session, startOfLongCall } from "./session.ts";
 
 /** What a task has done, for {@linkcode RangeTask.count}. */
-export interface RangeTally {
+export interface RangeStats {
   /** @default {0} */
   readonly keys?: number | undefined;
   /** @default {0} */
@@ -37,7 +37,7 @@ export interface RangeTask {
   /** Aborted when another task fails, the job times out or the caller cancels it. */
   readonly signal: AbortSignal;
   /** Adds to the statistics. */
-  count(done: RangeTally): void;
+  count(done: RangeStats): void;
 }
 
 /** The progress of a range job. */
@@ -173,7 +173,7 @@ export async function runOnRange(
       lookUpMs: session.settings.timeoutMs,
       work: async (share, { deadline }) => {
         const stop = new AbortController();
-        const release = deadline.onOver(WHAT, (reason) => stop.abort(reason));
+        const release = deadline.onExpired(WHAT, (reason) => stop.abort(reason));
         let ofTask = { keys: 0, bytes: 0 };
         const task: RangeTask = {
           ...share,
@@ -226,7 +226,7 @@ function restOf(whole: KeyRange, owner: Uint8Array, cursor: string): KeyRange {
 const WHAT = "work on a range";
 const OWNER_BYTES = 8;
 const amount = schema.number(0).default(0).orNull();
-const TALLY = schema.object<Partial<RangeTally>>({ keys: amount, bytes: amount });
+const TALLY = schema.object<Partial<RangeStats>>({ keys: amount, bytes: amount });
 const RUN = schema.call<RangeRunOptions, Pick<RangeRunOptions, "concurrency">>({
   concurrency: schema.integer(1, 2 ** 16),
   regionsPerTask: schema.integer(1, 2 ** 20).default(1),

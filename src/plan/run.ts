@@ -87,7 +87,7 @@ class Run<P> {
     if (this.#failure === undefined) return;
     // When time or patience ran out for all of them, a write of any part may have happened. A
     // failure of one part speaks for itself: that others were cut short says nothing about it.
-    if (this.#isInDoubt && this.#whole.deadline.isOver()) this.#whole.markUndetermined("open");
+    if (this.#isInDoubt && this.#whole.deadline.isExpired()) this.#whole.markUndetermined("open");
     throw this.#failure.error;
   }
 

@@ -206,7 +206,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   async #read(rest: KeyRange, operation: Operation): Promise<readonly E[]> {
     const { regions } = this.#calls;
     for (;;) {
-      operation.deadline.throwIfOver("scan");
+      operation.deadline.throwIfExpired("scan");
       const region = this.#isReverse
         ? await regions.locateByEnd(rest.end, operation)
         : regions.peek(rest.start) ?? await regions.locate(rest.start, operation);

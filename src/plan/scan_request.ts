@@ -5,7 +5,7 @@ import { EMPTY } from "../bytes/concat.ts";
 import { contains, intersect, keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { YOUNG } from "../bytes/young_array.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import type { Coding, KeyIn, RawRange } from "../codec/coding.ts";
+import type { Coding, KeyIn, ViewRange } from "../codec/coding.ts";
 import { type CursorScope, decodeCursor } from "./cursor.ts";
 import type { CheckedScan } from "./scan_options.ts";
 
@@ -22,7 +22,7 @@ export interface ScanRequest extends CheckedScan {
 /** Encodes the range of a scan, and removes the part before `after` or `cursor`. */
 export function remainingRange<K extends KeyCodec<unknown>>(
   coding: Coding<K, Codec<unknown>>,
-  range: RawRange<K>,
+  range: ViewRange<K>,
   { after, cursor, reverse }: Partial<Pick<CheckedScan, "after" | "cursor">> & Pick<CheckedScan, "reverse">,
 ): { readonly rest: KeyRange; readonly scope: CursorScope } {
   const scope = { ...YOUNG, range: coding.encodeRange(range), isReverse: reverse };

@@ -11,8 +11,8 @@ import {
   iterable,
   type KeyIn,
   type KeyOut,
-  type RawRange,
   type ValueOut,
+  type ViewRange,
 } from "../codec/coding.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import { encodeCursor } from "./cursor.ts";
@@ -116,17 +116,17 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     });
   }
 
-  scan(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
+  scan(range: ViewRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
     return this.#scan({ range, options, isKeysOnly: false }, (page) => this.#coding.decodeEntries(page));
   }
 
-  scanKeys(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>> {
+  scanKeys(range: ViewRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>> {
     const decode = (page: readonly Entry[]): KeyOut<K>[] =>
       page.map(({ key }) => this.#coding.decodeKey(key));
     return this.#scan({ range, options, isKeysOnly: true }, decode);
   }
 
-  count(range: RawRange<K>, options?: CallOptions): Promise<number> {
+  count(range: ViewRange<K>, options?: CallOptions): Promise<number> {
     const source = this.#source;
     const name = source.names.count;
     return this.#call(name, async () => {
@@ -147,7 +147,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
 
   #scan<T>(
     { range, options, isKeysOnly }: {
-      readonly range: RawRange<K>;
+      readonly range: ViewRange<K>;
       readonly options: ScanOptions<KeyIn<K>> | undefined;
       readonly isKeysOnly: boolean;
     },

@@ -41,8 +41,8 @@ export type {
   FaultTarget,
   RegionErrorInit,
 } from "./faults.ts";
-export type { FeedTrouble } from "./feed/trouble.ts";
-export type { ApiVersion } from "./state/api_version.ts";
+export type { FeedFaults as FeedTrouble } from "./feed/trouble.ts";
+export type { ApiVersionName as ApiVersion } from "./state/api_version.ts";
 export type {
   CallCounts,
   ClusterLimits,

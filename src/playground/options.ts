@@ -15,7 +15,7 @@ import type { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { SeededRandom } from "../testing/seeded_random.ts";
 import type { ApiVersionInput } from "../types.ts";
-import type { ApiVersion } from "./state/api_version.ts";
+import type { ApiVersionName } from "./state/api_version.ts";
 import type { ClusterLimits, ClusterMode, PlaygroundVersion } from "./state/cluster.ts";
 import type { MaxTsAction } from "./state/max_ts_limit.ts";
 import type { ServiceKind } from "./state/services.ts";
@@ -209,7 +209,7 @@ export interface PlaygroundConnectOptions {
   /** Clock and RNG of the cluster, for the client to share. */
   readonly environment: Environment;
   /** The API version of the stores. */
-  readonly apiVersion: ApiVersion;
+  readonly apiVersion: ApiVersionName;
   /** The configured data mode. */
   readonly mode: ClusterMode | undefined;
 }
@@ -237,7 +237,7 @@ export interface PlaygroundPlan {
   readonly replicas: number;
   readonly pdMembers: 1 | 3;
   readonly services: Readonly<Record<ServiceKind, number>>;
-  readonly apiVersion: ApiVersion;
+  readonly apiVersion: ApiVersionName;
   readonly mode: ClusterMode | undefined;
   readonly keyspaces: readonly string[];
   readonly splitKeys: readonly KeyInput[];

@@ -7,13 +7,13 @@ import { toBytes } from "../bytes/utf8.ts";
 import { checkNames, namesOf } from "../config/checks.ts";
 import { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { Service } from "../rpc/server.ts";
-import type { ApiVersion } from "./state/api_version.ts";
+import type { ApiVersionName } from "./state/api_version.ts";
 import type { CallCounts, MemberState, StoreState } from "./state/cluster.ts";
 import { Cluster } from "./state/cluster.ts";
 import type { Persistence } from "./disk/persistence.ts";
 import type { StoredStore } from "./disk/rows.ts";
 import type { Faults } from "./faults.ts";
-import type { FeedTrouble } from "./feed/trouble.ts";
+import type { FeedFaults } from "./feed/trouble.ts";
 import { checkTrouble } from "./feed/trouble.ts";
 import type { Keyspace } from "./state/keyspaces.ts";
 import { DEFAULT_KEYSPACE } from "./state/keyspaces.ts";
@@ -94,7 +94,7 @@ export class Playground implements AsyncDisposable {
   }
 
   /** The API version of the stores. */
-  get apiVersion(): ApiVersion {
+  get apiVersion(): ApiVersionName {
     return this.#plan.apiVersion;
   }
 
@@ -193,7 +193,11 @@ export class Playground implements AsyncDisposable {
   }
 
   /** Divides a region into buckets at the given keys; PD then reports them. */
-  cutBuckets(region: KeyInput | bigint, keys: readonly KeyInput[], options: KeyOptions = {}): Promise<void> {
+  splitBuckets(
+    region: KeyInput | bigint,
+    keys: readonly KeyInput[],
+    options: KeyOptions = {},
+  ): Promise<void> {
     return this.#settled(() => {
       const id = this.#regionId(region, options);
       const version = (this.#cluster.buckets.get(id)?.version ?? 0n) + 1n;
@@ -275,7 +279,7 @@ export class Playground implements AsyncDisposable {
   }
 
   /** Drops every connection to a store, which keeps running. */
-  cutStore(id: bigint): void {
+  disconnectStore(id: bigint): void {
     this.#nodes.store(id).cut();
   }
 
@@ -296,7 +300,7 @@ export class Playground implements AsyncDisposable {
   }
 
   /** Injects change feed faults; `{}` clears them. */
-  troubleFeeds(trouble: FeedTrouble): void {
+  setFeedFaults(trouble: FeedFaults): void {
     this.#cluster.feedTrouble = checkTrouble(trouble);
   }
 
@@ -362,7 +366,7 @@ export class Playground implements AsyncDisposable {
   }
 
   /** Drops every connection to a PD member, which keeps running. */
-  cutPd(name: string): void {
+  disconnectPd(name: string): void {
     this.#nodes.member(this.#memberIndex(name)).cut();
   }
 

@@ -9,10 +9,10 @@ import type {
   ByteValues,
   KeyIn,
   KeyOut,
-  RawRange,
   ValueIn,
   ValueOut,
   ViewCodecs,
+  ViewRange,
 } from "../codec/coding.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
 import type { ScanResult } from "../plan/scan_result.ts";
@@ -119,7 +119,7 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
    * This bypasses the store's latches and CDC: never mix it with compare-and-swap on the same keys, and do
    * not expect it in a change feed.
    */
-  deleteRange(range: RawRange<K>, options?: CallOptions): Promise<void>;
+  deleteRange(range: ViewRange<K>, options?: CallOptions): Promise<void>;
 
   /** Removes all keys with a prefix: `deleteRange({ prefix })`. */
   deletePrefix(prefix: PrefixIn<K>, options?: CallOptions): Promise<void>;
@@ -150,10 +150,10 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
    * await client.close();
    * ```
    */
-  scan(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scan(range: ViewRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
 
   /** Scans the keys of a range without transferring values. */
-  scanKeys(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  scanKeys(range: ViewRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
 
   /**
    * Counts the keys of a range on the stores, with one request per region and without transferring entries.
@@ -162,22 +162,22 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
    * The stores read the whole range, so raise `timeoutMs` for a large one. In a column family other than the
    * default, the client scans the keys instead, and `timeoutMs` applies per page.
    */
-  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  count(range: ViewRange<K>, options?: CallOptions): Promise<number>;
 
   /** Reads the first entries of several ranges. Returns one list per range, in request order. */
   batchScan(
-    ranges: Iterable<RawRange<K>>,
+    ranges: Iterable<ViewRange<K>>,
     options: BatchScanOptions,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[][]>;
 
   /** Reads the first keys of several ranges. Returns one list per range, in request order. */
-  batchScanKeys(ranges: Iterable<RawRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]>;
+  batchScanKeys(ranges: Iterable<ViewRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]>;
 
   /**
    * Computes a server-side checksum of a range in the default column family. In API version 2 it includes the
    * keyspace prefix, so the same entries have a different checksum in version 1 or in another keyspace.
    */
-  checksum(range: RawRange<K>, options?: CallOptions): Promise<RawChecksum>;
+  checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawChecksum>;
 
   /**
    * Returns a key's remaining TTL in seconds: `Infinity` if it never expires, `undefined` if it does not
@@ -188,7 +188,7 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
 }
 
 /** The input type of a view's prefixes. */
-export type PrefixIn<K> = Extract<RawRange<K>, { readonly prefix: unknown }>["prefix"];
+export type PrefixIn<K> = Extract<ViewRange<K>, { readonly prefix: unknown }>["prefix"];
 
 /** The raw key-value API; see {@linkcode RawView} for its operations. */
 export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
@@ -362,7 +362,7 @@ export interface CoprocessorRequest<K extends KeyCodec<unknown> = ByteKeys> {
   /** A SemVer range that the plugin must satisfy, such as `"^1.0"`. */
   readonly version: string;
   /** The ranges to process. */
-  readonly ranges: Iterable<RawRange<K>>;
+  readonly ranges: Iterable<ViewRange<K>>;
   /** The request payload, or a function that builds it from one region's ranges. */
   readonly data: Uint8Array | ((ranges: readonly CoprocessorRange[]) => Uint8Array);
 }

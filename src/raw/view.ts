@@ -6,9 +6,9 @@ import {
   iterable,
   type KeyIn,
   type KeyOut,
-  type RawRange,
   type ValueIn,
   type ValueOut,
+  type ViewRange,
 } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
@@ -111,7 +111,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     });
   }
 
-  async deleteRange(range: RawRange<K>, options?: CallOptions): Promise<void> {
+  async deleteRange(range: ViewRange<K>, options?: CallOptions): Promise<void> {
     checkCallOptions(options);
     refuseUndefinedBounds(range);
     const encoded = this.#coding.encodeRange(range);
@@ -126,19 +126,19 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   async batchScan(
-    ranges: Iterable<RawRange<K>>,
+    ranges: Iterable<ViewRange<K>>,
     options: BatchScanOptions,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[][]> {
     const found = await this.#batchScan(ranges, options, false);
     return found.map((entries) => [...this.#coding.decodeEntries(entries)]);
   }
 
-  async batchScanKeys(ranges: Iterable<RawRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]> {
+  async batchScanKeys(ranges: Iterable<ViewRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]> {
     const found = await this.#batchScan(ranges, options, true);
     return found.map((entries) => entries.map(({ key }) => this.#coding.decodeKey(key)));
   }
 
-  async checksum(range: RawRange<K>, options?: CallOptions): Promise<RawChecksum> {
+  async checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawChecksum> {
     checkCallOptions(options);
     if ((this.#scope.columnFamily ?? "") !== "") {
       throw new TikvError(
@@ -163,7 +163,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   #batchScan(
-    ranges: Iterable<RawRange<K>>,
+    ranges: Iterable<ViewRange<K>>,
     options: BatchScanOptions,
     isKeysOnly: boolean,
   ): Promise<Entry[][]> {

@@ -106,7 +106,7 @@ export class RegionCall<I, O> {
       if (reply !== undefined) return reply.value;
       last = target;
       verdict = await this.#judge(target, outcome);
-      operation.deadline.throwIfOver(`send ${this.#parts.request.command.name}`);
+      operation.deadline.throwIfExpired(`send ${this.#parts.request.command.name}`);
     }
   }
 
@@ -224,7 +224,7 @@ export class RegionCall<I, O> {
         context: this.#context(target),
       });
     }
-    if (deadline.isOver()) throw deadline.timeoutError(`send ${command.name}`, error);
+    if (deadline.isExpired()) throw deadline.timeoutError(`send ${command.name}`, error);
     if (TikvError.is(error) && error.kind === "cluster-mismatch") return await this.#findStore(target, error);
     if (actionOfFailure(error) === "fatal") throw error;
     if (isCancelledByPeer(error) && error.connection !== undefined) {

@@ -144,7 +144,7 @@ export function attempt<I, O>(
   const { clock } = options.settings.environment;
   const { deadline } = operation;
   const now = clock.now();
-  if (deadline.isAborted || now >= deadline.at) deadline.throwIfOver(`send ${command.name}`);
+  if (deadline.isAborted || now >= deadline.at) deadline.throwIfExpired(`send ${command.name}`);
   const first = request.isRetry ? undefined : request.options.firstAttemptTimeoutMs;
   const timeoutMs = first ?? timeoutOf(options, command);
   const endsFirst = now + timeoutMs < deadline.at;
@@ -215,7 +215,7 @@ function heardOut<O>(
       late.take(answer);
       reject(reason);
     };
-    const stop = deadline.onOver(what, end);
+    const stop = deadline.onExpired(what, end);
     answer.then((reply) => {
       stop();
       resolve(reply);

@@ -6,7 +6,7 @@ import type { AttemptRecord } from "../rpc/attempt_record.ts";
  * Request and response bytes, excluding framing. Cross-zone traffic is counted only if both the client and
  * the store have a zone.
  */
-export interface TrafficTally {
+export interface TrafficStats {
   readonly sentBytes: number;
   readonly receivedBytes: number;
   /** The part of `sentBytes` that went to other zones. */
@@ -18,7 +18,7 @@ export interface TrafficTally {
 /** The store label for the zone (client-go's `DCLabelKey`). */
 export const ZONE_LABEL = "zone";
 
-export function trafficOf(records: readonly AttemptRecord[]): TrafficTally {
+export function trafficOf(records: readonly AttemptRecord[]): TrafficStats {
   const sum = { sentBytes: 0, receivedBytes: 0, otherZoneSentBytes: 0, otherZoneReceivedBytes: 0 };
   for (const { event: { sentBytes = 0, answerBytes = 0, isSameZone } } of records) {
     sum.sentBytes += sentBytes;

@@ -4,7 +4,7 @@ import * as compact from "../../gen/compact.ts";
 import type { LockInfo } from "../../gen/kvrpcpb_pb.ts";
 import { isMessage } from "@bufbuild/protobuf";
 import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
-import type { WriteFate } from "../errors.ts";
+import type { WriteOutcome } from "../errors.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { type KeyInput, nameOf } from "../bytes/utf8.ts";
@@ -86,10 +86,10 @@ export interface Locks {
    * await client.close();
    * ```
    */
-  endOf(
+  outcome(
     txn: { readonly startTs: Timestamp; readonly primary: KeyInput },
     options?: CallOptions,
-  ): Promise<WriteFate>;
+  ): Promise<WriteOutcome>;
 
   /**
    * Checks the transactions that own the given locks (from key errors), and resolves the locks of finished
@@ -156,7 +156,7 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
       return pagesOf(toRange(input), checked, call);
     },
 
-    async endOf({ startTs, primary }, options): Promise<WriteFate> {
+    async outcome({ startTs, primary }, options): Promise<WriteOutcome> {
       checkCallOptions(options);
       const checked = checkReadTs(startTs);
       if (checked === undefined) {

@@ -2,7 +2,7 @@
 
 import type { LockInfo } from "../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../async/operation.ts";
-import type { WriteFate } from "../errors.ts";
+import type { WriteOutcome } from "../errors.ts";
 import type { ContextFields } from "../rpc/commands/context.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { LockCaller } from "./locks/lock_resolver.ts";
@@ -32,9 +32,9 @@ export interface TxnIdentity {
   /** Runs a separate transaction of the same client. `txn` is a `Transaction`, whose module imports this one. */
   readonly runSeparately?: ((body: (txn: object) => Promise<void>) => Promise<void>) | undefined;
   /** Finds out, later, what became of it. */
-  readonly askFate: (primary: Uint8Array, options?: CallOptions) => Promise<WriteFate>;
+  readonly askFate: (primary: Uint8Array, options?: CallOptions) => Promise<WriteOutcome>;
   /** Ends it, whatever of it has arrived, when nobody does anything for it any more. */
-  readonly settle: (primary: Uint8Array, operation: Operation) => Promise<WriteFate>;
+  readonly settle: (primary: Uint8Array, operation: Operation) => Promise<WriteOutcome>;
 }
 
 /** Gets locks of other transactions out of the way. */

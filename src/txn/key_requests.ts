@@ -54,7 +54,7 @@ export async function sendKeys(
       return reply === STALE ? await keyParts(txn, part.items, ofPart) : undefined;
     } catch (error) {
       // When the whole is over, so are the others.
-      if (operation.deadline.isOver()) throw error;
+      if (operation.deadline.isExpired()) throw error;
       failure ??= { error };
       return undefined;
     }
@@ -72,7 +72,7 @@ export async function sendPrimary(
 ): Promise<readonly Uint8Array[]> {
   let candidates = around(keys, keys.findIndex((key) => equalBytes(key, primary)));
   for (;;) {
-    operation.deadline.throwIfOver("send the primary");
+    operation.deadline.throwIfExpired("send the primary");
     const parts = await keyParts(txn, candidates, operation);
     const part = parts.find(({ items }) => items.some((key) => equalBytes(key, primary)));
     if (part === undefined) throw new TikvError("protocol", "Cannot send the primary: no region contains it");

@@ -50,33 +50,37 @@ export type {
 export type { ResolvingLock } from "./locks/lock_registry.ts";
 export { ReadDetails } from "./snapshot/read_details.ts";
 export type {
-  PoolTally,
-  ReplicaTally,
-  RequestTally,
-  ScanTally,
-  TimeTally,
-  UnitTally,
+  PoolStats as PoolTally,
+  ReplicaStats as ReplicaTally,
+  RequestStats as RequestTally,
+  ScanStats as ScanTally,
+  TimeStats as TimeTally,
+  UnitStats as UnitTally,
 } from "./snapshot/read_details.ts";
-export type { TrafficTally } from "../region/traffic.ts";
+export type { TrafficStats as TrafficTally } from "../region/traffic.ts";
 export type { ReplicaRead, ReplicaReadOptions } from "./snapshot/read_route.ts";
 export type { Reader, ReaderLike, ReadScanOptions } from "./snapshot/reader.ts";
 export type { Snapshot, VersionedValue } from "./snapshot/snapshot.ts";
-export type { IsolationLevel, SnapshotOptions, SnapshotScanOptions } from "./snapshot/snapshot_options.ts";
+export type {
+  ReadIsolation as IsolationLevel,
+  SnapshotOptions,
+  SnapshotScanOptions,
+} from "./snapshot/snapshot_options.ts";
 export { TransactionDetails } from "./transaction/details.ts";
 export type {
   SlowestRequest,
-  StepTally,
+  StepStats as StepTally,
   TransactionStep,
-  WriteTally,
+  WriteStats as WriteTally,
   WriteTime,
 } from "./transaction/details.ts";
 export type { TransactionStateName } from "./transaction/state.ts";
 export type {
   InsertOptions,
   LockOptions,
-  LockScanOptions,
   ReadLockOptions,
   Savepoint,
+  ScanForUpdateOptions as LockScanOptions,
   StatementOptions,
   Transaction,
   UpdateOptions,
@@ -87,10 +91,10 @@ export type {
   ByteValues,
   KeyIn,
   KeyOut,
-  RawRange,
   ValueIn,
   ValueOut,
   ViewCodecs,
+  ViewRange as RawRange,
 } from "../codec/coding.ts";
 export type { Changed, CountOf } from "../codec/counter.ts";
 export type { ResourceTagger, TaggedRequest } from "../rpc/commands/context.ts";

@@ -124,7 +124,7 @@ async function runBody<H, T>(
   { attempt, closing }: { readonly attempt: Attempt<H>; readonly closing: AbortSignal },
   operation: Operation,
 ): Promise<T> {
-  operation.deadline.throwIfOver("run the transaction");
+  operation.deadline.throwIfExpired("run the transaction");
   let isRunning = true;
   const running = (async () => {
     try {
@@ -145,7 +145,7 @@ async function runBody<H, T>(
       throw error;
     }
     throw new TimeoutError(`${error.message}; ${attempt.whyUnfinished()}`, {
-      context: { ...error.context, causes: operation.backoffs.causes() },
+      context: { ...error.context, waits: operation.backoffs.causes() },
     });
   }
 }
@@ -164,7 +164,7 @@ async function waitBeforeRetry<H>(
     const { message, context } = operation.deadline.timeoutError("run the transaction again");
     throw new TimeoutError(`${message}; the last error was: ${reason.message}`, {
       cause: reason,
-      context: { ...context, causes: operation.backoffs.causes(), transactionAttempts: number },
+      context: { ...context, waits: operation.backoffs.causes(), transactionAttempts: number },
     });
   }
   onRetry(reason, number, waitMs);

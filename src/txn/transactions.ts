@@ -5,7 +5,7 @@ import { runOperation, sessionOfBegun } from "../plan/session.ts";
 import { Instant } from "../async/instant.ts";
 import { YOUNG } from "../bytes/young_array.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
-import type { WriteFate } from "../errors.ts";
+import type { WriteOutcome } from "../errors.ts";
 import {
   type BeginOptions,
   checkBeginOptions,
@@ -234,7 +234,7 @@ export class Transactions {
   async #askFate(
     txn: { readonly startTs: bigint; readonly primary: Uint8Array },
     options: CallOptions | undefined,
-  ): Promise<WriteFate> {
+  ): Promise<WriteOutcome> {
     const start = { name: "resolve", options, defaults: { timeoutMs: this.#defaults.timeoutMs } };
     return await runOperation(this.#begun, start, (operation) => this.#settle(txn, operation));
   }
@@ -242,7 +242,7 @@ export class Transactions {
   async #settle(
     txn: { readonly startTs: bigint; readonly primary: Uint8Array },
     operation: Operation,
-  ): Promise<WriteFate> {
+  ): Promise<WriteOutcome> {
     return fateOf(await this.#parts.locks.endOf({ ...txn, isGivenUp: true }, operation));
   }
 }

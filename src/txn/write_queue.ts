@@ -2,7 +2,7 @@
 // Group commit for hot keys. Transactions of one process that write the same key would conflict and retry; here they
 // wait in call order, and all that are waiting commit in one transaction.
 
-import { copyOf, TikvError, type UndeterminedError, type WriteFate } from "../errors.ts";
+import { copyOf, TikvError, type UndeterminedError, type WriteOutcome } from "../errors.ts";
 import type { Transaction } from "./transaction/api.ts";
 import type { TransactionOptions } from "./transactions.ts";
 
@@ -194,7 +194,7 @@ export class WriteQueue<W, R> {
 }
 
 /** Asks the cluster for the outcome of an undetermined commit. Never rejects. */
-export async function fateOf(error: UndeterminedError): Promise<WriteFate["state"]> {
+export async function fateOf(error: UndeterminedError): Promise<WriteOutcome["state"]> {
   try {
     return (await error.resolve()).state;
   } catch {

@@ -82,7 +82,7 @@ test(
         await client.pd.http("POST", "/pd/api/v1/config", { body: { "leader-schedule-limit": 4 } });
       }
       await openAccounts(client);
-      await client.pd.split([`${ACCOUNTS_PREFIX}m`]);
+      await client.pd.splitRegions([`${ACCOUNTS_PREFIX}m`]);
       const start = (seed: number) =>
         Promise.all(RUNTIMES.map((name, i) => Worker.start(name, cluster, seed + i)));
       const [workers, victims] = [await start(1), await start(11)];

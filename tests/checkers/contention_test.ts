@@ -29,7 +29,7 @@ test("hot keys shared with client-go writers lose no update", options, async () 
   await using first = await open();
   await using second = await open();
   const prefix = `contention/${(await first.snapshot()).ts}/`;
-  await first.pd.split([prefix + SPLIT_KEY]);
+  await first.pd.splitRegions([prefix + SPLIT_KEY]);
   const pick = pickOf(1);
   const nextPlan = (): Plan => {
     const from = pick(8);

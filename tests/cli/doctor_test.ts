@@ -209,7 +209,7 @@ test("doctor finds a raw region boundary next to transactional data", async () =
     await using client = await connect(pd);
     if (key !== undefined) await client.transaction((txn) => txn.put(key, "1"));
     await using raw = await connect(pd, { mode: "raw" });
-    await raw.pd.split(["user/m"]);
+    await raw.pd.splitRegions(["user/m"]);
     const seen = await diagnose(pd);
     if (key === undefined) assert.equal(seen.code, 0);
     else assertAdvice(seen, ["region boundaries"], /merge region/);

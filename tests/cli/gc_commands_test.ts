@@ -14,7 +14,11 @@ test("doctor reports the age of the safe point and the barriers that block it", 
   await using client = await connect(cluster, { timeoutMs: 120_000 });
   const doctor = (): Promise<string> => tikvOk("--pd", cluster.pdAddresses.join(), "doctor", "--txn");
   assert.match(await doctor(), /^WARN +GC safe point .*GC has never run[^]*tikv gc --keep/m);
-  await client.pd.gc.setBarrier({ name: "export\x1b[2J", ts: await client.pd.timestamp(), ttlMs: Infinity });
+  await client.pd.safePoints.setBarrier({
+    name: "export\x1b[2J",
+    ts: await client.pd.timestamp(),
+    ttlMs: Infinity,
+  });
   await client.holdHistory({ name: "recent" });
   await client.gc(await client.pd.timestamp(), { waitMs: 0 });
   const out = await doctor();
@@ -33,7 +37,7 @@ test("serve-kv collects with --gc-keep, and a schedule needs the history to keep
   const env = { DENO_KV_ACCESS_TOKEN: "a-token-for-this-test" };
   await using server = await startCli([...at, "serve-kv", "--port", "0", "--gc-keep", "1h"], { env });
   await until(
-    async () => !server.isRunning || (await client.pd.gc.state()).txnSafePoint > 0n,
+    async () => !server.isRunning || (await client.pd.safePoints.state()).txnSafePoint > 0n,
     "GC starts",
     120_000,
   );
@@ -49,15 +53,15 @@ test("playground --server-version 8.5 stores GC state that the latest version co
   await until(() => !server.isRunning || server.output.includes("Ctrl-C"), "the playground starts", 120_000);
   const address = /pd-1 +(\S+)/.exec(server.output)?.[1] ?? assert.fail(server.output);
   await using old = await connect(address, { mode: "txn", timeoutMs: 120_000 });
-  await assert.rejects(old.pd.gc.states(), /runs v8\.5\.7/);
+  await assert.rejects(old.pd.safePoints.states(), /runs v8\.5\.7/);
   const barrier = { name: "export", ts: await old.pd.timestamp(), ttlMs: Infinity };
-  await old.pd.gc.setBarrier(barrier);
+  await old.pd.safePoints.setBarrier(barrier);
   await old.gc(await old.pd.timestamp(), { waitMs: 0 });
   await old.close();
   assert.equal(await server.kill("SIGTERM"), 0, server.output);
 
   await using cluster = await Playground.start({ dataDir });
   await using client = await connect(cluster, { mode: "txn" });
-  const { txnSafePoint, gcSafePoint, barriers } = await client.pd.gc.state();
+  const { txnSafePoint, gcSafePoint, barriers } = await client.pd.safePoints.state();
   assert.deepEqual([txnSafePoint, gcSafePoint, barriers], [barrier.ts, barrier.ts, [barrier]]);
 });

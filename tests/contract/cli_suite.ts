@@ -147,7 +147,7 @@ async function targetOf(backend: Backend, scene: CliScene): Promise<Target> {
 }
 
 async function barriersOf({ client }: Scene): Promise<string[]> {
-  return (await client.pd.gc.state()).barriers.map(({ name }) => name);
+  return (await client.pd.safePoints.state()).barriers.map(({ name }) => name);
 }
 
 /** Runs `work` while the store that led a key is down. */
@@ -176,13 +176,13 @@ export function txnCliSuite(backend: Backend): void {
   cliContract(backend, "gc and doctor show a barrier that blocks GC", ["gc"], async ({ at, client }) => {
     const ts = await client.pd.timestamp();
     const cluster = at.filter((word) => word !== "--txn");
-    await client.pd.gc.setBarrier({ name: "forgotten", ts, ttlMs: Infinity });
+    await client.pd.safePoints.setBarrier({ name: "forgotten", ts, ttlMs: Infinity });
     try {
       assert.match(await tikvOk(...cluster, "gc", "--keep", "0s", "--wait-ms", "0"), /further: .*forgotten/);
       assert.match(await tikvOk(...cluster, "gc"), new RegExp(`forgotten +${ts} .*until it is deleted`));
       assert.match((await tikv(...at, "doctor")).out, /GC barrier forgotten.*blocks GC/);
     } finally {
-      await client.pd.gc.deleteBarrier("forgotten");
+      await client.pd.safePoints.deleteBarrier("forgotten");
     }
   });
 

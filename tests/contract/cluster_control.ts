@@ -20,7 +20,7 @@ export function clusterControl(target: readonly string[], options: ConnectOption
       // PD waits for a split that will not come when it was doing something else with the region.
       await until(
         async () => {
-          await client.pd.split([start], { timeoutMs: SPLIT_LIMIT_MS }).catch(ignoreTimeouts);
+          await client.pd.splitRegions([start], { timeoutMs: SPLIT_LIMIT_MS }).catch(ignoreTimeouts);
           return equalBytes((await regionOf(client, start)).start, start);
         },
         "a region begins at the key",

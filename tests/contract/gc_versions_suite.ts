@@ -31,13 +31,13 @@ export function gcVersionsSuite(backend: Backend): void {
       await write(scene, { k: "1" });
       const ts = await client.pd.timestamp();
       await write(scene, { k: "2" });
-      const { gcSafePoint } = await client.pd.gc.state();
+      const { gcSafePoint } = await client.pd.safePoints.state();
       const wanted = await client.pd.timestamp();
       const stop = new AbortController();
       await assert.rejects(client.gc(wanted, { signal: stop.signal, onProgress: () => stop.abort() }));
 
       assert.equal(text(await client.pd.storage.get("/tidb/store/gcworker/saved_safe_point")), `${wanted}`);
-      const state = await client.pd.gc.state();
+      const state = await client.pd.safePoints.state();
       assert.deepEqual([state.txnSafePoint, state.gcSafePoint], [wanted, gcSafePoint]);
       const reader = await scene.connect();
       await rejectsKind((await reader.snapshot({ ts })).get(`${prefix}k`), "snapshot-too-old");
@@ -67,9 +67,9 @@ export function gcVersionsSuite(backend: Backend): void {
   );
 
   contract(backend, "gc: the GC safe point cannot pass the granted one", { needs }, async ({ client }) => {
-    const { gcSafePoint } = await client.pd.gc.state();
-    await assert.rejects(client.pd.gc.advanceGcSafePoint(await client.pd.timestamp()), RangeError);
-    assert.equal((await client.pd.gc.state()).gcSafePoint, gcSafePoint);
+    const { gcSafePoint } = await client.pd.safePoints.state();
+    await assert.rejects(client.pd.safePoints.advanceGcSafePoint(await client.pd.timestamp()), RangeError);
+    assert.equal((await client.pd.safePoints.state()).gcSafePoint, gcSafePoint);
   });
 
   contract(backend, "gc: barrier names that resemble paths are distinct", { needs }, async ({ client }) => {
@@ -93,29 +93,29 @@ export function gcVersionsSuite(backend: Backend): void {
       for (const name of names) {
         const ts = await pd.timestamp();
         stamps.push(ts);
-        await pd.gc.setBarrier({ name, ts, ttlMs: HOUR_MS });
+        await pd.safePoints.setBarrier({ name, ts, ttlMs: HOUR_MS });
       }
-      const listed = (await pd.gc.state()).barriers.map(({ name }) => name);
+      const listed = (await pd.safePoints.state()).barriers.map(({ name }) => name);
       assert.deepEqual(listed.sort(), [...names].sort());
       for (const [index, name] of names.entries()) {
-        const { now, blocker } = await pd.gc.advanceTxnSafePoint(await pd.timestamp());
+        const { now, blocker } = await pd.safePoints.advanceTxnSafePoint(await pd.timestamp());
         assert.equal(now, stamps[index], name);
         assert.ok(blocker?.includes(name.slice(0, 2)), blocker);
-        await pd.gc.deleteBarrier(name);
+        await pd.safePoints.deleteBarrier(name);
       }
-      assert.deepEqual((await pd.gc.state()).barriers, []);
+      assert.deepEqual((await pd.safePoints.state()).barriers, []);
     } finally {
-      for (const name of names) await pd.gc.deleteBarrier(name);
+      for (const name of names) await pd.safePoints.deleteBarrier(name);
     }
   });
 
   contract(backend, "gc: state() lists barriers with their remaining TTL", { needs }, async ({ client }) => {
-    const { gc } = client.pd;
+    const { safePoints } = client.pd;
     const ts = await client.pd.timestamp();
     try {
-      await gc.setBarrier({ name: "backup", ts, ttlMs: Infinity });
-      await gc.setBarrier({ name: "export", ts, ttlMs: HOUR_MS });
-      const [backup, other, ...rest] = (await gc.state()).barriers;
+      await safePoints.setBarrier({ name: "backup", ts, ttlMs: Infinity });
+      await safePoints.setBarrier({ name: "export", ts, ttlMs: HOUR_MS });
+      const [backup, other, ...rest] = (await safePoints.state()).barriers;
       assert.deepEqual([backup, other?.name, other?.ts, rest], [
         { name: "backup", ts, ttlMs: Infinity },
         "export",
@@ -124,7 +124,7 @@ export function gcVersionsSuite(backend: Backend): void {
       ]);
       assert.ok(other && other.ttlMs > HOUR_MS / 2 && other.ttlMs <= HOUR_MS + 1_000, `${other?.ttlMs}`);
     } finally {
-      for (const name of ["backup", "export"]) await gc.deleteBarrier(name);
+      for (const name of ["backup", "export"]) await safePoints.deleteBarrier(name);
     }
   });
 
@@ -137,9 +137,9 @@ export function gcVersionsSuite(backend: Backend): void {
       const barrier = { name: "backup", ts: await pd.timestamp(), ttlMs: 1_000 };
       for (
         const call of [
-          () => pd.gc.setBarrier(barrier, { isGlobal: true }),
-          () => pd.gc.deleteBarrier("backup", { isGlobal: true }),
-          () => pd.gc.states(),
+          () => pd.safePoints.setBarrier(barrier, { isGlobal: true }),
+          () => pd.safePoints.deleteBarrier("backup", { isGlobal: true }),
+          () => pd.safePoints.states(),
         ]
       ) await assertNeedsPd9(call(), scene.client);
     },
@@ -162,16 +162,16 @@ export function gcVersionsSuite(backend: Backend): void {
     async ({ client, control, connect }) => {
       await control.createKeyspace("own_gc", { gc_management_type: "keyspace_level" });
       const own = await connect({ keyspace: "own_gc" });
-      const before = await client.pd.gc.state();
+      const before = await client.pd.safePoints.state();
       const ts = await client.pd.timestamp();
       for (
         const call of [
           () => own.gc({ keepMs: 0 }, NOW),
-          () => own.pd.gc.advanceTxnSafePoint(ts),
-          () => own.pd.gc.advanceGcSafePoint(ts),
+          () => own.pd.safePoints.advanceTxnSafePoint(ts),
+          () => own.pd.safePoints.advanceGcSafePoint(ts),
         ]
       ) await assertNeedsPd9(call(), client);
-      assert.deepEqual(await client.pd.gc.state(), before);
+      assert.deepEqual(await client.pd.safePoints.state(), before);
       await using _history = await own.holdHistory({ ts });
       assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, ts);
     },

@@ -70,7 +70,8 @@ export function txnGcSuite(backend: Backend): void {
     const first = await client.holdHistory();
     const others = await Promise.all(Array.from({ length: 200 }, () => client.holdHistory()));
     const oldest = await client.holdHistory({ ts });
-    const held = async (): Promise<bigint[]> => (await client.pd.gc.state()).barriers.map(({ ts }) => ts);
+    const held = async (): Promise<bigint[]> =>
+      (await client.pd.safePoints.state()).barriers.map(({ ts }) => ts);
     assert.deepEqual(await held(), [ts]);
     await oldest.release();
     assert.deepEqual(await held(), [first.ts]);
@@ -89,7 +90,7 @@ export function txnGcSuite(backend: Backend): void {
     await before.close();
     assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, ts);
     await (await client.holdHistory({ name: "nightly-job", ts })).release();
-    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   });
 
   contract(
@@ -97,20 +98,24 @@ export function txnGcSuite(backend: Backend): void {
     "gc: clears more expired barriers than PD can",
     { needs: ["gc", "new-pd"] },
     async ({ client }) => {
-      const { gc } = client.pd;
+      const { safePoints } = client.pd;
       const ts = await client.pd.timestamp();
       for (let i = 0; i < 130; i++) {
-        await gc.setBarrier({ name: `tikv-client-${i}`, ts, ttlMs: 1_000 }, { isGlobal: i < 10 });
+        await safePoints.setBarrier({ name: `tikv-client-${i}`, ts, ttlMs: 1_000 }, { isGlobal: i < 10 });
       }
       // PD reports a TTL of 0 during a barrier's last second, so wait for one that lasts a second longer.
-      await gc.setBarrier({ name: "last", ts, ttlMs: 2_000 });
-      await until(async () => (await gc.state()).barriers.length === 0, "the barriers have expired", 30_000);
-      await gc.deleteBarrier("last");
-      const { expiredBarriers } = await gc.state();
+      await safePoints.setBarrier({ name: "last", ts, ttlMs: 2_000 });
+      await until(
+        async () => (await safePoints.state()).barriers.length === 0,
+        "the barriers have expired",
+        30_000,
+      );
+      await safePoints.deleteBarrier("last");
+      const { expiredBarriers } = await safePoints.state();
       const wanted = await client.pd.timestamp();
       assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
       assert.equal(expiredBarriers?.length, 120);
-      assert.equal((await gc.state()).expiredBarriers, undefined);
+      assert.equal((await safePoints.state()).expiredBarriers, undefined);
     },
   );
 
@@ -129,15 +134,15 @@ export function txnGcSuite(backend: Backend): void {
       const txn = await flushed(own);
       const wanted = await client.pd.timestamp();
       // As any other GC worker would, such as TiDB's.
-      assert.equal((await client.pd.gc.advanceTxnSafePoint(wanted)).now, history.ts);
+      assert.equal((await client.pd.safePoints.advanceTxnSafePoint(wanted)).now, history.ts);
       assert.equal((await client.gc(wanted, NOW)).safePoint, history.ts);
       assert.equal(text(await (await own.client.snapshot({ ts: history.ts })).get(`${prefix}x`)), "old");
       await txn.commit();
       await history.release();
 
-      await own.client.pd.gc.setBarrier({ name: "backup", ts: txn.startTs, ttlMs: 60_000 });
+      await own.client.pd.safePoints.setBarrier({ name: "backup", ts: txn.startTs, ttlMs: 60_000 });
       const { safePoint, blocker } = await client.gc(wanted, NOW);
-      await own.client.pd.gc.deleteBarrier("backup");
+      await own.client.pd.safePoints.deleteBarrier("backup");
       assert.equal(safePoint, txn.startTs);
       assert.match(blocker ?? "", /backup/);
       assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
@@ -155,7 +160,7 @@ export function txnGcSuite(backend: Backend): void {
       await client.gc(await client.pd.timestamp(), NOW);
       await rejectsKind((await own.snapshot({ ts })).get(`${prefix}x`), "snapshot-too-old");
       await rejectsKind(own.holdHistory({ ts, name: "late" }), "snapshot-too-old");
-      assert.deepEqual((await own.pd.gc.state()).barriers, []);
+      assert.deepEqual((await own.pd.safePoints.state()).barriers, []);
     },
   );
 }

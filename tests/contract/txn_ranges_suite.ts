@@ -33,7 +33,7 @@ async function interrupted({ client, prefix }: Scene, to: Timestamp): Promise<st
 }
 
 async function barriersOf({ pd }: Client): Promise<string[]> {
-  return (await pd.gc.state()).barriers.map(({ name }) => name).filter((name) =>
+  return (await pd.safePoints.state()).barriers.map(({ name }) => name).filter((name) =>
     name.startsWith("flashback-")
   );
 }
@@ -180,9 +180,9 @@ function splitTests(backend: Backend): void {
     { needs },
     async (scene) => {
       const keys = ["6", "3", "9", "3", "1"].map((key) => scene.prefix + key);
-      assert.equal((await scene.client.pd.split(keys)).finishedPercentage, 100);
+      assert.equal((await scene.client.pd.splitRegions(keys)).finishedPercentage, 100);
       for (const key of keys) await assertBoundary(scene.client, key);
-      assert.equal((await scene.client.pd.split(keys)).finishedPercentage, 100);
+      assert.equal((await scene.client.pd.splitRegions(keys)).finishedPercentage, 100);
     },
   );
 
@@ -196,18 +196,18 @@ function splitTests(backend: Backend): void {
     const { pd } = client;
     const key = `${scene.prefix}m`;
     const range = { prefix: key };
-    await rejectsKind(pd.split([key]), "misuse");
+    await rejectsKind(pd.splitRegions([key]), "misuse");
     await rejectsKind(pd.labels.set({ id: "guess", labels: { a: "b" }, ranges: [range] }), "misuse");
     await rejectsKind(
       pd.placement.set({ group: "g", id: "guess", range, role: "learner", count: 1 }),
       "misuse",
     );
     await using alone = await Pd.connect(addresses, { transport: reach.transport, tls: options.tls });
-    await rejectsKind(alone.split([key]), "misuse");
+    await rejectsKind(alone.splitRegions([key]), "misuse");
     assert.deepEqual(await allOf({ ...scene, client }), { ada: "1" });
     // This handle was taken before the mode was known.
-    await rejectsKind(pd.split([key]), "misuse");
-    await client.pd.split([key]);
+    await rejectsKind(pd.splitRegions([key]), "misuse");
+    await client.pd.splitRegions([key]);
     await assertBoundary(scene.client, key);
   });
 
@@ -226,7 +226,7 @@ function splitTests(backend: Backend): void {
       await client.pd.http("POST", path, { body: { "max-replicas": 9 } });
       try {
         await client.ranges.flashback({ prefix }, { to, timeoutMs: 30_000 });
-        assert.equal((await client.pd.split([`${prefix}x`])).finishedPercentage, 100);
+        assert.equal((await client.pd.splitRegions([`${prefix}x`])).finishedPercentage, 100);
       } finally {
         await client.pd.http("POST", path, { body: { "max-replicas": replication["max-replicas"] } });
       }

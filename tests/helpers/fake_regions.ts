@@ -146,6 +146,6 @@ export function operationOn(
 /** Settles when the operation is ended from outside, as a request on the wire does. */
 export function untilAborted(operation: Operation): Promise<never> {
   return new Promise((_, reject) => {
-    operation.deadline.onOver("wait", reject);
+    operation.deadline.onExpired("wait", reject);
   });
 }

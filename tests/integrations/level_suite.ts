@@ -15,7 +15,6 @@ let databases = 0;
 
 require("abstract-level/test")({
   test: tape,
-  factory: (options: object) =>
-    new TikvLevel(client, { ...options, keysBeginWith: `${prefix}${databases++}/` }),
+  factory: (options: object) => new TikvLevel(client, { ...options, keyPrefix: `${prefix}${databases++}/` }),
 });
 tape.onFinish(close);

@@ -304,7 +304,7 @@ test("Level's keys() requests no values and no more keys than its limit", () => 
 
 test("Level copies the buffers of a call before it returns", async () => {
   const db: Untyped = new (defineLevel(require("abstract-level")))(client, {
-    keysBeginWith: `${prefix}buffers/`,
+    keyPrefix: `${prefix}buffers/`,
     keyEncoding: "view",
   });
   await db.open();

@@ -121,7 +121,7 @@ function splitsBy(client: Client): ClusterChanges {
   return {
     split: async (key) => {
       for await (const region of client.pd.regions({ start: key })) {
-        if (hex(region.start) !== hex(key)) await client.pd.split([key]);
+        if (hex(region.start) !== hex(key)) await client.pd.splitRegions([key]);
         break;
       }
     },

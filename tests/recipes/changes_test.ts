@@ -45,11 +45,11 @@ test("the cache is left alone when nobody tells of changes any more", async () =
     await program.waitFor(/name: Ada\n/);
     await program.waitFor(/cache is warm\n/);
     // The split ends the subscription, and the store rejects the next one.
-    cluster.troubleFeeds({ busy: 1 });
+    cluster.setFeedFaults({ busy: 1 });
     await cluster.split("v");
     await put(client, "user/ada", '{"name":"Ada Lovelace"}');
     await program.waitFor(/name: Ada Lovelace\n/);
-    cluster.troubleFeeds({});
+    cluster.setFeedFaults({});
     assert.equal(await program.ended, 0, program.output());
   });
 });

@@ -21,7 +21,7 @@ test("[OBS-020] [OBS-024] [OBS-031] the loss of a connection is measured, and th
   await client.raw.put("key", "1");
   const [store] = cluster.stores();
   assert.ok(store !== undefined);
-  cluster.cutStore(store.id);
+  cluster.disconnectStore(store.id);
   await client.raw.put("key", "2");
   const text = metrics.text();
   const ofStore = `address="${store.address}",store="${store.address}"`;

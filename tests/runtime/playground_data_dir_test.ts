@@ -87,8 +87,8 @@ test("each change is in the file when its call returns", SLOW, async () => {
   await session({ dataDir: file("data"), apiVersion: 2 }, async (client, cluster) => {
     await client.raw.put("a", "1");
     assert.equal(await crashed(({ raw }) => raw.has("a")), true);
-    await client.pd.gc.setBarrier({ name: "b", ts: await client.pd.timestamp(), ttlMs: 3_600_000 });
-    assert.equal((await crashed(({ pd }) => pd.gc.state())).barriers.length, 1);
+    await client.pd.safePoints.setBarrier({ name: "b", ts: await client.pd.timestamp(), ttlMs: 3_600_000 });
+    assert.equal((await crashed(({ pd }) => pd.safePoints.state())).barriers.length, 1);
     await client.pd.labels.set({ id: "c", labels: { schedule: "deny" }, ranges: [{ prefix: "c" }] });
     assert.equal((await crashed(({ pd }) => pd.labels.list())).length, 1);
     const shape = (one: Playground): unknown => [one.regions(), one.stores().map(({ labels }) => labels)];

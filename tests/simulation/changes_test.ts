@@ -51,7 +51,7 @@ test("changes: what was told so far is what a snapshot has, nothing twice and no
       await troubling;
       await collecting;
       return async () => {
-        sim.cluster.troubleFeeds({});
+        sim.cluster.setFeedFaults({});
         const { ts } = await reader.client.snapshot();
         await Promise.all([follower.reach(ts), partial.reach(ts)]);
         await following;

@@ -69,7 +69,7 @@ test(`bank in real time: no transfer changes how much money there is`, async () 
       const accounts = accountsOf(txn);
       for (const key of ACCOUNTS) accounts.put(key, EACH);
     });
-    await first.pd.split([`${PREFIX}b`, `${PREFIX}m`]);
+    await first.pd.splitRegions([`${PREFIX}b`, `${PREFIX}m`]);
     const signal = AbortSignal.timeout(LIMIT_MS);
     const work = async (client: Client): Promise<void> => {
       for (let i = 0; i < TRANSFERS; i++) {

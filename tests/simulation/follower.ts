@@ -137,7 +137,7 @@ export async function troubleFeeds(sim: Simulation, state: { readonly isOver: bo
       congestions: random.pick([0, 0, 0.05]),
       busy: share(),
     };
-    sim.cluster.troubleFeeds(some);
+    sim.cluster.setFeedFaults(some);
     await sim.sleep(10_000 * random.next());
   }
 }

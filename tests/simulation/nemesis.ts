@@ -158,7 +158,7 @@ export class Nemesis {
 
   #cut(): Promise<void> {
     const { cluster, random } = this.#sim;
-    cluster.cutStore(random.pick(cluster.stores()).id);
+    cluster.disconnectStore(random.pick(cluster.stores()).id);
     return Promise.resolve();
   }
 

@@ -196,7 +196,7 @@ async function play(
     }
     const key = int(6) < boundaries.size ? [...boundaries][int(boundaries.size)] as string : anyKey();
     if (boundaries.delete(key)) return await cluster.merge(key);
-    if (int(4) === 0) return await cluster.cutBuckets(key, [key]);
+    if (int(4) === 0) return await cluster.splitBuckets(key, [key]);
     boundaries.add(key);
     await cluster.split(key);
   };

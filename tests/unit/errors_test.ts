@@ -14,7 +14,7 @@ test("JSON.stringify() of an error tells what is printed of it: 64-bit numbers a
     reason: "optimistic",
     context: { operation: "txn.commit", attempts: 2, regionId: 7n, storeId: undefined },
     cause: new TimeoutError("late", {
-      context: { causes: [{ reason: "regionMiss", count: 2, waitedMs: 6 }] },
+      context: { waits: [{ reason: "regionMiss", count: 2, waitedMs: 6 }] },
       cause: new RangeError("user's own"),
     }),
   });

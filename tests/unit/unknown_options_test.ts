@@ -45,8 +45,8 @@ test("every options object refuses a name that it does not know, and names the n
     "pd.with": ["key", "keys", (o) => pd.with(o)],
     "pd.stores": ["timeout", "timeoutMs", (o) => pd.stores(o)],
     "pd.regions": ["pagesize", "pageSize", (o) => pd.regions({}, o)],
-    "pd.split": ["scater", "scatter", (o) => pd.split(["a"], o)],
-    "pd.scatter": ["retryLimits", "retryLimit", (o) => pd.scatter([1n], o)],
+    "pd.split": ["scater", "scatter", (o) => pd.splitRegions(["a"], o)],
+    "pd.scatter": ["retryLimits", "retryLimit", (o) => pd.scatterRegions([1n], o)],
     "pd.config.load": ["name", "names", (o) => pd.config.load("/x", o)],
     "pd.config.watch": ["signals", "signal", (o) => pd.config.watch("/x", o)],
     "pd.storage.list": ["limits", "limit", (o) => pd.storage.list({}, o)],
@@ -103,8 +103,8 @@ test("every options object refuses a name that it does not know, and names the n
     "ranges.destroy": ["concurency", "concurrency", (o) => client.ranges.destroy({ prefix: "a" }, o)],
     "ranges.flashback": ["concurency", "concurrency", (o) => client.ranges.flashback({ prefix: "a" }, o)],
     "ranges.reopen": ["timeout", "timeoutMs", (o) => client.ranges.reopen({ prefix: "a" }, o)],
-    "pd.gc.setBarrier": ["global", "isGlobal", (o) => client.pd.gc.setBarrier(barrier, o)],
-    "pd.gc.deleteBarrier": ["global", "isGlobal", (o) => client.pd.gc.deleteBarrier("b", o)],
+    "pd.gc.setBarrier": ["global", "isGlobal", (o) => client.pd.safePoints.setBarrier(barrier, o)],
+    "pd.gc.deleteBarrier": ["global", "isGlobal", (o) => client.pd.safePoints.deleteBarrier("b", o)],
   };
 
   const wrong: string[] = [];

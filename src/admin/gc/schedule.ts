@@ -42,7 +42,7 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
     const jitterMs = random.next() * everyMs / 10;
     delayMs = everyMs + jitterMs;
     try {
-      const { keyspaceId, txnSafePoint, gcSafePoint } = await client.pd.gc.state({ signal });
+      const { keyspaceId, txnSafePoint, gcSafePoint } = await client.pd.safePoints.state({ signal });
       if (await isManagedByTidb(client.pd, { keyspaceId, signal })) {
         if (!hasDeferred) {
           schedule.warn("Scheduled GC is skipped: TiDB uses this cluster and runs its own GC");

@@ -226,7 +226,7 @@ export class GroupBudget {
         addTo(this.#used, cost, -1);
         reject(reason);
       };
-      const stop = deadline.onOver(what, refuse);
+      const stop = deadline.onExpired(what, refuse);
       const waiter: Waiter = {
         units,
         admit: () => {

@@ -99,7 +99,7 @@ export class ServiceNodes {
       this.#avoid(address);
       // Another one may have taken its place.
       this.#lookedAt = -Infinity;
-      if (deadline.isOver()) throw error;
+      if (deadline.isExpired()) throw error;
       return undefined;
     }
   }

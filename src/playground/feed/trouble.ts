@@ -3,7 +3,7 @@
 import { checkNames, namesOf } from "../../config/checks.ts";
 
 /** Change feed (CDC) faults that mimic TiKV's. Fractions range from 0 to 1. */
-export interface FeedTrouble {
+export interface FeedFaults {
   /** Duration of initial scans; concurrent writes are interleaved. */
   readonly scanMs?: number | undefined;
   /** Fraction of prewrites that are sent twice, the second time without a value. */
@@ -19,7 +19,7 @@ export interface FeedTrouble {
 }
 
 /** Checks what was asked for, so that a test cannot pass for nothing. */
-export function checkTrouble(trouble: FeedTrouble): FeedTrouble {
+export function checkTrouble(trouble: FeedFaults): FeedFaults {
   checkNames("the trouble of feeds", trouble, NAMES);
   for (const [name, value = 0] of Object.entries(trouble)) {
     const max = name === "scanMs" ? Infinity : 1;
@@ -29,7 +29,7 @@ export function checkTrouble(trouble: FeedTrouble): FeedTrouble {
   return trouble;
 }
 
-const NAMES = namesOf<FeedTrouble>({
+const NAMES = namesOf<FeedFaults>({
   scanMs: true,
   repeats: true,
   fallbacks: true,

@@ -8,7 +8,7 @@ import { hex } from "../../bytes/hex.ts";
 import type { ColumnFamily } from "./raw_engine.ts";
 
 /** The API version of the stores: `storage.api-version` and `storage.enable-ttl` of TiKV. */
-export type ApiVersion = "v1" | "v1ttl" | "v2";
+export type ApiVersionName = "v1" | "v1ttl" | "v2";
 
 /** A request that the storage refuses: `message` goes into `error`, `debug` into the error of a pair. */
 export class StorageError extends Error {
@@ -35,7 +35,7 @@ type KeyMode = "raw" | "txn" | "tidb" | "unknown";
 /** `kvrpcpb.APIVersion` by number, as TiKV prints it. */
 const VERSION_NAMES: Readonly<Record<number, string>> = { 0: "V1", 1: "V1ttl", 2: "V2", 3: "V3" };
 
-const STORAGE_NAMES: Readonly<Record<ApiVersion, string>> = { v1: "V1", v1ttl: "V1ttl", v2: "V2" };
+const STORAGE_NAMES: Readonly<Record<ApiVersionName, string>> = { v1: "V1", v1ttl: "V1ttl", v2: "V2" };
 
 const RAW_PREFIX = 0x72;
 const TXN_PREFIX = 0x78;
@@ -44,12 +44,12 @@ const TIDB_TABLE_PREFIX = 0x74;
 
 /** The rules of one API version. */
 export class ApiRules {
-  readonly version: ApiVersion;
+  readonly version: ApiVersionName;
   #firstMode: CommandMode | undefined;
   /** Whether pairs may expire. */
   readonly hasTtl: boolean;
 
-  constructor(version: ApiVersion) {
+  constructor(version: ApiVersionName) {
     this.version = version;
     this.hasTtl = version !== "v1";
   }

@@ -8,9 +8,9 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { contains, prefixEnd } from "../../bytes/key_range.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { ApiRules } from "./api_version.ts";
-import type { ApiVersion } from "./api_version.ts";
+import type { ApiVersionName } from "./api_version.ts";
 import { Faults } from "../faults.ts";
-import type { FeedTrouble } from "../feed/trouble.ts";
+import type { FeedFaults } from "../feed/trouble.ts";
 import { Flows } from "./flows.ts";
 import { GcStates } from "./gc_states.ts";
 import type { Keyspace } from "./keyspaces.ts";
@@ -110,7 +110,7 @@ export interface MemberState {
 export interface ClusterOptions {
   readonly environment: Environment;
   readonly clusterId: bigint;
-  readonly apiVersion: ApiVersion;
+  readonly apiVersion: ApiVersionName;
   /** Undefined: what is used first. */
   readonly mode: ClusterMode | undefined;
   readonly limits: ClusterLimits;
@@ -194,7 +194,7 @@ export class Cluster {
   readonly pdVersion: string;
   readonly storeVersion: string;
   /** What goes wrong in change feeds. */
-  feedTrouble: FeedTrouble = {};
+  feedTrouble: FeedFaults = {};
   /** Index of the leader among `members`; undefined while there is none. */
   leaderIndex: number | undefined = 0;
   /** The value that {@linkcode externalTimestamp} was last set to. */

@@ -245,7 +245,7 @@ export class RegionCache {
           await operation.during("region", () => operation.deadline.race(asked, "load a region"));
         }
       } catch (error) {
-        if (operation.deadline.isOver()) throw error;
+        if (operation.deadline.isExpired()) throw error;
         if (fallback !== undefined) return fallback;
         if (isFinalMetaError(error)) throw error;
         await operation.backoffs.wait("pdRPC", error);
@@ -310,7 +310,7 @@ export class RegionCache {
         cause = new TikvError("region-unavailable", "Cannot load regions: PD's response has gaps");
         leaderOnly = true;
       } catch (error) {
-        if (operation.deadline.isOver() || isFinalMetaError(error)) throw error;
+        if (operation.deadline.isExpired() || isFinalMetaError(error)) throw error;
         cause = error;
       }
       await operation.backoffs.wait("pdRPC", cause);

@@ -71,7 +71,7 @@ export class StoreCache {
       try {
         return this.peek(storeId) ?? await this.resolve(storeId, operation.deadline);
       } catch (error) {
-        if (operation.deadline.isOver() || isFinalMetaError(error)) throw error;
+        if (operation.deadline.isExpired() || isFinalMetaError(error)) throw error;
         await operation.backoffs.wait("pdRPC", error, { storeId });
       }
     }

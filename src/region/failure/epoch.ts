@@ -48,7 +48,7 @@ export async function adoptRegions(
       regions.insert(next);
     } catch (cause) {
       // Its stores could not be resolved; the region is loaded from PD on demand.
-      if (operation.deadline.isOver()) throw cause;
+      if (operation.deadline.isExpired()) throw cause;
     }
   }
 }

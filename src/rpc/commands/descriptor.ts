@@ -7,7 +7,7 @@ import type { GenMessage } from "@bufbuild/protobuf/codegenv2";
 import type { Chunks } from "../../bytes/chunks.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import type { Reader } from "../../bytes/reader.ts";
-import type { ApiKeyCodec, ApiVersion } from "../../codec/keyspace.ts";
+import type { ApiKeyCodec, ApiVersionName } from "../../codec/keyspace.ts";
 import { TIKV_BASELINE } from "../capabilities.ts";
 import type { Capability } from "../server_version.ts";
 
@@ -86,7 +86,7 @@ export interface Policies<I> {
   /** Returns the largest timestamp that PD must have issued already; see `store/timestamps.ts`. */
   readonly timestamp: Callback<[body: I], bigint | undefined> | undefined;
   /** Returns why the request would crash or hang TiKV, if it would; see `guards.ts`. */
-  readonly guard: Callback<[body: I, apiVersion: ApiVersion | undefined], string | undefined> | undefined;
+  readonly guard: Callback<[body: I, apiVersion: ApiVersionName | undefined], string | undefined> | undefined;
   readonly cost: {
     /** Its keys and values count as written bytes. As in PD's client, small lock records do not. */
     readonly writesData: boolean;

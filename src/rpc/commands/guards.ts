@@ -7,7 +7,7 @@ import { Op } from "../../../gen/kvrpcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { KeySet } from "../../bytes/key_map.ts";
-import type { ApiVersion } from "../../codec/keyspace.ts";
+import type { ApiVersionName } from "../../codec/keyspace.ts";
 import { COMMIT_TIMESTAMPS, SHARED_LOCKS } from "../capabilities.ts";
 import type { Capability } from "../server_version.ts";
 import type { MutationBody, PessimisticLockBody, PrewriteBody } from "./bodies.ts";
@@ -71,7 +71,7 @@ export function boundedLimit(limit: number | undefined): string | undefined {
 }
 
 /** `RawStore::V1` of `raw_get_key_ttl` in `src/storage/raw/store.rs`. */
-export function hasTtl(apiVersion: ApiVersion | undefined): string | undefined {
+export function hasTtl(apiVersion: ApiVersionName | undefined): string | undefined {
   if (apiVersion !== "v1") return undefined;
   return "plain API version 1 does not support TTL; " +
     'set "apiVersion" to "v1ttl" if the stores have "storage.enable-ttl", or use API version 2';

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
-import type { ApiKeyCodec, ApiVersion } from "../../codec/keyspace.ts";
+import type { ApiKeyCodec, ApiVersionName } from "../../codec/keyspace.ts";
 import { decodeRegionError } from "./keyspace_fields.ts";
 import type { Descriptor } from "./descriptor.ts";
 
@@ -71,4 +71,4 @@ function withRegionError<O>(reply: O, keys: ApiKeyCodec): O | undefined {
 
 // Stores with a TTL in version 1 take requests of version 1 and refuse their own number
 // (`check_api_version` in `src/storage/mod.rs` of TiKV).
-const VERSION_NUMBERS = { "v1": 0, "v1ttl": 0, "v2": 2 } as const satisfies Record<ApiVersion, number>;
+const VERSION_NUMBERS = { "v1": 0, "v1ttl": 0, "v2": 2 } as const satisfies Record<ApiVersionName, number>;

@@ -79,7 +79,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     );
     if (handlers.allocate !== undefined) this.#decoder.allocate = handlers.allocate.bind(handlers);
     let isBuilt = false;
-    const stop = options.deadline.onOver(`call ${plan.path}`, (reason) => {
+    const stop = options.deadline.onExpired(`call ${plan.path}`, (reason) => {
       // An operation that is over before it begins is reported later, like everything else.
       if (isBuilt) this.#abandon(reason);
       else microtask(() => this.#abandon(reason));

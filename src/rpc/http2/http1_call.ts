@@ -41,7 +41,7 @@ export async function callHttp(plan: HttpPlan, request: HttpRequest, deadline: D
   const name = `${request.method} ${request.target}`;
   const over = new AbortController();
   const end = deadline.withSignal(closing);
-  const stop = end.onOver(`call ${name}`, (reason) => over.abort(reason));
+  const stop = end.onExpired(`call ${name}`, (reason) => over.abort(reason));
   let dialled: Dialled | undefined;
   try {
     over.signal.throwIfAborted();

@@ -230,7 +230,7 @@ class Transport2 implements Http2Transport {
   }
 
   async connect(endpoint: Endpoint, deadline: Deadline): Promise<void> {
-    deadline.throwIfOver(`connect to ${endpoint.address}`);
+    deadline.throwIfExpired(`connect to ${endpoint.address}`);
     if (this.#closing.signal.aborted) throw closedError();
     const lane = this.#laneOf(endpoint);
     await new Promise<void>((resolve, reject) => {
@@ -245,7 +245,7 @@ class Transport2 implements Http2Transport {
           reject(errorOfStatus(loss.status(connection, false), "connect", endpoint.address));
         },
       };
-      const stop = deadline.onOver(`connect to ${endpoint.address}`, (reason) => {
+      const stop = deadline.onExpired(`connect to ${endpoint.address}`, (reason) => {
         lane.leave(waiter);
         reject(reason);
       });

@@ -300,10 +300,10 @@ function lostReason(): TikvError {
 /** As `Deadline.onOver`, but never calls back before it returns. */
 function watch(deadline: Deadline, what: string, callback: (reason: unknown) => void): () => void {
   if (deadline.at === Infinity && deadline.signal === undefined) return () => {};
-  if (!deadline.isOver()) return deadline.onOver(what, callback);
+  if (!deadline.isExpired()) return deadline.onExpired(what, callback);
   let isStopped = false;
   microtask(() => {
-    if (!isStopped) deadline.onOver(what, callback);
+    if (!isStopped) deadline.onExpired(what, callback);
   });
   return () => {
     isStopped = true;

@@ -319,7 +319,7 @@ export class StoreClient {
       // A little later than the request itself, which knows better what became of it.
       const { clock, at, signal, startedAt } = options.deadline;
       const late = new Deadline(clock, at + GRACE_MS, signal, startedAt);
-      stop = late.onOver("wait for an interceptor", end);
+      stop = late.onExpired("wait for an interceptor", end);
       answer.then((reply) => {
         leave();
         if (reply !== undefined) return resolve(reply);

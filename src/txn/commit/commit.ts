@@ -53,7 +53,7 @@ async function decide(run: CommitRun, work: CommitWork, operation: Operation): P
     operation,
     send: async ({ region, items }) => {
       for (;;) {
-        operation.deadline.throwIfOver("commit the primary");
+        operation.deadline.throwIfExpired("commit the primary");
         const body = commitBody(run, { keys: items, commitTs, role: "primary" });
         const request = sender.request(COMMANDS.KvCommit, body, { context: txn.writeContext, isRetry });
         const reply = await sender.send(region, request, operation);

@@ -28,7 +28,7 @@ export async function commitTransaction(run: CommitRun, operation: Operation): P
   try {
     await prepareTimestamps(run, operation);
     await options.txn.checkCollected?.(operation);
-    operation.deadline.throwIfOver("commit");
+    operation.deadline.throwIfExpired("commit");
     await prewriteAll(run, operation);
     run.discardValues();
     if (options.stashedError !== undefined) throw options.stashedError;

@@ -33,7 +33,7 @@ export async function preSplit(run: CommitRun, operation: Operation): Promise<vo
   try {
     await splitter.split(keys, part);
   } catch (cause) {
-    operation.deadline.throwIfOver("split regions before a huge transaction");
+    operation.deadline.throwIfExpired("split regions before a huge transaction");
     const message = "Failed to pre-split regions for a large transaction; using the existing regions";
     settings.observe({ type: "warning", message, cause });
   } finally {

@@ -47,7 +47,7 @@ export async function prewriteAll(run: CommitRun, operation: Operation): Promise
     // Nor is it with a key that nobody has been asked to lock.
     if (whole.isUndetermined && run.isDecidedByPrewrite && run.unsentKeys === 0) {
       // What became of it is there to be asked for, unless its answer was lost on the way.
-      if (run.triesOnePc && whole.doubt === "decided" && !operation.deadline.isOver()) {
+      if (run.triesOnePc && whole.doubt === "decided" && !operation.deadline.isExpired()) {
         run.onePcCommitTs = await onePcCommitTs(run, operation);
         if (run.onePcCommitTs !== 0n) return;
         throw error;
@@ -168,7 +168,7 @@ async function prewritePart(
   let holderTs: bigint | undefined;
   try {
     for (;;) {
-      operation.deadline.throwIfOver("prewrite");
+      operation.deadline.throwIfExpired("prewrite");
       const reply = await send(run, part, operation);
       if (reply === STALE) {
         const parts = await partsOf(run, { mutations: part.mutations, origin: part }, operation);

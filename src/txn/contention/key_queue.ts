@@ -113,7 +113,7 @@ export class KeyQueue {
       };
       entry.places = claims.map((claim) => this.#join(entry, claim));
       if (tryStart(entry)) return;
-      stopWaiting = deadline.onOver("wait for conflicting transactions of this client", (reason) => {
+      stopWaiting = deadline.onExpired("wait for conflicting transactions of this client", (reason) => {
         this.#leave(entry);
         reject(reason);
       });

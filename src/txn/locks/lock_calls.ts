@@ -149,7 +149,7 @@ export class LockCalls {
   ): Promise<void> {
     const { regions, sender } = this.routing;
     for (;;) {
-      operation.deadline.throwIfOver("resolve locks");
+      operation.deadline.throwIfExpired("resolve locks");
       const region = regions.peek(key) ?? await regions.locate(key, operation);
       const id = `${versionOf(region)}/${ending.startTs}/${ending.commitTs}`;
       if (clean.has(id)) return;
@@ -170,7 +170,7 @@ export class LockCalls {
         });
       } catch (error) {
         // A store answers when it has taken all of them away, a few hundred at a time, and goes on with the rest.
-        const isSlow = TikvError.is(error) && error.kind === "timeout" && !operation.deadline.isOver();
+        const isSlow = TikvError.is(error) && error.kind === "timeout" && !operation.deadline.isExpired();
         if (isSlow) continue;
         throw error;
       }
@@ -193,7 +193,7 @@ export class LockCalls {
   ): Promise<void> {
     const { regions, sender } = this.routing;
     for (;;) {
-      operation.deadline.throwIfOver("release a lock");
+      operation.deadline.throwIfExpired("release a lock");
       const region = regions.peek(lock.key) ?? await regions.locate(lock.key, operation);
       const id = `${versionOf(region)}/${lock.lockVersion}/pessimistic`;
       if (clean?.has(id) === true) return;

@@ -61,7 +61,7 @@ export class CleanUp {
     try {
       await work(operation, context, rest);
     } catch (error) {
-      operation.deadline.throwIfOver("resolve locks");
+      operation.deadline.throwIfExpired("resolve locks");
       this.#warn(error);
     }
   }

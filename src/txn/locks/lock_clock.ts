@@ -96,7 +96,7 @@ export class LockClock implements Oracle {
     try {
       return await this.timestamp(operation.fork({ deadline: operation.deadline.within(PATIENCE_MS) }));
     } catch (error) {
-      operation.deadline.throwIfOver("get a timestamp");
+      operation.deadline.throwIfExpired("get a timestamp");
       // Locks of transactions that are over can be resolved all the same; the others live longer.
       const message = "Failed to get a timestamp for lock TTL checks; using an older one";
       this.#observe({ type: "warning", message, cause: error });

@@ -144,7 +144,7 @@ export class LockResolver {
     await clock.assertIssued(startTs as Timestamp, operation, "check the status of transaction");
     let forcesSyncCommit = false;
     for (;;) {
-      operation.deadline.throwIfOver("check the status of a transaction");
+      operation.deadline.throwIfExpired("check the status of a transaction");
       const before = known.get(txn);
       if (before !== undefined) return before.status;
       const now = await clock.now(operation);

@@ -56,7 +56,7 @@ export async function scanLocks(
   operation: Operation,
 ): Promise<FoundLocks> {
   for (;;) {
-    operation.deadline.throwIfOver("scan locks");
+    operation.deadline.throwIfExpired("scan locks");
     const region = regions.peek(range.start) ?? await regions.locate(range.start, operation);
     const { start, end } = intersect(region, range) ?? ALL_KEYS;
     const request = sender.request(COMMANDS.KvScanLock, {

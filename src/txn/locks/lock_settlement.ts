@@ -136,7 +136,7 @@ export class LockSettlement {
     let forcesSyncCommit = false;
     let polls = 0;
     for (;;) {
-      operation.deadline.throwIfOver("resolve a lock");
+      operation.deadline.throwIfExpired("resolve a lock");
       const now = await clock.now(operation, startTs);
       if (startTs > now) return ofFuture(lock, now);
       // A store says 0 to a pessimistic transaction that writes: this lock must go in any case.

@@ -5,7 +5,7 @@ import { Action, type KeyError, type LockInfo } from "../../../gen/kvrpcpb_pb.ts
 import { equalBytes } from "../../bytes/compare.ts";
 import { hex } from "../../bytes/hex.ts";
 import { withJson } from "../../bytes/json_form.ts";
-import { TikvError, type WriteFate } from "../../errors.ts";
+import { TikvError, type WriteOutcome } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 
 /** It may still be committed. Ended by its commit, its rollback, or by its time to live. */
@@ -175,7 +175,7 @@ export function isFinal(status: PrimaryAnswer): status is FinalStatus {
 }
 
 /** The same as callers are told it. */
-export function fateOf(end: TransactionEnd): WriteFate {
+export function fateOf(end: TransactionEnd): WriteOutcome {
   return end.state === "committed"
     ? withJson({ state: "committed", commitTs: end.commitTs as Timestamp })
     : { state: end.state };

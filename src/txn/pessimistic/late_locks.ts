@@ -98,7 +98,7 @@ export class LateLocks {
       const moment = operation.deadline.within(PATIENCE_MS);
       // Without the answer it goes on all the same, unless its own time is over.
       await moment.race(Promise.all(owed), "wait for a lock response").catch(() => {});
-      operation.deadline.throwIfOver("lock keys");
+      operation.deadline.throwIfExpired("lock keys");
     }
     await this.releases.wait(keys, operation);
   }

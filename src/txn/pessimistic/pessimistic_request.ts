@@ -203,14 +203,14 @@ async function lockPart(
   } catch (error) {
     const { blocker } = met;
     const { deadline } = operation;
-    if (blocker === undefined || !deadline.isOver() || deadline.isAborted) throw error;
+    if (blocker === undefined || !deadline.isExpired() || deadline.isAborted) throw error;
     // Not what the last request was told is what it waited for.
     const shown = shortKey(blocker.key, call.txn.session.settings.revealKeys);
     const late = deadline.timeoutError(
       `lock key ${shown}, held by ${ownerText(blocker.lockVersion)}`,
       error,
     );
-    throw withContext(late, { causes: operation.backoffs.causes() });
+    throw withContext(late, { waits: operation.backoffs.causes() });
   } finally {
     met.watch.done();
   }
@@ -230,7 +230,7 @@ async function lockUntilDone(
   // Whether a lost one was executed decides nothing: the next one finds the lock as its own.
   const sender = repeating(session.routing.sender);
   for (;;) {
-    operation.deadline.throwIfOver("lock keys");
+    operation.deadline.throwIfExpired("lock keys");
     const body = lockBody(call, part, waitMsOf(call, operation));
     const options = { context, isRetry: part.isRetry, late };
     const request = sender.request(COMMANDS.KvPessimisticLock, body, options);

@@ -79,7 +79,7 @@ async function flushPart(
   let heldUpAt: number | undefined;
   try {
     while (mutations.length > 0) {
-      operation.deadline.throwIfOver("flush the writes");
+      operation.deadline.throwIfExpired("flush the writes");
       if (flush.isPrimaryFlushed && mutations.some(({ key }) => equalBytes(key, primary))) {
         await assertPrimaryLocked(flush, { sender, operation });
       }

@@ -60,7 +60,7 @@ async function loadPage(
   const { region, range, limit } = page;
   const body = { maxVersion: txn.startTs, startKey: range.start, endKey: range.end, limit };
   for (;;) {
-    operation.deadline.throwIfOver("scan the flushed writes");
+    operation.deadline.throwIfExpired("scan the flushed writes");
     const request = sender.request(COMMANDS.KvScanLock, body, { context: txn.context });
     const reply = await sender.send(region, request, operation);
     if (reply === STALE) return STALE;

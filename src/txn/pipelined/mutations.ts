@@ -54,7 +54,7 @@ export class FlushParts implements PartSource<FlushPart> {
     const parts: FlushPart[] = [];
     const pace = new Pace(operation.deadline.clock);
     while (parts.length === 0 && !this.isOver) {
-      operation.deadline.throwIfOver("flush the writes");
+      operation.deadline.throwIfExpired("flush the writes");
       const some = this.#take();
       const groups = await this.#regions.groupKeys(some.map(({ key }) => key), operation);
       for (const { region, indexes } of groups) {

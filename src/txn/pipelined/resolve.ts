@@ -50,7 +50,7 @@ export async function resolveFlushed(
       if (part.region === undefined) return await resolve(part, ofRegion);
       await runParts([part], resolve, { operation: ofRegion, concurrency });
     } catch (error) {
-      if (operation.deadline.isOver()) throw error;
+      if (operation.deadline.isExpired()) throw error;
       failure ??= { error };
     } finally {
       ofPart.join(ofRegion);

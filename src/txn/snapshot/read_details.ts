@@ -5,12 +5,12 @@ import type { Operation } from "../../async/operation.ts";
 import { jsonFieldsOf } from "../../bytes/json_form.ts";
 import type { RetryCause } from "../../errors.ts";
 import type { ReadAnswer } from "../../region/request.ts";
-import { trafficOf, type TrafficTally } from "../../region/traffic.ts";
+import { trafficOf, type TrafficStats } from "../../region/traffic.ts";
 import type { DetailedReply } from "../../rpc/commands/bodies.ts";
 import { execDetailsOf, type MeasuredReply } from "../../rpc/commands/exec_details.ts";
 
 /** Count and total latency of one request type. */
-export interface RequestTally {
+export interface RequestStats {
   /** Attempts, including retries. */
   readonly count: number;
   /** Total latency, including backoff. */
@@ -18,7 +18,7 @@ export interface RequestTally {
 }
 
 /** Server-side scan statistics. */
-export interface ScanTally {
+export interface ScanStats {
   /** Versions that were found and returned. */
   readonly processedVersions: bigint;
   /** Bytes of the returned versions. */
@@ -38,7 +38,7 @@ export interface ScanTally {
 }
 
 /** Server-side timings. */
-export interface TimeTally {
+export interface TimeStats {
   /** Waiting for a thread. */
   readonly waitMs: number;
   /** Processing time. */
@@ -56,7 +56,7 @@ export interface TimeTally {
 }
 
 /** Read pool statistics; not all stores report them. */
-export interface PoolTally {
+export interface PoolStats {
   /** Number of times read tasks were polled; a task that yields is polled again. */
   readonly polls: number;
   /** Time from entering the pool to completion. */
@@ -70,7 +70,7 @@ export interface PoolTally {
 }
 
 /** Which replicas served follower and stale reads. */
-export interface ReplicaTally {
+export interface ReplicaStats {
   /** Requests that leaders served. */
   readonly leaders: number;
   /** Requests that other replicas served. */
@@ -82,7 +82,7 @@ export interface ReplicaTally {
 }
 
 /** Request units (RU) consumed; tracked only with `resourceControl`. */
-export interface UnitTally {
+export interface UnitStats {
   /** Read request units. */
   readonly read: number;
   /** Write request units. */
@@ -112,22 +112,22 @@ export interface UnitTally {
  * ```
  */
 export class ReadDetails {
-  #requests = new Map<string, RequestTally>();
+  #requests = new Map<string, RequestStats>();
   #waits = new Map<string, RetryCause>();
   #cacheHits = 0;
   #locks = 0;
   #lockMs = 0;
-  #scan: ScanTally = NO_SCAN;
-  #time: TimeTally = NO_TIME;
-  #pool: PoolTally = NO_POOL;
-  #replicas: ReplicaTally = NO_REPLICAS;
-  #units: UnitTally = NO_UNITS;
-  #traffic: TrafficTally = trafficOf([]);
+  #scan: ScanStats = NO_SCAN;
+  #time: TimeStats = NO_TIME;
+  #pool: PoolStats = NO_POOL;
+  #replicas: ReplicaStats = NO_REPLICAS;
+  #units: UnitStats = NO_UNITS;
+  #traffic: TrafficStats = trafficOf([]);
   /** The backoffs already counted per operation, since `addWaits()` is called repeatedly. */
   readonly #counted = new WeakMap<Operation, Map<string, RetryCause>>();
 
   /** Requests by the name of their RPC. */
-  get requests(): ReadonlyMap<string, RequestTally> {
+  get requests(): ReadonlyMap<string, RequestStats> {
     return this.#requests;
   }
 
@@ -152,32 +152,32 @@ export class ReadDetails {
   }
 
   /** Server-side scan statistics; not reported for range scans. */
-  get scan(): ScanTally {
+  get scan(): ScanStats {
     return this.#scan;
   }
 
   /** Server-side timings; not reported for range scans. */
-  get time(): TimeTally {
+  get time(): TimeStats {
     return this.#time;
   }
 
   /** Read pool statistics; not reported for range scans. */
-  get pool(): PoolTally {
+  get pool(): PoolStats {
     return this.#pool;
   }
 
   /** Which replicas served stale reads and reads with `replicaRead` or `busyThresholdMs`. */
-  get replicas(): ReplicaTally {
+  get replicas(): ReplicaStats {
     return this.#replicas;
   }
 
   /** Request units consumed. */
-  get units(): UnitTally {
+  get units(): UnitStats {
     return this.#units;
   }
 
   /** Bytes sent to and received from stores. */
-  get traffic(): TrafficTally {
+  get traffic(): TrafficStats {
     return this.#traffic;
   }
 
@@ -268,12 +268,12 @@ export class ReadDetails {
   };
 
   /** @internal */
-  addUnits(units: UnitTally): void {
+  addUnits(units: UnitStats): void {
     this.#units = sumOf(this.#units, units);
   }
 
   /** @internal */
-  addTraffic(traffic: TrafficTally): void {
+  addTraffic(traffic: TrafficStats): void {
     this.#traffic = sumOf(this.#traffic, traffic);
   }
 
@@ -306,7 +306,7 @@ export class ReadDetails {
   }
 }
 
-function scanOf({ scanDetailV2: one }: ExecDetailsV2): ScanTally {
+function scanOf({ scanDetailV2: one }: ExecDetailsV2): ScanStats {
   if (one === undefined) return NO_SCAN;
   return {
     processedVersions: one.processedVersions,
@@ -321,7 +321,7 @@ function scanOf({ scanDetailV2: one }: ExecDetailsV2): ScanTally {
 }
 
 /** Older TiKV versions report only milliseconds; newer ones also report nanoseconds. */
-function timeOf({ timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan }: ExecDetailsV2): TimeTally {
+function timeOf({ timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan }: ExecDetailsV2): TimeStats {
   const ofEngine = {
     snapshotMs: Number(scan?.getSnapshotNanos ?? 0n) / NS_PER_MS,
     blockReadMs: Number(scan?.rocksdbBlockReadNanos ?? 0n) / NS_PER_MS,
@@ -347,7 +347,7 @@ function timeOf({ timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan }: ExecDe
   };
 }
 
-function poolOf({ readPoolTaskDetails: one }: ExecDetailsV2): PoolTally {
+function poolOf({ readPoolTaskDetails: one }: ExecDetailsV2): PoolStats {
   if (one === undefined) return NO_POOL;
   return {
     polls: Number(one.pollCount),
@@ -358,7 +358,7 @@ function poolOf({ readPoolTaskDetails: one }: ExecDetailsV2): PoolTally {
   };
 }
 
-function poolSum(a: PoolTally, b: PoolTally): PoolTally {
+function poolSum(a: PoolStats, b: PoolStats): PoolStats {
   return { ...sumOf(a, b), maxQueueMs: Math.max(a.maxQueueMs, b.maxQueueMs) };
 }
 
@@ -379,7 +379,7 @@ function sumOf<T extends { readonly [N in keyof T]: number | bigint }>(a: T, b: 
   return sum as T;
 }
 
-const NO_SCAN: ScanTally = {
+const NO_SCAN: ScanStats = {
   processedVersions: 0n,
   processedBytes: 0n,
   totalVersions: 0n,
@@ -389,9 +389,9 @@ const NO_SCAN: ScanTally = {
   skippedKeys: 0n,
   skippedDeletes: 0n,
 };
-const NO_REPLICAS: ReplicaTally = { leaders: 0, followers: 0, staleHits: 0, staleMisses: 0 };
-const NO_UNITS: UnitTally = { read: 0, write: 0, version2: 0, waitMs: 0 };
-const NO_TIME: TimeTally = {
+const NO_REPLICAS: ReplicaStats = { leaders: 0, followers: 0, staleHits: 0, staleMisses: 0 };
+const NO_UNITS: UnitStats = { read: 0, write: 0, version2: 0, waitMs: 0 };
+const NO_TIME: TimeStats = {
   waitMs: 0,
   processMs: 0,
   kvReadMs: 0,
@@ -400,5 +400,5 @@ const NO_TIME: TimeTally = {
   blockReadMs: 0,
   rpcMs: 0,
 };
-const NO_POOL: PoolTally = { polls: 0, wallMs: 0, queueMs: 0, maxQueueMs: 0, cpuMs: 0 };
+const NO_POOL: PoolStats = { polls: 0, wallMs: 0, queueMs: 0, maxQueueMs: 0, cpuMs: 0 };
 const NS_PER_MS = 1_000_000;

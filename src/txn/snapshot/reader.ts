@@ -9,9 +9,9 @@ import type {
   ByteValues,
   KeyIn,
   KeyOut,
-  RawRange,
   ValueOut,
   ViewCodecs,
+  ViewRange,
 } from "../../codec/coding.ts";
 import type { ScanOptions } from "../../plan/scan_options.ts";
 import type { ScanResult } from "../../plan/scan_result.ts";
@@ -43,10 +43,10 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
    * Scans a range in key order, fetching pages lazily. `timeoutMs` applies per page, `signal` to the whole
    * scan.
    */
-  scan(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scan(range: ViewRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
 
   /** Scans the keys of a range without transferring values. */
-  scanKeys(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  scanKeys(range: ViewRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
 
   /**
    * Counts the keys that {@linkcode Reader.scanKeys} would return. The stores count, with two requests per region
@@ -56,7 +56,7 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
    * client scans the keys instead, with `timeoutMs` per page, in a pipelined transaction that has written, and
    * with `"read-committed-check-ts"` isolation.
    */
-  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  count(range: ViewRange<K>, options?: CallOptions): Promise<number>;
 
   /** Returns a view of the keys under `prefix`, with its own codecs and the same read timestamp. */
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
@@ -72,7 +72,7 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
 export interface ReaderLike<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends Pick<Reader<K, V>, "get" | "has" | "batchGet" | "scan" | "scanKeys"> {
   /** As {@linkcode Reader.count}. */
-  count?(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  count?(range: ViewRange<K>, options?: CallOptions): Promise<number>;
 
   /** As {@linkcode Reader.sub}. */
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
@@ -84,7 +84,7 @@ export interface ReaderLike<K extends KeyCodec<unknown> = ByteKeys, V extends Co
 /** Counts the keys of a range, by scanning if the reader has no `count`. */
 export async function countKeys<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   reader: ReaderLike<K, V>,
-  range: RawRange<K>,
+  range: ViewRange<K>,
   options?: CallOptions,
 ): Promise<number> {
   if (reader.count !== undefined) return await reader.count(range, options);

@@ -95,7 +95,7 @@ export class SafePoint {
         const until = isSpare || this.#isValid ? deadline.within(PATIENCE_MS) : deadline;
         return await until.race(this.#refresh(), WHAT);
       } catch (error) {
-        deadline.throwIfOver(WHAT);
+        deadline.throwIfExpired(WHAT);
         if (isSpare || this.#isValid) return;
         if (!TikvError.is(error) || !TRANSIENT.includes(error.kind)) throw error;
         await backoffs.wait("pdRPC", error, { maxMs: RETRY_MS });

@@ -11,11 +11,11 @@ import {
   iterable,
   type KeyIn,
   type KeyOut,
-  type RawRange,
   ROOT_CODING,
   subCoding,
   type ValueOut,
   type ViewCodecs,
+  type ViewRange,
 } from "../../codec/coding.ts";
 import type { Operation } from "../../async/operation.ts";
 import { CALL_NAMES, checkNames } from "../../config/checks.ts";
@@ -87,12 +87,12 @@ export interface Snapshot<K extends KeyCodec<unknown> = ByteKeys, V extends Code
    * scan. Invalid arguments throw synchronously.
    */
   scan(
-    range: RawRange<K>,
+    range: ViewRange<K>,
     options?: SnapshotScanOptions<KeyIn<K>>,
   ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
 
   /** Scans the keys of a range without transferring values. */
-  scanKeys(range: RawRange<K>, options?: SnapshotScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  scanKeys(range: ViewRange<K>, options?: SnapshotScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
 
   /**
    * Returns a view of the keys under `prefix`, with its own codecs. Its keys are relative to the prefix, and

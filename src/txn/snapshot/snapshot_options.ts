@@ -19,7 +19,7 @@ import type { ReadScanOptions } from "./reader.ts";
 import { type CheckedRoute, type ReplicaReadOptions, ROUTE, type Routes, routesOf } from "./read_route.ts";
 
 /** The isolation level of a read. */
-export type IsolationLevel = "snapshot" | "read-committed" | "read-committed-check-ts";
+export type ReadIsolation = "snapshot" | "read-committed" | "read-committed-check-ts";
 
 /** Options of a snapshot. */
 export interface SnapshotOptions extends CallOptions, ReplicaReadOptions, ContextOptions {
@@ -61,7 +61,7 @@ export interface SnapshotOptions extends CallOptions, ReplicaReadOptions, Contex
    *
    * @default {"snapshot"}
    */
-  readonly isolation?: IsolationLevel | undefined;
+  readonly isolation?: ReadIsolation | undefined;
   /**
    * Whether reads fill the stores' block cache. Use `false` for one-off reads such as backups.
    *
@@ -183,7 +183,7 @@ export const ISOLATION_LEVELS = {
   "snapshot": 0,
   "read-committed": 1,
   "read-committed-check-ts": 2,
-} as const satisfies Record<IsolationLevel, number>;
+} as const satisfies Record<ReadIsolation, number>;
 
 const DEFAULT_CACHE_BYTES = 16 * 1024 * 1024;
 

@@ -9,10 +9,10 @@ import type {
   ByteValues,
   KeyIn,
   KeyOut,
-  RawRange,
   ValueIn,
   ValueOut,
   ViewCodecs,
+  ViewRange,
 } from "../../codec/coding.ts";
 import type { Changed, CountOf } from "../../codec/counter.ts";
 import type { CallOptions, Entry, Timestamp, TransactionIsolation } from "../../types.ts";
@@ -60,7 +60,7 @@ export interface ReadLockOptions extends CallOptions {
 }
 
 /** Options of {@linkcode Transaction.scanForUpdate}; `K` is the input type of keys. */
-export interface LockScanOptions<K = never> extends CallOptions {
+export interface ScanForUpdateOptions<K = never> extends CallOptions {
   /** Maximum number of entries to lock. */
   readonly limit: number;
   /** Scans in descending key order. @default {false} */
@@ -237,8 +237,8 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
    * ```
    */
   scanForUpdate(
-    range: RawRange<K>,
-    options: LockScanOptions<KeyIn<K>>,
+    range: ViewRange<K>,
+    options: ScanForUpdateOptions<KeyIn<K>>,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]>;
 
   /**

@@ -175,7 +175,7 @@ export class TransactionCore implements TransactionData {
     const { pipeline, txn: { startTs, session } } = this;
     if (pipeline === undefined) return;
     const { environment: { clock }, observe } = session.settings;
-    this.#afterLife = clock.afterLife?.(handle, async () => {
+    this.#afterLife = clock.onCollected?.(handle, async () => {
       // A caller may still be awaiting a read.
       await this.#calls.settled();
       if (this.#state.name !== "active" || !pipeline.hasFlushed) return;
@@ -271,7 +271,7 @@ export class TransactionCore implements TransactionData {
     this.#calls.forget();
     if (this.#state.name === "committing") await this.#ending?.catch(() => {});
     if (this.#state.name !== "active") return await this.#rollback;
-    if (operation.deadline.isOver() || this.txn.session.closing.aborted) return this.fail(reason);
+    if (operation.deadline.isExpired() || this.txn.session.closing.aborted) return this.fail(reason);
     this.#move(states.rollingBack(reason));
     this.#rollback = this.#release((work) => work(operation.fork({ isolatesUndetermined: true })), reason);
     await this.#rollback;

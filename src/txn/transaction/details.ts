@@ -4,13 +4,13 @@ import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
 import { jsonFieldsOf } from "../../bytes/json_form.ts";
 import type { RetryCause } from "../../errors.ts";
-import type { TrafficTally } from "../../region/traffic.ts";
+import type { TrafficStats } from "../../region/traffic.ts";
 import type { DetailedReply } from "../../rpc/commands/bodies.ts";
 import { execDetailsOf, type MeasuredReply } from "../../rpc/commands/exec_details.ts";
-import { ReadDetails, type TimeTally, type UnitTally } from "../snapshot/read_details.ts";
+import { ReadDetails, type TimeStats, type UnitStats } from "../snapshot/read_details.ts";
 
 /** Statistics of one type of transactional request. */
-export interface WriteTally {
+export interface WriteStats {
   /** Responses, including those that led to a retry. */
   readonly count: number;
   /** Sum of request latencies. */
@@ -32,7 +32,7 @@ export interface SlowestRequest {
 }
 
 /** Count and total duration of a step. */
-export interface StepTally {
+export interface StepStats {
   readonly count: number;
   readonly totalMs: number;
 }
@@ -91,7 +91,7 @@ export class TransactionDetails {
   /** Read statistics. */
   readonly reads: ReadDetails = new ReadDetails();
   readonly #requests = new Map<string, Tally>();
-  readonly #steps = new Map<TransactionStep, StepTally>();
+  readonly #steps = new Map<TransactionStep, StepStats>();
   /** Reused for the backoffs, locks and server timings of writes. */
   readonly #writes = new ReadDetails();
   #writeTime: WriteTime = NO_WRITE_TIME;
@@ -100,7 +100,7 @@ export class TransactionDetails {
   #writtenBytes = 0;
 
   /** Requests that lock and write, by the name of their RPC. */
-  get requests(): ReadonlyMap<string, WriteTally> {
+  get requests(): ReadonlyMap<string, WriteStats> {
     return new Map(
       Array.from(this.#requests, ([name, { count, totalMs, busyMs, ids, slowest }]) => [
         name,
@@ -113,7 +113,7 @@ export class TransactionDetails {
    * Foreground time by step: begin, lock calls, local latch waits and commits. `timestamp` covers all TSO
    * requests and overlaps the others.
    */
-  get steps(): ReadonlyMap<TransactionStep, StepTally> {
+  get steps(): ReadonlyMap<TransactionStep, StepStats> {
     return this.#steps;
   }
 
@@ -133,17 +133,17 @@ export class TransactionDetails {
   }
 
   /** Server-side timings of lock and write requests. */
-  get time(): TimeTally {
+  get time(): TimeStats {
     return this.#writes.time;
   }
 
   /** Request units of lock and write requests; see `reads` for the rest. */
-  get units(): UnitTally {
+  get units(): UnitStats {
     return this.#writes.units;
   }
 
   /** Traffic of lock and write requests; see `reads` for the rest. */
-  get traffic(): TrafficTally {
+  get traffic(): TrafficStats {
     return this.#writes.traffic;
   }
 
@@ -240,12 +240,12 @@ export class TransactionDetails {
   }
 
   /** @internal */
-  addUnits(units: UnitTally): void {
+  addUnits(units: UnitStats): void {
     this.#writes.addUnits(units);
   }
 
   /** @internal */
-  addTraffic(traffic: TrafficTally): void {
+  addTraffic(traffic: TrafficStats): void {
     this.#writes.addTraffic(traffic);
   }
 

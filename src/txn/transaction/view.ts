@@ -12,12 +12,12 @@ import {
   iterable,
   type KeyIn,
   type KeyOut,
-  type RawRange,
   ROOT_CODING,
   subCoding,
   type ValueIn,
   type ValueOut,
   type ViewCodecs,
+  type ViewRange,
 } from "../../codec/coding.ts";
 import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../../config/checks.ts";
 import { type Changed, type CountOf, countUp, stepOf } from "../../codec/counter.ts";
@@ -38,9 +38,9 @@ import { runStatement } from "./statement.ts";
 import type {
   InsertOptions,
   LockOptions,
-  LockScanOptions,
   ReadLockOptions,
   Savepoint,
+  ScanForUpdateOptions,
   StatementOptions,
   Transaction,
   UpdateOptions,
@@ -226,8 +226,8 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   scanForUpdate(
-    range: RawRange<K>,
-    options: LockScanOptions<KeyIn<K>>,
+    range: ViewRange<K>,
+    options: ScanForUpdateOptions<KeyIn<K>>,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]> {
     const name = "txn.scanForUpdate";
     return this.#core.call({ name }, async () => {
@@ -540,7 +540,7 @@ const READ_LOCK_NAMES: ReadonlySet<string> = namesOf<ReadLockOptions>({
   onlyIfExists: true,
   skipLocked: true,
 });
-const LOCK_SCAN_NAMES: ReadonlySet<string> = namesOf<LockScanOptions>({
+const LOCK_SCAN_NAMES: ReadonlySet<string> = namesOf<ScanForUpdateOptions>({
   signal: true,
   timeoutMs: true,
   limit: true,

@@ -137,7 +137,7 @@ test("the barrier outlasts a stopped backup; without it the log has a gap, which
   await w.write({ "a/1": "2" });
   await collect();
   assertRan(await w.backup("--hold-gc", "0s"), 0);
-  assert.deepEqual((await client.pd.gc.state()).barriers, []);
+  assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   const lost = await w.write({ "a/1": "3" });
   await w.write({ "a/1": "4" });
   await collect();

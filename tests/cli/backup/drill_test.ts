@@ -142,8 +142,8 @@ test(`restores equal the source at random timestamps (seed ${SEED})`, { timeout:
   const collectUpTo = (ts: Timestamp): Promise<bigint> =>
     poll("scheduled GC advances", async () => {
       assert.ok(gc.isRunning, gc.output);
-      const { gcSafePoint, barriers } = await client.pd.gc.state();
-      for (const { name } of barriers) if (name !== barrier) await client.pd.gc.deleteBarrier(name);
+      const { gcSafePoint, barriers } = await client.pd.safePoints.state();
+      for (const { name } of barriers) if (name !== barrier) await client.pd.safePoints.deleteBarrier(name);
       return gcSafePoint >= ts && gcSafePoint;
     });
 
@@ -159,9 +159,9 @@ test(`restores equal the source at random timestamps (seed ${SEED})`, { timeout:
     // The worst case: the process had just moved its barrier, and GC goes right up to it.
     const { checkpointTs, pendingTs = checkpointTs } = await readManifest(directory);
     const neededTs = pendingTs < checkpointTs ? pendingTs : checkpointTs;
-    const left = (await client.pd.gc.state()).barriers.find(({ name }) => name === barrier);
+    const left = (await client.pd.safePoints.state()).barriers.find(({ name }) => name === barrier);
     assert.ok(left !== undefined && left.ts <= neededTs);
-    await client.pd.gc.setBarrier({ ...left, ts: neededTs });
+    await client.pd.safePoints.setBarrier({ ...left, ts: neededTs });
     assert.equal(await collectUpTo(neededTs), neededTs);
     await Promise.all([sample(), split()]);
     backup = await startBackup();

@@ -188,7 +188,7 @@ test("a backup that starts during a range deletion does not restore the time of 
 test("runs that fail or stall do not renew the barrier, and --deadline ends a stalled one", async () => {
   await using w = await world();
   const barriers = async (): Promise<number[]> =>
-    (await w.client.pd.gc.state()).barriers.map(({ ttlMs }) => ttlMs);
+    (await w.client.pd.safePoints.state()).barriers.map(({ ttlMs }) => ttlMs);
   await w.write({ "a/1": "1" });
   assertRan(await w.backup("--hold-gc", "1h"), 0);
   const rule = w.cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNAVAILABLE));
@@ -206,7 +206,7 @@ test("the barrier of a running backup lapses while its feed is stalled", async (
   await untilRestorable(w.directory, await w.write({ "a/1": "1" }), cli);
   await w.cluster.stopStore((await w.client.pd.stores())[0]?.id ?? assert.fail());
   await until(
-    async () => (await w.client.pd.gc.state()).barriers.every(({ ttlMs }) => ttlMs === 0),
+    async () => (await w.client.pd.safePoints.state()).barriers.every(({ ttlMs }) => ttlMs === 0),
     "the barrier lapses",
     120_000,
   );

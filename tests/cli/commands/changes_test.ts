@@ -97,12 +97,12 @@ test("tikv copy makes another cluster equal, follows it, and goes on after a sto
 
     // Stopped before it hears of anything, it still knows from where on history is needed.
     await client.gc({ keepMs: 0 }, { waitMs: 0 });
-    cluster.troubleFeeds({ freezes: 1, scanMs: 600_000 });
+    cluster.setFeedFaults({ freezes: 1, scanMs: 600_000 });
     const short = tikv(...copy);
-    await until(async () => (await client.pd.gc.state()).barriers.length === 2, "the reader", 30_000);
+    await until(async () => (await client.pd.safePoints.state()).barriers.length === 2, "the reader", 30_000);
     interrupt();
     assert.match((await short).err, /rerun the command to resume within 1 h/);
-    cluster.troubleFeeds({});
+    cluster.setFeedFaults({});
 
     await put(client, { "a/6": "1" });
     assert.equal((await tikv(...copy, "--once", "--json", "--keep", "0s")).code, 0);

@@ -128,7 +128,7 @@ test("an export that was stopped goes on at its moment, whatever was written and
       assert.equal(resumed.code, 0, resumed.err);
       const { entries, checksum } = JSON.parse(resumed.out);
       assert.deepEqual([entries, checksum], [3_000, String(wanted.checksum)]);
-      assert.deepEqual((await from.client.pd.gc.state()).barriers, []);
+      assert.deepEqual((await from.client.pd.safePoints.state()).barriers, []);
       assert.match((await from.txn("export", file(name), "--resume")).out, /^3000 entries/);
 
       await using to = await Stage.open();
@@ -150,7 +150,7 @@ test("exports of two keyspaces to the same path hold separate GC barriers", asyn
     // As in another container, with a volume of its own.
     for (const name of ["a.tikv", "a.tikv.info"]) await rm(file(name));
     assert.equal((await from.txn("export", file("a.tikv"), "--keyspace", "second")).code, 0);
-    assert.equal((await from.client.pd.gc.state()).barriers.length, 1);
+    assert.equal((await from.client.pd.safePoints.state()).barriers.length, 1);
   });
 });
 
@@ -375,11 +375,11 @@ test("repeated exports to one file leave one GC barrier, and a complete one leav
       const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.requestError("no more"));
       assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 3);
       rule.remove();
-      assert.equal((await from.client.pd.gc.state()).barriers.length, 1);
+      assert.equal((await from.client.pd.safePoints.state()).barriers.length, 1);
       // As after a crash before the first checkpoint.
       await rm(file("a.tikv.info"));
     }
     assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 0);
-    assert.deepEqual((await from.client.pd.gc.state()).barriers, []);
+    assert.deepEqual((await from.client.pd.safePoints.state()).barriers, []);
   });
 });

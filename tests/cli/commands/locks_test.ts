@@ -98,7 +98,7 @@ test("tikv gc shows how far it is and who holds it back, and collects only when 
     await client.transaction((txn) => txn.put("k", "new"));
     const held = await client.holdHistory({ name: "report" });
     assert.match((await run("gc")).out, /^report +\d+ /m);
-    assert.equal((await client.pd.gc.state()).txnSafePoint, 0n);
+    assert.equal((await client.pd.safePoints.state()).txnSafePoint, 0n);
 
     const blocked = await run("gc", "--keep", "0s", "--wait-ms", "0");
     assert.match(blocked.out, /^it could not go further: .*report/m);
@@ -106,7 +106,7 @@ test("tikv gc shows how far it is and who holds it back, and collects only when 
     const ts = String(await client.pd.timestamp());
     const done = JSON.parse((await run("gc", "--ts", ts, "--wait-ms", "0", "--json")).out);
     assert.equal(done.safePoint, ts);
-    assert.equal(String((await client.pd.gc.state()).gcSafePoint), ts);
+    assert.equal(String((await client.pd.safePoints.state()).gcSafePoint), ts);
 
     for (const wrong of [["--keep", "24"], ["--keep", "1d", "--ts", ts], ["--limit", "3"], ["--ts", "1"]]) {
       assert.equal((await run("gc", ...wrong)).code, 2, wrong.join(" "));
@@ -117,9 +117,9 @@ test("tikv gc shows how far it is and who holds it back, and collects only when 
 test("tikv gc lists expired and global barriers", async () => {
   await withStage(async ({ client: { pd }, run }) => {
     const ts = await pd.timestamp();
-    await pd.gc.setBarrier({ name: "crashed", ts, ttlMs: 1 });
-    await pd.gc.setBarrier({ name: "backup", ts, ttlMs: Infinity }, { isGlobal: true });
-    await until(async () => (await pd.gc.state()).barriers.length === 0, "the barrier has expired");
+    await pd.safePoints.setBarrier({ name: "crashed", ts, ttlMs: 1 });
+    await pd.safePoints.setBarrier({ name: "backup", ts, ttlMs: Infinity }, { isGlobal: true });
+    await until(async () => (await pd.safePoints.state()).barriers.length === 0, "the barrier has expired");
     const { out } = await run("gc");
     assert.match(out, /^crashed .* expired$/m);
     assert.match(out, /^backup \(global\) /m);

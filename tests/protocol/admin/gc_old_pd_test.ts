@@ -89,7 +89,7 @@ test("gc() does not follow a gc_worker safe point that is ahead of its target", 
     await setService("gc_worker", await client.pd.timestamp());
     assert.ok((await client.gc({ keepMs: 3_600_000 }, NOW)).safePoint < ts, "collected recent history");
     assert.equal((await client.gc(ts, NOW)).safePoint, ts);
-    assert.equal((await client.pd.gc.state()).gcSafePoint, ts);
+    assert.equal((await client.pd.safePoints.state()).gcSafePoint, ts);
   }));
 
 test("gc() stops at a barrier even if a later safe point was announced", () =>
@@ -103,12 +103,12 @@ test("concurrent collectors never leave the announcement below a granted safe po
   withScene(async ({ client, cluster, sleep }) => {
     const [early, late] = [await client.pd.timestamp(), await client.pd.timestamp()];
     const rule = cluster.faults.add({ method: "Put", times: 1 }, fault.delay(500));
-    const slow = client.pd.gc.advanceTxnSafePoint(early);
+    const slow = client.pd.safePoints.advanceTxnSafePoint(early);
     await sleep(100);
     assert.equal(rule.hits, 1);
-    await client.pd.gc.advanceTxnSafePoint(late);
+    await client.pd.safePoints.advanceTxnSafePoint(late);
     await slow;
-    assert.equal((await client.pd.gc.state()).txnSafePoint, late);
+    assert.equal((await client.pd.safePoints.state()).txnSafePoint, late);
   }));
 
 test("gc() announces and waits again if its announcement was overwritten during the wait", () =>
@@ -118,7 +118,7 @@ test("gc() announces and waits again if its announcement was overwritten during 
     await sleep(1_000);
     await client.pd.storage.put(ANNOUNCEMENT, "1");
     await sleep(150_000);
-    const { txnSafePoint, gcSafePoint } = await client.pd.gc.state();
+    const { txnSafePoint, gcSafePoint } = await client.pd.safePoints.state();
     assert.deepEqual([txnSafePoint, gcSafePoint], [wanted, 0n]);
     assert.equal((await run).safePoint, wanted);
   }));
@@ -126,13 +126,13 @@ test("gc() announces and waits again if its announcement was overwritten during 
 test("a rejected setBarrier() leaves the barrier of that name in place", () =>
   withScene(async ({ client: { pd } }) => {
     const [early, announced, ts] = [await pd.timestamp(), await pd.timestamp(), await pd.timestamp()];
-    await pd.gc.setBarrier({ name: "job", ts, ttlMs: Infinity });
+    await pd.safePoints.setBarrier({ name: "job", ts, ttlMs: Infinity });
     await pd.storage.put(ANNOUNCEMENT, String(announced));
     await assert.rejects(
-      pd.gc.setBarrier({ name: "job", ts: early, ttlMs: 1_000 }),
+      pd.safePoints.setBarrier({ name: "job", ts: early, ttlMs: 1_000 }),
       hasKind("snapshot-too-old"),
     );
-    assert.deepEqual((await pd.gc.state()).barriers, [{ name: "job", ts, ttlMs: Infinity }]);
+    assert.deepEqual((await pd.safePoints.state()).barriers, [{ name: "job", ts, ttlMs: Infinity }]);
   }));
 
 test("a hold whose name leaves PD's service folder stops GC", () =>
@@ -146,19 +146,19 @@ test("deleteBarrier() removes a barrier whose path-like name was stored unescape
   withScene(async ({ client: { pd }, setService }) => {
     const ts = await pd.timestamp();
     await setService("/jobs/export", ts);
-    await pd.gc.setBarrier({ name: "other", ts, ttlMs: Infinity });
-    await pd.gc.deleteBarrier("/jobs/export");
-    await pd.gc.deleteBarrier("other/");
-    assert.deepEqual((await pd.gc.state()).barriers.map(({ name }) => name), ["other"]);
+    await pd.safePoints.setBarrier({ name: "other", ts, ttlMs: Infinity });
+    await pd.safePoints.deleteBarrier("/jobs/export");
+    await pd.safePoints.deleteBarrier("other/");
+    assert.deepEqual((await pd.safePoints.state()).barriers.map(({ name }) => name), ["other"]);
   }));
 
 test("state() measures TTLs by the clock of PD, and lists expired barriers separately", () =>
   withScene(async ({ client: { pd }, cluster }) => {
     const ts = await pd.timestamp();
-    await pd.gc.setBarrier({ name: "short", ts, ttlMs: 10_000 });
-    await pd.gc.setBarrier({ name: "long", ts, ttlMs: 100_000 });
+    await pd.safePoints.setBarrier({ name: "short", ts, ttlMs: 10_000 });
+    await pd.safePoints.setBarrier({ name: "long", ts, ttlMs: 100_000 });
     await cluster.jumpTso(60_000);
-    const { barriers, expiredBarriers } = await pd.gc.state();
+    const { barriers, expiredBarriers } = await pd.safePoints.state();
     assert.deepEqual(barriers, [{ name: "long", ts, ttlMs: 40_000 }]);
     assert.deepEqual(expiredBarriers, [{ name: "short", ts, ttlMs: 0 }]);
   }));
@@ -181,7 +181,7 @@ test("without HTTP access to PD, GC works and state() warns that it lists no bar
     await using history = await client.holdHistory();
     assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, history.ts);
     assert.deepEqual(warnings, []);
-    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
     assert.match(warnings.join(), /Cannot list GC barriers/);
   }));
 
@@ -225,5 +225,5 @@ test("gc() in a keyspace whose own GC is unknown to PD 9 does not collect the ot
     cluster.createKeyspace("old", { config: { safe_point_version: "v2" } });
     await using own = await connect(cluster, { keyspace: "old" });
     await assert.rejects(own.gc({ keepMs: 0 }, NOW), hasKind("unsupported"));
-    assert.equal((await client.pd.gc.state()).txnSafePoint, 0n);
+    assert.equal((await client.pd.safePoints.state()).txnSafePoint, 0n);
   }, { version: "latest", apiVersion: 2 }));

@@ -45,7 +45,8 @@ async function withScene(options: PlaygroundOptions, work: (scene: Scene) => Pro
 }
 
 async function ageInMinutes({ pd }: Client): Promise<number> {
-  return (physicalMsOf(await pd.timestamp()) - physicalMsOf((await pd.gc.state()).gcSafePoint)) / MINUTE;
+  return (physicalMsOf(await pd.timestamp()) - physicalMsOf((await pd.safePoints.state()).gcSafePoint)) /
+    MINUTE;
 }
 
 test("many clients collect about once per interval, and the last one alive continues", () =>
@@ -89,7 +90,7 @@ for (const version of ["8.5", "latest"] as const) {
       const client = await open({ gc: { keepMs: MINUTE, everyMs: 3 * MINUTE } });
       const history = await client.holdHistory({ name: "export" });
       await pass(12);
-      assert.equal((await client.pd.gc.state()).gcSafePoint, history.ts);
+      assert.equal((await client.pd.safePoints.state()).gcSafePoint, history.ts);
       const [failure, ...blocked] = warnings;
       assert.equal(failure, "Scheduled GC failed; it is retried at the next interval");
       assert.ok(blocked.length > 0);
@@ -125,7 +126,7 @@ test("scheduled GC leaves a safe point alone if a TiDB depends on it", async () 
       await open({ keyspace, gc: { ...GC, everyMs: MINUTE } });
       await pass(4);
       assert.deepEqual(
-        [(await pd.gc.state()).txnSafePoint > 0n, warnings],
+        [(await pd.safePoints.state()).txnSafePoint > 0n, warnings],
         [collects, collects ? [] : ["Scheduled GC is skipped: TiDB uses this cluster and runs its own GC"]],
       );
     });

@@ -81,7 +81,7 @@ function makeOld(cluster: Playground): void {
 
 test("[TXN-183] [KV-010] gc() ends older transactions everywhere, and lets stores remove what they may", async () => {
   await withCluster(async (client) => {
-    await client.pd.split(["g", "n", "t"]);
+    await client.pd.splitRegions(["g", "n", "t"]);
     const keys = Array.from({ length: 26 }, (_, index) => String.fromCharCode(97 + index));
     await put(client, "1", keys);
     // One that lives, and would live on.
@@ -92,7 +92,7 @@ test("[TXN-183] [KV-010] gc() ends older transactions everywhere, and lets store
     const result = await client.gc(safePoint, NOW);
     assert.deepEqual({ ...result }, { safePoint, blocker: undefined, locks: 1, regions: 4 });
     for await (const lock of client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
-    const { txnSafePoint, gcSafePoint } = await client.pd.gc.state();
+    const { txnSafePoint, gcSafePoint } = await client.pd.safePoints.state();
     assert.deepEqual([txnSafePoint, gcSafePoint], [safePoint, safePoint]);
     const left = await (await client.snapshot()).batchGet(keys);
     assert.deepEqual([...left.values()].map((value) => utf8Decode(value)).join(""), `2${"1".repeat(24)}2`);
@@ -102,7 +102,7 @@ test("[TXN-183] [KV-010] gc() ends older transactions everywhere, and lets store
 test("[TXN-183] gc() ends and counts the locks of many regions at a time", async () => {
   await withCluster(async (client) => {
     const keys = Array.from({ length: 20 }, (_, index) => String.fromCharCode(97 + index));
-    await client.pd.split(keys);
+    await client.pd.splitRegions(keys);
     const txns = await Promise.all(keys.map(() => client.begin({ mode: "pessimistic" })));
     await Promise.all(txns.map((txn, index) => txn.lock([keys[index] ?? ""])));
     const { locks, regions } = await client.gc(await client.pd.timestamp(), { ...NOW, concurrency: 7 });
@@ -147,10 +147,10 @@ test("[TXN-183] a safe point of the future, or behind the present one, changes n
     const safePoint = await client.pd.timestamp();
     const future = timestampOf((safePoint >> 18n) + 3_600_000n, 0n);
     await assert.rejects(client.gc(future, NOW), { name: "RangeError", message: /ahead of the cluster/ });
-    assert.equal((await client.pd.gc.state()).txnSafePoint, 0n);
+    assert.equal((await client.pd.safePoints.state()).txnSafePoint, 0n);
     await client.gc(safePoint, NOW);
     await assert.rejects(client.gc(early, NOW), { name: "RangeError", message: /expected a later one/ });
-    assert.equal((await client.pd.gc.state()).txnSafePoint, safePoint);
+    assert.equal((await client.pd.safePoints.state()).txnSafePoint, safePoint);
     // The same again is what a program does whose answer was lost.
     assert.deepEqual((await client.gc(safePoint, NOW)).safePoint, safePoint);
     await assert.rejects(client.gc(0n as Timestamp, NOW), RangeError);
@@ -166,10 +166,10 @@ test("[TXN-183] nothing is removed before readers have heard of the safe point, 
     const onProgress = ({ step }: GcProgress): void => step === "wait" ? controller.abort(reason) : undefined;
     const { signal } = controller;
     await assert.rejects(client.gc(safePoint, { signal, onProgress }), (error) => error === reason);
-    assert.equal((await client.pd.gc.state()).txnSafePoint, safePoint);
-    assert.equal((await client.pd.gc.state()).gcSafePoint, 0n);
+    assert.equal((await client.pd.safePoints.state()).txnSafePoint, safePoint);
+    assert.equal((await client.pd.safePoints.state()).gcSafePoint, 0n);
     await client.gc(safePoint, NOW);
-    assert.equal((await client.pd.gc.state()).gcSafePoint, safePoint);
+    assert.equal((await client.pd.safePoints.state()).gcSafePoint, safePoint);
   });
 });
 
@@ -188,12 +188,12 @@ test("[TXN-184] [PD-070] history that is held stays, and gc() says what is in it
     assert.match(held.blocker ?? "", /export/);
     const snapshot = await client.snapshot({ ts: history.ts });
     assert.equal(await read(snapshot, "a", history.signal), "1");
-    const { barriers } = await client.pd.gc.state();
+    const { barriers } = await client.pd.safePoints.state();
     assert.deepEqual(barriers.map(({ name, ts }) => ({ name, ts })), [{ name: "export", ts: history.ts }]);
     await history.release();
     await history.release();
     assert.ok(history.signal.aborted);
-    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
     assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
   });
 });
@@ -202,9 +202,9 @@ test("[TXN-184] history that nobody has released goes with the client", async ()
   await withCluster(async (client, cluster) => {
     const other = await connect(cluster, { mode: "txn" });
     const history = await other.holdHistory({ name: "export" });
-    assert.deepEqual((await client.pd.gc.state()).barriers.map(({ name }) => name), ["export"]);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers.map(({ name }) => name), ["export"]);
     await other.close();
-    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
     assert.ok(hasKind("closed")(history.signal.reason));
     await history.release();
   });
@@ -223,7 +223,7 @@ test("[TXN-184] a release that fails says so, and the barrier ends after its tim
     cluster.faults.add({ method: "DeleteGCBarrier", times: 1 }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     await assert.rejects(other.release());
     await other.release();
-    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   });
 });
 
@@ -237,7 +237,7 @@ test("[TXN-184] history that is disposed of is released, and a failure then is a
   try {
     const one = await client.holdHistory({ name: "one" });
     await one[Symbol.asyncDispose]();
-    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
     const two = await client.holdHistory({ name: "two" });
     cluster.faults.add({ method: "DeleteGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     await two[Symbol.asyncDispose]();
@@ -250,7 +250,7 @@ test("[TXN-184] history that is disposed of is released, and a failure then is a
 
 test("[TXN-183] gc() tells how far it is", async () => {
   await withCluster(async (client) => {
-    await client.pd.split(["m"]);
+    await client.pd.splitRegions(["m"]);
     const steps: string[] = [];
     const safePoint = await client.pd.timestamp();
     const onProgress = (at: GcProgress): void => void steps.push(`${at.step} ${at.regions}`);
@@ -266,10 +266,10 @@ test("[TXN-183] gc() keeps history of a length, counted by the cluster, and goes
     const { safePoint } = await client.gc({ keepMs: 3_600_000 }, NOW);
     const now = await client.pd.timestamp();
     assert.ok(Math.abs(physicalMsOf(now) - physicalMsOf(safePoint) - 3_600_000) < 60_000);
-    await client.pd.gc.advanceTxnSafePoint(now);
+    await client.pd.safePoints.advanceTxnSafePoint(now);
     // Nobody has let the stores go on up to there.
     assert.equal((await client.gc({ keepMs: 7_200_000 }, NOW)).safePoint, now);
-    assert.equal((await client.pd.gc.state()).gcSafePoint, now);
+    assert.equal((await client.pd.safePoints.state()).gcSafePoint, now);
     for (const bad of [{}, { keepMs: "1" }, { keep: 1 }, undefined, new Date()]) {
       await assert.rejects(client.gc(bad as never, NOW), TypeError);
     }
@@ -306,7 +306,7 @@ test("[TXN-183] an older PD keeps what was granted before gc() failed, also wher
     rule.remove();
     const { safePoint } = await client.gc({ keepMs: 60_000 }, NOW);
     assert.equal(safePoint, granted);
-    assert.equal((await client.pd.gc.state()).gcSafePoint, granted);
+    assert.equal((await client.pd.safePoints.state()).gcSafePoint, granted);
   });
 });
 
@@ -352,7 +352,7 @@ test("[PD-070] [PD-073] a PD without GC states does it with service safe points"
     const wanted = await client.pd.timestamp();
     const { safePoint, blocker } = await client.gc(wanted, NOW);
     assert.deepEqual([safePoint, blocker], [history.ts, "export"]);
-    assert.equal((await client.pd.gc.state()).gcSafePoint, history.ts);
+    assert.equal((await client.pd.safePoints.state()).gcSafePoint, history.ts);
     await history.release();
     assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
     await assert.rejects(client.holdHistory({ ts: history.ts }), hasKind("snapshot-too-old"));
@@ -369,12 +369,12 @@ test("[TXN-183] a store that is away keeps everything from being removed, and gc
     const safePoint = await client.pd.timestamp();
     const rule = cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     await assert.rejects(client.gc(safePoint, NOW));
-    assert.equal((await client.pd.gc.state()).gcSafePoint, 0n);
+    assert.equal((await client.pd.safePoints.state()).gcSafePoint, 0n);
     assert.ok(rule.hits > 0);
     rule.remove();
     const { locks } = await client.gc(safePoint, NOW);
     assert.equal(locks, 1);
-    assert.equal((await client.pd.gc.state()).gcSafePoint, safePoint);
+    assert.equal((await client.pd.safePoints.state()).gcSafePoint, safePoint);
   });
 });
 
@@ -386,7 +386,7 @@ test("[TXN-183] an answer of PD that is lost leaves gc() undetermined, and the n
       await assert.rejects(client.gc(safePoint, { ...NOW, timeoutMs: 300 }), hasKind("undetermined"));
       rule.remove();
       assert.equal((await client.gc(safePoint, NOW)).safePoint, safePoint);
-      assert.equal((await client.pd.gc.state()).gcSafePoint, safePoint);
+      assert.equal((await client.pd.safePoints.state()).gcSafePoint, safePoint);
     });
   }
 });
@@ -410,7 +410,7 @@ test("[KS-014] [TXN-183] keyspaces that share their garbage collection are colle
     for (const client of clients) {
       for await (const lock of client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
     }
-    assert.equal((await two.pd.gc.state()).gcSafePoint, safePoint);
+    assert.equal((await two.pd.safePoints.state()).gcSafePoint, safePoint);
   } finally {
     for (const client of clients) await client.close();
     await cluster.close();
@@ -427,7 +427,7 @@ test("[KS-014] [TXN-183] a client without a keyspace collects for all keyspaces"
     await living.getForUpdate("a");
     const safePoint = await one.pd.timestamp();
     assert.equal((await plain.gc(safePoint, NOW)).locks, 1);
-    assert.equal((await one.pd.gc.state()).gcSafePoint, safePoint);
+    assert.equal((await one.pd.safePoints.state()).gcSafePoint, safePoint);
   } finally {
     await one.close();
     await plain.close();
@@ -448,9 +448,9 @@ test("[KS-014] [PD-072] a keyspace with a garbage collection of its own is colle
     const safePoint = await one.pd.timestamp();
     const { locks, regions } = await one.gc(safePoint, NOW);
     assert.deepEqual([locks, regions], [0, 1]);
-    assert.equal((await one.pd.gc.state()).keyspaceId, keyspace.id);
-    assert.equal((await two.pd.gc.state()).gcSafePoint, 0n);
-    const { states } = await two.pd.gc.states();
+    assert.equal((await one.pd.safePoints.state()).keyspaceId, keyspace.id);
+    assert.equal((await two.pd.safePoints.state()).gcSafePoint, 0n);
+    const { states } = await two.pd.safePoints.states();
     assert.deepEqual(
       states.map(({ keyspaceId, gcSafePoint }) => [keyspaceId, gcSafePoint]),
       [[undefined, 0n], [keyspace.id, safePoint]],

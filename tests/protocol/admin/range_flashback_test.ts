@@ -60,7 +60,7 @@ async function scene({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): 
       })()),
     now: () => run(client.pd.timestamp()),
     barriers: async () => {
-      const { states } = await run(client.pd.gc.states());
+      const { states } = await run(client.pd.safePoints.states());
       return states.flatMap(({ barriers }) => barriers.map(({ name }) => name));
     },
     async [Symbol.asyncDispose](): Promise<void> {
@@ -73,7 +73,7 @@ async function scene({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): 
 /** Four regions of the range, with data that has changed since the moment that is returned. */
 async function changed(world: Scene): Promise<Timestamp> {
   const { client, put, run, now } = world;
-  await run(client.pd.split(["r/3", "r/5", "r/7"]));
+  await run(client.pd.splitRegions(["r/3", "r/5", "r/7"]));
   await put({ "a": "1", "r/1": "1", "r/2": "1", "r/4": "x".repeat(500), "r/6": "1", "r/8": "1", "z": "1" });
   const to = await now();
   await put({ "a": "2", "r/1": "2", "r/2": null, "r/4": "2", "r/8": "2", "z": "2" });
@@ -269,7 +269,7 @@ test("[TXN-187] one that ends while regions are closed has changed nothing, and 
 test("[TXN-187] a transaction of before the moment that is still being committed is restored as a whole", async () => {
   await using world = await scene();
   const { client, cluster, run } = world;
-  await run(client.pd.split(["r/5"]));
+  await run(client.pd.splitRegions(["r/5"]));
   const stuck = cluster.faults.add({ method: "KvCommit", skip: 1 }, fault.serverIsBusy());
   await run(client.transaction((txn) => {
     txn.put("r/1", "whole");

@@ -21,7 +21,7 @@ async function withCluster(
   const client = await connect(cluster, { mode: "txn", ...ofClient });
   try {
     await client.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
-    await client.pd.split(["c", "e"]);
+    await client.pd.splitRegions(["c", "e"]);
     await work(client, cluster);
   } finally {
     await client.close();

@@ -17,7 +17,7 @@ async function withRegions(
   const cluster = await Playground.start({ stores: 1, ...options });
   const client = await connect(cluster, { mode: "txn" });
   try {
-    await client.pd.split(BORDERS);
+    await client.pd.splitRegions(BORDERS);
     await work(client);
   } finally {
     await client.close();
@@ -116,7 +116,7 @@ test("[TXN-180] a range that is cut anew while it is worked on has no gaps and n
   await withRegions(async (client) => {
     const seen: string[] = [];
     await client.ranges.run({}, async (task) => {
-      if (seen.length === 0) await client.pd.split(["a", "d", "g", "q", "x"]);
+      if (seen.length === 0) await client.pd.splitRegions(["a", "d", "g", "q", "x"]);
       seen.push(nameOf(task));
     }, { concurrency: 1 });
     const ends = seen.map((name) => name.split("-"));
@@ -153,7 +153,7 @@ test("[TXN-180] a cursor of another keyspace is refused", async () => {
   );
   try {
     assert.ok(one !== undefined && two !== undefined);
-    await one.pd.split(["m"]);
+    await one.pd.splitRegions(["m"]);
     let cursor: string | undefined;
     const onProgress = (progress: RangeProgress): void => void (cursor ??= progress.cursor);
     await one.ranges.run({}, () => {}, { concurrency: 1, onProgress });

@@ -118,7 +118,7 @@ test("[TXN-185] split() goes on until every key is a boundary", async () => {
 test("[TXN-185] [KV-008] [KV-009] regions that were split at keys are moved apart", async () => {
   await using world = await scene();
   const { client, run } = world;
-  await run(client.pd.split(numbered("s/", 300)));
+  await run(client.pd.splitRegions(numbered("s/", 300)));
   const { regions, failedRegionIds } = await run(client.ranges.scatter({ prefix: "s/" }));
   assert.deepEqual([regions, failedRegionIds], [301, []]);
   const leaders = new Map<bigint, number>();

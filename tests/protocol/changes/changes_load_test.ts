@@ -91,13 +91,13 @@ test("watchers share one barrier, one subscription per region, and their PD requ
       await cluster.split("k5");
       await pass(2_000);
       const outage = cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNAVAILABLE));
-      cluster.cutStore(1n);
+      cluster.disconnectStore(1n);
       await pass(2_000);
       outage.remove();
       await client.transaction((txn) => keys.forEach((key) => txn.put(key, key)));
       const states = await Promise.all(watches.map((watch) => watch.next()));
       assert.deepEqual(states.map(({ value }) => [...value.entries.values()].join()), keys);
-      assert.equal((await client.pd.gc.state()).barriers.length, 1);
+      assert.equal((await client.pd.safePoints.state()).barriers.length, 1);
       return { ...traffic };
     });
   const [few, many] = [await trafficOf(30), await trafficOf(300)];
@@ -204,7 +204,7 @@ test("an unusable spill directory fails the feed and leaves no barrier", async (
     const expected = { kind: "misuse", message: /spillDirectory.*ENOENT/ };
     await assert.rejects(changesUpTo(feed, await client.pd.timestamp()), expected);
     await assert.rejects(started(changes), expected);
-    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
     assert.throws(() => client.changes({}, { spillDirectory: "" }), RangeError);
     assert.throws(() => client.changes({}, { spillDirectory: 1 as never }), TypeError);
   });
@@ -224,7 +224,7 @@ test("a backlog above the buffer is reported without a spill directory", async (
 test("regions are scanned concurrently, 32 at a time", async () => {
   const splitKeys = Array.from({ length: 41 }, (_, i) => `a${10 + i}`);
   await withScene({ splitKeys }, async ({ cluster, client, traffic, pass }) => {
-    cluster.troubleFeeds({ scanMs: 2_000 });
+    cluster.setFeedFaults({ scanMs: 2_000 });
     const feed = started(client.changes({ start: "a10", end: "a50" }));
     await pass(1_000);
     const { requests } = traffic;
@@ -250,21 +250,21 @@ test('frequent writes to an "r" key do not starve the feeds of its region', asyn
 
 const STALLS: readonly (readonly [RegExp, (scene: Scene) => unknown])[] = [
   [/too many pending incremental scans/, ({ cluster }) => {
-    cluster.troubleFeeds({ busy: 1 });
-    cluster.cutStore(1n);
+    cluster.setFeedFaults({ busy: 1 });
+    cluster.disconnectStore(1n);
   }],
   [/stream.*gRPC status 8/, ({ cluster }) => {
     cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.RESOURCE_EXHAUSTED));
-    cluster.cutStore(1n);
+    cluster.disconnectStore(1n);
   }],
-  [/sends no resolved timestamps/, ({ cluster }) => cluster.troubleFeeds({ freezes: 1 })],
+  [/sends no resolved timestamps/, ({ cluster }) => cluster.setFeedFaults({ freezes: 1 })],
   [/transaction \d+ holds a lock/, ({ client, pass }) =>
     client.transaction(async (txn) => {
       txn.put("b", "1");
       await pass(14_000);
     }, { pipelined: { flushBytes: 1 }, timeoutMs: 60_000 })],
   [/pd\.split/, async ({ cluster, put, pass }) => {
-    cluster.troubleFeeds({ scanMs: 1_000 });
+    cluster.setFeedFaults({ scanMs: 1_000 });
     for (let i = 0; i < 28; i++) await Promise.all([put("room", "1"), pass(500)]);
   }],
 ];

@@ -146,7 +146,7 @@ test("history that was collected while nobody could hold it is an error, and nev
       fault.grpcStatus(GRPC.UNAVAILABLE),
     );
     const isUntold = cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNAVAILABLE));
-    for (const { id } of cluster.stores()) cluster.cutStore(id);
+    for (const { id } of cluster.stores()) cluster.disconnectStore(id);
     await put(client, { a: "1" });
     await put(client, { a: "2" });
     await sleep(15_000);
@@ -192,9 +192,9 @@ test("a region that falls silent is asked again", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     const iterator = client.changes({ end: "p" })[Symbol.asyncIterator]();
     await iterator.next();
-    cluster.troubleFeeds({ freezes: 1 });
+    cluster.setFeedFaults({ freezes: 1 });
     await sleep(1_500);
-    cluster.troubleFeeds({});
+    cluster.setFeedFaults({});
     await put(client, { a: "1", n: "1" });
     let event = (await iterator.next()).value as ChangeEvent;
     while (event.kind === "resolved") event = (await iterator.next()).value as ChangeEvent;
@@ -208,11 +208,11 @@ test("a region that was refused often, and then falls silent, is asked again as 
     const changes = client.changes({ end: "p" });
     const first = changes[Symbol.asyncIterator]();
     const event = first.next();
-    cluster.troubleFeeds({ busy: 1 });
+    cluster.setFeedFaults({ busy: 1 });
     await sleep(20_000);
-    cluster.troubleFeeds({ freezes: 1 });
+    cluster.setFeedFaults({ freezes: 1 });
     await sleep(4_000);
-    cluster.troubleFeeds({});
+    cluster.setFeedFaults({});
     await event;
     await first.return?.();
   }, { splitKeys: ["m"] });
@@ -250,7 +250,7 @@ test("of what a pipelined transaction writes twice, the last value is told, also
     await client.transaction(async (txn) => {
       txn.put("a", "first");
       await sleep(100);
-      cluster.troubleFeeds({ scanMs: 4_000 });
+      cluster.setFeedFaults({ scanMs: 4_000 });
       const reading = take(client.changes({ prefix: "a" }, { since: ts }), 1);
       await sleep(500); // the store has looked at the lock, and tells of it in half a second
       txn.put("a", "second");
@@ -407,7 +407,7 @@ test("a reader that is stopped while it begins fails with the reason, and holds 
     controller.abort(reason);
     await Promise.all(readers);
     await sleep(1_000);
-    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   });
 });
 
@@ -424,7 +424,7 @@ test("a reader that leaves while it begins does not wait for PD either", async (
     await sleep(10);
     assert.deepEqual(ended, [true, true, true, true]);
     await sleep(1_000);
-    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   });
 });
 
@@ -490,7 +490,7 @@ test("a region that is looked for while memory is short loses nothing", async ()
     for (let i = 0; i < 2; i++) await put(client, { a: `${i}${"x".repeat(500)}` });
     await sleep(1_100); // they wait for the reader
     const slow = cluster.faults.add({ method: ["GetRegion", "BatchScanRegions"] }, fault.delay(600));
-    cluster.cutStore(storeId);
+    cluster.disconnectStore(storeId);
     await sleep(300);
     for (let i = 2; i < 4; i++) await put(client, { a: `${i}${"x".repeat(500)}` });
     await sleep(400);
@@ -520,11 +520,11 @@ test("a region that waits for the scan of another is not forgotten when memory r
       { method: "EventFeedV2", storeId: 2n },
       fault.grpcStatus(GRPC.UNAVAILABLE),
     );
-    cluster.cutStore(2n);
+    cluster.disconnectStore(2n);
     for (let i = 0; i < 2; i++) await put(client, { a: `${i}${"x".repeat(700)}` });
     await sleep(1_500); // these are there, and wait for the other region
-    cluster.troubleFeeds({ scanMs: 6_000 });
-    cluster.cutStore(1n);
+    cluster.setFeedFaults({ scanMs: 6_000 });
+    cluster.disconnectStore(1n);
     for (let i = 2; i < 5; i++) await put(client, { a: `${i}${"x".repeat(700)}` });
     isAway.remove();
     const seen: string[] = [];

@@ -220,7 +220,7 @@ test("live: an error from the callback ends every iteration with that error", ()
 
 test("live: while the feed is stalled, the reads are repeated and the callback runs only after a change", () =>
   inVirtualTime({}, async ({ client, cluster, sleep }) => {
-    cluster.troubleFeeds({ busy: 1 });
+    cluster.setFeedFaults({ busy: 1 });
     const seen = collect(live(client, ALL, (reader) => text(reader).scanKeys({}).toArray()));
     await sleep(15_000);
     await write(client, "a=1");

@@ -54,7 +54,7 @@ test("watch() falls back to the resolved event if its prompt read fails", () =>
 
 test("watch() polls while its feed is stalled and delivers no rows", () =>
   inVirtualTime({}, async ({ client, cluster }) => {
-    cluster.troubleFeeds({ busy: 1 });
+    cluster.setFeedFaults({ busy: 1 });
     const states = client.watch(["a"], { value: codec.utf8 })[Symbol.asyncIterator]();
     await states.next();
     for (const value of ["1", "2"]) {

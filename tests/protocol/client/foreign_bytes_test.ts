@@ -37,7 +37,7 @@ test("raw data takes bytes of another realm as keys, values, prefixes and bounds
     .run();
   assert.deepEqual(reply?.value, own("9"));
   assert.notEqual(await client.pd.region(foreign("a")), undefined);
-  await client.pd.split([foreign("b")]);
+  await client.pd.splitRegions([foreign("b")]);
   assert.deepEqual((await client.pd.region("b"))?.start, own("b"));
   await raw.deletePrefix(foreign("a"));
   assert.equal(await raw.has(foreign("a")), false);

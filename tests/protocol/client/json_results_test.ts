@@ -41,7 +41,7 @@ test("JSON.stringify() writes health, stores, members and regions, as a whole an
   const members = await client.pd.members();
   assert.deepEqual(sent(members), members.map((member) => ({ ...member, id: String(member.id) })));
   await client.raw.get("a");
-  await client.pd.split(["m"]);
+  await client.pd.splitRegions(["m"]);
   const region = await client.pd.region("a");
   const { end, peers, id } = sent(region) as Record<string, unknown>;
   assert.deepEqual([end, id], ["6d", String(region?.id)]);
@@ -88,13 +88,13 @@ test("JSON.stringify() writes what transactions, snapshots, locks and plans give
   const commitTs = String(result.commitTs);
   assert.deepEqual(sent(result), { commitTs, path: result.path });
   assert.deepEqual([(sent(infos) as CommitInfo[])[0]?.commitTs], [commitTs]);
-  const fate = await client.locks.endOf({ startTs: txn.startTs, primary: "a" });
+  const fate = await client.locks.outcome({ startTs: txn.startTs, primary: "a" });
   assert.deepEqual(sent(fate), { state: "committed", commitTs });
   const collected = await client.gc({ keepMs: 0 }, { waitMs: 0 });
   const safePoint = String(collected.safePoint);
   assert.deepEqual(sent(collected), { safePoint, locks: 0, regions: 1 });
   const state = { txnSafePoint: safePoint, gcSafePoint: safePoint, barriers: [] };
-  assert.deepEqual(sent(await client.pd.gc.state()), state);
+  assert.deepEqual(sent(await client.pd.safePoints.state()), state);
   const reads = new ReadDetails();
   const snapshot = await client.snapshot({ details: reads });
   assert.deepEqual(sent(await snapshot.getVersioned("a")), { value: "31", commitTs });

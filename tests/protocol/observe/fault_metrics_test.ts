@@ -66,7 +66,7 @@ const ROWS:
         const { leader } = cluster.regionOf("a");
         const { address = "" } = cluster.stores().find(({ id }) => id === leader?.storeId) ?? {};
         cluster.network.setLink(address, "refusing");
-        cluster.cutStore(leader?.storeId ?? 0n);
+        cluster.disconnectStore(leader?.storeId ?? 0n);
         await clock.run(client.raw.get("a"));
       },
       [

@@ -217,7 +217,7 @@ export const TXN_CALLS: Calls = {
     c.take((await resolving).waitMs > 0);
     txn.put(c.key("b"), "X");
     const { commitTs } = await txn.commit();
-    const fate = await c.call(client.locks.endOf({ startTs: txn.startTs, primary: c.key("b") }));
+    const fate = await c.call(client.locks.outcome({ startTs: txn.startTs, primary: c.key("b") }));
     return Object.values(fate).includes(commitTs);
   },
   "ranges.run": thrice((c, { ranges }) =>
@@ -260,7 +260,7 @@ export const TXN_CALLS: Calls = {
     region: (c, pd) => pd.region(c.key("e")),
     previousRegion: (c, pd) => pd.previousRegion(c.key("e")),
     regions: (c, pd) => pd.regions(c.range(), { pageSize: 1 }),
-    split: (c, pd) => pd.split(c.keys("x")).then(() => pd.regions({})),
+    split: (c, pd) => pd.splitRegions(c.keys("x")).then(() => pd.regions({})),
     storage: async (c, { storage }) => {
       const afterRevision = (await storage.list({})).revision;
       for (const letter of "bc") await c.read(storage.put(c.key(letter), c.value(letter)));

@@ -125,7 +125,7 @@ test("an error tells the operation, its attempts, what it waited for and the las
   const error = await rejectsKind(clock.run(pd.stores({ timeoutMs: 3_000 })), "connection");
   assert.equal(error.context.operation, "pd.stores");
   assert.equal(error.context.attempts, cluster.callsOf("GetAllStores").length);
-  assert.equal(error.context.causes?.[0]?.reason, "pdRPC");
+  assert.equal(error.context.waits?.[0]?.reason, "pdRPC");
   assert.match(error.message, /server not started/);
   assert.equal(error.retry, "call");
   await pd.close();
@@ -242,7 +242,10 @@ test("a call that a member without the lead takes for one to an empty cluster go
   cluster.on["ScatterRegion"] = ({ address }) =>
     address === "pd-2:2379" ? { finishedPercentage: 100n } : { refuse: "NOT_BOOTSTRAPPED" };
   const before = clock.now();
-  assert.deepEqual(await clock.run(pd.scatter([5n])), { finishedPercentage: 100, failedRegionIds: [] });
+  assert.deepEqual(await clock.run(pd.scatterRegions([5n])), {
+    finishedPercentage: 100,
+    failedRegionIds: [],
+  });
   assert.equal(clock.now(), before);
   await pd.close();
 });
@@ -419,7 +422,7 @@ test("[PD-055] stores() lists tombstones only with includeRemoved", async () => 
 test("[PD-053] regions() asks once for many ranges, and bounds the size of a request", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster, { mode: "txn" });
-  await client.pd.split(["1100", "1300"]);
+  await client.pd.splitRegions(["1100", "1300"]);
   const requestsFor = async (length: number): Promise<[regions: number, requests: number]> => {
     const ranges = Array.from({ length }, (_, i) => ({ prefix: `${1000 + i}/` }));
     cluster.calls.clear();

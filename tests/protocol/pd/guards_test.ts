@@ -13,11 +13,11 @@ for (const apiVersion of [1, 2] as const) {
   test(`pd.split() without a mode needs a cluster with raw data only (API V${apiVersion})`, async () => {
     await using cluster = await Playground.start({ stores: 1, apiVersion });
     await using client = await connect(cluster);
-    assert.match((await rejectsKind(client.pd.split(["m"]), "misuse")).message, /"mode"/);
+    assert.match((await rejectsKind(client.pd.splitRegions(["m"]), "misuse")).message, /"mode"/);
     await using writer = await connect(cluster);
     await writer.raw.put("a", "1");
     for (const key of ["m", "n"]) {
-      await client.pd.split([key]);
+      await client.pd.splitRegions([key]);
       assert.deepEqual((await writer.pd.region(key))?.start, utf8Encode(key));
     }
   });
@@ -29,23 +29,23 @@ test("a standalone Pd does not take PD's own keyspace boundaries for transaction
     const { pd: addresses, transport } = cluster.connectOptions();
     await using pd = await Pd.connect(addresses, { transport });
     // A real PD creates these for the default keyspace in every API version.
-    await pd.with({ keys: v1Codec("txn") }).split(["x\0\0\0", "x\0\0\x01"]);
+    await pd.with({ keys: v1Codec("txn") }).splitRegions(["x\0\0\0", "x\0\0\x01"]);
     await using client = await connect(cluster);
     if (txnKey !== undefined) await client.transaction((txn) => txn.put(txnKey, "1"));
-    if (txnKey !== undefined || apiVersion === 2) await rejectsKind(pd.split(["m"]), "misuse");
-    else assert.equal((await pd.split(["m"])).finishedPercentage, 100);
+    if (txnKey !== undefined || apiVersion === 2) await rejectsKind(pd.splitRegions(["m"]), "misuse");
+    else assert.equal((await pd.splitRegions(["m"])).finishedPercentage, 100);
   }
 });
 
 test("pd.split() of an API V1 client needs no mode on stores with TTL, which have no transactions", async () => {
   await using cluster = await Playground.start({ stores: 1, apiVersion: "v1ttl" });
   await using client = await connect(cluster, { apiVersion: 1 });
-  await client.pd.split(["m"]);
+  await client.pd.splitRegions(["m"]);
   assert.deepEqual((await client.pd.region("m"))?.start, utf8Encode("m"));
 
   await using keyspaces = await Playground.start({ stores: 1, apiVersion: 2 });
   await using mismatched = await connect(keyspaces, { apiVersion: 1 });
-  await rejectsKind(mismatched.pd.split(["m"]), "unsupported");
+  await rejectsKind(mismatched.pd.splitRegions(["m"]), "unsupported");
 });
 
 test("UnsafeDestroyRange in a keyspace is refused while the data mode is unknown", async () => {
@@ -65,9 +65,9 @@ test("unknown fields of rules, barriers and configuration changes are refused", 
     labelConstraints: () => pd.placement.set({ ...rule, labelConstraints: [] } as never),
     value: () => pd.placement.set({ ...rule, constraints: [{ key: "a", op: "notIn", value: "b" } as never] }),
     ttl: () => pd.labels.set({ id: "l", labels: { a: "b" }, ranges: [{ prefix: "a" }], ttl: "1h" } as never),
-    isGlobal: () => pd.gc.setBarrier({ name: "b", ts, ttlMs: 1_000, isGlobal: true } as never),
+    isGlobal: () => pd.safePoints.setBarrier({ name: "b", ts, ttlMs: 1_000, isGlobal: true } as never),
     payload: () => pd.config.store("/global/config", [{ name: "n", payload: Uint8Array.of(1) } as never]),
-    scatter: () => pd.split(["a"], { scatter: "yes" as never }),
+    scatter: () => pd.splitRegions(["a"], { scatter: "yes" as never }),
   };
   for (const [field, call] of Object.entries(calls)) {
     await assert.rejects(call(), { name: "TypeError", message: new RegExp(`"${field}"`) }, field);
@@ -75,5 +75,5 @@ test("unknown fields of rules, barriers and configuration changes are refused", 
   // What PD returned can be written back.
   await pd.placement.set(rule);
   for (const listed of await pd.placement.list()) await pd.placement.set(listed);
-  await pd.gc.setBarrier(await pd.gc.setBarrier({ name: "b", ts, ttlMs: 60_000 }));
+  await pd.safePoints.setBarrier(await pd.safePoints.setBarrier({ name: "b", ts, ttlMs: 60_000 }));
 });

@@ -44,14 +44,14 @@ const CALLS: Readonly<Record<string, Call>> = {
   "storage.list": (pd, options) => pd.storage.list({}, options),
   "config.load": (pd, options) => pd.config.load("/global/config", options),
   // These begin with a region lookup, so nothing is in doubt yet.
-  "split": (pd, options) => pd.with({ keys: v1Codec("raw") }).split(["k"], options),
+  "split": (pd, options) => pd.with({ keys: v1Codec("raw") }).splitRegions(["k"], options),
   "split with scatter": (pd, options) =>
-    pd.with({ keys: v1Codec("raw") }).split(["k"], { ...options, scatter: true }),
+    pd.with({ keys: v1Codec("raw") }).splitRegions(["k"], { ...options, scatter: true }),
 };
 
 const WRITES: Readonly<Record<string, Call>> = {
   "setExternalTimestamp": (pd, options) => pd.setExternalTimestamp(1n as Timestamp, options),
-  "scatter": (pd, options) => pd.scatter([1n], options),
+  "scatter": (pd, options) => pd.scatterRegions([1n], options),
   "keyspaces.setState": (pd, options) => pd.keyspaces.setState(1, "disabled", options),
   "storage.put": (pd, options) => pd.storage.put("/a", "1", options),
   "storage.delete": (pd, options) => pd.storage.delete("/a", options),
@@ -175,12 +175,12 @@ test("ids and keys of a wrong type are refused", async () => {
   await assert.rejects(pd.store(1 as unknown as bigint), TypeError);
   await assert.rejects(pd.store(-1n), RangeError);
   await assert.rejects(pd.regionById(2n ** 64n), RangeError);
-  await assert.rejects(pd.scatter([1 as unknown as bigint]), TypeError);
+  await assert.rejects(pd.scatterRegions([1 as unknown as bigint]), TypeError);
   await assert.rejects(pd.region(1 as unknown as string), TypeError);
-  await assert.rejects(pd.split([1 as unknown as string]), TypeError);
+  await assert.rejects(pd.splitRegions([1 as unknown as string]), TypeError);
   await assert.rejects(pd.setExternalTimestamp(1 as unknown as Timestamp), TypeError);
   assert.throws(() => pd.regions({ prefx: "a" } as Parameters<Pd["regions"]>[0]), TypeError);
-  assert.deepEqual(await pd.split([]), { finishedPercentage: 100, regionIds: [] });
+  assert.deepEqual(await pd.splitRegions([]), { finishedPercentage: 100, regionIds: [] });
   await pd.close();
 });
 

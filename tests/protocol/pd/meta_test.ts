@@ -133,7 +133,10 @@ test("[KS-012] [KS-001] [KS-002] [KS-005] [KS-015] keys go out and come back as 
       seen.push(...request.splitKeys);
       return { splitFinishedPercentage: 50n, scatterFinishedPercentage: 20n, regionsId: [9n] };
     };
-    assert.deepEqual(await clock.run(view.split([user])), { finishedPercentage: 100, regionIds: [9n] });
+    assert.deepEqual(await clock.run(view.splitRegions([user])), {
+      finishedPercentage: 100,
+      regionIds: [9n],
+    });
     const call = { deadline: Deadline.never(clock), scatter: true };
     const scattered = await clock.run(view.meta().splitRegions([user], call));
     assert.deepEqual(scattered, { finishedPercentage: 50, regionIds: [9n] });
@@ -340,11 +343,11 @@ test("[TRAP-48] a store that PD never had is undefined; any other unknown error 
 test("[PD-056] [PD-058] scatter() and operator() tell what PD does", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["ScatterRegion"] = () => ({ finishedPercentage: 50n, failedRegionsId: [3n] });
-  assert.deepEqual(await clock.run(pd.scatter([2n, 3n], { group: "g" })), {
+  assert.deepEqual(await clock.run(pd.scatterRegions([2n, 3n], { group: "g" })), {
     finishedPercentage: 50,
     failedRegionIds: [3n],
   });
-  await clock.run(pd.scatter([2n], { retryLimit: 9, skipStoreLimit: true }));
+  await clock.run(pd.scatterRegions([2n], { retryLimit: 9, skipStoreLimit: true }));
   const asked = cluster.callsOf("ScatterRegion").map(({ request }) => {
     const { regionsId, group, retryLimit, skipStoreLimit } = request;
     return { regionsId, group, retryLimit, skipStoreLimit };
@@ -353,9 +356,9 @@ test("[PD-056] [PD-058] scatter() and operator() tell what PD does", async () =>
     { regionsId: [2n, 3n], group: "g", retryLimit: 5n, skipStoreLimit: false },
     { regionsId: [2n], group: "", retryLimit: 9n, skipStoreLimit: true },
   ]);
-  await assert.rejects(pd.scatter([2n], { retryLimit: -1 }), RangeError);
-  await assert.rejects(pd.scatter([2n], { skipStoreLimit: 1 as never }), TypeError);
-  assert.deepEqual(await clock.run(pd.scatter([])), { finishedPercentage: 100, failedRegionIds: [] });
+  await assert.rejects(pd.scatterRegions([2n], { retryLimit: -1 }), RangeError);
+  await assert.rejects(pd.scatterRegions([2n], { skipStoreLimit: 1 as never }), TypeError);
+  assert.deepEqual(await clock.run(pd.scatterRegions([])), { finishedPercentage: 100, failedRegionIds: [] });
   cluster.on["GetOperator"] = () => ({ desc: key("scatter-region"), kind: key("leader,region"), status: 4 });
   assert.deepEqual(await clock.run(pd.operator(2n)), {
     regionId: 2n,
@@ -434,11 +437,11 @@ test("[PD-075] [KS-013] keyspaces are found by name, by id and as a list", async
 test("[PD-057] split() scatters the regions that came of it, and none when none did", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["SplitRegions"] = () => ({ finishedPercentage: 100n, regionsId: [8n, 9n] });
-  await clock.run(pd.split(["a", "b"], { scatter: true, group: "g" }));
+  await clock.run(pd.splitRegions(["a", "b"], { scatter: true, group: "g" }));
   const { request } = cluster.callsOf("ScatterRegion")[0] ?? {};
   assert.deepEqual([request.regionsId, request.group], [[8n, 9n], "g"]);
   cluster.on["SplitRegions"] = () => ({ finishedPercentage: 100n });
-  assert.deepEqual(await clock.run(pd.split(["a"], { scatter: true })), {
+  assert.deepEqual(await clock.run(pd.splitRegions(["a"], { scatter: true })), {
     finishedPercentage: 100,
     regionIds: [],
   });

@@ -125,7 +125,7 @@ test("[PD-077] a watch tells each change once while PD's leader moves, stops, an
   assert.deepEqual(await clock.run(told(changes)), [["/w/0", undefined, "old"]]);
 
   next = told(changes);
-  for (const { name } of cluster.members()) cluster.cutPd(name);
+  for (const { name } of cluster.members()) cluster.disconnectPd(name);
   await clock.run(cluster.movePdLeader(undefined, { electionMs: 90_000 }));
   await clock.run(storage.put("/w/2", "back"));
   assert.deepEqual(await clock.run(next), [["/w/2", "back"]]);

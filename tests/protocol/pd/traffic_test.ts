@@ -47,7 +47,7 @@ test("advance() reaches PD with the next renewal, even with a long TTL", () =>
     history.advance(ts);
     history.advance(first);
     await sleep(61_000);
-    assert.deepEqual((await client.pd.gc.state()).barriers.map(({ ts }) => ts), [ts]);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers.map(({ ts }) => ts), [ts]);
     await assert.rejects(history.detach(), TypeError);
   }));
 
@@ -70,7 +70,7 @@ test("a hold taken while the barrier moves past it pulls the barrier back", () =
     await sleep(50);
     assert.equal(slow.hits, 1);
     await Promise.all([client.holdHistory({ ts: first.ts }), releasing]);
-    assert.deepEqual((await client.pd.gc.state()).barriers.map(({ ts }) => ts), [first.ts]);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers.map(({ ts }) => ts), [first.ts]);
   }));
 
 test("a hold that times out leaves no barrier", () =>
@@ -78,19 +78,19 @@ test("a hold that times out leaves no barrier", () =>
     cluster.faults.add({ method: "SetGCBarrier" }, fault.dropReply());
     await rejectsKind(client.holdHistory({ timeoutMs: 500 }), "undetermined");
     await sleep(100);
-    assert.deepEqual((await client.pd.gc.state()).barriers, []);
+    assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   }));
 
 test("gc() keeps an expired barrier that its owner renews during the cleanup", () =>
   withClock(async (client, cluster, sleep) => {
     const ts = await client.pd.timestamp();
-    for (let i = 0; i < 130; i++) await client.pd.gc.setBarrier({ name: `b${i}`, ts, ttlMs: 1_000 });
+    for (let i = 0; i < 130; i++) await client.pd.safePoints.setBarrier({ name: `b${i}`, ts, ttlMs: 1_000 });
     await sleep(5_000);
     const slow = cluster.faults.add({ method: "DeleteGCBarrier" }, fault.delay(100));
     const collecting = client.gc({ keepMs: 0 }, NOW);
     await sleep(50);
     assert.ok(slow.hits > 0);
-    await client.pd.gc.setBarrier({ name: "b0", ts, ttlMs: 60_000 });
+    await client.pd.safePoints.setBarrier({ name: "b0", ts, ttlMs: 60_000 });
     assert.equal((await collecting).safePoint, ts);
   }));
 
@@ -107,7 +107,7 @@ test("locks.scan() fetches a timestamp, so it includes a transaction that has ju
 test("a split whose response is lost is undetermined", () =>
   withClock(async (client, cluster) => {
     cluster.faults.add({ method: "SplitRegions" }, fault.dropReply());
-    await rejectsKind(client.pd.split(["k"], { timeoutMs: 500 }), "undetermined");
+    await rejectsKind(client.pd.splitRegions(["k"], { timeoutMs: 500 }), "undetermined");
   }));
 
 test("an idle resource group stops asking PD for tokens, and resumes when it is used", () =>

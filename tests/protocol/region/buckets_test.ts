@@ -17,7 +17,7 @@ interface Scene {
 async function withBuckets(mode: "raw" | "txn", work: (scene: Scene) => Promise<void>): Promise<void> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 1, clock, mode, splitKeys: ["m"] });
-  await cluster.cutBuckets("a", ["c", "f"]);
+  await cluster.splitBuckets("a", ["c", "f"]);
   const client = await clock.run(connect(cluster, { mode }));
   try {
     await work({ client, cluster, clock });
@@ -36,7 +36,7 @@ test("[REG-015] a checksum of raw data asks for each bucket, and is that of the 
     assert.equal(cluster.calls.get("RawChecksum"), 4);
     assert.equal(cut.totalKeys, 5n);
     const other = await clock.run(connect(cluster, { mode: "raw" }));
-    await cluster.cutBuckets("a", []);
+    await cluster.splitBuckets("a", []);
     const whole = await clock.run(other.raw.checksum({ start: "b", end: "n" }));
     assert.equal(cluster.calls.get("RawChecksum"), 6);
     assert.deepEqual(whole, cut);
@@ -71,11 +71,11 @@ test("[REG-015] answers keep the buckets of a region fresh", async () => {
     };
     assert.equal(await asked(), 4);
     // The store knows newer ones, refuses what was cut by the old ones, and sends them along.
-    await cluster.cutBuckets("a", ["c"]);
+    await cluster.splitBuckets("a", ["c"]);
     assert.ok(await asked() > 3);
     assert.equal(await asked(), 3);
     // Of these the client knows nothing, so that it is not refused: the region is loaded again in time.
-    await cluster.cutBuckets("z", ["p", "r"]);
+    await cluster.splitBuckets("z", ["p", "r"]);
     assert.equal(await asked(), 3);
     await clock.advance(2_000);
     assert.equal(await asked(), 5);

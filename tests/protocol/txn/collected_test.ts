@@ -44,11 +44,11 @@ test("[TXN-160] of a transaction that was collected nobody says that it was roll
     const wanted = isCollected ? "unknown" : "committed";
     assert.equal((await run(error.resolve())).state, wanted);
     const asked = { startTs: txn.startTs, primary: "k" };
-    assert.equal((await run(later.locks.endOf(asked))).state, wanted);
+    assert.equal((await run(later.locks.outcome(asked))).state, wanted);
     // The question leaves a record behind, which must not count as knowledge.
-    assert.equal((await run(later.locks.endOf(asked))).state, wanted);
+    assert.equal((await run(later.locks.outcome(asked))).state, wanted);
     const never = await run(client.pd.timestamp());
-    assert.deepEqual(await run(later.locks.endOf({ startTs: never, primary: "k" })), {
+    assert.deepEqual(await run(later.locks.outcome({ startTs: never, primary: "k" })), {
       state: "rolled-back",
     });
   }
@@ -61,7 +61,7 @@ test("[TXN-160] while PD is away, what it has said last decides", async () => {
   const startTs = await run(client.pd.timestamp());
   using _away = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
   const beganAt = clock.now();
-  assert.deepEqual(await run(client.locks.endOf({ startTs, primary: "k" })), { state: "rolled-back" });
+  assert.deepEqual(await run(client.locks.outcome({ startTs, primary: "k" })), { state: "rolled-back" });
   assert.ok(clock.now() - beganAt <= 1_100);
 });
 

@@ -22,7 +22,7 @@ for (const keyspace of [undefined, "DEFAULT"]) {
     await using full = await connect(cluster, { keyspace });
     const subset: TxnClient = full;
     assert.equal(client.clusterId, subset.clusterId);
-    await full.pd.split(["m"]);
+    await full.pd.splitRegions(["m"]);
     assert.ok((await client.warmUp()).regions >= 2);
 
     await client.transaction((txn) => void ["a", "z"].forEach((key) => txn.put(key, "1")));

@@ -40,11 +40,11 @@ for (const mode of MODES) {
       await assert.rejects(run(two.commit()), { kind: "write-conflict", key: utf8Encode("k") });
       assert.equal(await scene.valueOf("k"), "one");
       assert.deepEqual(await scene.lockedKeys(), []);
-      assert.deepEqual(await run(client.locks.endOf({ startTs: one.startTs, primary: "k" })), {
+      assert.deepEqual(await run(client.locks.outcome({ startTs: one.startTs, primary: "k" })), {
         state: "committed",
         commitTs,
       });
-      assert.deepEqual(await run(client.locks.endOf({ startTs: two.startTs, primary: "k" })), {
+      assert.deepEqual(await run(client.locks.outcome({ startTs: two.startTs, primary: "k" })), {
         state: "rolled-back",
       });
     }

@@ -28,7 +28,7 @@ export async function playMaintenance(sim: Simulation, scenario: Scenario): Prom
   };
   await using client = await connect(cluster, { keyspace, mode: "txn" });
   await using collector = await connect(cluster, { mode: "txn", interceptors: [noteEnded] });
-  await client.pd.split([KEYS[2]]);
+  await client.pd.splitRegions([KEYS[2]]);
   const tenant: Tenant = { sim, client, collector, ended };
   const stop = new Nemesis(sim, {
     clientsVanish: false,

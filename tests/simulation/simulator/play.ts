@@ -136,7 +136,7 @@ class Run {
   async judge(): Promise<void> {
     const { data, features } = this.#scenario;
     const sim = this.#sim;
-    sim.cluster.troubleFeeds({});
+    sim.cluster.setFeedFaults({});
     if (data !== "raw") await settleFates(sim, this.history);
     else await sim.sleep(40_000);
     const startMs = sim.clock.now();

@@ -38,7 +38,7 @@ export function serverTroubles(sim: Simulation): Trouble[] {
       const name = member();
       return { begin: () => cluster.stopPd(name), end: () => cluster.startPd(name), lastsMs: 4_000 };
     }],
-    "cut-pd": [2, () => ({ begin: () => cluster.cutPd(member()) })],
+    "cut-pd": [2, () => ({ begin: () => cluster.disconnectPd(member()) })],
     // Forwards: a PD that restarts begins after what the one before may have handed out.
     "jump-timestamps": [1, () => ({ begin: () => cluster.jumpTso(random.int(5_000)) })],
     "fill-disk": [1, () => {

@@ -140,7 +140,7 @@ test("[BO-003] [BO-001] [TXN-014] a wait that does not fit the budget fails at o
   const error = await failure(clock, backoffs.wait("regionMiss", cause, { maxMs: 1 }));
   assert.equal(error.kind, "region-unavailable");
   assert.equal(error.cause, cause);
-  assert.deepEqual(error.context.causes, [{ reason: "regionMiss", count: 3, waitedMs: 14 }]);
+  assert.deepEqual(error.context.waits, [{ reason: "regionMiss", count: 3, waitedMs: 14 }]);
   assert.equal(clock.now(), before);
   assert.equal(clock.pendingTimers, 0);
 });
@@ -199,7 +199,7 @@ test("[BO-003] [TXN-014] the error is that of the reason that took the longest",
   const error = await failure(clock, backoffs.wait("regionMiss", new Error("miss")));
   assert.equal(error.kind, "server-busy");
   assert.equal(error.cause, disk);
-  assert.deepEqual(error.context.causes?.map(({ reason }) => reason), ["tikvDiskFull", "regionMiss"]);
+  assert.deepEqual(error.context.waits?.map(({ reason }) => reason), ["tikvDiskFull", "regionMiss"]);
 });
 
 test("[BO-006] a budget of 0 means no retry", async () => {

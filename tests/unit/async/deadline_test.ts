@@ -45,8 +45,8 @@ test("an abort ends with the signal's own reason, before and during", async () =
   controller.abort(reason);
   waits.push(deadline.race(new Promise(() => {}), "wait"), deadline.sleep(10, "wait"));
   for (const wait of waits) await assert.rejects(wait, (error) => error === reason);
-  assert.throws(() => deadline.throwIfOver("wait"), (error) => error === reason);
-  assert.deepEqual([clock.pendingTimers, deadline.isOver(), deadline.isAborted], [0, true, true]);
+  assert.throws(() => deadline.throwIfExpired("wait"), (error) => error === reason);
+  assert.deepEqual([clock.pendingTimers, deadline.isExpired(), deadline.isAborted], [0, true, true]);
 });
 
 test("withSignal() ends at either of two signals", async () => {
@@ -74,7 +74,7 @@ test("a deadline that never passes needs no timer", async () => {
   const never = Deadline.never(clock);
   const promise = Promise.resolve(1);
   assert.equal(never.race(promise, "wait"), promise);
-  never.onOver("wait", () => assert.fail("it is over"))();
-  assert.deepEqual([clock.pendingTimers, never.remainingMs(), never.isOver()], [0, Infinity, false]);
+  never.onExpired("wait", () => assert.fail("it is over"))();
+  assert.deepEqual([clock.pendingTimers, never.remainingMs(), never.isExpired()], [0, Infinity, false]);
   await promise;
 });

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ApiVersion, CommandMode } from "../../../src/playground/state/api_version.ts";
+import type { ApiVersionName, CommandMode } from "../../../src/playground/state/api_version.ts";
 import { ApiRules, StorageError } from "../../../src/playground/state/api_version.ts";
 import { bytes } from "../../helpers/gen_client.ts";
 
@@ -21,7 +21,7 @@ function refusal(action: () => void): string | undefined {
 }
 
 test("[RAW-022] a store takes the versions of requests that TiKV takes", () => {
-  const rows: readonly (readonly [ApiVersion, number, CommandMode, string, boolean])[] = [
+  const rows: readonly (readonly [ApiVersionName, number, CommandMode, string, boolean])[] = [
     ["v1", V1, "raw", "k", true],
     ["v1", V1, "txn", "k", true],
     ["v1", V1TTL, "raw", "k", false],

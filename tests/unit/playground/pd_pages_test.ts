@@ -217,7 +217,7 @@ test("settings change by name or section, and those that are not there cannot", 
 test("[TST-002] a region that was cut into buckets tells them, over HTTP and gRPC", async () => {
   await using cluster = await Playground.start({ mode: "raw", clock });
   await cluster.split("m");
-  await cluster.cutBuckets("a", ["c", "f", "z"]);
+  await cluster.splitBuckets("a", ["c", "f", "z"]);
   const { body } = await ask(cluster, "GET region/key/a");
   assert.deepEqual([body.buckets, body.bucket_version], [["", "63", "66", "6D"], 1]);
   const { transport, pd: [address = ""] } = cluster.connectOptions();

@@ -87,20 +87,24 @@ test("[TXN-170] endOf() tells of what was committed, waits for what lives, and e
   const committed = await world.ts();
   await world.prewrite(["a"], { startTs: committed });
   const commitTs = await world.commit(["a"], committed);
-  assert.deepEqual(await world.run(locks.endOf({ startTs: committed, primary: "a" })), {
+  assert.deepEqual(await world.run(locks.outcome({ startTs: committed, primary: "a" })), {
     state: "committed",
     commitTs: commitTs as Timestamp,
   });
   const alive = await world.ts();
   await world.prewrite(["b"], { startTs: alive, ttlMs: 2_000n });
   await assert.rejects(
-    world.run(locks.endOf({ startTs: alive, primary: "b" }, { timeoutMs: 500 })),
+    world.run(locks.outcome({ startTs: alive, primary: "b" }, { timeoutMs: 500 })),
     (error) => TikvError.is(error) && error.kind === "timeout" && error.context.operation === "locks.endOf",
   );
   assert.deepEqual(await world.lockedKeys(), ["b"]);
-  assert.deepEqual(await world.run(locks.endOf({ startTs: alive, primary: "b" })), { state: "rolled-back" });
+  assert.deepEqual(await world.run(locks.outcome({ startTs: alive, primary: "b" })), {
+    state: "rolled-back",
+  });
   const never = await world.ts();
-  assert.deepEqual(await world.run(locks.endOf({ startTs: never, primary: "c" })), { state: "rolled-back" });
+  assert.deepEqual(await world.run(locks.outcome({ startTs: never, primary: "c" })), {
+    state: "rolled-back",
+  });
   assert.equal((await world.prewrite(["c"], { startTs: never })).length, 1);
 });
 
@@ -161,9 +165,9 @@ test("[TXN-171] what is no lock, and timestamps that are none, are refused", asy
   const locks = locksOf(world);
   await assert.rejects(locks.resolve([{ key: "a" } as unknown as LockInfo]), TypeError);
   await assert.rejects(locks.resolve([], { readTS: 1n } as object), /did you mean "readTs"/);
-  await assert.rejects(locks.endOf({ startTs: 0n as Timestamp, primary: "a" }), RangeError);
+  await assert.rejects(locks.outcome({ startTs: 0n as Timestamp, primary: "a" }), RangeError);
   await assert.rejects(
-    locks.endOf({ primary: "a" } as unknown as { startTs: Timestamp; primary: string }),
+    locks.outcome({ primary: "a" } as unknown as { startTs: Timestamp; primary: string }),
     TypeError,
   );
 });
@@ -183,7 +187,7 @@ test("[KV-011] [KV-019] [TXN-163] [TXN-170] locks of a keyspace are met, resolve
   assert.equal(text(await clock.run(snapshot.get("z")) ?? utf8Encode("")), "2");
   const entries = await clock.run(snapshot.scan({}).toArray());
   assert.deepEqual(entries.map(({ key, value }) => [text(key), text(value)]), [["a", "1"], ["z", "2"]]);
-  const fate = await clock.run(client.locks.endOf({ startTs: txn.startTs, primary: "a" }));
+  const fate = await clock.run(client.locks.outcome({ startTs: txn.startTs, primary: "a" }));
   assert.deepEqual(fate, { state: "committed", commitTs });
   assert.deepEqual(client.locks.waiting(), []);
   await clock.run(client.close());

@@ -17,7 +17,7 @@ test("[ORA-009] [TXN-010] what begins, asks or plans with a timestamp of the fut
   cluster.calls.clear();
   await assert.rejects(clock.run(client.begin({ startTs: future })), RangeError);
   await assert.rejects(clock.run(client.snapshot({ ts: future })), RangeError);
-  await assert.rejects(clock.run(client.locks.endOf({ startTs: future, primary: "a" })), RangeError);
+  await assert.rejects(clock.run(client.locks.outcome({ startTs: future, primary: "a" })), RangeError);
   await assert.rejects(clock.run(client.locks.resolve([], { readTs: future })), RangeError);
   for (const maxVersion of [future, 0x7fff_ffff_ffff_ffffn]) {
     const plan = client.plan(Kv.kvScanLock, { maxVersion, limit: 10 }).toRegionsOf({}, () => ({}));

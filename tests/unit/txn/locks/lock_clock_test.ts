@@ -33,7 +33,7 @@ function bench(): Bench {
       asked++;
       const answer = answers.shift();
       if (answer === undefined) {
-        return new Promise((_, reject) => operation.deadline.onOver("get a timestamp", reject));
+        return new Promise((_, reject) => operation.deadline.onExpired("get a timestamp", reject));
       }
       return answer instanceof Error ? Promise.reject(answer) : Promise.resolve(answer);
     },
