@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task api`: writes what the package exports into `tests/api/current/`, and fails when a program that
-// was written on the last release, `tests/api/released/`, would no longer compile. After a release,
-// `deno task api --release` makes the current report the released one. `--check` fails on drift instead
-// of writing.
+// `deno task api`: writes the API report to `tests/api/current/`, and fails on a breaking change from
+// `tests/api/released/`. `--release` makes the current report the released one. `--check` fails on drift
+// instead of writing.
 
 import { execFileSync } from "node:child_process";
 import { cp, readdir, readFile } from "node:fs/promises";
@@ -16,11 +15,11 @@ import { ROOT } from "./runtimes.ts";
 const REPORTS = join(ROOT, "tests/api");
 const CURRENT = join(REPORTS, "current");
 const RELEASED = join(REPORTS, "released");
-/** Changes that no program can have met → why. */
+/** Reported changes that cannot affect any program, each with its reason. */
 const ACCEPTED = join(REPORTS, "accepted.json");
 
-const ADVICE = `Programs that were written on the last release have to go on compiling and running.
-Bring back what is gone, as a thin alias where it was replaced, and make new arguments and options optional.
+const ADVICE = `Programs written against the last release must still compile and run.
+Restore removed names as thin aliases, and make new arguments and options optional.
 Where no program can have used it, add the line with the reason to tests/api/accepted.json.`;
 
 /** Writes the report of the sources below `root` into a folder; returns the names of the files that changed. */
@@ -39,7 +38,7 @@ async function writeReport(
   return await syncFolder(folder, report, options);
 }
 
-/** What programs on the released report would miss in the current one, without what is accepted. */
+/** Returns the breaking changes that are not listed as accepted. */
 async function problemsOf(released: string, current: string): Promise<string[]> {
   const accepted: Record<string, string> = JSON.parse(await readFile(ACCEPTED, "utf8"));
   const files = await readdir(released);
@@ -61,7 +60,7 @@ async function main(): Promise<number> {
     },
   });
   if (values.root !== undefined) {
-    // The sources of a release, such as a work tree of its tag.
+    // `--root` is a checkout of a release, such as a worktree of its tag.
     await writeReport(values.root, RELEASED, values);
     return 0;
   }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs every example, as a reader would paste it: the `@example` blocks of the public entries and the ```ts blocks
-// of README.md and docs/ (`doc_examples.ts` says how they are marked). Follows the links between pages. Also
-// counts exported symbols without documentation. Names of files as arguments: only their examples and links.
+// `deno task docs [FILE...]`: runs the examples in the manual and in JSDoc, checks links, and checks that
+// every export is documented. With file arguments, it checks only the examples and links of those files.
 
 import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
@@ -19,7 +18,7 @@ import { CACHE_DIR, ROOT } from "./runtimes.ts";
 
 const OUT = join(CACHE_DIR, "examples");
 
-/** What programs of readers have, and the client has not; at the versions that the tests use. */
+/** Packages that examples import but the client does not depend on, at the versions that the tests use. */
 const OF_READERS = { "@opentelemetry/api": "npm:@opentelemetry/api@1.10.0", "zod": "npm:zod@4.6.7" };
 
 async function filesBelow(folder: string, suffix: string): Promise<string[]> {
@@ -53,7 +52,7 @@ async function runExamples(examples: readonly Example[]): Promise<boolean> {
   for (const [name, path] of Object.entries(exports as Record<string, string>)) {
     map[`@tikv/client${name.slice(1)}`] = `../../${path.slice(2)}`;
   }
-  // Examples may declare what they do not use: they show it.
+  // Examples may declare variables only to show them.
   const options = { ...compilerOptions, noUnusedLocals: false };
   const config = { nodeModulesDir: "none", lock: false, imports: map, compilerOptions: options };
   await writeFile(join(OUT, "deno.json"), JSON.stringify(config));
@@ -79,7 +78,7 @@ async function runExamples(examples: readonly Example[]): Promise<boolean> {
   return status.success;
 }
 
-/** Follows the links between files of the project, and looks for the sources that pages for contributors name. */
+/** Checks relative links, and that the source files named in contributor pages exist. */
 async function checkLinks(files: readonly string[]): Promise<boolean> {
   const read = async (file: string): Promise<string | undefined> => {
     const path = join(ROOT, file);
@@ -102,7 +101,7 @@ interface DocNode {
   readonly declarations?: readonly { readonly kind: string; readonly jsDoc?: { readonly doc?: string } }[];
 }
 
-/** Lists the exported names of an entry that have no documentation. */
+/** Lists the exports of an entry point that have no JSDoc. */
 async function undocumented(entry: string): Promise<string[]> {
   const args = ["doc", "--json", "--quiet", entry];
   const output = await new Deno.Command(Deno.execPath(), { args, cwd: ROOT, stdin: "null" }).output();
@@ -123,12 +122,12 @@ async function undocumented(entry: string): Promise<string[]> {
   return names;
 }
 
-/** The public entries must say what they are, with an example, and so must all that they export. */
+/** Every entry point needs a `@module` comment with an example, and every export a JSDoc. */
 async function checkEntries(): Promise<boolean> {
   let isGood = true;
   const { exports } = JSON.parse(await readFile(join(ROOT, "deno.json"), "utf8"));
   for (const [name, path] of Object.entries(exports as Record<string, string>)) {
-    if (name === "./proto") continue; // generated from definitions that carry no text
+    if (name === "./proto") continue; // the `.proto` files have no comments
     const missing = await undocumented(path);
     if (missing.length > 0) {
       isGood = false;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// The manifests must agree: deno.json (read by Deno and `deno publish`), jsr.json (read by
-// `jsr publish`), package.json (read by npm clients and by `deno task pack`) and src/version.ts. With
-// `--write` what deno.json says of name, version, licence and entries is written to the other two.
+// The manifests must agree: deno.json (read by Deno and `deno publish`), jsr.json (read by `jsr publish`),
+// package.json (read by npm clients and by `deno task pack`) and src/version.ts. `--write` copies the name,
+// version, license and entry points from deno.json to the other two manifests.
 
 import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { type NpmEntry, npmExports } from "./pack/manifest.ts";
 import { ROOT } from "./runtimes.ts";
 
-/** What this check reads of deno.json and jsr.json. */
+/** The checked fields of deno.json and jsr.json. */
 export interface Manifest {
   readonly name?: string;
   readonly version?: string;
@@ -18,7 +18,7 @@ export interface Manifest {
   readonly imports?: Readonly<Record<string, string>>;
 }
 
-/** What it reads of package.json. */
+/** The checked fields of package.json. */
 export interface NpmFields extends Omit<Manifest, "exports" | "imports"> {
   readonly exports?: Readonly<Record<string, NpmEntry>>;
   readonly private?: boolean;
@@ -29,10 +29,10 @@ export interface NpmFields extends Omit<Manifest, "exports" | "imports"> {
   readonly scripts?: Readonly<Record<string, string>>;
 }
 
-/** The only packages that the library may need at run time. */
+/** The only permitted runtime dependencies. */
 const ALLOWED = new Set(["@bufbuild/protobuf", "@connectrpc/connect", "@connectrpc/connect-node"]);
 
-/** Lists what disagrees between the manifests. */
+/** Lists the inconsistencies between the manifests. */
 export function manifestProblems(deno: Manifest, jsr: Manifest, npm: NpmFields): string[] {
   const problems: string[] = [];
   for (const field of ["name", "version", "license", "exports", "imports"] as const) {
@@ -52,7 +52,7 @@ export function manifestProblems(deno: Manifest, jsr: Manifest, npm: NpmFields):
   }
   for (const [name, specifier] of Object.entries(deno.imports ?? {})) {
     if (!ALLOWED.has(name)) problems.push(`"${name}" is not one of the packages that run time may need`);
-    // Who does not import the entry that needs it does not install it; the checkout has it for the tests.
+    // An optional peer dependency is pinned in `devDependencies`, for the tests.
     const isOptional = npm.peerDependencies?.[name] !== undefined &&
       npm.peerDependenciesMeta?.[name]?.optional === true;
     const pinned = (isOptional ? npm.devDependencies : npm.dependencies)?.[name];
@@ -66,13 +66,13 @@ export function manifestProblems(deno: Manifest, jsr: Manifest, npm: NpmFields):
     }
   }
   for (const script of Object.keys(npm.scripts ?? {})) {
-    // `prepare` is not run for who installs the package, but where it is built.
+    // `prepare` is allowed: it does not run when the package is installed from a registry.
     if (/install/.test(script)) problems.push(`package.json has the install script "${script}"`);
   }
   return problems;
 }
 
-/** What package.json has to say as deno.json does. */
+/** Returns the fields of package.json that are derived from deno.json. */
 function fieldsForNpm({ name, version, license, exports }: Manifest): Partial<NpmFields> {
   return { name, version, license, exports: npmExports(exports ?? {}) } as Partial<NpmFields>;
 }
@@ -81,7 +81,7 @@ async function readManifest<T>(file: string): Promise<T> {
   return JSON.parse(await readFile(join(ROOT, file), "utf8"));
 }
 
-/** Brings jsr.json and package.json up to deno.json. */
+/** Updates jsr.json and package.json from deno.json. */
 async function writeManifests(deno: Manifest): Promise<void> {
   const { name, version, license, exports, imports } = deno;
   const changes = {

@@ -10,10 +10,9 @@ import { ROOT } from "./runtimes.ts";
 
 const FILE = join(ROOT, "docs", "parity.md");
 
-/** The rows of test tools, whose public API is the playground and not a client. */
+/** The ID prefix of test-tool rows, whose public API is the playground instead of a client. */
 const OF_PLAYGROUND = "TST-";
 
-/** How far a feature has come. */
 const STATUSES = ["done", "internal", "partly", "planned", "excluded"] as const;
 type Status = typeof STATUSES[number];
 
@@ -28,7 +27,7 @@ export interface ParityRow {
 
 const ROW = /^\| ([A-Z]+-\d{3}) \| (.*?) \| (\w+) \| (.*?) \| (\d+) \|$/;
 
-/** Reads the rows of the table; a line that looks like a row but is none is an error. */
+/** Parses the table. Throws on a malformed row. */
 export function parseParity(text: string): ParityRow[] {
   const rows: ParityRow[] = [];
   for (const line of text.split("\n")) {
@@ -62,7 +61,7 @@ async function testsPerId(): Promise<Map<string, TaggedTest[]>> {
   const tests = new Map<string, TaggedTest[]>();
   for (const test of taggedTests(sources)) {
     for (const id of test.ids) {
-      // The playground's own tests say nothing about the client.
+      // Unit tests of the playground do not cover the client.
       const counts = id.startsWith(OF_PLAYGROUND) || !test.path.startsWith("tests/unit/playground/");
       tests.set(id, [...tests.get(id) ?? [], ...counts ? [test] : []]);
     }
@@ -94,14 +93,14 @@ async function main(): Promise<void> {
   for (const id of tests.keys()) {
     if (!known.has(id)) problems.push(`${id}: tests name it, the table has no such row`);
   }
-  if (known.size !== rows.length) problems.push("an ID stands in the table twice");
+  if (known.size !== rows.length) problems.push("the table has a duplicate ID");
   const passed = values.ran === undefined
     ? undefined
     : JSON.parse(await readFile(values.ran, "utf8")) as string[];
   const passedIds = passed === undefined ? undefined : new Set(passed.flatMap(idsOf));
   for (const row of rows) {
     const count = tests.get(row.id)?.length ?? 0;
-    // More tests than counted are no false claim; `--write` brings the table up to date.
+    // A count that is too low overstates nothing; `--write` updates it.
     if (row.tests > count) {
       problems.push(`${row.id}: the table counts ${row.tests} tests, there are ${count}`);
     }

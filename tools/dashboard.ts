@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// Writes the dashboard for Grafana. `deno run -A tools/dashboard.ts`
+// Generates the Grafana dashboard. Run this file to update it.
 
 import { writeFile } from "node:fs/promises";
 
-/** Where the dashboard is. */
 export const DASHBOARD_FILE = "docs/grafana/tikv-client.json";
 
-/** One chart: what it shows, and why somebody would look at it. */
 interface Panel {
   readonly title: string;
   readonly description: string;
@@ -14,9 +12,9 @@ interface Panel {
   /** Query by legend; `{{label}}` is the value of a label. */
   readonly queries: Readonly<Record<string, string>>;
   readonly isStacked?: boolean;
-  /** Lines that matter from this value on are red. */
+  /** The threshold above which the chart is red. */
   readonly alarm?: number;
-  /** Nothing to see is good news. */
+  /** The series count failures, so an empty chart shows "None" instead of "No data". */
   readonly isTrouble?: boolean;
 }
 
@@ -25,7 +23,7 @@ interface Row {
   readonly panels: readonly Panel[];
 }
 
-/** What series are chosen by, everywhere. */
+/** The label selector of every query. */
 const CHOSEN = 'job=~"$job",instance=~"$instance"';
 
 function rate(metric: string, matchers = ""): string {
@@ -236,7 +234,7 @@ const ROWS: readonly Row[] = [
   },
 ];
 
-/** The dashboard as Grafana imports it. */
+/** Returns the dashboard's JSON model. */
 export function dashboard(): Record<string, unknown> {
   const panels: Record<string, unknown>[] = [];
   let y = 0;
@@ -339,7 +337,7 @@ function chooser(name: string, label: string, query: string): Record<string, unk
 const SOURCE = { type: "prometheus", uid: "${datasource}" };
 const HEIGHT = 8;
 
-/** The text of the file. */
+/** Returns the contents of the dashboard file. */
 export function dashboardText(): string {
   return `${JSON.stringify(dashboard(), null, 2)}\n`;
 }

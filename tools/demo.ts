@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The demo: loads real files into an embedded cluster of three stores while its regions are split
-// and moved, reads everything back and compares it byte for byte; then moves money in transactions.
-// Runs in Deno, Bun and Node.
+// The demo: loads real files into a three-store playground during region splits and leader transfers,
+// verifies them byte for byte, then runs bank transfers in transactions. Runs in Deno, Bun and Node.
 
 import { join } from "node:path";
 import process from "node:process";
@@ -23,13 +22,13 @@ const LONG_TTL_SECONDS = 86_400;
 const TTL_LIMIT_MS = 10_000;
 
 const HELP = `Loads files into an embedded TiKV cluster and checks everything it reads back, then moves money
-in transactions while regions split and answers get lost.
+in transactions while regions split and responses are lost.
 
   deno task demo [--runtime deno|bun|node] [-- PATH]
 
 PATH  a file or folder, or a .csv or .jsonl file (default: the sources of this project)`;
 
-/** Thrown when what was read differs from what was written. */
+/** Thrown when a read does not match the data written. */
 class Difference extends Error {}
 
 function check(isSame: boolean, what: string): void {
@@ -113,7 +112,7 @@ async function readOneByOne(client: Client, report: Report, rows: readonly Row[]
   await Promise.all(some.map(async ({ key, value }) => {
     check(sameBytes(await client.raw.get(`demo/${key}`), value), `the value of "${key}" differs`);
   }));
-  report.phase("single gets, all at once (get)", some.length, performance.now() - started);
+  report.phase("concurrent point reads (get)", some.length, performance.now() - started);
 }
 
 async function scan(
@@ -162,7 +161,7 @@ async function count(client: Client, report: Report): Promise<void> {
     WRITERS * INCREMENTS,
     performance.now() - started,
   );
-  report.fact("lost races, tried again", lost);
+  report.fact("compare-and-swap retries", lost);
 }
 
 async function expire(client: Client, report: Report): Promise<void> {
@@ -173,11 +172,11 @@ async function expire(client: Client, report: Report): Promise<void> {
   check(left > 0 && left <= LONG_TTL_SECONDS, `the TTL is ${left}, want 1 to ${LONG_TTL_SECONDS}`);
   await client.raw.put("session/1", "here", { ttlSeconds: TTL_SECONDS });
   const limit = performance.now() + TTL_LIMIT_MS;
-  for (let askedAt = 0; await client.raw.has("session/1"); askedAt = performance.now()) {
-    check(askedAt < limit, `the key is there after ${TTL_LIMIT_MS} ms`);
+  for (let polledAt = 0; await client.raw.has("session/1"); polledAt = performance.now()) {
+    check(polledAt < limit, `the key is there after ${TTL_LIMIT_MS} ms`);
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
-  report.phase(`a key that lives ${TTL_SECONDS} s`, 1, performance.now() - started);
+  report.phase(`expire a key with a TTL of ${TTL_SECONDS} s`, 1, performance.now() - started);
 }
 
 async function demo(path: string): Promise<void> {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the demo shows: a progress bar on a terminal, and a short table at the end.
+// The demo's output: a progress bar on a terminal, and a summary table.
 
 import process from "node:process";
 
@@ -28,7 +28,7 @@ export class Progress {
     process.stderr.write(`\r${this.#label} ${bar} ${Math.floor(share * 100)} %`);
   }
 
-  /** Takes the bar away. */
+  /** Erases the bar. */
   end(): void {
     if (process.stderr.isTTY === true) process.stderr.write("\r\x1b[2K");
   }
@@ -40,7 +40,7 @@ interface Phase {
   readonly ms: number;
 }
 
-/** Collects what happened and prints it. */
+/** Collects and prints the demo's timings and counters. */
 export class Report {
   readonly #phases: Phase[] = [];
   readonly #facts: [string, number][] = [];

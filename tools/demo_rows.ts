@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the demo loads: the lines of real files, one row each.
+// Reads the demo's input files, one row per line or record.
 
 import { readdir, stat } from "node:fs/promises";
 import { basename, join, relative, sep } from "node:path";
@@ -10,17 +10,17 @@ import { jsonFault } from "../cli/json_fault.ts";
 import { faultIn, TextFault } from "../cli/records.ts";
 import { tableFormOf } from "../cli/table_form.ts";
 
-/** A file that cannot be loaded; its message says why. */
+/** An input file cannot be loaded. */
 export class LoadError extends Error {}
 
 /** One line of a file, or one record of a table. */
 export interface Row {
-  /** `file:line`, the line padded so that keys sort as the lines stand. */
+  /** `file:line`, with the line number zero-padded so that keys sort in line order. */
   readonly key: string;
   readonly value: Uint8Array;
 }
 
-/** Folders that hold nothing a user wrote. */
+/** Folders of generated files and dependencies. */
 const SKIPPED: ReadonlySet<string> = new Set([".git", "node_modules", ".cache", "coverage", "target"]);
 
 /** The rows of every text file below `path`, in key order. Throws when there is nothing to load. */
@@ -36,7 +36,7 @@ export async function rowsOf(path: string): Promise<Row[]> {
       );
     } catch (error) {
       if (!(error instanceof InputError)) throw error;
-      // Folders have pictures and archives in them; a file that was named has to be readable.
+      // Skip binary files in a folder, but fail on a file that was passed explicitly.
       if (!isFolder) throw new LoadError(error.describe(source.name), { cause: error });
     }
   }
@@ -54,7 +54,7 @@ async function isDirectory(path: string): Promise<boolean> {
   }
 }
 
-/** Cuts one file into rows; a record of a table may span lines inside quotes, a `.jsonl` line must be JSON. */
+/** Splits a file into rows. A CSV record may span lines inside quotes; a `.jsonl` line must be valid JSON. */
 async function rowsOfFile(name: string, source: Source): Promise<Row[]> {
   const text = await textIn(source);
   const isTable = TABLES.has(source.extension) && text.trim() !== "";
@@ -67,7 +67,7 @@ async function rowsOfFile(name: string, source: Source): Promise<Row[]> {
   });
 }
 
-/** Nothing is kept of what the demo loads, so it may guess: what is no UTF-8 is taken for Windows-1252. */
+/** Falls back to Windows-1252 for invalid UTF-8. Guessing is harmless, because the demo persists nothing. */
 async function textIn(source: Source): Promise<string> {
   try {
     return await wholeText(source);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task demo [--runtime deno|bun|node|node22] [-- PATH]`: runs tools/demo.ts in a runtime,
-// installing it first where it is missing.
+// `deno task demo [--runtime deno|bun|node|node22] [-- PATH]`: runs the demo in a runtime, installing the
+// runtime if needed.
 
 import { join } from "node:path";
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS, VERSIONS } from "./runtimes.ts";
@@ -26,7 +26,7 @@ const initial = Deno.env.get("INIT_CWD");
 const script = join(import.meta.dirname ?? ".", "demo.ts");
 const { code } = await new Deno.Command(await runtimeBinary(runtime), {
   args: [...SCRIPT_ARGUMENTS[runtime], script, ...args],
-  // A task runs in the project's folder; a path means what it means where the user stands.
+  // Tasks run in the project root, but PATH is relative to the user's working directory.
   ...(initial === undefined ? {} : { cwd: initial }),
   stdin: "null",
 }).spawn().status;

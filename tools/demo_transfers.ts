@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The part of the demo that moves money: many clients at a time, on regions that split, with leaders
-// that move and answers that get lost. Money must neither appear nor vanish, not for a moment.
+// The demo's bank workload: concurrent transfers during region splits, leader transfers and lost responses.
+// The total balance must be the same in every snapshot.
 
 import { codec, connect, UndeterminedError } from "../mod.ts";
 import type { Client, CommitPath, Reader } from "../mod.ts";
@@ -22,24 +22,23 @@ export const TIMEOUTS = {
   pdTimeoutMs: 600_000,
 } as const;
 
-/** What is counted while money moves. */
 interface Counts {
   readonly paths: Map<CommitPath, number>;
-  again: number;
+  retries: number;
   undetermined: number;
 }
 
-/** Runs the transfers and tells the report; `check` fails the demo. */
+/** Runs the transfers and adds their statistics to the report. `check` fails the demo. */
 export async function transfers(
   report: Report,
-  check: (isSo: boolean, what: string) => void,
+  check: (condition: boolean, what: string) => void,
 ): Promise<void> {
   const cluster = await Playground.start({ stores: 3, mode: "txn", splitKeys: [nameOf(ACCOUNTS / 2)] });
-  const counts: Counts = { paths: new Map(), again: 0, undetermined: 0 };
+  const counts: Counts = { paths: new Map(), retries: 0, undetermined: 0 };
   const client = await connect(cluster, {
     ...TIMEOUTS,
     observe: (event) => {
-      if (event.type === "retry" && event.operation === "transaction") counts.again++;
+      if (event.type === "retry" && event.operation === "transaction") counts.retries++;
     },
   });
   try {
@@ -56,8 +55,8 @@ export async function transfers(
     const [audits] = await Promise.all([auditing, working]);
     report.phase("transfers (transaction)", WORKERS * TRANSFERS, performance.now() - started);
     report.fact("audits while money moved", audits);
-    report.fact("transfers run again after a conflict", counts.again);
-    report.fact("commits whose answer was lost, and that were asked about", counts.undetermined);
+    report.fact("transfers retried after a conflict", counts.retries);
+    report.fact("undetermined commits resolved", counts.undetermined);
     for (const [path, count] of [...counts.paths].sort()) report.fact(`commits by ${path}`, count);
   } finally {
     await client.close();
@@ -69,7 +68,7 @@ function nameOf(account: number): string {
   return String(account).padStart(3, "0");
 }
 
-/** Half of the workers lock what they read, the others are run again after a conflict. */
+/** Half of the workers use pessimistic transactions; the others are optimistic and retry on conflict. */
 async function work(
   client: Client,
   cluster: Playground,
@@ -104,7 +103,7 @@ async function work(
       });
     } catch (error) {
       if (!(error instanceof UndeterminedError)) throw error;
-      // Not run again: it may have happened. The primary key knows.
+      // The commit may have succeeded, so check the primary key's status instead of retrying.
       await error.resolve();
       counts.undetermined++;
     }
@@ -119,14 +118,14 @@ async function disturb(cluster: Playground, account: string, seed: number): Prom
   else cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.cutStream({ isExecuted: true }));
 }
 
-/** Adds everything up, at one moment after the other, until it is over. */
+/** Verifies the total balance in successive snapshots until the transfers finish. */
 async function audit(
   client: Client,
-  isOver: () => boolean,
-  check: (isSo: boolean, what: string) => void,
+  isFinished: () => boolean,
+  check: (condition: boolean, what: string) => void,
 ): Promise<number> {
   let audits = 0;
-  for (; audits === 0 || !isOver(); audits++) {
+  for (; audits === 0 || !isFinished(); audits++) {
     const total = await sumOf(await client.snapshot());
     check(total === BigInt(ACCOUNTS) * START, `all accounts have ${total}, want ${BigInt(ACCOUNTS) * START}`);
   }

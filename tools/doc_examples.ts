@@ -1,26 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
-// The examples of documents and docstrings: finds them, and tells how each is written to a file.
+// Extracts the examples from Markdown and JSDoc.
 //
-// A block marked `ts` is a whole program: it is run as it stands, and what `console.log()` prints has to be what
-// the comment behind it says. A block marked `ts NAME.ts` is a file of that name beside the other examples of its
-// page, for them to import. A block marked `ts ignore` is none of this.
+// A `ts` block is a complete program. It is run unchanged, and each `console.log()` must print the text of
+// its trailing comment. A `ts NAME.ts` block is a module that the page's other examples can import. A `ts
+// ignore` block is skipped.
 
-/** One block of a document. */
+/** A code block. */
 export interface Example {
   /** Such as `README.md:12`. */
   readonly source: string;
-  /** The file that the text names, if it does; such a file is run only by those that import it. */
+  /** The file name of a `ts NAME.ts` block, which runs only when imported. */
   readonly name: string | undefined;
   readonly code: string;
 }
 
-/** The address that documents use for a running cluster. A check has a cluster of its own at another port. */
+/** The PD address that examples use. The check substitutes the address of a playground. */
 const DOCUMENTED_ADDRESS = /(["'`])([^"'`\n]*?)127\.0\.0\.1:2379([^"'`\n]*?)\1/g;
 
-/** The variable that says where that cluster is. */
+/** The environment variable that holds the playground's PD address. */
 export const ADDRESS_VARIABLE = "TIKV_EXAMPLE_PD";
 
-/** Finds the blocks of a page. */
+/** Returns the examples of a Markdown page. */
 export function markdownExamples(source: string, text: string): Example[] {
   const examples: Example[] = [];
   for (const match of text.matchAll(/^```ts(?:[ \t]+(\S+))?[ \t]*\n([\s\S]*?)^```/gm)) {
@@ -32,7 +32,7 @@ export function markdownExamples(source: string, text: string): Example[] {
   return examples;
 }
 
-/** Finds the blocks inside JSDoc comments. */
+/** Returns the examples in a source file's JSDoc. */
 export function jsdocExamples(source: string, text: string): Example[] {
   const examples: Example[] = [];
   for (const comment of text.matchAll(/^[ \t]*\/\*\*[\s\S]*?\*\//gm)) {
@@ -46,12 +46,12 @@ export function jsdocExamples(source: string, text: string): Example[] {
   return examples;
 }
 
-/** Tells whether an example expects a cluster at the documented address. */
+/** Whether an example connects to the documented PD address. */
 export function needsCluster({ code }: Example): boolean {
   return code.search(DOCUMENTED_ADDRESS) >= 0;
 }
 
-/** The text of an example's file: its own, but for the port of the cluster. */
+/** Returns an example's code with the PD address substituted. */
 export function fileOf({ code }: Example): string {
   return code.replace(
     DOCUMENTED_ADDRESS,
@@ -59,12 +59,12 @@ export function fileOf({ code }: Example): string {
   );
 }
 
-/** What an example says that it prints: the comments behind its `console.log()`, in order. */
+/** Returns an example's expected output: the trailing comments of its `console.log()` calls, in order. */
 export function promisedOutput({ code }: Example): string[] {
   return Array.from(code.matchAll(/console\.log\(.*\);? \/\/ (.+)$/gm), ([, text = ""]) => text.trim());
 }
 
-/** The first promise that the printed lines do not keep, in order; `undefined` if they keep all. */
+/** Returns the first expected line that was not printed in order, if any. */
 export function brokenPromise(promised: readonly string[], printed: readonly string[]): string | undefined {
   let at = 0;
   for (const text of promised) {

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// Links between pages: the file has to be there, and a heading or anchor of that name in it.
+// Checks that relative links in Markdown point to existing files and headings.
 
 import { dirname, join } from "node:path";
 
-/** Gives the text of a file of the project, or `undefined` if there is none. */
+/** Reads a project file; `undefined` if it does not exist. */
 export type ReadPage = (file: string) => Promise<string | undefined>;
 
-/** Lists what a page links to that does not exist. */
+/** Lists a page's broken links. */
 export async function brokenLinks(page: string, read: ReadPage): Promise<string[]> {
   const text = withoutCode(await read(page) ?? "");
   const broken: string[] = [];
@@ -23,14 +23,14 @@ export async function brokenLinks(page: string, read: ReadPage): Promise<string[
   return broken;
 }
 
-/** Lists the source files that a page names, such as `txn/retry.ts`, and that are not there. */
+/** Lists the source files that a page names, such as `txn/retry.ts`, but that do not exist. */
 export function missingFiles(page: string, text: string, exists: (file: string) => boolean): string[] {
   return Array.from(withoutCode(text).matchAll(/`([\w.-]+\/[\w./-]*\.(?:ts|md))`/g), ([, file = ""]) => file)
     .filter((file) => !exists(file) && !exists(`src/${file}`))
     .map((file) => `${page} names "${file}", which does not exist`);
 }
 
-/** The names under which the headings of a page can be reached, as GitHub makes them. */
+/** Returns the anchors of a page's headings, using GitHub's slug algorithm. */
 export function anchorsOf(text: string): Set<string> {
   const anchors = new Set<string>();
   for (const [, heading = ""] of withoutCode(text).matchAll(/^#{1,6} +(.+?)\s*$/gm)) {
@@ -39,7 +39,7 @@ export function anchorsOf(text: string): Set<string> {
   return anchors;
 }
 
-/** The name of a heading, given in Markdown, beside those that are taken; it is taken then as well. */
+/** Returns a unique anchor for a Markdown heading, and adds it to `taken`. */
 export function anchorOf(heading: string, taken: Set<string>): string {
   const plain = heading.replace(/\[([^\]]*)\]\([^)]*\)/g, "$1");
   const name = plain.toLowerCase().replace(/[^\p{L}\p{N}\s_-]/gu, "").replace(/\s/g, "-");

@@ -1,20 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs one example in this process, in any runtime, and compares what it prints with what it says.
 
 import process from "node:process";
 import { inspect } from "node:util";
 import { Playground } from "../src/playground/mod.ts";
 import { ADDRESS_VARIABLE, brokenPromise } from "./doc_examples.ts";
 
-/** How an example is run. */
+/** Options of {@linkcode runExample}. */
 export interface ExampleRun {
-  /** Whether it expects a cluster at the documented address. */
+  /** Whether to start a playground for the documented PD address. */
   readonly needsCluster: boolean;
-  /** What it says that it prints. */
+  /** The expected output lines. */
   readonly promised: readonly string[];
 }
 
-/** Imports the example and waits for its end. */
+/** Runs an example in this process, in any runtime, and checks its output. */
 export async function runExample(
   load: () => Promise<unknown>,
   { needsCluster, promised }: ExampleRun,
@@ -34,12 +33,12 @@ export async function runExample(
   const broken = brokenPromise(promised, printed);
   if (broken !== undefined) {
     throw new Error(
-      `The example says that it prints\n  ${broken}\nbut it printed\n  ${printed.join("\n  ")}`,
+      `Expected the example to print\n  ${broken}\nbut it printed\n  ${printed.join("\n  ")}`,
     );
   }
 }
 
-/** As `console.log()` shows it, but with double quotes and in one line everywhere. */
+/** Formats a value like `console.log()`, but on one line and with double quotes in every runtime. */
 function textOf(part: unknown): string {
   if (typeof part === "string") return part;
   return inspect(part, { colors: false, breakLength: Infinity }).replaceAll("'", '"');

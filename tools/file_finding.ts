@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// Files the first seed that has failed in the log of `deno task simulate` as an issue, by the `gh` program. One
-// that is open for the same fault gets a comment.
+// Opens a GitHub issue, with `gh`, for the first failing seed in a `deno task simulate` log. If an issue for
+// the same failure is open, adds a comment instead.
 
 import process from "node:process";
 
-/** What an issue says. */
+/** A GitHub issue. */
 export interface Finding {
   readonly title: string;
   readonly body: string;
@@ -19,10 +19,10 @@ export function findingIn(log: string): Finding | undefined {
   if (first < 0) return undefined;
   const next = lines.findIndex((line, index) => index > first && /^(seed \d+|\d+ seeds)\b/.test(line));
   const report = lines.slice(first, next < 0 ? undefined : next).join("\n").slice(0, LONGEST_REPORT);
-  // Whatever the report has in it stays text.
+  // The fence must be longer than any run of backticks in the report.
   const fence = "`".repeat(Math.max(3, ...[...report.matchAll(/`+/g)].map(([ticks]) => ticks.length + 1)));
   return {
-    // Numbers differ from seed to seed, the fault does not.
+    // Mask numbers, so that the same failure has the same title for every seed.
     title: `Simulation: ${fault.replaceAll(/\d+/g, "N").slice(0, LONGEST_TITLE)}`,
     body: `${fence}text\n${report.trimEnd()}\n${fence}\n`,
   };
@@ -41,7 +41,7 @@ async function gh(...args: readonly string[]): Promise<string> {
 async function main(path: string): Promise<void> {
   const finding = findingIn(await Deno.readTextFile(path));
   if (finding === undefined) {
-    console.error(`No seed has failed in ${path}: the run has ended otherwise`);
+    console.error(`No failing seed in ${path}: the run failed for another reason`);
     process.exitCode = 1;
     return;
   }

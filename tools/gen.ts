@@ -25,7 +25,7 @@ const PLUGIN_OPTIONS = "target=ts,import_extension=ts,erasable_syntax=true";
 const KVPROTO = "github.com/pingcap/kvproto";
 const LICENSE_LINE = "// SPDX-License-Identifier: Apache-2.0\n";
 
-/** These make the descriptors in gen/; written by hand, and no part of what is generated. */
+/** Hand-written modules in gen/ that build the descriptors. */
 const LAZY = "lazy.ts";
 const COMPACT_DESCRIPTORS = "compact_descriptors.ts";
 
@@ -37,7 +37,7 @@ const HAND_WRITTEN: readonly string[] = ["README.md", "grpc/health/v1/health.pro
 
 type Files = ReadonlyMap<string, string>;
 
-/** Runs a command to its end and returns what it wrote to its standard output. */
+/** Runs a command and returns its stdout. */
 async function run(
   command: string,
   args: readonly string[],
@@ -52,7 +52,7 @@ async function run(
   }).spawn();
   const writer = child.stdin.getWriter();
   const written = writer.write(input ?? new Uint8Array()).then(() => writer.close()).catch(() => {
-    // A command that does not read its input ends with its own status, which is checked below.
+    // EPIPE: the command exited without reading stdin. Its exit status is checked below.
   });
   const { success, stdout, stderr } = await child.output();
   await written;
@@ -94,7 +94,7 @@ async function writeTree(folder: string, files: Files): Promise<void> {
   }
 }
 
-/** Takes the definitions out of the pinned Go module. */
+/** Extracts the `.proto` files from the pinned Go module. */
 async function extractDefinitions(): Promise<Files> {
   const folder = await mkdtemp(join(tmpdir(), "tikv-proto-"));
   try {
@@ -105,7 +105,7 @@ async function extractDefinitions(): Promise<Files> {
   }
 }
 
-/** Compiles definitions and returns the generated modules, the entry among them. */
+/** Compiles the `.proto` files and returns all modules of gen/. */
 async function generateModules(definitions: Files): Promise<Files> {
   const folder = await mkdtemp(join(tmpdir(), "tikv-gen-"));
   try {
@@ -140,7 +140,7 @@ async function runPlugin(files: FileDescriptorProto[]): Promise<Map<string, stri
   );
 }
 
-/** Lets a module take the functions that make its descriptors from `gen/lazy.ts`. */
+/** Makes a generated module import its descriptor constructors from `gen/lazy.ts`. */
 function withLazy(name: string, code: string): string {
   const up = "../".repeat(name.split("/").length - 1) || "./";
   return code.replace(
@@ -149,7 +149,7 @@ function withLazy(name: string, code: string): string {
   );
 }
 
-/** Gives each exported type a first sentence: the generator writes only a tag, which is no documentation. */
+/** Adds a summary to each exported type, for which the generator writes only a `@generated` tag. */
 function withSentences(code: string): string {
   return code.replaceAll(
     /^\/\*\*\n( \* @generated from (message|enum|service) (\S+)\n)/gm,
@@ -159,7 +159,7 @@ function withSentences(code: string): string {
   );
 }
 
-/** Names each path whose text differs between two trees. */
+/** Lists the paths that differ between two trees. */
 function differences(folder: string, expected: Files, actual: Files): string[] {
   const lines: string[] = [];
   for (const name of [...new Set([...expected.keys(), ...actual.keys()])].sort()) {

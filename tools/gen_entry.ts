@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Writes gen/mod.ts: one namespace per definition file, because names repeat between the files.
 
-/** The definitions cannot be brought into this repository; the message says why. */
+/** Extraction or code generation failed. */
 export class DefinitionError extends Error {
   override name = "DefinitionError";
 }

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Builds the Go programs that judge and measure (client-go is a Go library). The binary is kept
-// under the hash of its sources, so that only a change builds again. Runs in every runtime.
+// Builds the Go and Rust programs of the tests and benchmarks. Works in every runtime.
 
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -10,15 +9,18 @@ import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { CACHE_DIR, ROOT } from "./runtimes.ts";
 
-/** The first build compiles the protocol's Go package, which takes minutes on two cores. */
+/** The first build compiles kvproto, which takes minutes on two cores. */
 const BUILD_LIMIT_MS = 15 * 60_000;
 
-/** A program that can be run, or why there is none. */
+/** A built executable, or the reason why it is unavailable. */
 export type GoProgram =
   | { readonly state: "built"; readonly path: string }
   | { readonly state: "absent"; readonly reason: string };
 
-/** Builds the Go module in a folder of the project; `absent` only where Go is not installed. */
+/**
+ * Builds the Go module in a project folder, cached by the hash of its sources. `absent` if Go is not
+ * installed.
+ */
 export async function goProgram(
   folder: string,
   args: readonly string[] = ["-ldflags=-s", "."],

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// Who imports whom: files that import each other in a circle can only be read all at once.
+// Finds import cycles.
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { ROOT } from "./runtimes.ts";
 
-/** The paths that a source text imports or re-exports, types included, as they are written. */
+/** Returns the specifiers that a source imports or re-exports, including type-only ones. */
 export function specifiersIn(source: string): string[] {
   return Array.from(source.matchAll(IMPORT), ([, named, dynamic]) => named ?? dynamic ?? "");
 }
@@ -21,7 +21,7 @@ export function resolveImport(file: string, specifier: string): string | undefin
   return parts.join("/");
 }
 
-/** The shortest way by which a file that is imported comes back to the one that imports it. */
+/** Returns the shortest import path from `imported` back to `file`, if that import closes a cycle. */
 export function wayBack(
   imported: string,
   file: string,
@@ -48,7 +48,7 @@ function readImports(file: string): readonly string[] {
   try {
     source = readFileSync(join(ROOT, file), "utf8");
   } catch {
-    // It is the type checker that says that there is no such file.
+    // The type checker reports missing files.
   }
   const found = specifiersIn(source).flatMap((specifier) => resolveImport(file, specifier) ?? []);
   const ofSource = found.filter((path) => path.startsWith("src/"));

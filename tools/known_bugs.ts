@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task known-bugs`: brings bugs back that were found once, one by one, in a copy of the sources, and
-// runs the one test that has to notice each. `--only a,b` takes some, `--list` names them, `--jobs` sets
-// the concurrency.
+// `deno task known-bugs`: reintroduces each known bug in a copy of the sources, and checks that its
+// regression test fails. `--only a,b` selects bugs, `--list` lists them, and `--jobs` sets the concurrency.
 
 import { cp, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -14,12 +13,12 @@ import { CACHE_DIR, ROOT } from "./runtimes.ts";
 const SOURCES = ["mod.ts", "src", "gen", "cli", "tests", "tools"];
 const LIMIT_MS = 180_000;
 
-/** What became of a bug. */
+/** Whether a test detected a bug. */
 type Verdict =
   | { readonly isCaught: true; readonly test: string }
   | { readonly isCaught: false; readonly reason: string };
 
-/** Runs the test of a bug in a copy of the sources that has it. */
+/** Applies a bug's patch to the copy, runs its test, and reverts the patch. */
 async function judge(bug: KnownBug, folder: string): Promise<Verdict> {
   const sources = new Map<string, string>();
   try {
@@ -49,7 +48,7 @@ async function runTest(
       ...(filter === undefined ? [] : [`--filter=${filter}`]),
       file,
     ],
-    // The configuration is that of the project, which is above this folder.
+    // Deno finds the project's deno.json in a parent folder.
     cwd: folder,
     env: {
       NO_COLOR: "1",
@@ -82,7 +81,7 @@ function summaryOf(message: string): string {
   return message.replace(/^\s+at .*$/gm, "").replace(/\s+/g, " ").trim();
 }
 
-/** Judges all of them, and prints each as soon as it is known. Returns how many were caught. */
+/** Checks the bugs concurrently and prints each result. Returns how many were caught. */
 export async function judgeAll(bugs: readonly KnownBug[], jobs: number): Promise<number> {
   const parent = join(CACHE_DIR, "known-bugs");
   await mkdir(parent, { recursive: true });
@@ -123,7 +122,7 @@ async function main(): Promise<number> {
   const only = values.only?.split(",").map((name) => name.trim());
   const unknown = only?.find((name) => !KNOWN_BUGS.some((bug) => bug.name === name));
   if (unknown !== undefined) {
-    console.error(`Cannot bring "${unknown}" back: no such bug, see --list`);
+    console.error(`Unknown bug "${unknown}": see --list`);
     return 2;
   }
   const bugs = KNOWN_BUGS.filter(({ name }) => only?.includes(name) ?? true);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Lint plugin: an import goes to a lower layer or stays in its folder, and never comes back in a circle
+// Lint plugin: an import must stay in its folder or go to a lower layer, and must not form a cycle
 // (docs/contributing/architecture.md).
 
 import { resolveImport, wayBack } from "./import_graph.ts";
@@ -35,13 +35,13 @@ const LAYER_OF: Readonly<Record<string, number>> = {
   "kv_connect": 12,
 };
 
-/** Folders of one layer that must not know each other. */
+/** Folders of the same layer that must not import each other. */
 const STRANGERS: ReadonlySet<string> = new Set(["raw>txn", "txn>raw"]);
 
 /** Layers that may import the generated protobuf code. */
 const GEN_LAYERS = { lowest: 2, highest: 8 } as const;
 
-/** What stands beside the layers, with what it may import below `src/`. */
+/** Folders outside the layer hierarchy, and the paths in `src/` that they may import. */
 const BESIDE: Readonly<Record<string, readonly RegExp[]>> = {
   "testing": [
     /^async\//,
@@ -63,7 +63,9 @@ const BESIDE: Readonly<Record<string, readonly RegExp[]>> = {
   ],
 };
 
-/** Returns why an import breaks the layer rule, or undefined when it may stand. Paths are relative to the root. */
+/**
+ * Returns why an import breaks the layer rule, or undefined if it is allowed. Paths are relative to the root.
+ */
 export function layerViolation(file: string, imported: string): string | undefined {
   // The `./txn` entry point also exports the types of GC and the change feed, and `./edge` a client.
   if (!file.startsWith("src/") || file === "src/txn/mod.ts" || file === "src/rpc/edge/mod.ts") {

@@ -5,7 +5,7 @@ import { projectPath } from "./lint_layers.ts";
 
 const SPDX = "// SPDX-License-Identifier: Apache-2.0";
 
-/** Names of the runtimes and of Node's globals that the library must do without. */
+/** Runtime-specific globals that the library must not use. */
 const RUNTIME_GLOBALS: ReadonlySet<string> = new Set([
   "Deno",
   "Bun",
@@ -15,7 +15,7 @@ const RUNTIME_GLOBALS: ReadonlySet<string> = new Set([
   "console",
 ]);
 
-/** Sources of time and chance; only src/async/clock.ts may touch them. */
+/** Sources of time and randomness; only src/async/clock.ts may use them. */
 const IMPURE_GLOBALS: ReadonlySet<string> = new Set([
   "setTimeout",
   "setInterval",

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task mutate`: makes small faults in the sources, one at a time, and runs the tests that should notice.
-// What no test notices is printed. `--seed 7 --count 500` tries others, `--only src/txn/commit` those of some
-// files or of one line, `--by tests/unit/txn` runs some tests only, `--list` names the faults without running any.
+// `deno task mutate`: mutation testing. Runs the tests that cover each mutant, and prints the survivors.
+// `--seed 7 --count 500` draws another sample, `--only src/txn/commit` limits it to some files or one line,
+// `--by tests/unit/txn` limits the tests, and `--list` prints the mutants without running tests.
 
 import { glob, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -13,10 +13,10 @@ import type { Job, Line, Run } from "./mutate/judge.ts";
 import { type Mutant, mutantsOf, switched } from "./mutate/mutants.ts";
 import { CACHE_DIR, ROOT, runtimeBinary } from "./runtimes.ts";
 
-/** Processes that run at the same time: each needs one processor. */
+/** Worker processes; each needs one core. */
 const WORKERS = [0, 1];
 
-/** What is tried, and under which name it is counted. */
+/** The mutated paths, grouped by their row in the summary. */
 const MODULES: Readonly<Record<string, readonly string[]>> = {
   async: ["src/async/"],
   bytes: ["src/bytes/"],
@@ -31,17 +31,16 @@ const TESTS = [
   "tests/protocol/**/*_test.ts",
   "tests/simulation/everything_test.ts",
 ];
-/** These would take longer than all others together. */
+/** Excluded, because they take longer than all other tests together. */
 const LONG_TESTS = /(faults|memory_cost|commit_abort|bad_input)_test/;
 
-/** A process that is with one mutant for this long, of the processor's time, does not come back from it. */
+/** A worker that spends this much CPU time on one mutant is considered hung. */
 const LIMIT_SECONDS = 60;
 const LOOK_MS = 5_000;
 
-/** What became of a mutant. */
 type Fate = "killed" | "explained" | "survived";
 
-/** The source files, by name. */
+/** Returns the mutated sources by path. */
 async function readSources(): Promise<Map<string, string>> {
   const files = await Array.fromAsync(glob("src/**/*.ts", { cwd: ROOT }));
   const sources = new Map<string, string>();
@@ -55,12 +54,12 @@ function moduleOf(file: string): string | undefined {
   return Object.keys(MODULES).find((name) => MODULES[name]?.some((start) => file.startsWith(start)));
 }
 
-/** No starts are all. */
+/** An empty list of prefixes matches everything. */
 function startsWithAny(text: string, starts: readonly string[]): boolean {
   return starts.length === 0 || starts.some((start) => text.startsWith(start));
 }
 
-/** Draws as many mutants that compile. */
+/** Samples `count` mutants that compile. */
 function drawn(
   sources: ReadonlyMap<string, string>,
   { count, seed, only }: { readonly count: number; readonly seed: number; readonly only: readonly string[] },
@@ -80,13 +79,13 @@ function drawn(
   return found.slice(0, count);
 }
 
-/** Lets Node do a job, and hands over each line that it writes. Ends it when it makes no progress. */
+/** Runs a job in a Node worker and passes on each of its messages. Kills the worker if it hangs. */
 async function runJob(job: Job, path: string, onLine: (line: Line) => void): Promise<void> {
   await writeFile(path, JSON.stringify(job));
   const child = new Deno.Command(await runtimeBinary("node"), {
     args: ["--no-warnings", "tools/mutate/judge.ts", path],
     cwd: ROOT,
-    // The models play as few histories as still tell something.
+    // Run one seed per simulation.
     env: { TIKV_SEED: "1", TIKV_SEEDS: "1", NODE_COMPILE_CACHE: join(CACHE_DIR, "compiled") },
     stdin: "null",
     stdout: "piped",
@@ -115,14 +114,14 @@ async function runJob(job: Job, path: string, onLine: (line: Line) => void): Pro
   }
 }
 
-/** How many seconds of the processor's time a process has had: the other time depends on what else runs. */
+/** Returns a process's CPU time in seconds. Wall-clock time would depend on the machine's load. */
 async function processorTime(pid: number): Promise<number> {
   const { stdout } = await new Deno.Command("ps", { args: ["-o", "time=", "-p", String(pid)] }).output();
   const parts = new TextDecoder().decode(stdout).trim().split(/[-:]/).map(Number);
   return parts.reduce((sum, part) => sum * 60 + part, 0);
 }
 
-/** Sees which tests run what, and writes it to a file. Each process takes some of the tests. */
+/** Records which tests cover which mutants, sharded between the workers. */
 async function observe(job: Job): Promise<void> {
   const parts = await Promise.all(WORKERS.map(async (worker) => {
     const runsFile = `${job.runsFile}.${worker}`;
@@ -133,10 +132,10 @@ async function observe(job: Job): Promise<void> {
   await writeFile(job.runsFile, JSON.stringify(parts.flat()));
 }
 
-/** Tries the faults of a job, and tells what became of each. Where a process was lost, another one goes on. */
+/** Tests a job's mutants and reports each result. Restarts the worker if it crashes or is killed. */
 async function tryFaults(job: Job, path: string, settle: (line: Line) => void): Promise<void> {
   const rest = [...job.faults];
-  const stained = new Set<number>();
+  const tainted = new Set<number>();
   while (rest.length > 0) {
     let begun: number | undefined;
     let hasBegun = false;
@@ -144,9 +143,9 @@ async function tryFaults(job: Job, path: string, settle: (line: Line) => void): 
       hasBegun = true;
       begun = line.kind === "begins" ? line.fault : undefined;
       if (line.kind === "begins") return;
-      // Once more, in a process where nothing was tried before: that decides.
-      if (line.kind === "stained" && !stained.has(line.fault)) {
-        stained.add(line.fault);
+      // Retry once in a fresh process; that result is final.
+      if (line.kind === "tainted" && !tainted.has(line.fault)) {
+        tainted.add(line.fault);
         return;
       }
       rest.splice(rest.indexOf(line.fault), 1);
@@ -159,7 +158,7 @@ async function tryFaults(job: Job, path: string, settle: (line: Line) => void): 
   }
 }
 
-/** Tries all mutants, and prints those that survive as soon as they are known. */
+/** Tests all mutants, and prints survivors as they are found. */
 async function tryAll(
   mutants: readonly Mutant[],
   { sources, by, isVerbose }: {
@@ -209,7 +208,7 @@ function told({ file, line, code, change }: Mutant): string {
   return `${file}:${line}\n  ${code}\n  ${change}`;
 }
 
-/** Prints how many there were of each module. Returns the part that was killed or is explained. */
+/** Prints the counts per module. Returns the fraction of mutants that were killed or are explained. */
 function printFigures(fates: ReadonlyMap<Mutant, Fate>): number {
   const row = (name: string, found: readonly Fate[]): number => {
     const count = (fate: Fate): number => found.filter((other) => other === fate).length;

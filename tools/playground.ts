@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task playground`: the command `playground` of the command line.
+// `deno task playground`: runs the CLI's `playground` command.
 
 import process from "node:process";
 

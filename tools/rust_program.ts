@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Builds the Rust program of the benchmark. Cargo knows by itself what has changed.
 
 import { execFile } from "node:child_process";
 import { basename, join } from "node:path";
@@ -8,10 +7,10 @@ import { promisify } from "node:util";
 import type { GoProgram } from "./go_program.ts";
 import { CACHE_DIR } from "./runtimes.ts";
 
-/** The first build compiles some 200 packages. */
-const BUILD_LIMIT_MS = 60 * 60_000;
+/** The first build compiles about 200 crates. */
+const CARGO_TIMEOUT_MS = 60 * 60_000;
 
-/** Builds the crate `name` in a folder of the project; `absent` only where Rust is not installed. */
+/** Builds the crate `name` in a project folder. `absent` if Rust is not installed. */
 export async function rustProgram(folder: string, name: string): Promise<GoProgram> {
   const cwd = join(CACHE_DIR, "..", folder);
   const target = join(CACHE_DIR, "rust", basename(folder));
@@ -22,7 +21,7 @@ export async function rustProgram(folder: string, name: string): Promise<GoProgr
     return { state: "absent", reason: "Rust is not installed" };
   }
   const args = ["build", "--release", "--locked", "--quiet", "--target-dir", target];
-  await run("cargo", args, { cwd, timeout: BUILD_LIMIT_MS });
+  await run("cargo", args, { cwd, timeout: CARGO_TIMEOUT_MS });
   const file = process.platform === "win32" ? `${name}.exe` : name;
   return { state: "built", path: join(target, "release", file) };
 }

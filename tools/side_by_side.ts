@@ -1,21 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs jobs beside each other, so that some compute while others wait.
+// Schedules jobs by CPU load, so that CPU-bound jobs overlap with jobs that mostly wait.
 
-/** Something that takes a while. */
 export interface Job {
   readonly name: string;
-  /** How many processors it keeps busy; 1 unless told, less for what mostly waits. */
+  /** The number of cores that it keeps busy. @default {1} */
   readonly load?: number | undefined;
-  /** Nothing runs at the same time, and what comes later in the list starts after it. */
+  /** Runs exclusively, and is a barrier for the jobs after it. */
   readonly isAlone?: boolean | undefined;
-  /** Jobs that have to end before; those that are not in the list are not waited for. */
+  /** Jobs that must finish first. Names that are not in the list are ignored. */
   readonly needs?: readonly string[] | undefined;
   readonly run: () => Promise<void>;
 }
 
 /**
- * Runs all jobs. Each starts as soon as there is room, in their order, but a small one goes ahead of one that
- * is too large for the room that is left. What is larger than all the room counts as that large.
+ * Starts each job, in order, as soon as its load fits in the capacity. A small job may overtake one that does
+ * not fit. A job's load is capped at the capacity.
  */
 export async function runSideBySide(jobs: readonly Job[], room: number): Promise<void> {
   const waiting = [...jobs];

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task simulate --seed N`: plays what a seed draws, in virtual time. `--seeds M` plays those from N on,
-// `--hours H` goes on with further ones for so long, and `--jobs J` plays so many at a time, one for each
-// processor unless it is told. One that fails is made smaller, and told how to see again.
+// `deno task simulate --seed N`: runs a seed's scenario in virtual time. `--seeds M` runs M seeds from N,
+// `--hours H` runs further seeds for that long, and `--jobs J` sets the concurrency (default: one per core).
+// A failing scenario is shrunk, and printed with the command that reproduces it.
 
 import { availableParallelism } from "node:os";
 import { cpuUsage } from "node:process";
@@ -16,7 +16,7 @@ import { goProgram } from "./go_program.ts";
 interface Plan {
   readonly seed: number;
   readonly seeds: number;
-  /** When to begin with no further seed. */
+  /** No seed starts after this time, in epoch milliseconds. */
   readonly until: number;
   readonly jobs: number;
   readonly changes: Readonly<Record<string, unknown>>;
@@ -59,12 +59,12 @@ function numberOf(
   throw new RangeError(`${name} is "${text}", expected a ${isWhole ? "whole " : ""}number from ${min}`);
 }
 
-/** The scenarios of a plan, for as long as there is time. */
+/** Yields the scenarios until the seeds or the time run out. */
 function* scenariosOf({ seed, seeds, until, changes }: Plan): Generator<Scenario> {
   for (let i = 0; i < seeds && Date.now() < until; i++) yield changedScenario(scenarioOf(seed + i), changes);
 }
 
-/** Lets porcupine judge raw data where that is at hand. */
+/** Checks the raw history for linearizability, if Porcupine is available. */
 async function judged({ seed }: Scenario, told: Told, judge: Porcupine | undefined): Promise<Told> {
   if ("error" in told || judge === undefined || told.summary.raw.length === 0) return told;
   const { illegal } = await judge.judge(`seed ${seed}`, told.summary.raw);
@@ -105,7 +105,7 @@ async function main(): Promise<number> {
     return 2;
   }
   const program = await goProgram("tests/checkers/go");
-  if (program.state === "absent") console.error(`Nobody judges raw data: ${program.reason}`);
+  if (program.state === "absent") console.error(`Skipping the linearizability check: ${program.reason}`);
   const judge = program.state === "absent" ? undefined : new Porcupine(program.path);
   const sum = { seeds: 0, failed: 0, requests: 0, transactions: 0, raw: 0, virtualMs: 0 };
   const startMs = performance.now();
@@ -136,12 +136,12 @@ async function main(): Promise<number> {
     `${sum.seeds} seeds, ${sum.failed} failed: ${sum.transactions} transactions and snapshots, ${sum.raw} raw ` +
       `operations, ${sum.requests} requests; ${(sum.virtualMs / 3_600_000).toFixed(1)} hours in ${
         seconds.toFixed(0)
-      } seconds, with ${((user + system) / 1e6).toFixed(0)} seconds of processors`,
+      } seconds, with ${((user + system) / 1e6).toFixed(0)} seconds of CPU`,
   );
   return sum.failed === 0 ? 0 : 1;
 }
 
-/** More than that are only added up. */
+/** Above this many seeds, only the totals are printed. */
 const MANY = 20;
 
 Deno.exit(await main());

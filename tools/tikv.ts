@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task tikv`, and `node tools/tikv.ts` in a clone: the command line of the package.
+// `deno task tikv`, or `node tools/tikv.ts`: runs the CLI from a clone.
 
 import process from "node:process";
 

@@ -1,23 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a program that was written on a released report can no longer do on a new one.
+// Finds breaking changes between two API reports.
 //
-// A type is looked at from the side of the program: it *gets* what functions return, and *gives* what they
-// take. What it gets may be more than before, and what it gives may be less. So a result may gain fields, and
-// an argument may become optional or take more kinds of values, but not the other way round. A set of names
-// (kinds of errors, events by their `type`) may grow on both sides: programs have a `default` for those.
+// Types are compared by variance: a program receives outputs (covariant) and passes inputs (contravariant). A
+// result may gain fields, and an argument may become optional or accept more values, but not the reverse.
+// Unions of literals or tagged objects (error kinds, events) may grow in both positions, because programs are
+// expected to have a `default` case.
 
 import { join } from "node:path";
 import ts from "typescript";
 
-/** From whom a value goes to whom, as the program sees it. */
+/** Whether the user's program receives a value (output) or passes it (input). */
 type Way = "gets" | "gives";
 
 const OTHER = { gets: "gives", gives: "gets" } as const satisfies Record<Way, Way>;
 
-/** The file of types without a name in any entry; its classes are for the package itself. */
+/** The report of types that no entry point exports. Its classes are opaque to programs. */
 const INTERNAL = "/internal.d.ts";
 
-/** Interfaces that the manual tells programs to implement or wrap, whether or not a function takes them. */
+/** Interfaces that programs implement or wrap, so they must not gain required members. */
 const IMPLEMENTABLE: ReadonlySet<string> = new Set([
   "Reader",
   "ReaderLike",
@@ -27,7 +27,7 @@ const IMPLEMENTABLE: ReadonlySet<string> = new Set([
   "Clock",
 ]);
 
-/** Lists what is gone or changed for the worse between two folders of reports, one line each. */
+/** Lists the breaking changes between two report folders, one per line. */
 export function changesBetween(released: string, current: string, files: readonly string[]): string[] {
   const declared = files.filter((file) => file.endsWith(".d.ts"));
   const program = ts.createProgram(
@@ -51,7 +51,7 @@ export function changesBetween(released: string, current: string, files: readonl
   return comparison.problems();
 }
 
-/** The same of the lists of generated messages: a name, a field, or the type of a field is gone. */
+/** Lists the protobuf messages and fields that were removed or changed type. */
 export function generatedChanges(released: string, current: string): string[] {
   const now = messagesOf(current);
   const problems: string[] = [];
@@ -77,7 +77,7 @@ function messagesOf(text: string): Map<string, Set<string>> {
 class Comparison {
   readonly #program: ts.Program;
   readonly #checker: ts.TypeChecker;
-  /** Named types that were looked at, or are being looked at, from one side. */
+  /** Named types already visited, per variance. */
   #seen = new Set<string>();
   /** Named types whose members were compared, also as the base of another type. */
   readonly #covered = new Set<string>();
@@ -120,7 +120,7 @@ class Comparison {
         else this.#report(`${entry}: "${name}" is no type`);
       }
     }
-    // Last, because what functions give and take has said by then which side most types are on.
+    // Second pass: by now, function signatures have determined the variance of most types.
     for (const [name, old] of before) {
       const found = now.get(name);
       if (found === undefined || !(old.flags & found.flags & ts.SymbolFlags.Type)) continue;
@@ -145,7 +145,7 @@ class Comparison {
     this.#problems.add(problem);
   }
 
-  /** Programs name type arguments too. */
+  /** Type parameters are public API, because programs pass explicit type arguments. */
   #compareTypeParameters(old: ts.Symbol, now: ts.Symbol, path: string): void {
     const [before, after] = [typeParametersOf(old), typeParametersOf(now)];
     const required = (list: readonly ts.TypeParameterDeclaration[]): number =>
@@ -155,7 +155,7 @@ class Comparison {
     }
   }
 
-  /** Notes that a named type is looked at from a side; false if it was before. */
+  /** Marks a named type as visited with this variance. Returns false if it already was. */
   #isFirst(type: ts.Type, name: string, way: Way): boolean {
     const key = `${name} ${way}`;
     if (this.#seen.has(key)) return false;
@@ -190,13 +190,14 @@ class Comparison {
         if (other !== undefined) this.#compare(argument, other, way, path);
       }
       if (before.symbol === after.symbol) return;
-      // Once is enough: the first time it has the arguments that most programs use.
+      // Compare a generic type only once, with the type arguments of its first use.
       const { name } = before.symbol;
       if (this.#isFirst(old, name, way)) this.#compareContent(old, now, way, name);
       return;
     }
     if (before === undefined || after === undefined) return this.#compareContent(old, now, way, path);
-    // Two generic types with different names can each return new instances of themselves without end.
+    // Two generic types with different names can each return new instances of themselves, which would recurse
+    // forever.
     const pair = `${before.symbol.name} ${after.symbol.name} ${way}`;
     if (this.#openPairs.has(pair)) return;
     this.#openPairs.add(pair);
@@ -232,7 +233,7 @@ class Comparison {
     for (const [i, item] of before.entries()) this.#compare(item, after[i] ?? item, way, `${path}[${i}]`);
   }
 
-  /** What the program gets has to be one of what it knows; what it gives has to be taken still. */
+  /** An output union must not gain members, and an input union must not lose any. */
   #compareUnions(old: readonly ts.Type[], now: readonly ts.Type[], way: Way, path: string): void {
     const [given, known] = way === "gets" ? [now, old] : [old, now];
     const isSet = old.every((type) => isNothing(type) || this.#labelOf(type) !== undefined);
@@ -262,9 +263,9 @@ class Comparison {
   #fitsOne(given: ts.Type, known: ts.Type, way: Way, path: string): boolean {
     if (this.#checker.isTypeAssignableTo(given, known)) return true;
     if (!isObject(given) || !isObject(known)) return this.#textOf(given) === this.#textOf(known);
-    // Compared method by method, an array and a typed array would recurse without end.
+    // Compared method by method, an array and a typed array would recurse forever.
     if (this.#isList(given) !== this.#isList(known)) return false;
-    // Two objects without a name: the same when nothing is wrong between them.
+    // Anonymous object types are compatible if comparing them reports no problem.
     const own = this.#problems;
     this.#problems = new Set();
     const [before, after] = way === "gets" ? [known, given] : [given, known];
@@ -274,7 +275,7 @@ class Comparison {
     return isSame;
   }
 
-  /** What tells one of several from the others: a text, or the text in a field such as `type`. */
+  /** Returns the discriminant of a union member: a string literal, or a literal field such as `type`. */
   #labelOf(type: ts.Type): string | undefined {
     if (type.isStringLiteral()) return type.value;
     if (!isObject(type)) return undefined;
@@ -288,7 +289,7 @@ class Comparison {
   #compareObjects(old: ts.Type, now: ts.Type, way: Way, path: string): void {
     const before = this.#propertiesOf(old);
     const after = this.#propertiesOf(now);
-    // What the program gives of a class was made by that class, with all that is in it.
+    // Only the class constructs its instances, so their members are outputs even in an input position.
     const isOfClass = ((now.getSymbol()?.flags ?? 0) & ts.SymbolFlags.Class) !== 0;
     for (const [own, property] of before) {
       const name = `${path}.${own}`;
@@ -312,7 +313,7 @@ class Comparison {
     }
   }
 
-  /** The types of two fields or parameters; one of them may be absent, and the other not. */
+  /** Returns the types of two fields or parameters, without `undefined` if only one is optional. */
   #typesOf(old: ts.Symbol, now: ts.Symbol, isOneOptional: boolean): readonly [ts.Type, ts.Type] {
     const [type, other] = [this.#checker.getTypeOfSymbol(old), this.#checker.getTypeOfSymbol(now)];
     if (!isOneOptional) return [type, other];
@@ -323,7 +324,7 @@ class Comparison {
     return new Map(this.#checker.getPropertiesOfType(type).map((symbol) => [readable(symbol.name), symbol]));
   }
 
-  /** One of the new signatures has to do for the old one. */
+  /** At least one new overload must be compatible with the old signature. */
   #compareSignature(
     old: ts.Signature,
     now: readonly ts.Signature[],
@@ -336,7 +337,7 @@ class Comparison {
     for (const candidate of new Set([now[i] ?? now[0], ...now])) {
       if (candidate === undefined) continue;
       this.#problems = new Set();
-      // The problems of a rejected overload are discarded, so the types that it met do not count as seen.
+      // The problems of a rejected overload are discarded, so its types must not count as visited.
       if (seenBefore !== undefined) this.#seen = new Set(seenBefore);
       this.#compareCalls(old, candidate, way, path);
       if (found === undefined || this.#problems.size === 0) [found, seen] = [this.#problems, this.#seen];
@@ -389,7 +390,7 @@ class Comparison {
   }
 }
 
-/** The declared name of a type and its arguments; undefined for what has none. */
+/** Returns the declared name and type arguments; `undefined` for an anonymous type. */
 function nameOf(
   type: ts.Type,
 ): { readonly symbol: ts.Symbol; readonly arguments: readonly ts.Type[] } | undefined {
@@ -399,13 +400,13 @@ function nameOf(
   const symbol = type.getSymbol();
   const isNamed = symbol !== undefined &&
     (symbol.flags & (ts.SymbolFlags.Class | ts.SymbolFlags.Interface)) !== 0;
-  // The class itself has the symbol of its instances.
+  // A constructor type has the same symbol as its instance type.
   if (!isNamed || type.getConstructSignatures().length > 0) return undefined;
   const reference = type as ts.TypeReference;
   return { symbol, arguments: reference.typeArguments ?? [] };
 }
 
-/** What cannot be judged: it depends on a type parameter, or only the package itself uses it. */
+/** Whether a type cannot be compared: it is `any`, depends on a type parameter, or is an internal class. */
 function isOpen(type: ts.Type): boolean {
   if (type.flags & (ts.TypeFlags.Any | ts.TypeFlags.Instantiable)) return true;
   const declaration = type.getSymbol()?.declarations?.[0];

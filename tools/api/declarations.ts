@@ -1,26 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-// What each entry of the package exports, as declarations without docs: one file for each entry, which a
-// reader can compare and TypeScript can read.
+// Builds the API report: one declaration file per entry point, without comments.
 
 import { basename, join, relative } from "node:path";
 import ts from "typescript";
 
-/** Path below the folder of the reports → text. */
+/** File contents by path relative to the report folder. */
 export type Report = ReadonlyMap<string, string>;
 
-/** The file of what is reached from an entry but has no name in any. */
+/** The report file for types that are reachable from an entry point but not exported. */
 const INTERNAL = "internal";
 
-/** Generated code is promised by nobody but TiKV, so it is listed by names and fields only. */
+/** Generated code follows kvproto, so only its names and fields are listed. */
 const GENERATED_ENTRY = "./proto";
 
-/** Writes the report of the sources below `root`; `exports` is that of its `deno.json`. */
+/** Returns the report for the sources in `root`; `exports` is from its `deno.json`. */
 export function reportOf(root: string, exports: Readonly<Record<string, string>>): Report {
   const reporter = new Reporter(root, exports);
   return reporter.report();
 }
 
-/** The name of the file of an entry, without its ending. */
+/** Returns the report file name of an entry point, without the extension. */
 export function fileOfEntry(entry: string): string {
   return entry === "." ? "client" : entry.slice("./".length);
 }
@@ -30,7 +29,7 @@ function pathIn(root: string, file: string): string {
   return relative(root, file).replaceAll("\\", "/");
 }
 
-/** Reads sources as their own declarations: that is quick, because everything exported has a type. */
+/** Loads each source as its isolated declarations, which avoids type inference. */
 function programOf(root: string, entries: readonly string[]): ts.Program {
   const options: ts.CompilerOptions = {
     target: ts.ScriptTarget.ESNext,
@@ -51,7 +50,7 @@ function programOf(root: string, entries: readonly string[]): ts.Program {
     if (!isOwn) return readSource(name, version, ...rest);
     const text = host.readFile(name);
     if (text === undefined) return undefined;
-    // Generated files have types everywhere, and nothing of them but names is shown.
+    // Generated files are fully annotated, and only their names are reported.
     if (pathIn(root, name).startsWith("gen/")) return ts.createSourceFile(name, text, version, true);
     const declared = ts.transpileDeclaration(text, {
       fileName: name,
@@ -62,9 +61,9 @@ function programOf(root: string, entries: readonly string[]): ts.Program {
   return ts.createProgram(entries.map((file) => join(root, file)), options, host);
 }
 
-/** A file of the report while it is written. */
+/** A report file under construction. */
 interface Page {
-  /** Local name → the symbol that has it. */
+  /** Symbols by local name. */
   readonly names: Map<string, ts.Symbol>;
   readonly imports: Map<string, Set<string>>;
   readonly parts: string[];
@@ -91,7 +90,7 @@ class Reporter {
   report(): Report {
     const report = new Map<string, string>();
     const entries = Object.keys(this.#exports).filter((entry) => entry !== GENERATED_ENTRY);
-    // All names first, so that what refers to them finds them.
+    // Assign all names first, so that references between entry points resolve.
     for (const entry of entries) this.#nameExports(fileOfEntry(entry), this.#symbolsOf(entry));
     this.#pageOf(INTERNAL);
     for (let symbol = this.#queue.shift(); symbol !== undefined; symbol = this.#queue.shift()) {
@@ -144,7 +143,7 @@ class Reporter {
     }
   }
 
-  /** Where a symbol is, or will be, declared. */
+  /** Returns a symbol's location, queuing it for the internal file if it has none. */
   #placeOf(symbol: ts.Symbol): { readonly page: string; readonly name: string } {
     let place = this.#places.get(symbol);
     if (place === undefined) {
@@ -163,7 +162,7 @@ class Reporter {
     const { page, name } = this.#placeOf(symbol);
     for (const declaration of symbol.declarations ?? []) {
       if (page === INTERNAL && ts.isClassDeclaration(declaration)) {
-        // Only the package itself uses what is in it, so that it may change without a word here.
+        // Members of internal classes are not public API.
         const parameters = declaration.typeParameters?.map((parameter) => parameter.name.text).join(", ");
         const generic = parameters === undefined ? "" : `<${parameters}>`;
         this.#pageOf(page).parts.push(`export declare class ${name}${generic} {}`);
@@ -175,7 +174,7 @@ class Reporter {
     }
   }
 
-  /** The text of a declaration with the names that its page has for what it refers to. */
+  /** Returns a declaration's text, with references renamed to their local names in the report file. */
   #textOf(declaration: ts.Declaration, page: string, name: string): string {
     const file = declaration.getSourceFile();
     const start = declaration.getStart(file);
@@ -200,7 +199,7 @@ class Reporter {
         return;
       }
       if (ts.isQualifiedName(node) && this.#isModule(node.left)) {
-        // What a module is imported as whole is imported alone here.
+        // Replace a member of a namespace import with a named import.
         const text = this.#nameOn(page, node.right, declaration) ?? node.right.text;
         edits.push({ from: node.getStart(file), to: node.end, text });
         return;
@@ -224,7 +223,7 @@ class Reporter {
     return isExported ? text : `export ${text}`;
   }
 
-  /** Whether a constructor takes what no entry has: it is called by the package itself. */
+  /** Whether a constructor takes an unexported type, which means that only the package can call it. */
   #isForInsiders(node: ts.ConstructorDeclaration): boolean {
     let isForInsiders = false;
     const visit = (part: ts.Node): void => {
@@ -265,7 +264,10 @@ class Reporter {
     return `{\n${lines.join("")}}`;
   }
 
-  /** The name of what an identifier refers to; undefined when it is declared right there, or global. */
+  /**
+   * Returns the local name of an identifier's target; `undefined` for globals and for declarations inside
+   * `within`.
+   */
   #nameOn(pageName: string, node: ts.Identifier, within: ts.Node): string | undefined {
     const isName = (ts.isPropertySignature(node.parent) || ts.isMethodSignature(node.parent) ||
       ts.isParameter(node.parent) || ts.isClassElement(node.parent) || ts.isNamedTupleMember(node.parent)) &&
@@ -309,7 +311,7 @@ class Reporter {
     return own;
   }
 
-  /** A line for each message and enumeration, and one below it for each field. */
+  /** Lists each message and enum, followed by its fields. */
   #generatedNames(): string {
     const lines: string[] = [];
     for (const namespace of this.#symbolsOf(GENERATED_ENTRY)) {
@@ -334,7 +336,7 @@ function isPrivate(node: ts.ClassElement): boolean {
     (ts.getModifiers(node)?.some(({ kind }) => kind === ts.SyntaxKind.PrivateKeyword) ?? false);
 }
 
-/** The compiler declares a method with a computed name once more, as a field. */
+/** The compiler emits a method with a computed name twice, the second time as a property. */
 function isRepeated(node: ts.ClassElement): boolean {
   const name = node.name?.getText();
   return ts.isPropertyDeclaration(node) && name?.startsWith("[") === true &&

@@ -3,7 +3,7 @@
 
 import type { Binaries } from "./binaries.ts";
 
-/** What a local cluster consists of. */
+/** The topology and configuration of a local cluster. */
 export interface ClusterSpec {
   readonly binaries: Binaries;
   readonly apiVersion: "v1" | "v1ttl" | "v2";

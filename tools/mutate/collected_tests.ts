@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Stands in for `node:test` while mutants are tried: it keeps the tests, so that they can be run many times.
+// Replaces `node:test` in the mutation worker: collects the tests, so that they can be run repeatedly.
 
-/** A test of a file that was loaded. */
 export interface CollectedTest {
   readonly file: string;
   readonly name: string;
@@ -13,7 +12,7 @@ export const collected: CollectedTest[] = [];
 let file = "";
 const titles: string[] = [];
 
-/** Tells whose tests come next. */
+/** Sets the file to which the following tests belong. */
 export function turnTo(next: string): void {
   file = next;
 }
@@ -29,6 +28,6 @@ export function describe(name: string, body: () => void): void {
 }
 
 export { test as it };
-// Some files take the default of `node:test`.
+// Some tests use the default import of `node:test`.
 // deno-lint-ignore style/explicit-exports
 export default test;

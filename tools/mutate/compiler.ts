@@ -1,6 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Tells which mutants compile. All are looked at as files of one program, next to the source that they are
-// copies of, so that what they import is read once.
 
 import { dirname, join } from "node:path";
 import ts from "typescript";
@@ -23,7 +21,10 @@ const OPTIONS: ts.CompilerOptions = {
   skipLibCheck: true,
 };
 
-/** Returns the mutants that compile. */
+/**
+ * Returns the mutants that compile. Each is a virtual file next to its source, all in one program, so that
+ * shared imports are loaded once.
+ */
 export function compiling(
   mutants: readonly Mutant[],
   { root, sources }: { readonly root: string; readonly sources: ReadonlyMap<string, string> },
@@ -53,7 +54,8 @@ export function compiling(
       `${code} ${ts.flattenDiagnosticMessageText(messageText, " ")}`
     );
   };
-  // A copy is not the source itself: its classes are others. What is wrong with it unchanged does not count.
+  // Classes in a copy are distinct types from the originals, so ignore the errors that an unmodified copy
+  // also has.
   const allowed = new Map(files.map((file, index) => [file, errorsOf(pathOf(file, `none_${index}`))]));
   return mutants.filter(({ file }, index) => {
     const known = [...allowed.get(file) ?? []];

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Run by Node: loads the tests and the sources with the faults in them, and tries one after the other. What it
-// finds it writes to its output, a line each. `tools/mutate.ts` begins it again where it did not come back from.
+// The mutation worker, run by Node: loads the tests and the instrumented sources, enables one mutant at a
+// time, and writes one JSON message per line to stdout. The parent restarts it if it hangs.
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { registerHooks } from "node:module";
@@ -10,42 +10,42 @@ import process, { argv, cpuUsage, cwd, exit, stdout } from "node:process";
 import { pathToFileURL } from "node:url";
 import { collected, type CollectedTest, turnTo } from "./collected_tests.ts";
 
-/** What there is to do. */
+/** A worker's input. */
 export interface Job {
-  /** Sources with faults in them, by name. */
+  /** Instrumented sources by path. */
   readonly sources: Readonly<Record<string, string>>;
   readonly tests: readonly string[];
   readonly count: number;
-  /** The faults to try; none to see first which tests run what. */
+  /** The IDs of the mutants to test. If empty, the worker records coverage instead. */
   readonly faults: readonly number[];
-  /** Where it is written which tests run what. */
+  /** The coverage file. */
   readonly runsFile: string;
 }
 
-/** What a test does when nothing is wrong. */
+/** A test's baseline run, with no mutant enabled. */
 export interface Run {
   readonly file: string;
   readonly name: string;
   readonly ms: number;
-  /** How often it comes to a switch. */
+  /** How many mutant switches it evaluates. */
   readonly turns: number;
   readonly faults: readonly number[];
 }
 
-/** A line of the output. */
+/** A message from the worker. */
 export type Line =
   | { readonly kind: "begins" | "survived"; readonly fault: number; readonly tests: number }
   | { readonly kind: "killed"; readonly fault: number; readonly test: string }
-  /** A test fails without the fault as well: what was tried before has left something behind. */
-  | { readonly kind: "stained"; readonly fault: number };
+  /** The test also fails with the mutant disabled: an earlier mutant corrupted the process's state. */
+  | { readonly kind: "tainted"; readonly fault: number };
 
-/** The processor's time that the tests of one fault may take together. */
+/** The CPU time budget for the tests of one mutant. */
 const EFFORT_MS = 5_000;
-/** A test that takes longer than this is not run for each fault. */
+/** Slower tests are excluded. */
 const LONGEST_MS = 3_000;
-/** How long a test may do nothing at all. */
+/** A test that is idle for this long is considered hung. */
 const IDLE_MS = 5_000;
-/** What comes before a line, so that it is not mistaken for the output of a test. */
+/** Distinguishes the worker's messages from test output. */
 const MARK = "\u0001";
 
 const job = JSON.parse(readFileSync(argv[2] ?? "", "utf8")) as Job;
@@ -57,7 +57,7 @@ let mostTurns = Infinity;
 Object.assign(globalThis, {
   isFaulty(fault: number): boolean {
     seen[fault] = 1;
-    // A fault may make a loop that has no end: it comes by here again and again.
+    // Break infinite loops caused by a mutant.
     if (++turns > mostTurns) throw new Error("it takes too long");
     return fault === active;
   },
@@ -79,19 +79,19 @@ registerHooks({
   },
 });
 
-/** Ends the test that runs, since something outside of it has failed. */
+/** Fails the current test on an uncaught error or a hang. */
 let fail: (reason: unknown) => void = refuse;
-process.on("beforeExit", () => fail(new Error("it waits for ever")));
+process.on("beforeExit", () => fail(new Error("The test hangs")));
 process.on("uncaughtException", (error) => fail(error));
 process.on("unhandledRejection", (reason) => fail(reason));
 
-/** What fails while nothing is tried is a fault of this program. */
+/** An error while no test is running is a bug in this worker. */
 function refuse(reason: unknown): void {
   console.error(reason);
   exit(1);
 }
 
-/** What comes after the end of a test was told with it, or is left over from one that was given up. */
+/** Ignores late errors from a finished or abandoned test. */
 function ignore(): void {}
 
 /** Runs a test; resolves to whether it passes. */
@@ -101,11 +101,11 @@ async function passes({ run }: CollectedTest): Promise<boolean> {
   const outside = Promise.withResolvers<never>();
   fail = outside.reject;
   const look = setInterval(() => {
-    if (performance.eventLoopUtilization(start).idle > IDLE_MS) fail(new Error("it waits for ever"));
+    if (performance.eventLoopUtilization(start).idle > IDLE_MS) fail(new Error("The test hangs"));
   }, 1_000).unref();
   try {
     await Promise.race([run(), outside.promise]);
-    // What was rejected without anybody to take it is told when the microtasks are done.
+    // Unhandled rejections are reported after the microtask queue drains.
     await Promise.race([new Promise((resolve) => setImmediate(resolve)), outside.promise]);
     return true;
   } catch {
@@ -116,7 +116,7 @@ async function passes({ run }: CollectedTest): Promise<boolean> {
   }
 }
 
-/** Sees what each test runs. Those that fail, or take long, are of no use. */
+/** Records each test's coverage, and drops tests that fail or are slow. */
 async function observe(): Promise<void> {
   const runs: Run[] = [];
   for (const test of collected) {
@@ -131,7 +131,7 @@ async function observe(): Promise<void> {
   writeFileSync(job.runsFile, JSON.stringify(runs));
 }
 
-/** Tries one fault with the tests that come by it, from the one that looks closest on. */
+/** Runs the tests that cover a mutant, starting with the fastest and most specific. */
 async function judge(fault: number, runs: readonly Run[]): Promise<Line> {
   const cost = (run: Run): number => (run.ms + 1) * run.faults.length;
   const able = runs.filter(({ faults }) => faults.includes(fault)).sort((a, b) => cost(a) - cost(b));
@@ -149,7 +149,7 @@ async function judge(fault: number, runs: readonly Run[]): Promise<Line> {
     active = -1;
     mostTurns = Infinity;
     if (!isKilled) continue;
-    return await passes(test) ? { kind: "killed", fault, test: run.name } : { kind: "stained", fault };
+    return await passes(test) ? { kind: "killed", fault, test: run.name } : { kind: "tainted", fault };
   }
   return { kind: "survived", fault, tests };
 }
@@ -169,7 +169,7 @@ else {
     say({ kind: "begins", fault, tests: 0 });
     const line = await judge(fault, runs);
     say(line);
-    if (line.kind === "stained") break;
+    if (line.kind === "tainted") break;
   }
 }
 exit();

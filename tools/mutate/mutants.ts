@@ -1,31 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
-// The small faults that can be made in a source: each is one text in place of another.
+// Generates mutants: single textual replacements in a source file.
 
 import ts from "typescript";
 
-/** A small fault. */
 export interface Mutant {
   readonly file: string;
   readonly line: number;
-  /** The line that has it, without the spaces around: how the list of explained mutants names the place. */
+  /** The trimmed source line, which identifies the location in `explained.ts`. */
   readonly code: string;
   readonly start: number;
   readonly end: number;
   readonly replacement: string;
-  /** What is changed, for people and for the list: `a < b → a <= b`. */
+  /** The change as printed, and as listed in `explained.ts`: `a < b → a <= b`. */
   readonly change: string;
-  /** Whether it takes the place of a statement; others are expressions. */
+  /** Whether it replaces a statement instead of an expression. */
   readonly isStatement: boolean;
 }
 
-/** Returns the source with the fault in it. */
+/** Returns the source with the mutant applied. */
 export function mutated(source: string, { start, end, replacement }: Mutant): string {
   return source.slice(0, start) + replacement + source.slice(end);
 }
 
 /**
- * Returns the source with all of these faults in it, each behind a switch: `isFaulty(3)` tells whether the one
- * at index 3 is on. So they can be tried one after the other in a process that has everything loaded.
+ * Returns the source with each mutant guarded by `isFaulty(id)` (mutant schemata), so that one process can
+ * test them all without reloading.
  */
 export function switched(
   source: string,
@@ -53,8 +52,8 @@ export function switched(
 }
 
 /**
- * Lists the faults that can be made in the functions of a source. Some of them do not compile. What runs while
- * the source is loaded, as its tables do, is left alone: it cannot be switched.
+ * Lists the mutants of a source's functions; some do not compile. Top-level code is skipped, because it runs
+ * before a mutant can be enabled.
  */
 export function mutantsOf(file: string, source: string): Mutant[] {
   const tree = ts.createSourceFile(file, source, ts.ScriptTarget.ESNext, true);
@@ -78,7 +77,7 @@ export function mutantsOf(file: string, source: string): Mutant[] {
     });
   };
   const visit = (node: ts.Node): void => {
-    // What a message says is not a fault that a test should pin.
+    // Template literals are mostly messages, which tests should not assert on.
     if (ts.isTypeNode(node) || ts.isImportDeclaration(node) || ts.isTemplateExpression(node)) return;
     if (depth > 0) { for (const replacement of replacementsOf(node, tree)) add(node, replacement); }
     const isLater = ts.isFunctionLike(node) || ts.isPropertyDeclaration(node);
@@ -95,7 +94,7 @@ function short(text: string): string {
   return line.length <= 70 ? line : `${line.slice(0, 40)} … ${line.slice(-25)}`;
 }
 
-/** What may stand in place of a node. */
+/** Returns the mutations of a node. */
 function replacementsOf(node: ts.Node, tree: ts.SourceFile): string[] {
   const text = (part: ts.Node): string => part.getText(tree);
   if (ts.isBinaryExpression(node)) {
@@ -139,7 +138,7 @@ function returnsOf({ expression }: ts.ReturnStatement): string[] {
     : ["return undefined;"];
 }
 
-/** Conditions of one word or call; the others have an operator that is changed. */
+/** Whether a node is a condition without an operator. Other conditions have their operator mutated. */
 function isCondition(node: ts.Node): boolean {
   const { parent } = node;
   if (!ts.isIdentifier(node) && !ts.isPropertyAccessExpression(node) && !ts.isCallExpression(node)) {
@@ -148,7 +147,7 @@ function isCondition(node: ts.Node): boolean {
   return (ts.isIfStatement(parent) || ts.isWhileStatement(parent)) && parent.expression === node;
 }
 
-/** Whether an async function returns what it waits for here, which is the same without `await`. */
+/** Whether this `await` is in tail position, where removing it gives an equivalent mutant. */
 function isLast(node: ts.Node): boolean {
   const { parent } = node;
   if (ts.isParenthesizedExpression(parent)) return isLast(parent);
@@ -165,7 +164,7 @@ function isLast(node: ts.Node): boolean {
   return true;
 }
 
-/** Statements that can be left out. */
+/** Statements that can be deleted. */
 function isStep(node: ts.Node): boolean {
   return ts.isExpressionStatement(node) || ts.isBreakStatement(node) || ts.isContinueStatement(node) ||
     ts.isThrowStatement(node);

@@ -32,7 +32,7 @@ export function taggedTests(sources: ReadonlyMap<string, string>): TaggedTest[] 
       const tags = [...code.matchAll(/["'`]\s*((?:\[[^\]\n]*\]\s*)+)/g)]
         .map(([, name = ""]) => [...new Set(idsOf(name))]).filter((ids) => ids.length > 0);
       if (tags.length === 0) return [];
-      // The names in a table are those of the tests that loop over it.
+      // Titles in a table of cases belong to the tests that iterate over it.
       const table = /^const (\w+)/.exec(code)?.[1];
       const users = table === undefined ? [code] : statements.filter((other) => other.includes(table));
       const isPublic = users.some((user) => connects(path, user, new Set()));
