@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What caches and stores have in common: entries with a text as their key, any value, and an end.
+// The storage shared by the cache and session adapters: string keys, arbitrary values and TTLs.
 
 import type { Client } from "../client/client.ts";
 import type { Codec, PrefixKeyCodec } from "../codec/codec.ts";
@@ -34,7 +34,6 @@ export interface StoreOptions {
   readonly sweepEveryMs?: number | undefined;
 }
 
-/** An entry to be written. */
 export interface NewEntry<T> extends ExpiryOptions {
   readonly key: string;
   readonly value: T;
@@ -92,7 +91,6 @@ export class EntryStore<T> {
     return new ExpiringEntries(snapshot, snapshot.ts, this.#layout);
   }
 
-  /** The entries in a transaction. */
   in(txn: Transaction): ExpiringWrites<Keys, Codec<T>> {
     return new ExpiringWrites(txn, this.#layout);
   }
@@ -178,7 +176,7 @@ export class EntryStore<T> {
   }
 }
 
-/** Reads the options that every store has, with what its keys begin with unless it is said. */
+/** Validates the common options and applies the default prefix. */
 export function storeOptions(options: StoreOptions, defaultPrefix: string): StoreOptions {
   const { prefix, sweepEveryMs } = STORE.read("the options of the store", options);
   return { prefix: prefix ?? defaultPrefix, sweepEveryMs };

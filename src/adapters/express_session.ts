@@ -28,13 +28,13 @@ import { EntryStore, STORE, type StoreOptions } from "./entry_store.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
 
-/** What {@linkcode defineSessionStore} needs of the package `express-session`. */
+/** The exports of `express-session` that {@linkcode defineSessionStore} uses. */
 export interface SessionPackage {
   // deno-lint-ignore no-explicit-any
   readonly Store: abstract new (...args: any[]) => object;
 }
 
-/** Options of a store of sessions. */
+/** Options of a session store. */
 export interface SessionStoreOptions extends StoreOptions {
   /**
    * The TTL in milliseconds of a session whose cookie has no expiry.
@@ -56,7 +56,7 @@ export interface StoredSession {
   readonly cookie?: { readonly expires?: Date | string | null | undefined } | undefined;
 }
 
-/** What a method calls back with: an error, or what it has done. */
+/** A Node-style callback. */
 type Callback<T> = (error: unknown, result?: T) => void;
 
 /** The store interface of express-session. */
@@ -79,7 +79,7 @@ export interface SessionStore {
   close(): Promise<void>;
 }
 
-/** A class of stores. */
+/** The class that {@linkcode defineSessionStore} returns. */
 export type SessionStoreClass<P extends SessionPackage> = new (
   client: Client,
   options?: SessionStoreOptions,
@@ -98,7 +98,7 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
     readonly #sessions: EntryStore<string>;
     readonly #ttlMs: number;
     readonly #touchAfterMs: number;
-    /** What recent `get()` calls saw, so that the `touch()` of the same request needs no read. */
+    /** The results of recent `get()` calls, so that the same request's `touch()` needs no read. */
     readonly #seen = new Map<string, { atMs: number; lifetime: Lifetime | undefined }>();
 
     constructor(client: Client, options: SessionStoreOptions = {}) {
@@ -175,7 +175,7 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
       await this.#sessions.write([sid], async (txn) => {
         const sessions = this.#sessions.in(txn);
         const found = await sessions.getEntry(sid);
-        // A session that was destroyed in the meantime does not come back.
+        // Do not recreate a session that was destroyed concurrently.
         if (found === undefined) return;
         const stored: StoredSession = JSON.parse(found.value);
         if (

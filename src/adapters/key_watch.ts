@@ -10,7 +10,7 @@ import type { Timestamp } from "../types.ts";
 export type KeyEvent = "update" | "remove";
 type Callback = (event: KeyEvent, key: string) => unknown;
 
-/** Reports changes under a prefix: local ones at once, others through the change feed. */
+/** Reports changes under a prefix: local ones immediately, others through the change feed. */
 export class KeyWatch {
   readonly #client: Client;
   readonly #prefix: string;
@@ -35,7 +35,7 @@ export class KeyWatch {
     return opened.promise;
   }
 
-  /** Reports a committed local write, unless the feed was faster. */
+  /** Reports a committed local write, unless the feed already has. */
   notify(event: KeyEvent, key: string, commitTs: Timestamp): void {
     if (commitTs <= this.#feedTs) return;
     const reported = this.#reported.get(key) ?? [];

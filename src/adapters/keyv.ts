@@ -2,7 +2,7 @@
 
 /**
  * A storage adapter for Keyv, and so for `cacheable`, `cache-manager` and the cache of NestJS.
- * {@linkcode createKeyvStore} makes one.
+ * {@linkcode createKeyvStore} creates one.
  *
  * @example Share a cache between processes
  * ```ts ignore
@@ -58,8 +58,8 @@ export interface KeyvStore {
   /** Removes an entry; `false` if there was none. */
   delete(key: string): Promise<boolean>;
   /**
-   * Deletes entries atomically and returns whether any existed. Behind Keyv it returns what Keyv specifies:
-   * whether all existed in version 5, one result per key in version 6.
+   * Deletes entries atomically and returns whether any existed. When called by Keyv, it returns what Keyv
+   * specifies: whether all existed in version 5, one result per key in version 6.
    */
   deleteMany(keys: string[]): Promise<boolean>;
   /** Returns whether the key exists. */
@@ -78,15 +78,15 @@ export function createKeyvStore(client: Client, options: StoreOptions = {}): Key
 }
 
 /**
- * Keyv normally prefixes keys with the namespace. Keyv 5 with `useKeyPrefix: false` passes bare keys, which are stored
- * under the namespace and `BARE`. Earlier releases stored them as they came; such legacy entries belong to no
- * namespace, so each namespace reads them until its first `clear()`, which stores a marker.
+ * Keyv normally prefixes keys with the namespace. Keyv 5 with `useKeyPrefix: false` passes bare keys, which
+ * are stored under the namespace and `BARE`. Earlier releases stored them unchanged; such legacy entries
+ * belong to no namespace, so each namespace reads them until its first `clear()`, which stores a marker.
  *
  * There is no `hasMany()` on purpose: with it Keyv 6 would stop prefixing keys, and could no longer share a store.
  */
 class KeyvAdapter implements KeyvStore {
   namespace: string | undefined;
-  // Version 5 iterates over stores with the name of a known database only.
+  // Keyv 5 enables iteration only for a known dialect.
   readonly opts = { dialect: "etcd", url: "" };
   readonly #store: EntryStore<MarkedValue<unknown>>;
   /** The key prefixes of Keyv instances that attached before the last one. */
@@ -114,7 +114,7 @@ class KeyvAdapter implements KeyvStore {
 
   async get<T>(key: string): Promise<T | undefined> {
     if (this.#storedKey(key) !== key) return (await this.getMany<T>([key]))[0];
-    // What comes out is what the caller has put in.
+    // The caller is responsible for the value's type.
     return (await this.#store.get(key))?.value as T | undefined;
   }
 
@@ -219,7 +219,7 @@ class KeyvAdapter implements KeyvStore {
 
   #storedKey(key: string): string {
     const prefix = prefixOf(this.namespace);
-    // Only Keyv 5 hands the namespace to the store.
+    // Only Keyv 5 passes the namespace to the store.
     const isBare = this.#version === 5 && !key.startsWith(prefix) && !this.#isShared();
     this.#hasBareKeys ||= isBare;
     return isBare ? prefix + BARE + key : key;
@@ -240,7 +240,7 @@ class KeyvAdapter implements KeyvStore {
   }
 }
 
-/** Where the entries of some keys are stored. */
+/** The storage keys of a set of Keyv keys. */
 interface Location {
   readonly places: readonly { readonly key: string; readonly at: string }[];
   readonly stored: readonly string[];

@@ -32,7 +32,7 @@ import type { Entry } from "../types.ts";
 import { DEFAULT_PREFIX, MARK, migrateIgnoredPrefix } from "./level_migration.ts";
 import { writesOf, writesSettled } from "./writes.ts";
 
-/** What {@linkcode defineLevel} needs of the package `abstract-level`, version 3. */
+/** The exports of `abstract-level` 3 that {@linkcode defineLevel} uses. */
 export interface AbstractLevelPackage {
   // deno-lint-ignore no-explicit-any
   readonly AbstractLevel: abstract new (...args: any[]) => object;
@@ -63,13 +63,13 @@ export interface LevelOptions {
   readonly valueEncoding?: unknown;
 }
 
-/** A class of databases. */
+/** The class that {@linkcode defineLevel} returns. */
 export type LevelClass<P extends AbstractLevelPackage> = new (
   client: Client,
   options?: LevelOptions,
 ) => InstanceType<P["AbstractLevel"]>;
 
-/** A range as the package gives it; of two bounds on one side one is there. */
+/** Range options from abstract-level, which passes at most one bound per side. */
 interface RangeOptions {
   readonly gt?: Uint8Array;
   readonly gte?: Uint8Array;
@@ -105,7 +105,7 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
 
   class TikvLevel extends AbstractLevel {
     readonly #client: Client;
-    // Not `prefix`: by that name the package knows a sublevel.
+    // Not named `prefix`, by which abstract-level recognizes a sublevel.
     readonly #keyPrefix: string;
     readonly #needsMigration: boolean;
 
@@ -208,19 +208,19 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
 
     #now(ts?: "latest"): Promise<Snapshot> {
       const data = this.#client.snapshot({ ts }).then((snapshot) => snapshot.sub(this.#keyPrefix, BYTES));
-      // It is asked for before anybody waits: who does is told.
+      // Avoid an unhandled rejection: the promise may be awaited much later, or never.
       data.catch(() => {});
       return data;
     }
   }
 
-  // The package's own types say what a database has.
+  // The public type comes from abstract-level's declarations.
   return TikvLevel as unknown as LevelClass<P>;
 }
 
 type IteratorClass = new (db: unknown, options: RangeOptions, data: Promise<Snapshot>) => object;
 
-/** Makes a class of iterators on one of the package, by what they give of an entry. */
+/** Subclasses an abstract-level iterator; `itemOf` maps each entry to an item. */
 function iteratorOn(
   Base: AbstractLevelPackage["AbstractIterator"],
   itemOf: (entry: Entry) => unknown,
@@ -251,7 +251,7 @@ function iteratorOn(
   };
 }
 
-/** Goes through a range, and jumps in it. */
+/** A seekable cursor over a range. */
 class Cursor {
   readonly #data: Promise<Snapshot>;
   readonly #range: Bounds;
@@ -281,7 +281,7 @@ class Cursor {
     return taken;
   }
 
-  /** Goes on at a key, or behind it; from outside of the range nothing comes. */
+  /** Continues at the first key at or past `target`. A target outside the range ends the iteration. */
   seek(target: Uint8Array): void {
     const { start, end } = this.#range;
     const isBefore = start !== undefined && compareBytes(target, start) < 0;
@@ -321,7 +321,7 @@ function valueOf(stored: Uint8Array | undefined): Uint8Array | undefined {
 
 const BYTES = { key: bytes, value: bytes };
 const CLEAR_KEYS = 1_000;
-/** A range without keys. Two bounds without bytes would be all of them. */
+/** An empty range. Two empty bounds would select all keys. */
 const NOTHING: Bounds = { start: Uint8Array.of(0), end: Uint8Array.of(0) };
 const MANIFEST = {
   encodings: { view: true },

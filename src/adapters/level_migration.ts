@@ -9,7 +9,10 @@ import { structured } from "../codec/structured.ts";
 import { TikvError } from "../errors.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 
-/** Committed with each page, so a migration resumes after a crash and several processes can run it at once. */
+/**
+ * Committed with each page, so a migration resumes after a crash and several processes can run it
+ * concurrently.
+ */
 interface Progress {
   readonly after?: Uint8Array | undefined;
   readonly copied: number;
@@ -33,7 +36,7 @@ async function copyPage(txn: Transaction, prefix: string): Promise<Progress> {
   const migrations = txn.sub("migrated/level/", { value: structured<Progress>() });
   const source = txn.sub(DEFAULT_PREFIX);
   if ((await migrations.get(prefix))?.isDone === true || await isEmpty(source)) return NOTHING_TO_DO;
-  // Processes that start together take turns, instead of each prewriting the same page and conflicting.
+  // The lock serializes processes that start together, which would otherwise conflict on the same page.
   let { after, copied, isDone }: Progress = await migrations.getForUpdate(prefix) ??
     { copied: 0, isDone: false };
   if (isDone) return NOTHING_TO_DO;

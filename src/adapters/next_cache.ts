@@ -60,7 +60,7 @@ export interface NextCacheHandler {
   get(key: string, softTags: string[]): Promise<NextCacheEntry | undefined>;
   /** Writes an entry, when it is complete. */
   set(key: string, pending: Promise<NextCacheEntry>): Promise<void>;
-  /** Does nothing: tags are read where they are needed. */
+  /** Does nothing: tags are read on demand. */
   refreshTags(): Promise<void>;
   /** Returns the latest invalidation time of the tags in Unix milliseconds; 0 if there is none. */
   getExpiration(tags: string[]): Promise<number>;
@@ -70,17 +70,17 @@ export interface NextCacheHandler {
 
 interface StoredEntry extends Omit<NextCacheEntry, "value"> {
   readonly bytes: Uint8Array;
-  /** Two long keys may have the same stored one: then the last entry stays. */
+  /** The full key. Long keys are hashed, and on a collision the last write wins. */
   readonly key: string;
 }
 
-/** What has happened to a tag, in milliseconds since 1970; 0 for never. */
+/** A tag's invalidation times in Unix milliseconds; 0 if unset. */
 interface TagState {
-  /** What is older is over. */
+  /** Entries created before this time are expired. */
   readonly endedAtMs: number;
-  /** What is older is made anew the next time that it is used. */
+  /** Entries created before this time are stale, and are revalidated on next use. */
   readonly staleAtMs: number;
-  /** When that is over, too. */
+  /** The time at which stale entries expire. */
   readonly endsAtMs: number;
 }
 
@@ -96,7 +96,7 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
     const nowMs = systemClock.wallNow();
     return states.map((state) => settled(state as TagState | undefined, nowMs));
   };
-  // Next.js would answer a rejection with an error page, whereas it renders the page after a miss.
+  // Next.js responds to a rejection with an error page, whereas it renders the page after a miss.
   const asMiss = (error: unknown): undefined => {
     if (!TikvError.is(error)) throw error;
     internalsOf(client).warn("A read of the Next.js cache failed and is treated as a miss", error);
@@ -122,7 +122,8 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
     known.set(softTags, newest(states.slice(found.tags.length)).endedAtMs);
     const { bytes, key: _, ...entry } = found;
     const value = new Response(bytes as Uint8Array<ArrayBuffer>).body ?? new ReadableStream();
-    // Less than 0 is over at once: it is used once more, and made anew in the background.
+    // A negative `revalidate` marks the entry stale: it is served once more and regenerated in the
+    // background.
     return { ...entry, revalidate: staleAtMs > found.timestamp ? -1 : entry.revalidate, value };
   };
   return {
@@ -134,7 +135,7 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
     },
     refreshTags: () => Promise.resolve(),
     get: async (key, softTags) => {
-      // Whoever writes it tells the caller when that fails.
+      // A failed write is reported by its `set()` call.
       await writing.get(key)?.catch(() => {});
       return await read(key, softTags).catch(asMiss);
     },
@@ -170,12 +171,12 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
   };
 }
 
-/** The key of an entry. Theirs have the arguments of a function in them, and TiKV takes no more than 8 KiB. */
+/** Hashes long keys: Next.js keys include function arguments, and TiKV limits keys to 8 KiB. */
 function storedKey(key: string): string {
   return key.length <= LONGEST_KEY ? `e${key}` : `h${crc64(utf8Encode(key)).toString(16)}`;
 }
 
-/** The state of a tag at a moment: an end that was to come may have. */
+/** Applies a scheduled expiry that is due at `nowMs`. */
 function settled(state: TagState = NOTHING, nowMs: number): TagState {
   const { endedAtMs, endsAtMs } = state;
   if (endsAtMs === 0 || endsAtMs > nowMs) return state;

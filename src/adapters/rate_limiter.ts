@@ -26,18 +26,23 @@ import type { Transaction } from "../txn/transaction/api.ts";
 import { EntryStore } from "./entry_store.ts";
 import { type MarkedValue, markedValues } from "./marked_value.ts";
 
-/** What {@linkcode defineRateLimiter} needs of the package `rate-limiter-flexible`: pass its module namespace. */
+/**
+ * The exports of `rate-limiter-flexible` that {@linkcode defineRateLimiter} uses; pass its module namespace.
+ */
 export interface RateLimiterPackage {
-  /** The types of the package export it, and the package does not: then it is found by `RateLimiterRedis`. */
+  /**
+   * Declared in the package's types but not exported at run time, so it is then derived from
+   * `RateLimiterRedis`.
+   */
   // deno-lint-ignore no-explicit-any
   readonly RateLimiterStoreAbstract: abstract new (...args: any[]) => { readonly points: number };
   // deno-lint-ignore no-explicit-any
   readonly RateLimiterRes: new (...args: any[]) => object;
-  /** Any store of the package, which has the same base. */
+  /** A built-in limiter, used to find the base class. */
   readonly RateLimiterRedis?: object | undefined;
 }
 
-/** Options of a limiter. The others are those of the package. */
+/** Options of a limiter. All others are passed to rate-limiter-flexible. */
 export interface RateLimiterTikvOptions {
   /** The client. Closing the limiter leaves it open. */
   readonly storeClient: Client;
@@ -53,7 +58,7 @@ export interface RateLimiterTikvOptions {
   readonly [option: string]: unknown;
 }
 
-/** A class of limiters. */
+/** The class that {@linkcode defineRateLimiter} returns. */
 export type RateLimiterClass<P extends RateLimiterPackage> = new (
   options: RateLimiterTikvOptions,
 ) => InstanceType<P["RateLimiterStoreAbstract"]> & {
@@ -65,7 +70,7 @@ type Counter = LastingValue<MarkedValue<number>>;
 
 interface Count {
   readonly points: number;
-  /** Milliseconds that are left; -1 for ever. */
+  /** The remaining TTL in milliseconds; -1 without expiry. */
   readonly leftMs: number;
   /** The call started a new window. */
   readonly isFirst: boolean;
@@ -98,7 +103,7 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
       return new RateLimiterRes(Math.max(this.points - points, 0), leftMs, points, isFirst);
     }
 
-    // With an empty `keyPrefix` the package passes numeric keys on as they are.
+    // With an empty `keyPrefix`, the package passes numeric keys unconverted.
     async _get(id: string | number): Promise<Count | null> {
       const key = String(id);
       const counts = await this.#counts.snapshot([key]);

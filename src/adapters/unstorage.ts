@@ -2,7 +2,7 @@
 
 /**
  * A driver for unstorage, and so for the storage and the cache of Nitro, Nuxt and h3.
- * {@linkcode createUnstorageDriver} makes one.
+ * {@linkcode createUnstorageDriver} creates one.
  *
  * @example Share storage between servers
  * ```ts ignore
@@ -48,11 +48,11 @@ export interface ItemOptions {
 
 /** The structural type of an unstorage driver. */
 export interface UnstorageDriver {
-  /** Its name. */
+  /** The driver's name. */
   readonly name: string;
   /** Features that the driver implements natively. */
   readonly flags: { readonly ttl: true };
-  /** The client. */
+  /** Returns the client. */
   getInstance(): Client;
   /** Returns whether the item exists. */
   hasItem(key: string): Promise<boolean>;
@@ -64,7 +64,7 @@ export interface UnstorageDriver {
   setItem(key: string, value: string, options?: ItemOptions): Promise<void>;
   /** Writes items atomically. */
   setItems(items: { key: string; value: string; options?: ItemOptions }[]): Promise<void>;
-  /** Reads what `setItemRaw()` has written, or the text of an item. */
+  /** Reads a value written by `setItemRaw()`, or an item's string value. */
   getItemRaw(key: string): Promise<unknown>;
   /** Writes a raw value, such as bytes. */
   setItemRaw(key: string, value: unknown, options?: ItemOptions): Promise<void>;
@@ -148,7 +148,7 @@ export function createUnstorageDriver(client: Client, options: StoreOptions = {}
 }
 
 function msOf(ttlSeconds: number | undefined): number | undefined {
-  // As for its other drivers, 0 is no end.
+  // As in other unstorage drivers, 0 means no expiry.
   return ttlSeconds ? checkNumber("ttl", Number(ttlSeconds), { min: 0, max: Infinity }) * 1_000 : undefined;
 }
 

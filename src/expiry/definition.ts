@@ -53,7 +53,7 @@ export function layoutOf<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
     if (codec === undefined) throw new TypeError(`Missing option: expected a codec as "${name}"`);
     checkMethods(name, codec, ["encode", "decode"]);
   }
-  // Copies: the caller may write into the arrays later.
+  // Copied, because the caller may modify the arrays later.
   const prefix = copyBytes(toBytes(options.prefix));
   const indexPrefix = options.indexPrefix === undefined
     ? concatBytes(toBytes("expiry/"), prefix)

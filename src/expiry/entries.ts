@@ -27,14 +27,14 @@ import {
 import { ExpiringSource } from "./source.ts";
 import type { ExpiringReader, ExpiringWriter, ExpiryOptions, NewestClient } from "./types.ts";
 
-/** Entries that expire, where they are read. */
+/** A read-only view of expiring entries. */
 export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements ExpiringReader<K, V> {
   protected readonly layout: ExpiringLayout<K, V>;
   readonly #source: ExpiringSource;
   readonly #coding: Coding<K, V>;
 
-  /** `root` has the keys of the layout, at the moment `ts`. */
+  /** `root` reads at `ts`; the layout's prefixes are relative to it. */
   constructor(root: ReaderLike, ts: Timestamp, layout: ExpiringLayout<K, V>) {
     const source = new ExpiringSource(root, ts, layout);
     const coding = layout.coding.under(concatBytes(prefixOfView(root), layout.prefix));
@@ -55,12 +55,12 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
     return (await this.read(this.layout.coding.encodeKey(key), options))?.expiresAtMs;
   }
 
-  /** The time that decides what has expired. */
+  /** The time against which expiry is checked. */
   get nowMs(): number {
     return this.#source.nowMs;
   }
 
-  /** An entry by its own key, unless it is over. */
+  /** Reads an unexpired entry by its encoded key, without the prefix. */
   read(own: Uint8Array, options?: CallOptions): Promise<LastingValue | undefined> {
     return this.#source.get(own, this.#source.names.get, options);
   }
@@ -85,7 +85,7 @@ export async function readNewest<K extends KeyCodec<unknown>, V extends Codec<un
     throw coding.decodeError(error, { key: own, value: stored });
   }
   const { value, expiresAtMs } = entry;
-  // The wall clock may be behind PD's, and the estimate stands still while the machine is suspended.
+  // The wall clock may lag PD's, and the estimate does not advance while the machine is suspended.
   const estimateMs = Math.max(systemClock.wallNow(), internalsOf(client).clusterTimeMs() ?? Infinity);
   if (expiresAtMs !== Infinity && expiresAtMs <= estimateMs) {
     const now = await client.snapshot(options);
@@ -98,7 +98,7 @@ export async function readNewest<K extends KeyCodec<unknown>, V extends Codec<un
   return { value: coding.decodeValue(value, own), expiresAtMs };
 }
 
-/** Entries that expire, in a transaction. */
+/** Expiring entries in a transaction. */
 export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   extends ExpiringEntries<K, V>
   implements ExpiringWriter<K, V> {
@@ -142,7 +142,7 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
   }
 
   delete(key: KeyIn<K>): void {
-    // Its key in the index stays until its time: to find it would cost a read.
+    // Leave the index key to the sweeper: finding it would cost a read.
     const own = this.layout.coding.encodeKey(key);
     this.#entries.delete(own);
     this.#guardVersion(own);
@@ -158,7 +158,7 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
       try {
         entry = decodeLasting(stored);
       } catch {
-        // No release wrote it as an expiring entry.
+        // The value is not an expiring entry.
         return;
       }
       if (entry.expiresAtMs > nowMs) coding.assertNotNewer(entry.value, key);
@@ -189,7 +189,7 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
   }
 }
 
-/** The last moment of a `Date`. */
+/** The maximum `Date` value. */
 const MOST_MS = 8.64e15;
 const EXPIRY_NAMES: ReadonlySet<string> = namesOf<ExpiryOptions>({ ttlMs: true, expiresAtMs: true });
 const TOUCH_NAMES: ReadonlySet<string> = new Set([...EXPIRY_NAMES, ...CALL_NAMES]);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The bytes of entries that expire, and of their index. `mod.ts` promises them.
+// The storage format of expiring entries and their index, specified in `mod.ts`.
 
 import { concatBytes } from "../bytes/concat.ts";
 import { hex } from "../bytes/hex.ts";
@@ -7,24 +7,24 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { Coding } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
 
-/** Where the entries of a definition are, and how they are coded. */
+/** A definition's prefixes and codecs. */
 export interface ExpiringLayout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly prefix: Uint8Array;
   readonly indexPrefix: Uint8Array;
-  /** Of keys without the prefix. */
+  /** Encodes keys without the prefix. */
   readonly coding: Coding<K, V>;
   /** Per shard, when this process last wrote an index key that was already due. Its sweepers then rescan the shard. */
   readonly backdatedAtMs: Map<number, number>;
 }
 
-/** A value with its end. */
+/** A value with its expiry time. */
 export interface LastingValue<T = Uint8Array> {
   readonly value: T;
-  /** Milliseconds since 1970; `Infinity` for one that stays. */
+  /** In Unix milliseconds; `Infinity` without a TTL. */
   readonly expiresAtMs: number;
 }
 
-/** Puts the end of a value in front of it. */
+/** Prepends the expiry header to a value. */
 export function encodeLasting({ value, expiresAtMs }: LastingValue): Uint8Array {
   if (expiresAtMs === Infinity) return concatBytes(Uint8Array.of(STAYS), value);
   return concatBytes(Uint8Array.of(EXPIRES), timeBytes(expiresAtMs), value);
@@ -44,7 +44,7 @@ export function decodeLasting(stored: Uint8Array): LastingValue {
   );
 }
 
-/** The key of the index for an entry, without the prefix of the index. */
+/** Returns an entry's index key, without the index prefix. */
 export function indexKeyOf(own: Uint8Array, expiresAtMs: number): Uint8Array {
   return concatBytes(Uint8Array.of(shardOf(own)), timeBytes(dueMsOf(expiresAtMs)), own);
 }
@@ -56,17 +56,17 @@ export function shardOf(own: Uint8Array): number {
   return sum % SHARDS;
 }
 
-/** The time under which the index lists an expiry time. */
+/** Rounds an expiry time up to the index granularity. */
 export function dueMsOf(expiresAtMs: number): number {
   return Math.ceil(expiresAtMs / GRAIN_MS) * GRAIN_MS;
 }
 
-/** Where in a part of the index the entries end that are over at a time. */
+/** Returns the exclusive end of a shard's index keys that are due at `nowMs`. */
 export function endOfDue(shard: number, nowMs: number): Uint8Array {
   return concatBytes(Uint8Array.of(shard), timeBytes(nowMs + 1));
 }
 
-/** The own key of the entry that a key of the index is for. */
+/** Extracts the entry's key from an index key. */
 export function ownKeyOf(indexKey: Uint8Array): Uint8Array {
   return indexKey.subarray(1 + TIME_BYTES);
 }
@@ -77,12 +77,12 @@ function timeBytes(ms: number): Uint8Array {
   return new Uint8Array(view.buffer);
 }
 
-/** Parts of the index: entries that expire at about the same time are written in as many places. */
+/** Sharding avoids a write hotspot among entries that expire at about the same time. */
 export const SHARDS = 16;
-/** The value of each key of the index. */
+/** The value of every index key. */
 export const MARK: Uint8Array = Uint8Array.of(1);
 
-// An entry that gets time again and again has one key in the index for each of these.
+// An entry whose TTL is extended repeatedly gets at most one index key per interval.
 const GRAIN_MS = 30_000;
 const TIME_BYTES = 8;
 const STAYS = 0;

@@ -29,7 +29,6 @@ export async function liveKeys(
   return keys.filter((key) => !expired.has(key));
 }
 
-/** The keys of a range at one time. */
 export interface ExpiryQuery {
   readonly range: KeyRange;
   readonly nowMs: number;

@@ -9,9 +9,9 @@
  * - An entry has the key `prefix` + the bytes of the key codec. Its value begins with a byte 0 when it does not
  *   expire, or with a byte 1 and the milliseconds since 1970 in 8 bytes, big endian. The bytes of the value codec
  *   follow.
- * - The index has a key for each entry that expires: `indexPrefix`, a byte from 0 to 15, the time in 8 bytes as
- *   above, rounded up to 30 seconds, and the bytes of the entry's own key. Its value is one byte, 1. The byte in
- *   front is the sum of those of the own key, modulo 16, which avoids a write hotspot.
+ * - The index has a key for each entry that expires: `indexPrefix`, a byte from 0 to 15, the time in 8 bytes
+ *   as above, rounded up to 30 seconds, and the entry's key without `prefix`. Its value is one byte, 1. The
+ *   byte in front is the sum of those of the own key, modulo 16, which avoids a write hotspot.
  * - A key of the index may be left over from an earlier value. A sweeper checks the entry itself.
  *
  * @example Sessions that expire after half an hour

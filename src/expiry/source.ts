@@ -23,7 +23,7 @@ import { decodeLasting, type LastingValue } from "./layout.ts";
 import { countLive } from "./live_keys.ts";
 import type { AnyLayout } from "./sweep.ts";
 
-/** Reads the entries that have not expired at a timestamp, in bytes. */
+/** Byte-level reads of the entries that are unexpired at a timestamp. */
 export class ExpiringSource implements ByteSource {
   readonly names: ReadNames = NAMES;
   // Without `turn`, results are decoded in one slice: a reader does not expose its client's clock.
@@ -41,7 +41,7 @@ export class ExpiringSource implements ByteSource {
     this.#coding = coding;
   }
 
-  /** The time that decides what has expired. The latest data has no timestamp, so this machine's clock does. */
+  /** The time against which expiry is checked: the read timestamp, or the local clock at `"latest"`. */
   get nowMs(): number {
     return this.#ts === MAX_TS ? systemClock.wallNow() : physicalMsOf(this.#ts);
   }
@@ -105,7 +105,7 @@ export class ExpiringSource implements ByteSource {
     }
   }
 
-  /** Expired entries do not count for the limit, so the rest of the range follows if the caller asks for it. */
+  /** Expired entries do not count toward the limit, so the scan continues past it on demand. */
   async *#storedPages({ name: _name, isKeysOnly: _isKeysOnly, range, ...scan }: ScanRequest): Pages {
     const options = { ...scan, after: undefined, cursor: undefined };
     let last: Uint8Array | undefined;

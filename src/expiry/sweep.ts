@@ -34,12 +34,12 @@ interface Watermark {
   readonly fullScanAtMs: number;
 }
 
-/** The part of a shard that a pass has yet to scan. */
+/** The remaining range of a shard in one pass. */
 interface ShardScan {
   readonly shard: number;
   start: Uint8Array;
   readonly end: Uint8Array;
-  /** The watermark after the pass; undefined once a key was left behind. */
+  /** The watermark after the pass; undefined once a key was skipped. */
   next: Watermark | undefined;
 }
 

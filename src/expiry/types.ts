@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What users see of entries that expire. The implementation is in the files beside.
+// The public interfaces of `@tikv/client/expiry`.
 
 import type { Environment } from "../async/clock.ts";
 import type { ReadonlyKeyMap } from "../bytes/key_map.ts";
@@ -32,7 +32,7 @@ export interface ExpiringOptions<K, V> {
 export interface ExpiryOptions {
   /** The TTL in milliseconds, counted from the transaction's read timestamp. */
   readonly ttlMs?: number | undefined;
-  /** Milliseconds since 1970. */
+  /** The expiry time in Unix milliseconds. */
   readonly expiresAtMs?: number | undefined;
 }
 
@@ -68,7 +68,7 @@ export interface ExpiringReader<K extends KeyCodec<unknown>, V extends Codec<unk
   expiresAtMs(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined>;
 }
 
-/** Entries that expire, in a transaction. */
+/** Expiring entries in a transaction. */
 export interface ExpiringWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   extends ExpiringReader<K, V> {
   /** Buffers a write that replaces any existing value and TTL. Sends no request. */
@@ -105,13 +105,13 @@ export interface SweepClient {
 
 /** Options of {@linkcode Expiring.sweep}. `timeoutMs` is for each transaction, `signal` for all. */
 export interface SweepOptions extends CallOptions {
-  /** The prefix of the view, if the entries are used on one. @default "" */
+  /** The prefix of the view that holds the entries, if any. @default "" */
   readonly within?: KeyInput | undefined;
 }
 
 /** The result of a sweep. */
 export interface SweepResult {
-  /** Entries that were removed. */
+  /** The number of entries removed. */
   readonly removed: number;
 }
 
@@ -137,9 +137,9 @@ export interface Sweeper extends AsyncDisposable {
 
 /** A definition of expiring entries; see {@linkcode defineExpiring}. */
 export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
-  /** The entries in a transaction, or a view of one. */
+  /** Binds the definition to a transaction, or a view of one. */
   in(txn: Transaction): ExpiringWriter<K, V>;
-  /** The entries in a snapshot, where they are read. */
+  /** Binds the definition to a snapshot, for reading. */
   in(snapshot: ReaderLike & { readonly ts: Timestamp }): ExpiringReader<K, V>;
 
   /**
@@ -150,7 +150,7 @@ export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>>
 
   /**
    * Deletes expired entries in transactions of up to 256, scanning the index from its start. Any number of
-   * processes may sweep at once. An entry that is written concurrently is kept.
+   * processes may sweep concurrently. An entry that is written concurrently is kept.
    */
   sweep(client: SweepClient, options?: SweepOptions): Promise<SweepResult>;
 

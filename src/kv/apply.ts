@@ -22,7 +22,9 @@ export interface QueuedWrite {
   };
   readonly write: AtomicWrite;
   readonly bytes: number;
-  /** Whether its checks were left to a prewrite once. Later attempts read the keys. */
+  /**
+   * Set after the first attempt, the only one that may leave the checks to prewrite. Retries read the keys.
+   */
   hasTriedInsert: boolean;
 }
 
@@ -124,11 +126,11 @@ function isCalculation(mutation: Mutation): boolean {
   return mutation.type !== "set" && mutation.type !== "delete";
 }
 
-/** The key with the versionstamp as its last part, a string. */
+/** Appends the versionstamp to a key as a string part. */
 function stampedKey(key: Uint8Array, stamp: bigint): Uint8Array {
   return concatBytes(key, Uint8Array.of(STRING), utf8Encode(stampText(stamp)), Uint8Array.of(0));
 }
 
-/** How a string begins in a key. */
+/** The tuple encoding's type code for a string. */
 const STRING = 0x02;
 const PLACEHOLDER = Uint8Array.of(0);

@@ -18,7 +18,7 @@ import type {
 import { KvU64 } from "./u64.ts";
 import { encodeV8 } from "./v8_write.ts";
 
-/** As the last part of a key, it stands for the versionstamp of the commit. */
+/** A placeholder for the commit's versionstamp, as the last part of a key. */
 export const COMMIT_VERSIONSTAMP: symbol = Symbol.for("@tikv/client/commitVersionstamp");
 
 /** Collects an atomic write. Keys and values are copied when they are added. */
@@ -157,5 +157,5 @@ function readStamp(versionstamp: string | null | undefined): Uint8Array | undefi
 }
 
 const MUTATION_TYPES: readonly string[] = ["set", "delete", "sum", "min", "max"];
-/** About the end of Deno's calendar, the year 262,142. */
+/** Roughly the latest time that Deno can represent, the year 262,142. */
 const MOST_EXPIRE_MS = 8.2e15;

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// Sums, least and greatest values.
 
 import type { Calculation } from "./request.ts";
 import { ENCODING, type KvData, packU64, unpackU64 } from "./row.ts";
 import { decodeV8 } from "./v8_read.ts";
 import { encodeV8 } from "./v8_write.ts";
 
-/** What comes of a value; without one it is the operand. */
+/** Applies a sum, min or max mutation. For a missing key the result is the operand. */
 export function calculate(current: KvData | undefined, calculation: Calculation): KvData {
   const { type, value } = calculation;
   if (type === "sum" && value.encoding === ENCODING.v8) return sumV8(current, calculation);

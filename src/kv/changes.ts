@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Watches. The keys are read again after a local write and after a change feed event, and polled without a feed.
+// KV watches. Keys are reread after a local write or a change feed event, and polled if there is no feed.
 
 import { internalsOf } from "../client/internals.ts";
 import { decodeLasting } from "../expiry/layout.ts";
@@ -9,7 +9,7 @@ import { following, retrying } from "./retry.ts";
 import { type KvRow, ROW } from "./row.ts";
 import type { KvStore } from "./store.ts";
 
-/** What there is for each of the keys. */
+/** The current row of each watched key. */
 export type KvState = readonly (KvRow | undefined)[];
 
 /**
@@ -84,5 +84,5 @@ async function readState(
   return { state, ttlMs };
 }
 
-/** Without a feed. */
+/** The polling interval without a change feed. */
 const POLL_MS = 250;

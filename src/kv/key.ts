@@ -4,20 +4,19 @@ import { nameOf } from "../bytes/utf8.ts";
 import { tuple, type TupleItem } from "../codec/tuple.ts";
 import type { KvKey } from "./types.ts";
 
-/** The bytes of a key, which have the order of keys. */
+/** Encodes a key with the order-preserving tuple encoding. */
 export function packKey(key: KvKey): Uint8Array {
   if (!Array.isArray(key)) throw new TypeError(`Key must be an array: received ${nameOf(key)}`);
   return TUPLE.encode(Array.from(key, itemOf));
 }
 
-/** The bytes of a key that an entry can have. */
+/** Like {@linkcode packKey}, but rejects the empty key. */
 export function packEntryKey(key: KvKey): Uint8Array {
   const packed = packKey(key);
   if (packed.length === 0) throw new TypeError("Key cannot be empty");
   return packed;
 }
 
-/** The key of its bytes. */
 export function unpackKey(packed: Uint8Array): KvKey {
   return TUPLE.decode(packed) as KvKey;
 }

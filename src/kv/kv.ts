@@ -195,7 +195,7 @@ class Database implements Kv {
     keys: readonly Uint8Array[],
     rows: KvState,
   ): { [K in keyof T]: KvEntryMaybe<T[K]> } {
-    // As long as `keys`, which has the length of `T`.
+    // `keys` has the length of `T`.
     return keys.map((key, i) => entryOf(unpackKey(key), rows[i])) as { [K in keyof T]: KvEntryMaybe<T[K]> };
   }
 }
@@ -205,14 +205,13 @@ function entryOf<T>(key: KvKey, row: KvRow | undefined): KvEntryMaybe<T> {
   return { key, value: unpackValue(row) as T, versionstamp: stampText(row.stamp) };
 }
 
-/** Without checks it happens, or fails. */
+/** Commits an operation that has no checks. */
 async function done(operation: AtomicOperation): Promise<KvCommitResult> {
   const result = await operation.commit();
   if (!result.ok) throw new Error("A write without checks reported a failed check");
   return result;
 }
 
-/** What the keys of a database begin with unless it is said. */
 export const DEFAULT_PREFIX = "kv/";
 /** The maximum staleness of an "eventual" read. */
 const EVENTUAL_MS = 1_000;

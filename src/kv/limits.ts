@@ -26,7 +26,7 @@ export function checkWrite({ checks, mutations, enqueues }: AtomicWrite): number
   for (const { key } of checks) total += checkWriteKey(key.length);
   for (const mutation of mutations) {
     const isStamped = mutation.type === "set" && mutation.isStamped === true;
-    // With its stamp: a longer one could not be read.
+    // Count the versionstamp suffix, or the key could be too long to read.
     checkWriteKey(mutation.key.length + (isStamped ? STAMP_BYTES : 0));
     total += mutation.key.length + ("value" in mutation ? checkValueSize(mutation.value.data.length) : 0);
   }
@@ -77,15 +77,15 @@ function atMost(seen: number, most: number, condition: string, unit: string = ""
 const MOST_ENTRIES = 1_000;
 const MOST_DELAY_MS = 30 * 86_400_000;
 const MOST_KEY_BYTES = 2_048;
-/** A string of 20 digits, with its type and its end. */
+/** 20 hex digits, a type code and a terminator. */
 const STAMP_BYTES = 22;
 const MOST_VALUE_BYTES = 65_536;
 const MOST_RANGES = 10;
-// The runtime's own database takes as many; the protocol's reference server takes 10.
+// The limit of Deno's built-in database; the reference KV Connect server allows 10.
 const MOST_CHECKS = 100;
 const MOST_MUTATIONS = 1_000;
 const MOST_WRITE_BYTES = 819_200;
 const MOST_WATCHED_KEYS = 10;
-// Deno takes 5.
+// Deno allows 5.
 const MOST_BACKOFFS = 10;
 const MOST_BACKOFF_MS = 3_600_000;

@@ -43,7 +43,7 @@ export class EntryList<T> implements KvListIterator<T> {
     this.#assertOpen = assertOpen;
     this.#isReverse = reverse === true;
     this.#firstCursor = cursor || undefined;
-    // Keys are copied at once, but as in Deno an invalid one rejects `next()`.
+    // Keys are copied immediately, but as in Deno an invalid one rejects `next()`.
     try {
       checkConsistency(consistency);
       const selection = selectionOf(selector);
@@ -64,7 +64,7 @@ export class EntryList<T> implements KvListIterator<T> {
     return cursor;
   }
 
-  /** One after the other, also when the caller does not wait. */
+  /** Concurrent calls are serialized. */
   next(): Promise<IteratorResult<KvEntry<T>, undefined>> {
     const next = this.#running.then(() => this.#next());
     this.#running = next.catch(() => {});
@@ -115,7 +115,7 @@ export class EntryList<T> implements KvListIterator<T> {
       return (await this.#view.read([range]))[0] ?? [];
     } catch (error) {
       if (kindOf(error) !== "snapshot-too-old") throw error;
-      // A reader that GC has overtaken continues on a new snapshot.
+      // The GC safe point has passed the snapshot; continue on a new one.
       this.#view = await this.#store.view();
       return (await this.#view.read([range]))[0] ?? [];
     }

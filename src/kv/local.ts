@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What all KV databases on one client share, so that two handles of a database behave like one.
+// State shared by all KV databases on one client, so that two handles of a database behave like one.
 
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
@@ -17,7 +17,6 @@ export class LocalState {
   #recent: { readonly ts: Timestamp; readonly atMs: number; readonly generation: number } | undefined;
   #generation = 0;
 
-  /** The state of a client. */
   static of(client: Client): LocalState {
     const state = STATES.get(client) ?? new LocalState(client);
     STATES.set(client, state);
@@ -36,7 +35,8 @@ export class LocalState {
       apply: (txn, batch) => applyWrites(txn, batch, timestamp),
       bytesOf: ({ bytes }) => bytes,
       isNoOp: ({ stamp }) => stamp === undefined,
-      // Never pessimistic: such a transaction may overwrite what began after it, and stamps would go back.
+      // Never pessimistic: such a transaction can overwrite one that started later, and versionstamps would
+      // decrease.
       transaction: { mode: "optimistic", maxAttempts: Infinity },
     });
   }
@@ -51,7 +51,7 @@ export class LocalState {
     }, { once: true });
   }
 
-  /** Announces a committed write. */
+  /** Notifies listeners of a committed write. */
   publish(topics: readonly string[], stamp: Timestamp): void {
     this.#generation++;
     for (const topic of topics) for (const listener of this.#listeners.get(topic) ?? []) listener(stamp);

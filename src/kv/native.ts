@@ -9,7 +9,6 @@ interface NativeClasses {
   readonly errors?: { readonly BadResource?: new (message: string) => Error };
 }
 
-/** The classes that this runtime has. */
 export function nativeClasses(): NativeClasses {
   return Reflect.get(globalThis as object, "Deno") ?? {};
 }

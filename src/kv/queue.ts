@@ -25,7 +25,7 @@ export interface QueueOwner {
   topicOf(key: Uint8Array): string;
 }
 
-/** When it is due, the stamp of the write that enqueued it, and its number in that write. */
+/** The due time, the versionstamp of the enqueuing write, and the message's index in that write. */
 type MessageKey = readonly [dueMs: bigint, stamp: bigint, number: bigint];
 
 interface Stored {
@@ -33,11 +33,11 @@ interface Stored {
   readonly keysIfUndelivered: readonly Uint8Array[];
   /** The remaining backoff intervals. */
   readonly backoffMs: readonly number[];
-  /** A message that is due and still leased has lost its listener. */
+  /** A message that is due and still leased has an expired lease. */
   readonly isLeased?: boolean | undefined;
 }
 
-/** A message that this process holds. */
+/** A message leased by this process. */
 export interface Lease {
   /** Its key, or the candidates after an undetermined renewal. */
   keys: MessageKey[];
@@ -66,7 +66,7 @@ export class MessageQueue {
     this.#prefix = concatBytes(utf8Encode("queue/"), prefix);
   }
 
-  /** Adds messages, if the transaction is committed. */
+  /** Buffers messages in the transaction. */
   add(txn: Transaction, messages: readonly Message[], stamp: Timestamp): void {
     for (const [i, { delayMs, backoffMs = DEFAULT_BACKOFF_MS, ...message }] of messages.entries()) {
       this.#in(txn).put([after(stamp, delayMs), stamp, BigInt(i)], { ...message, backoffMs });
@@ -77,7 +77,7 @@ export class MessageQueue {
   async *events(signal: AbortSignal): AsyncGenerator<{ atMs: number; dueMs: number }, void, undefined> {
     const feeds = await internalsOf(this.#store.client).feeds?.();
     if (feeds === undefined) return;
-    // With `canPoll`, the feed stays silent on store versions that it could crash.
+    // With `canPoll`, no feed is opened on TiKV versions that it could crash.
     const reader = await feeds.startReader(
       [toRange({ prefix: this.#prefix })],
       { signal, canPoll: true },
@@ -170,7 +170,7 @@ function after(ts: Timestamp, ms: number): bigint {
   return BigInt(Math.ceil(physicalMsOf(ts) + ms));
 }
 
-/** How long a message stays with a listener that has stopped renewing. */
+/** The lease duration: how long a crashed listener keeps a message. */
 export const LEASE_MS = 15_000;
 const KEY = tuple<MessageKey>();
 const MESSAGE = structured<Stored>();

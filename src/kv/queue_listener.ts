@@ -114,7 +114,7 @@ export class QueueListener {
       rescan.lastAt = this.#clock.now();
       fromMs = Math.max(fromMs - rescan.backMs, 0);
     }
-    // A write that is announced during the poll lowers it again.
+    // A local write during the poll lowers it again.
     this.#floorMs = Infinity;
     const range = { fromMs, aheadMs, limit: MAX_RUNNING - this.#deliveries.size };
     const poll = await retrying(this.#task("Polling a KV queue"), () => this.#store.queue.poll(range));

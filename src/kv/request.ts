@@ -1,33 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
-// What is read and written, in bytes.
+// Byte-level KV requests, shared by the in-process API and the KV Connect server.
 
 import type { ExpiryOptions } from "../expiry/types.ts";
 
-/** A value in bytes. */
+/** An encoded value. */
 export interface KvData {
   /** One of `ENCODING`. */
   readonly encoding: number;
   readonly data: Uint8Array;
 }
 
-/** A value and the transaction that has written it. */
+/** A stored value with its versionstamp. */
 export interface KvRow extends KvData {
-  /** A timestamp taken during that transaction. */
+  /** A timestamp taken during the writing transaction. */
   readonly stamp: bigint;
 }
 
-/** A change that needs to know the value before it. */
+/** A read-modify-write mutation. */
 export interface Calculation {
   readonly type: "sum" | "min" | "max";
   readonly value: KvData;
-  /** Bounds of a sum of numbers or bigints, as V8 writes them; empty for none. */
+  /** V8-serialized bounds of a number or bigint sum; empty if unbounded. */
   readonly least?: Uint8Array | undefined;
   readonly most?: Uint8Array | undefined;
-  /** Whether a sum outside the bounds is the bound, and not an error. */
+  /** Clamps an out-of-bounds sum instead of failing. */
   readonly isClamped?: boolean | undefined;
 }
 
-/** A part of the keys. */
 export interface ReadRange {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
@@ -35,20 +34,18 @@ export interface ReadRange {
   readonly reverse?: boolean | undefined;
 }
 
-/** A row with its key. */
 export interface KeyedRow {
   readonly key: Uint8Array;
   readonly row: KvRow;
 }
 
-/** What must be so for a write to happen. */
+/** A precondition of an atomic write. */
 export interface Check {
   readonly key: Uint8Array;
-  /** The versionstamp in 10 bytes; undefined where there must be no entry. */
+  /** The expected 10-byte versionstamp; undefined if the key must not exist. */
   readonly versionstamp: Uint8Array | undefined;
 }
 
-/** A change of one key. */
 export type Mutation =
   & { readonly key: Uint8Array }
   & (
@@ -56,25 +53,23 @@ export type Mutation =
       readonly type: "set";
       readonly value: KvData;
       readonly expiry?: ExpiryOptions | undefined;
-      /** Whether the versionstamp follows the key, as a string. */
+      /** Appends the versionstamp to the key as a string part. */
       readonly isStamped?: boolean | undefined;
     }
     | { readonly type: "delete" }
     | Calculation
   );
 
-/** A message of a queue. */
+/** A queue message. */
 export interface Message {
   readonly payload: Uint8Array;
-  /** How long it waits before it is delivered. */
   readonly delayMs: number;
-  /** Entries that get the payload when the last attempt to deliver it has failed. */
+  /** Keys that receive the payload if the last delivery attempt fails. */
   readonly keysIfUndelivered: readonly Uint8Array[];
-  /** The waits between attempts; undefined for the usual ones. */
+  /** Retry delays; undefined for the default schedule. */
   readonly backoffMs?: readonly number[] | undefined;
 }
 
-/** Everything that happens at once, or not at all. */
 export interface AtomicWrite {
   readonly checks: readonly Check[];
   readonly mutations: readonly Mutation[];

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// How watches and queue listeners outlast failures.
 
 import { internalsOf } from "../client/internals.ts";
 import { retrying, type Task } from "../client/retrying.ts";
@@ -12,7 +11,7 @@ export async function following(task: Task, follow: () => Promise<void>): Promis
   try {
     await retrying(task, follow);
   } catch (error) {
-    // Stores before TiKV 7.5 have no feed, nor have some ranges of API version 1.
+    // There is no change feed before TiKV 7.5, or for some ranges in API version 1.
     if (error instanceof RangeError || ["unsupported", "closed"].includes(kindOf(error))) return;
     internalsOf(task.client).warn(`${task.name} failed; falling back to polling`, error);
   }

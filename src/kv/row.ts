@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What is stored for a key. `mod.ts` promises the bytes.
+// The storage format of KV values, specified in `mod.ts`.
 
 import { concatBytes } from "../bytes/concat.ts";
 import { hex, parseHex } from "../bytes/hex.ts";
@@ -12,7 +12,7 @@ import { KvU64 } from "./u64.ts";
 import { decodeV8 } from "./v8_read.ts";
 import { encodeV8 } from "./v8_write.ts";
 
-/** How the bytes of a value are to be read. The numbers are those of the KV Connect protocol. */
+/** Value encodings, numbered as in the KV Connect protocol. */
 export const ENCODING = { v8: 1, u64: 2, bytes: 3 } as const;
 
 export type { KvData, KvRow };
@@ -33,7 +33,7 @@ export const ROW: Codec<KvRow> = {
   },
 };
 
-/** Packs a value as it is stored and as it travels. */
+/** Encodes a value for storage and for KV Connect. */
 export function packValue(value: unknown, blobReads?: Promise<void>[]): KvData {
   const u64 = KvU64.valueOf(value);
   if (u64 !== undefined) return packU64(u64);
@@ -42,21 +42,18 @@ export function packValue(value: unknown, blobReads?: Promise<void>[]): KvData {
   return { encoding: ENCODING.v8, data: encodeV8(value, blobReads) };
 }
 
-/** Packs an unsigned integer of 64 bits. */
 export function packU64(value: bigint): KvData {
   const view = new DataView(new ArrayBuffer(8));
   view.setBigUint64(0, value, true);
   return { encoding: ENCODING.u64, data: new Uint8Array(view.buffer) };
 }
 
-/** Reads what {@linkcode packValue} has made. */
 export function unpackValue({ encoding, data }: KvData): unknown {
   if (encoding === ENCODING.u64) return new KvU64(unpackU64(data));
-  // A copy: the caller may write into it, or keep it for long.
+  // Copied, because the caller may modify or retain it.
   return encoding === ENCODING.bytes ? new Uint8Array(data) : decodeV8(data);
 }
 
-/** Reads an unsigned integer of 64 bits. */
 export function unpackU64(data: Uint8Array): bigint {
   if (data.length !== 8) {
     throw new RangeError(`A KvU64 must have 8 bytes: received ${data.length}`);
@@ -64,12 +61,12 @@ export function unpackU64(data: Uint8Array): bigint {
   return new DataView(data.buffer, data.byteOffset, 8).getBigUint64(0, true);
 }
 
-/** A versionstamp as text: 20 digits, whose order is that of the stamps. */
+/** Formats a versionstamp as 20 hex digits, which sort in stamp order. */
 export function stampText(stamp: bigint): string {
   return hex(stampBytes(stamp)) + "0000";
 }
 
-/** A versionstamp in 10 bytes. */
+/** Returns the 10-byte form of a versionstamp. */
 export function versionstampOf(stamp: bigint): Uint8Array {
   return parseHex(stampText(stamp));
 }

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The key range of a list, and cursors into it.
 
 import { compareBytes, startsWith } from "../bytes/compare.ts";
 import { concatBytes } from "../bytes/concat.ts";
@@ -55,7 +54,7 @@ export function cursorOf(selection: Selection, key: Uint8Array): string {
   return btoa(String.fromCharCode(...bytes)).replaceAll("+", "-").replaceAll("/", "_");
 }
 
-/** The key that a cursor stands for. */
+/** Decodes a cursor into its key. */
 export function keyOfCursor(selection: Selection, cursor: string): Uint8Array {
   let bytes: Uint8Array;
   try {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The database in bytes, as the interface in this process and the server both use it.
+// The byte-level KV database, used by both the in-process API and the KV Connect server.
 
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import { compareBytes, startsWith } from "../bytes/compare.ts";
@@ -17,10 +17,10 @@ import { MessageQueue } from "./queue.ts";
 import type { AtomicWrite, KeyedRow, ReadRange } from "./request.ts";
 import { type KvEntries, type KvRow, ROW } from "./row.ts";
 
-/** Reads of one moment. */
+/** Reads at one snapshot. */
 export interface KvView {
   read(ranges: readonly ReadRange[]): Promise<KeyedRow[][]>;
-  /** Rows by their keys, in the order of these. */
+  /** Returns the rows in the order of `keys`. */
   get(keys: readonly Uint8Array[]): Promise<(KvRow | undefined)[]>;
 }
 
@@ -62,7 +62,7 @@ export class KvStore {
     return writes.settled([...writes.keys()].filter((topic) => from <= topic && topic < to));
   }
 
-  /** A key as TiKV has it. */
+  /** Returns the full TiKV key. */
   storedKey(key: Uint8Array): Uint8Array {
     return concatBytes(this.#prefix, key);
   }
@@ -72,7 +72,7 @@ export class KvStore {
     return new SnapshotView(this.entries.in(await this.local.snapshot(maxAgeMs)));
   }
 
-  /** Reads ranges of one moment. */
+  /** Reads ranges from one snapshot. */
   async read(ranges: readonly ReadRange[]): Promise<KeyedRow[][]> {
     const [only] = ranges;
     if (only === undefined || ranges.length > 1 || !isPoint(only)) {
@@ -83,15 +83,14 @@ export class KvStore {
     return [row === undefined ? [] : [{ key: only.start, row }]];
   }
 
-  /** Reads one entry, for which no timestamp has to be asked for. */
+  /** Reads one entry, usually without a TSO request. */
   async get(key: Uint8Array): Promise<KvRow | undefined> {
     return await this.entries.get(this.client, key);
   }
 
   /**
-   * Writes everything, or nothing when a check fails. Resolves to the stamp of the write.
-   *
-   * A write whose answer was lost is asked for: it is done once, or it fails.
+   * Commits atomically and returns the versionstamp, or undefined if a check fails. After a lost response the
+   * write queue queries the transaction status, so the write is never applied twice.
    */
   async write(write: AtomicWrite): Promise<Timestamp | undefined> {
     const bytes = checkWrite(write);
@@ -147,7 +146,7 @@ class SnapshotView implements KvView {
   }
 }
 
-/** Whether there is room for one key only. */
+/** Whether the range contains exactly one key. */
 function isPoint({ start, end }: ReadRange): boolean {
   return end.length === start.length + 1 && end[start.length] === 0 && startsWith(end, start);
 }

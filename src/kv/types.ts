@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// The interface of a KV database, as the runtime that has one built in declares it. `Kv` and that one can stand for
-// each other.
+// The public KV types. `Kv` and `Deno.Kv` are assignable to each other.
 
 import type { KeyInput } from "../bytes/utf8.ts";
 
 /** A part of a key. Bytes come before strings, then bigints, numbers and booleans. */
 export type KvKeyPart = Uint8Array | string | number | bigint | boolean | symbol;
 
-/** A key: its parts, from the outermost on. */
+/** A key: a sequence of parts, most significant first. */
 export type KvKey = readonly KvKeyPart[];
 
 /** Reads are strong, except that an "eventual" `getMany()` may miss other clients' writes of the last second. */
@@ -64,11 +63,11 @@ export interface KvListIterator<T> extends AsyncIterableIterator<KvEntry<T>, und
 export interface AtomicCheck {
   /** The key to check. */
   key: KvKey;
-  /** The versionstamp that it must have, or null where there must be no entry. */
+  /** The expected versionstamp, or null if the key must not exist. */
   versionstamp: string | null;
 }
 
-/** A change of one key. */
+/** A mutation of one key. */
 export type KvMutation =
   & { key: KvKey }
   & (
@@ -79,7 +78,7 @@ export type KvMutation =
     | { type: "min"; value: { readonly value: bigint } }
   );
 
-/** How a message is delivered. */
+/** Delivery options of a message. */
 export interface KvEnqueueOptions {
   /** Milliseconds until it is delivered, up to 30 days. @default {0} */
   delay?: number | undefined;
@@ -92,7 +91,7 @@ export interface KvEnqueueOptions {
 /** A committed write. */
 export interface KvCommitResult {
   ok: true;
-  /** The versionstamp that its entries have. */
+  /** The versionstamp of the written entries. */
   versionstamp: string;
 }
 
@@ -151,14 +150,14 @@ export interface Kv extends Disposable {
   listenQueue(handler: (value: any) => Promise<void> | void): Promise<void>;
   /** Starts an atomic operation. */
   atomic(): AtomicOperation;
-  /** The state of up to ten entries, now and whenever one of them has changed. */
+  /** Streams the state of up to ten entries: initially, and whenever one changes. */
   watch<T extends readonly unknown[]>(
     keys: readonly [...{ [K in keyof T]: KvKey }],
     options?: { raw?: boolean | undefined },
   ): ReadableStream<{ [K in keyof T]: KvEntryMaybe<T[K]> }>;
   /** Stops watches, queue listeners and the sweeper. The client stays open. */
   close(): void;
-  /** As the last part of the key of a `set()`, it stands for the versionstamp of the commit. */
+  /** Returns a placeholder for the commit's versionstamp, to use as the last key part in `set()`. */
   commitVersionstamp(): symbol;
 }
 

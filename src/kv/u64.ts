@@ -3,7 +3,10 @@
 import { nameOf } from "../bytes/utf8.ts";
 import { nativeClasses } from "./native.ts";
 
-/** An unsigned 64-bit integer, for `sum()`, `min()` and `max()`. Where `Deno.KvU64` exists, instances are of both. */
+/**
+ * An unsigned 64-bit integer, for `sum()`, `min()` and `max()`. Where `Deno.KvU64` exists, instances belong
+ * to both classes.
+ */
 export class KvU64 {
   /** From 0 to 2^64 - 1. */
   readonly value: bigint;
@@ -37,7 +40,9 @@ export class KvU64 {
     return String(this.value);
   }
 
-  /** The number of a `KvU64`, also of one of the runtime or of another package; undefined for anything else. */
+  /**
+   * Returns the value of a `KvU64`, including one from the runtime or another package; otherwise undefined.
+   */
   static valueOf(value: unknown): bigint | undefined {
     if (typeof value !== "object" || value === null || !("value" in value)) return undefined;
     const isOne = value instanceof KvU64 || /^_?KvU64$/.test(value.constructor?.name);

@@ -30,7 +30,7 @@ interface NodeCrypto {
   ): { toCryptoKey?(algorithm: object, extractable: boolean, usages: readonly string[]): CryptoKey };
 }
 
-/** The record of a storable platform object. `reserve` returns the buffer that stands for a blob's contents. */
+/** The record of a storable platform object. `reserve` returns the buffer reserved for a blob's contents. */
 export function toHostRecord(value: object, reserve: (blob: Blob) => ArrayBuffer): HostRecord | undefined {
   if (value instanceof DOMException) {
     return { type: "DOMException", message: value.message, name: value.name, stack: value.stack };

@@ -17,7 +17,7 @@ import {
   VIEW_KINDS,
 } from "./v8_tags.ts";
 
-/** Reads a value as V8 writes it. What nothing that can be stored has is a `codec` error. */
+/** Deserializes a value in V8's format. Corrupt or unsupported input is a `codec` error. */
 export function decodeV8(bytes: Uint8Array): unknown {
   try {
     return new V8Reader(bytes).value();
@@ -190,7 +190,7 @@ class V8Reader {
 
   #bigInt(): bigint {
     const bits = this.#in.varint32();
-    // As text: to put it together by shifts takes most of a second for the largest.
+    // Parse hex: assembling the largest bigint with shifts takes almost a second.
     const value = BigInt(`0x0${hex(this.#take(bits >>> 1).slice().reverse())}`);
     return bits % 2 === 1 ? -value : value;
   }
@@ -203,7 +203,7 @@ class V8Reader {
 
   #array(): unknown[] {
     const length = this.#in.varint32();
-    // A damaged length must not take the memory of the process: holes take none.
+    // Keep the array sparse, so that a corrupt length cannot exhaust memory.
     const array: unknown[] = [];
     array.length = length;
     return this.#keep(array);
@@ -221,7 +221,7 @@ class V8Reader {
       const key = this.#readTagged(next);
       if (typeof key !== "string" && typeof key !== "number") throw unreadable("a property has no name");
       const value = this.#read();
-      // Not by assignment, for which "__proto__" is no property.
+      // Assigning to "__proto__" would set the prototype.
       Object.defineProperty(object, key, { value, writable: true, enumerable: true, configurable: true });
     }
   }
@@ -230,7 +230,7 @@ class V8Reader {
     return this.#viewOf(this.#keep(this.#take(length).slice().buffer));
   }
 
-  /** Memory is followed by the view of it, if it is there for one. */
+  /** Reads the view that may follow an `ArrayBuffer`. */
   #viewOf(buffer: ArrayBuffer): unknown {
     if (this.#bytes[this.#in.pos] !== TAG.arrayBufferView) return buffer;
     this.#in.pos++;
@@ -272,7 +272,7 @@ class V8Reader {
 
 function textOf(units: Uint8Array | Uint16Array): string {
   let text = "";
-  // An engine takes only so many arguments.
+  // Engines limit the number of call arguments.
   for (let at = 0; at < units.length; at += 4_096) {
     text += String.fromCharCode(...units.subarray(at, at + 4_096));
   }
@@ -283,7 +283,7 @@ function unreadable(why: string, cause?: unknown): TikvError {
   return new TikvError("codec", `Stored value is unreadable: ${why}`, { cause });
 }
 
-/** Older ones are from before there was anything to store such values in. */
+/** Older format versions predate Deno KV. */
 const OLDEST = 13;
 const FIRST_WITH_VIEW_FLAGS = 14;
 const ERROR_FIELDS: ReadonlyMap<number, string> = new Map([

@@ -1,14 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// The tags of V8's serialization of values, as far as values that can be stored have them.
-//
-// The format has to be known here because not every runtime can write it, and every one has to read what another has
-// stored.
-//
-// See V8, src/objects/value-serializer.cc, version 15 of the format.
+// Tags of V8's serialization format (`src/objects/value-serializer.cc`, version 15), for storable values. The
+// format is implemented here because not every runtime provides it, and each must read what the others store.
 
-/** The version that is written, which the engines of all runtimes in use read. */
+/** The version written, which every supported runtime can read. */
 export const V8_VERSION = 15;
-/** The newest one that is read. Deno 2.9.6 stores it; all that can be stored has the same bytes there. */
+/** The newest version read. Deno 2.9.6 writes it; storable values are encoded identically. */
 export const NEWEST_V8_VERSION = 16;
 
 export const TAG = {
@@ -49,23 +45,25 @@ export const TAG = {
   arrayBufferView: 0x56, // V
   error: 0x72, // r
   hostObject: 0x5c, // \
-  /** Our own. V8 rejects an unknown tag with an exception, whereas an unknown host object crashes Deno. */
+  /**
+   * A private tag. V8 rejects an unknown tag with an exception, whereas an unknown host object crashes Deno.
+   */
   inlineBlob: 0x7f,
 } as const;
 
-/** Begins a host object of Deno. One of Node begins with an index into {@linkcode NODE_VIEWS}. */
+/** The first varint of a Deno host object. Node's is an index into {@linkcode NODE_VIEWS}. */
 export const DENO_HOST_OBJECT = 0xffff_ffff;
-/** The letters of the views that Node's `v8.serialize()` writes as host objects. The second B is `Buffer`. */
+/** The tags of the views that Node's `v8.serialize()` writes as host objects. The second B is `Buffer`. */
 export const NODE_VIEWS = "bBCwWdDfF?BqQh";
 /** Flags of a view of a resizable buffer. */
 export const VIEW_FLAG = { tracksLength: 1, isResizable: 2 } as const;
 
-/** What an error has, each behind its letter. */
+/** The tags of an error's fields. */
 export const ERROR_TAG = { message: 0x6d, cause: 0x63, stack: 0x73, end: 0x2e } as const;
 
 type ErrorMaker = new (message?: string) => Error;
 
-/** The letters of errors of a kind; one without is an `Error`. */
+/** Error subclass tags; an untagged error is an `Error`. */
 export const ERROR_KINDS: ReadonlyMap<number, ErrorMaker> = new Map<number, ErrorMaker>([
   [0x45, EvalError], // E
   [0x52, RangeError], // R
@@ -77,7 +75,7 @@ export const ERROR_KINDS: ReadonlyMap<number, ErrorMaker> = new Map<number, Erro
 
 type ViewMaker = new (buffer: ArrayBuffer, byteOffset: number, length?: number) => ArrayBufferView;
 
-/** The letters of views of an `ArrayBuffer`, with the bytes of an element. */
+/** `ArrayBufferView` tags, with their element sizes. */
 export const VIEW_KINDS: ReadonlyMap<number, { readonly make: ViewMaker; readonly elementBytes: number }> =
   new Map(
     ([
@@ -99,5 +97,5 @@ export const VIEW_KINDS: ReadonlyMap<number, { readonly make: ViewMaker; readonl
     ) => [letter, { make: make as ViewMaker, elementBytes }]),
   );
 
-/** The flags of a regular expression, from the lowest bit on; the seventh has no letter. */
+/** RegExp flags by bit; bit 6 has no letter. */
 export const REG_EXP_FLAGS: readonly string[] = ["g", "i", "m", "y", "u", "s", "", "d", "v"];

@@ -85,7 +85,7 @@ class V8Writer {
 
   #bigInt(tag: number, value: bigint): void {
     const words: bigint[] = [];
-    // As text, which a large one is taken apart from in a tenth of the time.
+    // Splitting hex digits is ten times faster than shifting a large bigint.
     const digits = value === 0n ? "" : value.toString(16).replace("-", "");
     for (let end = digits.length; end > 0; end -= 16) {
       words.push(BigInt(`0x${digits.slice(Math.max(end - 16, 0), end)}`));
@@ -105,7 +105,7 @@ class V8Writer {
     }
     const units = new DataView(new ArrayBuffer(value.length * 2));
     for (let i = 0; i < value.length; i++) units.setUint16(i * 2, value.charCodeAt(i), true);
-    // Engines read the units in place, from an even position.
+    // V8 reads two-byte strings in place, so they must be aligned.
     const lengthBytes = Math.ceil((32 - Math.clz32(units.byteLength)) / 7);
     if ((this.#out.length + 1 + lengthBytes) % 2 === 1) this.#tag(TAG.padding);
     this.#tag(TAG.twoByteString);
@@ -171,7 +171,7 @@ class V8Writer {
 
   #array(value: readonly unknown[]): void {
     const keys = Object.keys(value);
-    // One without holes has its elements first, and then what else it has.
+    // A dense array is written as its elements, followed by its other properties.
     const isDense = keys.length >= value.length &&
       (value.length === 0 || keys[value.length - 1] === `${value.length - 1}`);
     this.#tag(isDense ? TAG.denseArray : TAG.sparseArray);
@@ -205,7 +205,7 @@ class V8Writer {
     const { buffer, byteOffset, byteLength } = "readUInt8" in value
       ? new Uint8Array(new Uint8Array(value.buffer, value.byteOffset, value.byteLength))
       : value;
-    // A view follows its memory, which has the number before.
+    // A view is written after its buffer, and gets the next object ID.
     this.#object(buffer);
     this.#ids.set(value, this.#ids.size);
     this.#tag(TAG.arrayBufferView);

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Answers the requests of the KV Connect protocol. Nothing is kept between two of them, so any number of servers may
-// answer for one database.
+// The KV Connect request handler. It is stateless, so any number of servers can serve one database.
 
 import { systemClock } from "../async/clock.ts";
 import { concatBytes, joinBytes } from "../bytes/concat.ts";
@@ -58,13 +57,13 @@ export function createKvHandler(
       if (error instanceof TypeError || error instanceof RangeError) return textResponse(400, error.message);
       internalsOf(client).warn("A KV Connect request failed", error);
       if (!TikvError.is(error)) throw error;
-      // Whoever gets a 503 sends the same again, which a write that may have happened must not meet.
+      // Clients retry a 503, so an undetermined write must get a 400.
       return textResponse(FINAL.has(error.kind) ? 400 : 503, error.message);
     }
   };
 }
 
-/** Answers those who may not come in, by what a request begins with: nobody else can have a body kept. */
+/** Rejects unauthorized requests by their headers, before any body is buffered. */
 export function createKvGuard(
   accessToken: KvHandlerOptions["accessToken"],
 ): (head: Pick<Request, "method" | "headers">) => Response | undefined {
@@ -86,7 +85,7 @@ interface Plan {
   readonly databaseId: string;
 }
 
-/** An answer that is no success. */
+/** An error that becomes an HTTP error response. */
 class Refusal extends Error {
   readonly status: number;
 
@@ -132,7 +131,7 @@ async function answer(plan: Plan, request: Request): Promise<Response> {
   }
 }
 
-/** The token that the caller has shown. */
+/** Verifies the bearer token and returns it. */
 function authorize(
   tokens: readonly Uint8Array[],
   { method, headers }: Pick<Request, "method" | "headers">,
@@ -145,7 +144,7 @@ function authorize(
     throw new Refusal(401, 'Missing access token: expected "authorization: Bearer" and a token');
   }
   const bytes = utf8Encode(shown.toWellFormed());
-  // All are compared to their end: the time says nothing of them.
+  // Compare every token in constant time, to avoid a timing side channel.
   if (tokens.map((token) => isSame(token, bytes)).includes(true)) return shown;
   throw new Refusal(401, "Invalid access token");
 }
@@ -156,11 +155,11 @@ function isSame(token: Uint8Array, shown: Uint8Array): boolean {
   return difference === 0;
 }
 
-/** The whole body, of which no more is kept than the largest message needs. */
+/** Reads the body, up to the size limit. */
 async function bodyOf(request: Request): Promise<Uint8Array> {
   const parts: Uint8Array[] = [];
   let length = 0;
-  // Whoever leaves early cancels the rest.
+  // Leaving the loop early cancels the stream.
   for await (const part of request.body ?? []) {
     length += part.length;
     if (length > MOST_BODY_BYTES) {
@@ -171,7 +170,7 @@ async function bodyOf(request: Request): Promise<Uint8Array> {
   return joinBytes(parts);
 }
 
-/** Where the data is, and for how long the caller may believe it. */
+/** Handles the metadata exchange, which returns the data endpoint and its expiry time. */
 async function metadata(
   { databaseId }: Plan,
   { request, pathname, token }: {
@@ -213,7 +212,7 @@ function supportedVersions(text: string): readonly unknown[] {
   }
 }
 
-/** A stream of states, with a sign of life where there is none for long. */
+/** Streams the states of the keys, with empty keepalive frames while idle. */
 function watch({ store }: Plan, keys: readonly Uint8Array[], signal: AbortSignal): Response {
   checkWatch(keys);
   const end = new AbortController();
@@ -267,15 +266,15 @@ function tokensOf(accessToken: unknown): readonly Uint8Array[] {
   });
 }
 
-/** The same for each server of a database, and another one for another database. */
+/** Derives a stable ID from the cluster and the prefix, so that all servers of a database agree. */
 function databaseIdOf(clusterId: bigint, prefix: Uint8Array): string {
   const digits = [clusterId, crc64(prefix)].map((part) => part.toString(16).padStart(16, "0")).join("");
-  // A UUID of version 8 has bits of its maker's choice.
+  // Version 8 UUIDs have an application-defined layout.
   const id = `${digits.slice(0, 12)}8${digits.slice(13, 16)}8${digits.slice(17)}`;
   return id.replace(/^(.{8})(.{4})(.{4})(.{4})(.{12})$/, "$1-$2-$3-$4-$5");
 }
 
-/** The largest write has 800 KiB, and names and numbers beside it. */
+/** The largest write is 800 KiB plus protobuf overhead. */
 export const MOST_BODY_BYTES: number = 2 * 1024 * 1024;
 const DATA_PATH = "/v2";
 const METADATA_MS = 86_400_000;

@@ -13,22 +13,20 @@ import * as wire from "../../gen/denokv/datapath_pb.ts";
 import type { AtomicWrite, Check, KeyedRow, Mutation, ReadRange } from "../kv/request.ts";
 import { ENCODING, type KvData, type KvRow, versionstampOf } from "../kv/row.ts";
 
-/** Reads a `SnapshotRead`. */
 export function readSnapshotRead(bytes: Uint8Array): ReadRange[] {
   return decode(wire.SnapshotReadSchema, bytes).ranges;
 }
 
-/** Writes a `SnapshotReadOutput`. */
 export function writeSnapshotReadOutput(ranges: readonly (readonly KeyedRow[])[]): Uint8Array {
   return encode(wire.SnapshotReadOutputSchema, {
     ranges: ranges.map((rows) => ({ values: rows.map(entryOf) })),
-    // A client that asks for strong reads accepts no others.
+    // A client that requests strong consistency rejects any other response.
     readIsStronglyConsistent: true,
     status: wire.SnapshotReadStatus.SR_SUCCESS,
   });
 }
 
-/** Reads an `AtomicWrite`, and how many messages for queues it has. */
+/** Decodes an `AtomicWrite`, and counts its enqueues. */
 export function readAtomicWrite(bytes: Uint8Array): AtomicWrite & { readonly messages: number } {
   const { checks, mutations, enqueues } = decode(wire.AtomicWriteSchema, bytes);
   return {
@@ -39,7 +37,7 @@ export function readAtomicWrite(bytes: Uint8Array): AtomicWrite & { readonly mes
   };
 }
 
-/** Writes an `AtomicWriteOutput`; without a stamp a check has failed. */
+/** Encodes an `AtomicWriteOutput`. An undefined stamp reports a failed check. */
 export function writeAtomicWriteOutput(stamp: bigint | undefined): Uint8Array {
   return encode(
     wire.AtomicWriteOutputSchema,
@@ -49,7 +47,6 @@ export function writeAtomicWriteOutput(stamp: bigint | undefined): Uint8Array {
   );
 }
 
-/** Reads a `Watch`. */
 export function readWatch(bytes: Uint8Array): Uint8Array[] {
   return decode(wire.WatchSchema, bytes).keys.map(({ key }) => key);
 }

@@ -59,7 +59,7 @@ export async function serveKv(client: Client, options: ServeKvOptions): Promise<
   const { host, port, tls, sweepEveryMs, ...handling } = SERVE.read("the options of the server", options);
   const handler = createKvHandler(client, handling);
   const guard = createKvGuard(handling.accessToken);
-  // Anybody can cause this warning, so it must not be able to flood the log.
+  // Unauthenticated clients can trigger this warning, so it is rate-limited.
   const warn = oncePer({ clock: systemClock, intervalMs: 60_000 }, internalsOf(client).warn);
   const listener = await listenWeb(handler, {
     host,

@@ -19,7 +19,6 @@ import { StatementReader, TransactionSource } from "../txn/transaction/reader.ts
 import type { ViewInternals } from "../txn/transaction/view.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 
-/** What a live query reads, and how. */
 export interface Query<T> {
   readonly client: Client;
   /** Sorted and disjoint. */

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// The feed reports every commit after its start at least once, in any order. A result is current as long as no such
-// row contradicts its read set. Where rows may have been missed or could not be judged, the reads are repeated.
+// The feed reports every commit after its start at least once, in any order. A result is current as long as
+// no such row contradicts its read set. Where rows may have been missed or could not be checked, the reads
+// are repeated.
 
 import { onAborted } from "../async/abort_listeners.ts";
 import type { Clock } from "../async/clock.ts";
@@ -29,7 +30,7 @@ export interface LiveResult<T> {
 export interface SharedQueryOptions<T> extends Query<T> {
   readonly feeds: () => Promise<FeedStart>;
   readonly minIntervalMs: number;
-  /** The last subscriber has left, or the query has failed. */
+  /** Called when the last subscriber leaves or the query fails. */
   readonly onEnd: () => void;
 }
 

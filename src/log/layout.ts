@@ -11,7 +11,7 @@ import type { Entry, Timestamp } from "../types.ts";
 
 /** A validated definition. */
 export interface LogLayout<V extends Codec<unknown>> {
-  /** Has the log's prefix and value codec. */
+  /** Holds the log's prefix and value codec. */
   readonly coding: Coding<ByteKeys, V>;
   readonly windowMs: number;
 }
@@ -23,10 +23,10 @@ export const ENTRIES: Uint8Array = Uint8Array.of(2);
 
 /** Precedes every entry. */
 export const FIRST_POSITION: string = "0".repeat(24);
-/** No entry follows it. */
+/** Follows every entry. */
 export const LAST_POSITION: string = "f".repeat(24);
 
-/** An option that is a position, or a timestamp that stands for its last position. */
+/** The schema of a position option. A timestamp selects its last position. */
 export const POSITION_OPTION: schema.Field<string | Timestamp, string> = schema.custom((name, value) => {
   if (typeof value === "bigint") return lastPositionAt(schema.timestamp.check(name, value));
   if (typeof value === "string" && /^[0-9a-f]{24}$/.test(value)) return value;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// An entry's key starts with the latest timestamp at which it can commit (`txn/transaction/stamp.ts`). Up to a
+// An entry's key starts with the latest timestamp at which it can commit (see `stampWrites()`). Up to a
 // snapshot's own timestamp the log is therefore complete and final.
 
 import { Pause } from "../async/pause.ts";
@@ -34,7 +34,6 @@ export interface StoredLog<V extends Codec<unknown>> {
   readonly prefix: Uint8Array;
 }
 
-/** Which entries are read. */
 export interface PageRequest extends CallOptions {
   readonly after: string | undefined;
   readonly limit: number;
@@ -83,7 +82,7 @@ export function followLog<V extends Codec<unknown>>(
   };
 }
 
-/** Deletes a page per transaction, together with the mark that tells readers what they can no longer read. */
+/** Deletes one page per transaction, and advances the trim marker by which readers detect missed entries. */
 export async function trimLog<V extends Codec<unknown>>(
   { client, prefix }: StoredLog<V>,
   { through, signal, timeoutMs }: CallOptions & { readonly through: string },

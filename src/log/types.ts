@@ -36,7 +36,7 @@ export interface LogEntry<T> {
 export interface LogFollowOptions {
   /** Starts after this position, or after the entries with a `ts` up to this. Defaults to the oldest entry. */
   readonly after?: string | Timestamp | undefined;
-  /** The prefix of the view, if the log is appended to on one. @default "" */
+  /** The prefix of the view that the log is appended through, if any. @default "" */
   readonly within?: KeyInput | undefined;
   /** The pause after reading the end of the log. @default {250} */
   readonly pollMs?: number | undefined;
@@ -56,7 +56,7 @@ export interface LogTrimOptions extends CallOptions, Pick<LogFollowOptions, "wit
   readonly through: string | Timestamp;
 }
 
-/** What reads and trims a log: a client of `connect()` or `connectTxn()`. */
+/** A client that can read and trim a log, from `connect()` or `connectTxn()`. */
 export type LogClient = Pick<TxnClient, "snapshot" | "transaction">;
 
 /** A log bound to a transaction. */
@@ -83,7 +83,10 @@ export interface Log<V extends Codec<unknown>> {
    */
   read(client: LogClient, options?: LogReadOptions): Promise<LogEntry<ValueOut<V>>[]>;
 
-  /** As {@linkcode Log.read}, without an end. Retries through outages, and reports them to the client's logger. */
+  /**
+   * Like {@linkcode Log.read}, but waits for new entries indefinitely. Retries through outages, and reports
+   * them to the client's logger.
+   */
   follow(client: LogClient, options?: LogFollowOptions): AsyncIterable<LogEntry<ValueOut<V>>>;
 
   /** Deletes the readable entries up to `through`, oldest first in several transactions. Returns their number. */

@@ -29,7 +29,7 @@ import type { LogWriter } from "./types.ts";
 /** Binds one definition to transactions, and checks the stored log once per client and prefix. */
 export class LogWriters<V extends Codec<unknown>> {
   readonly #layout: LogLayout<V>;
-  /** By the settings of a client, and the log's prefix. */
+  /** Keyed by the client's settings and the log's prefix. */
   readonly #checks = new WeakMap<object, Map<string, Promise<void>>>();
 
   constructor(layout: LogLayout<V>) {
