@@ -13,7 +13,7 @@ import process from "node:process";
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
 import { connect } from "../mod.ts";
-import { goProgram } from "../tools/go_program.ts";
+import { goProgram } from "../tools/native_programs.ts";
 import { runtimeName } from "./load.ts";
 import { growthOf, type Resources, resources } from "./resources.ts";
 

@@ -12,7 +12,7 @@ import { execFileSync } from "node:child_process";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { connect, type ConnectOptions } from "../mod.ts";
-import { goProgram } from "../tools/go_program.ts";
+import { goProgram } from "../tools/native_programs.ts";
 import * as run from "./contention_run.ts";
 import { type Load, p99Of, rateOf, type Result } from "./contention_run.ts";
 import {

@@ -3,7 +3,7 @@
 // interleaved rounds; prints a table of medians. See bench/README.md.
 
 import { parseArgs } from "node:util";
-import { goProgram } from "../tools/go_program.ts";
+import { goProgram } from "../tools/native_programs.ts";
 import type { RuntimeName } from "../tools/runtimes.ts";
 import { type BenchServer, startServer } from "./bench_process.ts";
 import { runBuffers } from "./buffer_run.ts";

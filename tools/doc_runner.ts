@@ -3,7 +3,7 @@
 import process from "node:process";
 import { inspect } from "node:util";
 import { Playground } from "../src/playground/mod.ts";
-import { ADDRESS_VARIABLE, brokenPromise } from "./doc_examples.ts";
+import { ADDRESS_VARIABLE, brokenPromise } from "./docs/examples.ts";
 
 /** Options of {@linkcode runExample}. */
 export interface ExampleRun {

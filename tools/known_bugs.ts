@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { changed, type KnownBug } from "../tests/known_bugs/known_bug.ts";
 import { KNOWN_BUGS } from "../tests/known_bugs/all.ts";
-import { parseJunit } from "./junit.ts";
+import { parseJunit } from "./gate/junit.ts";
 import { CACHE_DIR, ROOT } from "./runtimes.ts";
 
 const SOURCES = ["mod.ts", "src", "gen", "cli", "tests", "tools"];

@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { basename, join } from "node:path";
 import process from "node:process";
 import { promisify } from "node:util";
-import type { GoProgram } from "./go_program.ts";
+import type { GoProgram } from "./native_programs.ts";
 import { CACHE_DIR } from "./runtimes.ts";
 
 /** The first build compiles about 200 crates. */

@@ -76,4 +76,4 @@ jobs:
         if: failure()
         env:
           GH_TOKEN: ${{ github.token }}
-        run: npx --yes deno@2.9.6 run -A tools/file_finding.ts simulation.log
+        run: npx --yes deno@2.9.6 run -A tools/simulate/file_issue.ts simulation.log

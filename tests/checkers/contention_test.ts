@@ -12,7 +12,7 @@ import { CODECS, type Plan, SPLIT_KEY, VARIANTS } from "../../bench/contention_w
 import { type Client, connect, TikvError } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
-import { goProgram } from "../../tools/go_program.ts";
+import { goProgram } from "../../tools/native_programs.ts";
 import { restartStores } from "../contract/process_control.ts";
 import { until } from "../helpers/until.ts";
 

@@ -3,7 +3,7 @@
 
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { type GoProgram, goProgram } from "../../tools/go_program.ts";
+import { type GoProgram, goProgram } from "../../tools/native_programs.ts";
 import type { TxnRecord } from "../simulation/history.ts";
 import type { Look } from "../simulation/appends.ts";
 import { Judge } from "./checker.ts";

@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { goProgram } from "../../tools/go_program.ts";
+import { goProgram } from "../../tools/native_programs.ts";
 import { forEachSeed } from "../simulation/seeds.ts";
 import { Porcupine, type RawOperation } from "./porcupine.ts";
 import { rawHistory } from "./raw_workload.ts";

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { COMMANDS } from "../../cli/commands.ts";
 import { parseCommandLine } from "../../cli/parse.ts";
 import { VERSION } from "../../src/version.ts";
-import { CLI_REFERENCE, cliReference } from "../../tools/cli_reference.ts";
+import { CLI_REFERENCE, cliReference } from "../../tools/reference/commands_page.ts";
 import { tikvOk } from "../helpers/command_line.ts";
 
 test("every command has its own help, with its options and valid examples", async () => {
@@ -63,6 +63,6 @@ test("the command reference is up to date", async () => {
   assert.equal(
     await readFile(CLI_REFERENCE, "utf8"),
     cliReference(),
-    "run `deno run -A tools/cli_reference.ts`",
+    "run `deno run -A tools/reference/commands_page.ts`",
   );
 });

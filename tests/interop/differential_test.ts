@@ -10,7 +10,7 @@ import { connect } from "../../mod.ts";
 import type { ApiVersion, Client } from "../../mod.ts";
 import { hex } from "../../src/bytes/hex.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import { goProgram } from "../../tools/go_program.ts";
+import { goProgram } from "../../tools/native_programs.ts";
 import { clusterActions } from "./cluster_actions.ts";
 import { runGoSession } from "./go_session.ts";
 import { type Answered, type ClusterChanges, runWorkload } from "./workload.ts";

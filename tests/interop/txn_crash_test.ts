@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Interceptor } from "../../mod.ts";
-import { goProgram } from "../../tools/go_program.ts";
+import { goProgram } from "../../tools/native_programs.ts";
 import { until } from "../helpers/until.ts";
 import { abandon, ABANDONED, type Abandoned } from "./abandoned.ts";
 import { locksOf } from "./locks.ts";

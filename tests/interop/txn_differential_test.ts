@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
-import { goProgram } from "../../tools/go_program.ts";
+import { goProgram } from "../../tools/native_programs.ts";
 import { type PairOptions, startPair } from "./pair.ts";
 import { runTxnHistory } from "./txn_history.ts";
 import type { Answered } from "./workload.ts";

@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { goProgram } from "../../tools/go_program.ts";
+import { goProgram } from "../../tools/native_programs.ts";
 import { type PairOptions, startPair } from "./pair.ts";
 import { REGION_STARTS, type Scenario, type Stage } from "./scenario.ts";
 import { COMMIT_SCENARIOS } from "./scenarios_commit.ts";

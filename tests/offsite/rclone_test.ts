@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 import type { Timestamp } from "../../mod.ts";
 import { freeAddress } from "../../tools/cluster/ports.ts";
 import { poll } from "../../tools/cluster/poll.ts";
-import { goProgram } from "../../tools/go_program.ts";
+import { goProgram } from "../../tools/native_programs.ts";
 import { assertRan, startCli, stateOf, untilRestorable, world } from "../helpers/backup_world.ts";
 import { tikv } from "../helpers/command_line.ts";
 

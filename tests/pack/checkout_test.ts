@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { execute } from "../../tools/gate/execute.ts";
-import { projectPath } from "../../tools/lint_layers.ts";
+import { projectPath } from "../../tools/lint/layers.ts";
 import { runtimePackage, VERSIONS } from "../../tools/runtimes.ts";
 
 test("with core.autocrlf=true, Git checks files out unchanged", async () => {

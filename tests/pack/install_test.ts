@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { Playground } from "../../src/playground/mod.ts";
-import { markdownExamples } from "../../tools/doc_examples.ts";
+import { markdownExamples } from "../../tools/docs/examples.ts";
 import { pack } from "../../tools/pack/pack.ts";
 import { runtimeBinary } from "../../tools/runtimes.ts";
 import { assertBundleWithin, PROGRAMS } from "../edge/bundle_limits.ts";

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// The examples of the README and the manual, as Node and Bun run them. `tools/check_docs.ts` checks their types, and
+// The examples of the README and the manual, as Node and Bun run them. `tools/docs/main.ts` checks their types, and
 // runs them in Deno.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { markdownExamples, needsCluster, promisedOutput } from "../../tools/doc_examples.ts";
+import { markdownExamples, needsCluster, promisedOutput } from "../../tools/docs/examples.ts";
 import { runExample } from "../../tools/doc_runner.ts";
 import { openRecipe } from "./recipe.ts";
 

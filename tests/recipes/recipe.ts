@@ -6,7 +6,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
-import { type Example, fileOf, markdownExamples } from "../../tools/doc_examples.ts";
+import { type Example, fileOf, markdownExamples } from "../../tools/docs/examples.ts";
 import { until } from "../helpers/until.ts";
 
 const ROOT = join(import.meta.dirname ?? ".", "..", "..");

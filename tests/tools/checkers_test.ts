@@ -3,8 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Manifest, manifestProblems, type NpmFields } from "../../tools/check_manifests.ts";
-import { parseParity } from "../../tools/check_parity.ts";
+import { type Manifest, manifestProblems, type NpmFields } from "../../tools/pack/check_manifests.ts";
+import { parseParity } from "../../tools/parity/main.ts";
 import { idsOf, taggedTests } from "../../tools/parity/tagged_tests.ts";
 import {
   brokenPromise,
@@ -13,9 +13,9 @@ import {
   markdownExamples,
   needsCluster,
   promisedOutput,
-} from "../../tools/doc_examples.ts";
-import { anchorsOf, brokenLinks, missingFiles } from "../../tools/doc_links.ts";
-import { parseJunit } from "../../tools/junit.ts";
+} from "../../tools/docs/examples.ts";
+import { anchorsOf, brokenLinks, missingFiles } from "../../tools/docs/links.ts";
+import { parseJunit } from "../../tools/gate/junit.ts";
 
 const DENO: Manifest = {
   name: "@tikv/client",

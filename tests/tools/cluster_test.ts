@@ -37,7 +37,7 @@ async function standIns(env = (folder: string): object => ({ TIKV_BIN: folder })
     await writeFile(join(folder, name), `#!/usr/bin/env bash\n${script}\n`, { mode: 0o755 });
   }
   const run = (...args: string[]) =>
-    execute(Deno.execPath(), ["run", "-A", "tools/cluster.ts", ...args], {
+    execute(Deno.execPath(), ["run", "-A", "tools/cluster/main.ts", ...args], {
       env: {
         TIKV_STATE_DIR: folder,
         // The stand-in stores serve nothing, and the playground's HTTP API has no operators.

@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
-import { DASHBOARD_FILE, dashboardText } from "../../tools/dashboard.ts";
+import { DASHBOARD_FILE, dashboardText } from "../../tools/reference/dashboard.ts";
 
-test("the dashboard is what tools/dashboard.ts writes", async () => {
+test("the dashboard is what tools/reference/dashboard.ts writes", async () => {
   const written = await readFile(new URL(`../../${DASHBOARD_FILE}`, import.meta.url), "utf8");
-  assert.equal(written, dashboardText(), "run `deno run -A tools/dashboard.ts`");
+  assert.equal(written, dashboardText(), "run `deno run -A tools/reference/dashboard.ts`");
 });

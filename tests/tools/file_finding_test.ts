@@ -5,7 +5,7 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { test } from "node:test";
-import { findingIn } from "../../tools/file_finding.ts";
+import { findingIn } from "../../tools/simulate/file_issue.ts";
 
 const LOG = `seed 6: trace 1f, 20 requests
 \x1b[31mseed 7 FAILS: Error: "a" has 12 and \`13\`\x1b[0m
@@ -38,7 +38,7 @@ test("a fault that is known gets a comment, and one that is not an issue", async
       await writeFile(join(folder, "known"), JSON.stringify(known));
       await writeFile(asked, "");
       const { success } = await new Deno.Command(Deno.execPath(), {
-        args: ["run", "-A", "--no-check", "tools/file_finding.ts", join(folder, "log")],
+        args: ["run", "-A", "--no-check", "tools/simulate/file_issue.ts", join(folder, "log")],
         env: {
           PATH: `${folder}${delimiter}${Deno.env.get("PATH")}`,
           KNOWN: join(folder, "known"),

@@ -38,7 +38,7 @@ test("every test file belongs to a step", () => {
 });
 
 test("the nightly run repeats in every runtime what the gate runs in one or two", async () => {
-  const args = ["run", "-A", "tools/test_all.ts", "--full", "--list"];
+  const args = ["run", "-A", "tools/gate/main.ts", "--full", "--list"];
   const { text } = await execute(Deno.execPath(), args, { env: { TIKV_MATRIX: "full" } });
   const halves = ["contract in memory 1/2", "contract in memory 2/2"];
   for (const title of [...halves, "simulation", "simulator", "fault points", "Porcupine and Elle"]) {

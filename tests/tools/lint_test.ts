@@ -4,8 +4,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { wayBack } from "../../tools/import_graph.ts";
-import layers, { layerViolation } from "../../tools/lint_layers.ts";
-import style from "../../tools/lint_style.ts";
+import layers, { layerViolation } from "../../tools/lint/layers.ts";
+import style from "../../tools/lint/style.ts";
 
 const SPDX = "// SPDX-License-Identifier: Apache-2.0\n";
 

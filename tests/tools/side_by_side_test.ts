@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { nextTurn } from "../../src/async/clock.ts";
-import { type Job, runSideBySide } from "../../tools/side_by_side.ts";
+import { type Job, runSideBySide } from "../../tools/gate/scheduler.ts";
 
 /** Jobs that end when they are told to. */
 class Stage {

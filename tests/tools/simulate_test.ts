@@ -35,7 +35,7 @@ test("a seed leads to the same requests and answers in Deno, Bun and Node", asyn
 
 test("deno task simulate plays seeds, and refuses what it does not know", async () => {
   const simulate = (...args: string[]): ReturnType<typeof run> =>
-    run(Deno.execPath(), ["run", "-A", "--no-check", "tools/simulate.ts", ...args]);
+    run(Deno.execPath(), ["run", "-A", "--no-check", "tools/simulate/main.ts", ...args]);
   const seedsOf = ({ text }: { readonly text: string }): string[] => text.match(/^seed .*$/gm) ?? [];
   const played = await simulate("--seed", "5", "--seeds", "3", "--jobs", "3");
   assert.equal(played.code, 0, played.text);

@@ -6,7 +6,7 @@ import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { env } from "node:process";
 import { promisify } from "node:util";
-import { goProgram } from "../go_program.ts";
+import { goProgram } from "../native_programs.ts";
 
 /** The programs of a cluster. With unistore, one process serves all stores from memory. */
 export interface Binaries {

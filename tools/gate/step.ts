@@ -2,7 +2,7 @@
 // Runs steps concurrently, checks their prerequisites, and prints each step's counts and time.
 
 import { availableParallelism } from "node:os";
-import { type Job, runSideBySide } from "../side_by_side.ts";
+import { type Job, runSideBySide } from "./scheduler.ts";
 
 /** The test counts of a step. */
 export interface Outcome {

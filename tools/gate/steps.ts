@@ -6,7 +6,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { sharding } from "../../tests/helpers/shard.ts";
 import { goBinaries } from "../cluster/binaries.ts";
-import { goProgram } from "../go_program.ts";
+import { goProgram } from "../native_programs.ts";
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../runtimes.ts";
 import { adapterSuite, CONFIGURATIONS, contractSuite, runOnCluster } from "./cluster_steps.ts";
 import { execute } from "./execute.ts";
@@ -90,7 +90,7 @@ function install(name: string, runtimes: readonly RuntimeName[]): Step {
 
 function demo(runtime: RuntimeName): Step {
   const needs = [runtime === "node22" ? INSTALLED_OLD : INSTALLED];
-  return command(`demo (${runtime})`, [...SCRIPT_ARGUMENTS[runtime], "tools/demo.ts", "src/rpc"], {
+  return command(`demo (${runtime})`, [...SCRIPT_ARGUMENTS[runtime], "tools/demo/demo.ts", "src/rpc"], {
     runtime,
     needs,
   });
@@ -202,7 +202,7 @@ const CHECKS: readonly Step[] = [
   install(INSTALLED, ["bun", "node"]),
   command("API report", ["task", "api", "--check"]),
   // No test starts before the checks above have passed.
-  command("manifests", ["run", "-A", "tools/check_manifests.ts"], { isAlone: true }),
+  command("manifests", ["run", "-A", "tools/pack/check_manifests.ts"], { isAlone: true }),
 ];
 
 const QUICK_TESTS: readonly Step[] = [

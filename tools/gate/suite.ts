@@ -5,7 +5,7 @@ import { readdirSync, statSync } from "node:fs";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
-import { parseJunit } from "../junit.ts";
+import { parseJunit } from "./junit.ts";
 import { CACHE_DIR, runtimeBinary, type RuntimeName } from "../runtimes.ts";
 import { execute, ROOT } from "./execute.ts";
 import { FAILED, type Outcome, type Print, sum } from "./step.ts";

@@ -3,7 +3,7 @@
 
 import { basename, dirname } from "node:path";
 import ts from "typescript";
-import { anchorOf } from "../doc_links.ts";
+import { anchorOf } from "../docs/links.ts";
 import { basesOf, isHidden, type OptionType, optionTypes } from "./option_types.ts";
 
 /** Returns the Markdown for all options of the given entry point files. */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The VitePress configuration. VitePress loads this file in Node.
 
-import { anchorOf } from "../doc_links.ts";
+import { anchorOf } from "../docs/links.ts";
 
 /** What the build determines. */
 export interface SiteSettings {

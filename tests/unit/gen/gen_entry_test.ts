@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { DefinitionError, entryModule } from "../../../tools/gen_entry.ts";
+import { DefinitionError, entryModule } from "../../../tools/gen/entry_module.ts";
 
 const PIN = "module example.org/definitions\nversion v1.2.3\ndate 2026-01-02\n";
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Lint plugin: the rules of docs/contributing/style.md that a tool can check.
 
-import { projectPath } from "./lint_layers.ts";
+import { projectPath } from "./layers.ts";
 
 const SPDX = "// SPDX-License-Identifier: Apache-2.0";
 

@@ -2,8 +2,8 @@
 // Lint plugin: an import must stay in its folder or go to a lower layer, and must not form a cycle
 // (docs/contributing/architecture.md).
 
-import { resolveImport, wayBack } from "./import_graph.ts";
-import { ROOT } from "./runtimes.ts";
+import { resolveImport, wayBack } from "../import_graph.ts";
+import { ROOT } from "../runtimes.ts";
 
 /** The layer of each folder or file directly below `src/`. */
 const LAYER_OF: Readonly<Record<string, number>> = {
@@ -97,7 +97,7 @@ export function layerViolation(file: string, imported: string): string | undefin
   const fromLayer = LAYER_OF[fromFolder];
   const toLayer = LAYER_OF[toFolder];
   if (fromLayer === undefined) {
-    return `"${fromFolder}" has no layer: add it to tools/lint_layers.ts and the map`;
+    return `"${fromFolder}" has no layer: add it to tools/lint/layers.ts and the map`;
   }
   if (toLayer === undefined) return `"${fromFolder}" must not import "${to}", which stands beside the layers`;
   if (STRANGERS.has(`${fromFolder}>${toFolder}`)) return `"${fromFolder}/" must not import "${to}"`;

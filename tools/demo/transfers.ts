@@ -2,11 +2,11 @@
 // The demo's bank workload: concurrent transfers during region splits, leader transfers and lost responses.
 // The total balance must be the same in every snapshot.
 
-import { codec, connect, UndeterminedError } from "../mod.ts";
-import type { Client, CommitPath, Reader } from "../mod.ts";
-import { fault, Playground } from "../src/playground/mod.ts";
-import { SeededRandom } from "../src/testing/mod.ts";
-import type { Report } from "./demo_report.ts";
+import { codec, connect, UndeterminedError } from "../../mod.ts";
+import type { Client, CommitPath, Reader } from "../../mod.ts";
+import { fault, Playground } from "../../src/playground/mod.ts";
+import { SeededRandom } from "../../src/testing/mod.ts";
+import type { Report } from "./report.ts";
 
 const ACCOUNTS = 200;
 const START = 100n;

@@ -6,8 +6,8 @@
 import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { type NpmEntry, npmExports } from "./pack/manifest.ts";
-import { ROOT } from "./runtimes.ts";
+import { type NpmEntry, npmExports } from "./manifest.ts";
+import { ROOT } from "../runtimes.ts";
 
 /** The checked fields of deno.json and jsr.json. */
 export interface Manifest {

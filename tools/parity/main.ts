@@ -5,8 +5,8 @@
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join, relative } from "node:path";
 import { parseArgs } from "node:util";
-import { idsOf, type TaggedTest, taggedTests } from "./parity/tagged_tests.ts";
-import { ROOT } from "./runtimes.ts";
+import { idsOf, type TaggedTest, taggedTests } from "./tagged_tests.ts";
+import { ROOT } from "../runtimes.ts";
 
 const FILE = join(ROOT, "docs", "parity.md");
 

@@ -3,7 +3,7 @@
 // the others. `gen/compact_descriptors.ts` describes the format.
 
 import type { DescEnum, DescField, DescMessage, DescMethod, FileRegistry } from "@bufbuild/protobuf";
-import { DefinitionError } from "./gen_entry.ts";
+import { DefinitionError } from "./entry_module.ts";
 
 type Desc = DescMessage | DescEnum | DescMethod;
 
@@ -35,7 +35,7 @@ export function compactModule(registry: FileRegistry, names: Iterable<string>): 
     .sort()
     .map((file) => `import type * as ${namespaceOf(file)} from "./${file}_pb.ts";\n`);
   return [
-    "// SPDX-License-Identifier: Apache-2.0\n// Written by tools/gen.ts. Do not edit.\n",
+    "// SPDX-License-Identifier: Apache-2.0\n// Written by tools/gen/main.ts. Do not edit.\n",
     'import type { DescEnum } from "@bufbuild/protobuf";',
     `import { enumeration, list, map, message, method } from "./compact_descriptors.ts";\n${
       imports.join("")

@@ -3,12 +3,12 @@
 
 import { readdir, stat } from "node:fs/promises";
 import { basename, join, relative, sep } from "node:path";
-import { utf8Encode } from "../src/bytes/utf8.ts";
-import { rowAt } from "../cli/csv.ts";
-import { InputError, type Source, sourceOf, textOf } from "../cli/input.ts";
-import { jsonFault } from "../cli/json_fault.ts";
-import { faultIn, TextFault } from "../cli/records.ts";
-import { tableFormOf } from "../cli/table_form.ts";
+import { utf8Encode } from "../../src/bytes/utf8.ts";
+import { rowAt } from "../../cli/csv.ts";
+import { InputError, type Source, sourceOf, textOf } from "../../cli/input.ts";
+import { jsonFault } from "../../cli/json_fault.ts";
+import { faultIn, TextFault } from "../../cli/records.ts";
+import { tableFormOf } from "../../cli/table_form.ts";
 
 /** An input file cannot be loaded. */
 export class LoadError extends Error {}

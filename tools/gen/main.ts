@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Generates gen/ from proto/, and proto/ from the pinned Go module.
 //
-//   deno run -A tools/gen.ts                 proto/ and gen/ anew, at the version that is pinned
-//   deno run -A tools/gen.ts --pin VERSION   moves the pin first
-//   deno run -A tools/gen.ts --check         regenerates beside them and names what differs
+//   deno run -A tools/gen/main.ts                 proto/ and gen/ anew, at the version that is pinned
+//   deno run -A tools/gen/main.ts --pin VERSION   moves the pin first
+//   deno run -A tools/gen/main.ts --check         regenerates beside them and names what differs
 
 import { create, createFileRegistry, fromBinary, toBinary } from "@bufbuild/protobuf";
 import {
@@ -15,9 +15,9 @@ import {
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
-import { compactModule, usedNames } from "./gen_compact.ts";
-import { DefinitionError, entryModule } from "./gen_entry.ts";
-import { ROOT } from "./runtimes.ts";
+import { compactModule, usedNames } from "./compact_module.ts";
+import { DefinitionError, entryModule } from "./entry_module.ts";
+import { ROOT } from "../runtimes.ts";
 
 const GO_MODULE = join(ROOT, "tools", "proto");
 const PLUGIN = join(ROOT, "node_modules", "@bufbuild", "protoc-gen-es", "bin", "protoc-gen-es");
@@ -197,7 +197,7 @@ async function check(): Promise<number> {
     ...differences("gen", modules, await readTree(join(ROOT, "gen"))),
   ];
   for (const line of found) console.error(`gen: ${line}`);
-  if (found.length > 0) console.error('gen: run "deno run -A tools/gen.ts" and commit the result');
+  if (found.length > 0) console.error('gen: run "deno run -A tools/gen/main.ts" and commit the result');
   else console.log(`gen: ${definitions.size} definitions and ${modules.size} modules equal their source`);
   return found.length > 0 ? 1 : 0;
 }

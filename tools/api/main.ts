@@ -7,10 +7,10 @@ import { execFileSync } from "node:child_process";
 import { cp, readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { changesBetween, generatedChanges } from "./api/changes.ts";
-import { reportOf } from "./api/declarations.ts";
-import { syncFolder } from "./api/sync_folder.ts";
-import { ROOT } from "./runtimes.ts";
+import { changesBetween, generatedChanges } from "./changes.ts";
+import { reportOf } from "./declarations.ts";
+import { syncFolder } from "./sync_folder.ts";
+import { ROOT } from "../runtimes.ts";
 
 const REPORTS = join(ROOT, "tests/api");
 const CURRENT = join(REPORTS, "current");

@@ -9,10 +9,10 @@ import { existsSync } from "node:fs";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { PREREQUISITES } from "./gate/prerequisites.ts";
-import { type Outcome, runSteps, selectSteps, sum, summary } from "./gate/step.ts";
-import { ALL_STEPS, QUICK_STEPS } from "./gate/steps.ts";
-import { passedTests, REPORTS } from "./gate/suite.ts";
+import { PREREQUISITES } from "./prerequisites.ts";
+import { type Outcome, runSteps, selectSteps, sum, summary } from "./step.ts";
+import { ALL_STEPS, QUICK_STEPS } from "./steps.ts";
+import { passedTests, REPORTS } from "./suite.ts";
 
 const QUICK_RESULT = join(REPORTS, "quick.json");
 

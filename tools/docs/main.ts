@@ -12,9 +12,9 @@ import {
   markdownExamples,
   needsCluster,
   promisedOutput,
-} from "./doc_examples.ts";
-import { brokenLinks, missingFiles } from "./doc_links.ts";
-import { CACHE_DIR, ROOT } from "./runtimes.ts";
+} from "./examples.ts";
+import { brokenLinks, missingFiles } from "./links.ts";
+import { CACHE_DIR, ROOT } from "../runtimes.ts";
 
 const OUT = join(CACHE_DIR, "examples");
 

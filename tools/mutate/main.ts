@@ -6,12 +6,12 @@
 import { glob, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { SeededRandom } from "../src/testing/seeded_random.ts";
-import { compiling } from "./mutate/compiler.ts";
-import { isExplained } from "./mutate/explained.ts";
-import type { Job, Line, Run } from "./mutate/judge.ts";
-import { type Mutant, mutantsOf, switched } from "./mutate/mutants.ts";
-import { CACHE_DIR, ROOT, runtimeBinary } from "./runtimes.ts";
+import { SeededRandom } from "../../src/testing/seeded_random.ts";
+import { compiling } from "./compiler.ts";
+import { isExplained } from "./explained.ts";
+import type { Job, Line, Run } from "./worker.ts";
+import { type Mutant, mutantsOf, switched } from "./mutants.ts";
+import { CACHE_DIR, ROOT, runtimeBinary } from "../runtimes.ts";
 
 /** Worker processes; each needs one core. */
 const WORKERS = [0, 1];
@@ -83,7 +83,7 @@ function drawn(
 async function runJob(job: Job, path: string, onLine: (line: Line) => void): Promise<void> {
   await writeFile(path, JSON.stringify(job));
   const child = new Deno.Command(await runtimeBinary("node"), {
-    args: ["--no-warnings", "tools/mutate/judge.ts", path],
+    args: ["--no-warnings", "tools/mutate/worker.ts", path],
     cwd: ROOT,
     // Run one seed per simulation.
     env: { TIKV_SEED: "1", TIKV_SEEDS: "1", NODE_COMPILE_CACHE: join(CACHE_DIR, "compiled") },

@@ -3,7 +3,7 @@
 // runtime if needed.
 
 import { join } from "node:path";
-import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS, VERSIONS } from "./runtimes.ts";
+import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS, VERSIONS } from "../runtimes.ts";
 
 function isRuntime(name: string): name is RuntimeName {
   return name === "deno" || Object.hasOwn(VERSIONS, name);

@@ -4,13 +4,13 @@
 import { existsSync, realpathSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { type Binaries, tikvBinaries } from "./cluster/binaries.ts";
-import type { ClusterSpec } from "./cluster/config.ts";
-import { LocalCluster } from "./cluster/local_cluster.ts";
-import { contractSuite, runOnCluster, tikvSteps } from "./gate/cluster_steps.ts";
-import { type Outcome, runSteps, selectSteps, summary } from "./gate/step.ts";
-import { RUNTIMES } from "./gate/suite.ts";
-import { CACHE_DIR, runtimeBinary } from "./runtimes.ts";
+import { type Binaries, tikvBinaries } from "./binaries.ts";
+import type { ClusterSpec } from "./config.ts";
+import { LocalCluster } from "./local_cluster.ts";
+import { contractSuite, runOnCluster, tikvSteps } from "../gate/cluster_steps.ts";
+import { type Outcome, runSteps, selectSteps, summary } from "../gate/step.ts";
+import { RUNTIMES } from "../gate/suite.ts";
+import { CACHE_DIR, runtimeBinary } from "../runtimes.ts";
 
 const FOLDER = join(Deno.env.get("TIKV_STATE_DIR") ?? CACHE_DIR, "cluster");
 

@@ -4,14 +4,14 @@
 
 import { join } from "node:path";
 import process from "node:process";
-import { codec, connect } from "../mod.ts";
-import type { Client, ClientEvent, Raw } from "../mod.ts";
-import { Playground } from "../src/playground/mod.ts";
-import { SeededRandom } from "../src/testing/mod.ts";
-import { LoadError, type Row, rowsOf } from "./demo_rows.ts";
-import { Progress, Report } from "./demo_report.ts";
-import { TIMEOUTS, transfers } from "./demo_transfers.ts";
-import { ROOT } from "./runtimes.ts";
+import { codec, connect } from "../../mod.ts";
+import type { Client, ClientEvent, Raw } from "../../mod.ts";
+import { Playground } from "../../src/playground/mod.ts";
+import { SeededRandom } from "../../src/testing/mod.ts";
+import { LoadError, type Row, rowsOf } from "./rows.ts";
+import { Progress, Report } from "./report.ts";
+import { TIMEOUTS, transfers } from "./transfers.ts";
+import { ROOT } from "../runtimes.ts";
 
 const CHUNK = 256;
 const LOADERS = 8;
