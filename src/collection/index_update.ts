@@ -22,7 +22,6 @@ export class IndexUpdate {
   readonly #layout: AnyLayout;
   readonly #own: Uint8Array;
   readonly #wanted: Indexing;
-  readonly #isLive: boolean;
   readonly #options: UpdateOptions | undefined;
   readonly #reads: ReadCache;
   readonly #found = new Map<IndexRule, IndexEntry[]>();
@@ -41,7 +40,6 @@ export class IndexUpdate {
     this.#layout = layout;
     this.#own = own;
     this.#wanted = layout.index(own, next, maxKeyBytesOf(txn));
-    this.#isLive = next !== undefined;
     this.#options = options;
     this.#reads = new ReadCache(txn, options);
   }
@@ -119,21 +117,17 @@ export class IndexUpdate {
     if (value === undefined) return true;
     const own = this.#layout.ownerOf(rule, [], value);
     if (equalBytes(own, this.#own)) return true;
-    const encoded = this.#reads.get(this.#layout.keyOf(own));
-    if (encoded === undefined) return true;
-    // Without another entry as proof, the codec of another release may derive the value from the live owner.
-    const entry = this.#record(own, encoded).entryOf(rule);
-    return entry !== undefined && !equalBytes(entry.key, key) && this.#reads.has(entry);
+    const owner = this.#record(own, this.#reads.get(this.#layout.keyOf(own)));
+    const current = owner.entryOf(rule);
+    if (current === undefined) return !owner.fails(rule) && !hasEntry(owner.candidates, { key });
+    // Until the owner is indexed under its current value, this entry may be another codec's form of that value.
+    return !equalBytes(current.key, key) && this.#reads.has(current);
   }
 
   async #search(rule: IndexRule, old: StoredRecord): Promise<IndexEntry[]> {
     const layout = this.#layout;
     const isOpaque = old.isOpaque(rule);
-    const isOfRule = (entry: IndexEntry): boolean => entry.rule === rule;
-    // A leftover of a live record without a successor would keep its unique value taken.
-    const isCleared = rule.isUnique && this.#isLive && !this.#wanted.entries.some(isOfRule);
-    const isCustom = !layout.isPlain && layout.versioning === undefined;
-    const isRequired = (isOpaque || (isCustom && isCleared)) && old.candidates.some(isOfRule);
+    const isRequired = isOpaque && old.candidates.some((entry) => entry.rule === rule);
     // reindex() and migrate() cannot help a value that does not decode, so its search has no limit.
     const limit = isOpaque && !old.isDecodable ? Infinity : isRequired ? REQUIRED_ENTRIES : OPTIONAL_ENTRIES;
     const call = { signal: this.#options?.signal, timeoutMs: this.#options?.timeoutMs, limit: limit + 1 };

@@ -2,7 +2,7 @@
 // One collection as successive releases of an application define it.
 
 import { type Codec, codec, type Reader } from "../../mod.ts";
-import { type Collection, defineCollection } from "../../src/collection/mod.ts";
+import { type Collection, type CollectionWriter, defineCollection } from "../../src/collection/mod.ts";
 import { schemaOf } from "./function_schema.ts";
 
 export interface User {
@@ -19,6 +19,7 @@ const INDEXES = {
 const UNIQUE = { byEmail: (user: User): string | undefined => user.email };
 
 export type Users = Collection<typeof codec.utf8, Codec<User>, typeof INDEXES, typeof UNIQUE>;
+export type UserWriter = CollectionWriter<typeof codec.utf8, Codec<User>, typeof INDEXES, typeof UNIQUE>;
 
 export function usersWith(value: Codec<User>): Users {
   return defineCollection({ prefix: "user/", key: codec.utf8, value, indexes: INDEXES, unique: UNIQUE });

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, type Codec, codec } from "../../../mod.ts";
+import { type Client, type Codec, codec, type Transaction } from "../../../mod.ts";
 import { defineCollection, type TransactionRunner, UniqueIndexError } from "../../../src/collection/mod.ts";
 import { inWorld } from "../../helpers/adapter_world.ts";
 import { schemaOf } from "../../helpers/function_schema.ts";
@@ -15,6 +15,7 @@ import {
   UPGRADES,
   type User,
   usersWith,
+  type UserWriter,
 } from "../../helpers/user_releases.ts";
 
 const JSON_CODEC = codec.json<User>();
@@ -186,15 +187,91 @@ test("a release does not take over a value that another release derives from a l
     );
   }));
 
-test("a release does not take over a value that only another release finds in a live record", () =>
+const DEFAULTING = mapped(JSON_CODEC, (user) => ({ email: `${user.name}@x`, ...user }));
+const WITHOUT_DEFAULT: Record<string, [from: Codec<User>, to: Codec<User>]> = {
+  "JSON": [DEFAULTING, JSON_CODEC],
+  "a schema": [DEFAULTING, codec.json(SECOND_SCHEMA)],
+  "a binary codec": [scrambled(DEFAULTING), scrambled(JSON_CODEC)],
+  "a randomized codec": [salted(DEFAULTING), salted(JSON_CODEC)],
+};
+
+for (const [name, [from, to]] of Object.entries(WITHOUT_DEFAULT)) {
+  test(`a unique default that ${name} no longer applies is free, and its new owner keeps it`, () =>
+    inWorld(async ({ client }) => {
+      const eve = { name: "Eve", email: "ada@x" };
+      for (const mode of MODES) {
+        for (const action of ["none", "put", "update", "delete", "reinsert"] as const) {
+          const within = `${mode}/${action}/`;
+          const write = (body: (all: UserWriter) => Promise<unknown>): Promise<unknown> =>
+            client.transaction((txn) => body(writerOf(to, txn.sub(within))), { mode });
+          await client.transaction((txn) => writerOf(from, txn.sub(within)).put("ada", { name: "ada" }));
+          await write(async (all) => {
+            if (action === "delete" || action === "reinsert") await all.delete("ada");
+            if (action === "put" || action === "reinsert") await all.put("ada", { name: "ada" });
+            if (action === "update") await all.update("ada", (user) => user && { ...user, visits: 1 });
+            assert.equal(await all.byEmail.get("ada@x"), undefined);
+          });
+          await write((all) => all.put("eve", eve));
+          await client.transaction((txn) => writerOf(from, txn.sub(within)).delete("ada"));
+          await write(async (all) => {
+            assert.equal((await all.byEmail.get("ada@x"))?.key, "eve");
+            await assert.rejects(all.put("copy", eve), UniqueIndexError);
+          });
+        }
+      }
+    }));
+}
+
+function writerOf(value: Codec<User>, txn: Transaction): UserWriter {
+  return usersWith(value).in(txn);
+}
+
+test("taking over a stale entry conflicts with its record regaining the value", () =>
   inWorld(async ({ client }) => {
-    const defaulting = mapped(JSON_CODEC, (user) => ({ email: `${user.name}@x`, ...user }));
-    await client.transaction((txn) => usersWith(defaulting).in(txn).put("ada", { name: "ada" }));
-    const take = (): Promise<void> =>
-      client.transaction((txn) => usersWith(JSON_CODEC).in(txn).put("eve", { name: "Eve", email: "ada@x" }));
-    await assert.rejects(take, UniqueIndexError);
-    await usersWith(JSON_CODEC).reindex(client);
-    await take();
+    await client.transaction((txn) => writerOf(DEFAULTING, txn).put("ada", { name: "ada" }));
+    await using txn = await client.begin();
+    await writerOf(JSON_CODEC, txn).put("eve", { name: "Eve", email: "ada@x" });
+    await client.transaction((other) =>
+      writerOf(JSON_CODEC, other).put("ada", { name: "ada", email: "ada@x" })
+    );
+    await assert.rejects(txn.commit(), { kind: "write-conflict" });
+  }));
+
+test("a live record keeps a stored unique value that the codec strips or the index function rejects", () =>
+  inWorld(async ({ client }) => {
+    await client.transaction((txn) => writerOf(JSON_CODEC, txn).put("ada", ADA));
+    const strip = (user: User): User => user.name === "Eve" ? user : { name: user.name };
+    const byEmail = (user: User): string | undefined => user.name === "Eve" ? user.email : assert.fail();
+    const strict = defineCollection({
+      prefix: "user/",
+      key: codec.utf8,
+      value: JSON_CODEC,
+      unique: { byEmail },
+    });
+    const eve = { ...ADA, name: "Eve" };
+    await client.transaction(async (txn) => {
+      for (const value of [mapped(JSON_CODEC, strip), codec.json(schemaOf(strip))]) {
+        await assert.rejects(writerOf(value, txn).put("eve", eve), UniqueIndexError);
+      }
+      await assert.rejects(strict.in(txn).put("eve", eve), UniqueIndexError);
+    });
+  }));
+
+test("after a normalization is removed, a write frees the old value in an index too large to search", () =>
+  inWorld(async ({ client }) => {
+    await fillEmailIndex(client);
+    for (const [i, next] of [{ name: "A" }, { name: "A", email: "new@x" }, undefined].entries()) {
+      await client.transaction((txn) =>
+        writerOf(NORMALIZING, txn).put(`a${i}`, { name: "A", email: `A${i}@x` })
+      );
+      await client.transaction(async (txn) => {
+        const all = writerOf(JSON_CODEC, txn);
+        await (next === undefined ? all.delete(`a${i}`) : all.put(`a${i}`, next));
+        assert.equal(await all.byEmail.get(`a${i}@x`), undefined);
+        await all.put(`b${i}`, { name: "B", email: `a${i}@x` });
+        assert.equal((await all.byEmail.get(`a${i}@x`))?.key, `b${i}`);
+      });
+    }
   }));
 
 test("two writes of a pipelined transaction do not both take over a value when a flush is between them", async () => {
@@ -299,7 +376,7 @@ test("values that resemble a version header are replaced and deleted", () =>
     }
   }));
 
-test("with opaque codecs and a large index, a write frees the unique value or is rejected", () =>
+test("with opaque codecs and a large index, every write frees the previous unique value", () =>
   inWorld(async ({ client }) => {
     await fillEmailIndex(client);
     const before = usersWith(salted(JSON_CODEC));
@@ -311,11 +388,11 @@ test("with opaque codecs and a large index, a write frees the unique value or is
       const all = after.in(txn);
       await all.delete("a");
       await all.put("b", { name: "N", email: "other@x" });
-      for (const key of ["a", "b"]) await all.put(`new-${key}`, { name: "N", email: `${key}@x` });
-      await assert.rejects(all.put("c", { name: "N" }), {
-        kind: "misuse",
-        message: /"byEmail".*migrate\(\)/,
-      });
+      await all.put("c", { name: "N" });
+      for (const key of ["a", "b", "c"]) {
+        await all.put(`new-${key}`, { name: "N", email: `${key}@x` });
+        assert.equal((await all.byEmail.get(`${key}@x`))?.key, `new-${key}`);
+      }
     });
   }));
 
