@@ -5,17 +5,16 @@ import { Operation } from "../async/operation.ts";
 import type { BackgroundTask, TxnIdentity } from "./identity.ts";
 import { tellCaller } from "./tell_caller.ts";
 
-/** What is done, and how long it may take. */
+/** The kind and timeout of a background task. */
 export interface BackgroundWork {
   readonly kind: BackgroundTask["kind"];
   readonly budgetMs: number;
 }
 
 /**
- * Does work of a transaction that its caller does not wait for, and whose time and signal are not
- * the caller's. A client that is closing, or that has too much of it, starts none: what is left is
- * resolved by whoever meets it.
- * The promise resolves when it is over, however it ended.
+ * Runs a task of a transaction, independent of the caller's deadline and signal. The task is skipped if the
+ * client is closing or overloaded; other transactions then resolve the remaining locks. The promise never
+ * rejects.
  */
 export function startInBackground(
   { session, onBackground }: Pick<TxnIdentity, "session" | "onBackground">,
@@ -52,7 +51,7 @@ export function startInBackground(
   return done;
 }
 
-/** The operations, as events name them. */
+/** Operation names in events. */
 const NAMES: Readonly<Record<BackgroundTask["kind"], string>> = {
   "commit": "txn.commitSecondaries",
   "clean-up": "txn.cleanUp",
@@ -60,7 +59,7 @@ const NAMES: Readonly<Record<BackgroundTask["kind"], string>> = {
 };
 
 /**
- * More than a busy client has at a time, and a bound on its memory when a store hangs for which all of
- * them wait. (client-go's pool of 128 workers is there to reuse them, not to refuse work.)
+ * Bounds memory when tasks pile up behind a hung store; a busy client stays well below it. (client-go's pool
+ * of 128 workers only reuses goroutines and rejects no work.)
  */
 const MAX_RUNNING = 4_096;

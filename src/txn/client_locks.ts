@@ -121,7 +121,7 @@ export interface Locks {
   scan(range: RangeInput, options?: ScanLocksOptions): AsyncGenerator<LockInfo, void, undefined>;
 }
 
-/** The locks of a client. */
+/** Implements `client.locks`. */
 export function createLocks({ session, locks, clock }: SnapshotParts, defaults: CallOptions): Locks {
   async function* pagesOf(
     range: KeyRange,
@@ -181,7 +181,7 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
         async (operation) => {
           if (callerTs !== undefined && callerTs !== MAX_TS) await clock.assertPast(callerTs, operation);
           return await locks.resolve(list, {
-            // Nobody's commit is pushed behind a caller that has no snapshot.
+            // A callerTs of 0 does not push min_commit_ts.
             callerTs: callerTs ?? 0n,
             mode: callerTs === undefined ? "write" : "read",
             isLite,

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What requests say of themselves, as options of transactions and of snapshots name it.
 
 import { copyBytes } from "../bytes/concat.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
@@ -22,10 +21,9 @@ export interface ContextOptions {
   readonly requestSource?: string | undefined;
 }
 
-/** {@linkcode ContextOptions} as requests carry them. */
+/** {@linkcode ContextOptions} in wire form. */
 export type CheckedContext = schema.Checked<ContextOptions, { priority: number }>;
 
-/** The rows of {@linkcode ContextOptions}. */
 export const CONTEXT: schema.Fields<ContextOptions, CheckedContext> = {
   // `kvrpcpb.CommandPri`.
   priority: schema.lookup({ "normal": 0, "low": 1, "high": HIGH_PRIORITY }).default(0).orNull(),
@@ -41,7 +39,10 @@ export function commonFields(
   return { priority, resourceGroup, resourceGroupTag, requestSource };
 }
 
-/** Nothing for what says nothing: the usual context of a peer is encoded once for all such requests. */
+/**
+ * Returns undefined if all fields are defaults, so that requests can share the peer's cached, encoded
+ * context.
+ */
 export function usedFields(fields: ContextFields): ContextFields | undefined {
   const isUsed = Object.values(fields).some((value) => value !== undefined && value !== 0 && value !== false);
   return isUsed ? fields : undefined;

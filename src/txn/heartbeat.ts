@@ -13,41 +13,39 @@ import type { TxnIdentity } from "./identity.ts";
 import { writeErrorOf } from "./locks/write_error.ts";
 
 /**
- * The time that a lock lives on after each sign of life, in milliseconds. 2 s less than client-go's `ManagedLockTTL`:
- * who comes right after a client has died gets its locks within the 20 s that a call has.
+ * The lock TTL that each heartbeat grants, in milliseconds. It is 2 s below client-go's `ManagedLockTTL`, so
+ * that the locks of a crashed client expire within another caller's default 20 s timeout.
  */
 export const MANAGED_LOCK_TTL_MS = 18_000;
 
-/** How a primary is kept alive. */
 export interface AliveOptions {
   /**
-   * The time that its lock lives on after each sign of life: they come twice as often.
-   *
-   * @default {20_000}
+   * The TTL that each heartbeat grants. Heartbeats are sent every half TTL.
+   * @default {MANAGED_LOCK_TTL_MS}
    */
   readonly ttlMs?: number | undefined;
-  /** While this is so there are no signs of life. */
+  /** Heartbeats are skipped while this returns true. */
   readonly isHeldUp?: (() => boolean) | undefined;
 }
 
-/** What is different for a transaction that is far longer than others. */
+/** Options for pipelined transactions. */
 export interface HeartbeatOptions {
   /**
-   * How old it may become, in milliseconds.
+   * The maximum age of the transaction, in milliseconds.
    *
    * @default `maxTransactionTtlMs` of the client
    */
   readonly maxAgeMs?: number | undefined;
   /**
-   * Called after each sign of life, with the least timestamp that it may still be committed at: with this
-   * option each of them raises that to the present, so that readers need not wait.
+   * If set, each heartbeat advances min_commit_ts to the current timestamp, so that readers need not wait,
+   * and then calls this with the new value.
    */
   readonly onAlive?: ((minCommitTs: bigint) => void) | undefined;
 }
 
 /**
- * Keeps the lock of the primary alive while the transaction goes on, so that others wait for it
- * instead of rolling it back. Secondaries need none: whoever meets one asks the primary.
+ * Extends the primary lock's TTL with TxnHeartBeat, like client-go's `ttlManager`. Secondaries need no
+ * heartbeat, because lock resolution checks the primary.
  */
 export class Heartbeat {
   readonly #txn: TxnIdentity;
@@ -61,17 +59,16 @@ export class Heartbeat {
     this.#options = options;
   }
 
-  /** Whether a primary is being kept alive. */
   get isRunning(): boolean {
     return this.#beat !== undefined;
   }
 
-  /** Why the primary is not alive any more; undefined as long as it is, or nobody knows better. */
+  /** Set once the primary lock is known to be lost or can no longer be extended. */
   get lost(): TxnAbortedError | undefined {
     return this.#lost;
   }
 
-  /** Begins to keep a primary alive, instead of any other; does nothing while it is. */
+  /** Starts heartbeats for `primary`, replacing those for any other key. Idempotent. */
   start(primary: Uint8Array, options: AliveOptions = {}): void {
     const { closing } = this.#txn.session;
     if (this.#isClosed || closing.aborted) return;
@@ -80,7 +77,7 @@ export class Heartbeat {
       this.stop();
     }
     const beat = new Beat(this.#txn, { ...this.#options, ...options, primary }, (reason) => {
-      // A beat that was stopped says nothing about the one that came after it.
+      // Ignore a loop that has been replaced.
       if (this.#beat !== beat) return;
       this.#lost = reason;
       this.stop();
@@ -90,20 +87,20 @@ export class Heartbeat {
     beat.start();
   }
 
-  /** Stops; it can be started again for another primary. */
+  /** Stops heartbeats; `start()` may be called again. */
   stop(): void {
     this.#beat?.stop();
     this.#beat = undefined;
   }
 
-  /** Stops for good: an answer that comes late must not keep alive what is over. */
+  /** Stops permanently, so that a late lock response cannot restart heartbeats for a finished transaction. */
   close(): void {
     this.#isClosed = true;
     this.stop();
   }
 }
 
-/** The signs of life for one primary. */
+/** The heartbeat loop for one primary key. */
 class Beat {
   readonly primary: Uint8Array;
   readonly #ttlMs: number;
@@ -154,7 +151,7 @@ class Beat {
 
   #schedule(ms: number): void {
     const { clock } = this.#txn.session.settings.environment;
-    // A transaction that was forgotten must not keep the program from ending.
+    // A leaked transaction must not keep the process alive.
     this.#timer = clock.timer(ms, () => void this.#tick(), { background: true });
   }
 
@@ -172,11 +169,11 @@ class Beat {
       this.#aliveAt = this.#now();
     } catch (error) {
       if (this.#controller.signal.aborted) return;
-      // client-go gives up silently when it gets no timestamp; here that is like any failure.
+      // A TSO failure is retried like any other; client-go stops silently.
       if (this.#now() - this.#aliveAt > this.#ttlMs * GIVE_UP) {
         return this.#onLost(this.#lost("the primary key could not be reached", error));
       }
-      // The next sign of life in its time would come when the lock is over.
+      // Retry early: the lock would expire before the next regular heartbeat.
       nextMs = this.#ttlMs * AGAIN;
     }
     this.#schedule(nextMs);
@@ -186,14 +183,14 @@ class Beat {
     return this.#txn.session.settings.environment.clock.now();
   }
 
-  /** Sends one sign of life. Returns why there will be no other, if so. */
+  /** Sends one heartbeat. Returns an error if heartbeats must stop. */
   async #send(): Promise<TxnAbortedError | undefined> {
     const { session, startTs, context } = this.#txn;
     const { environment, observe: observer } = session.settings;
     const deadline = Deadline.after(environment.clock, this.#ttlMs * SEND, this.#controller.signal);
     const operation = new Operation("txn.heartbeat", { deadline, environment, observer });
     const now = await session.oracle.timestamp(operation);
-    // By the clock of the cluster: readers measure the age of the lock by that.
+    // Use TSO time, as lock resolvers do.
     const uptimeMs = physicalMsOf(now) - physicalMsOf(startTs);
     if (uptimeMs > this.#maxAgeMs) {
       this.#isTooOld = true;
@@ -226,9 +223,8 @@ class Beat {
 }
 
 /**
- * Parts of the time to live: from one sign of life to the next, how long one is tried, and when the next one
- * follows if it failed. client-go has the first one only, 10 s, and takes a primary for lost after 10 failures
- * (`maxConsecutiveFailure`).
+ * Fractions of the TTL: the heartbeat interval, its timeout, and the retry delay. client-go has only the
+ * interval, 10 s, and stops after 10 failures (`maxConsecutiveFailure`).
  */
 const BEAT = 1 / 2;
 const SEND = 1 / 4;

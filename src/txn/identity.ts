@@ -10,41 +10,39 @@ import type { LockRegistry } from "./locks/lock_registry.ts";
 import type { MinCommitTs } from "./min_commit_ts.ts";
 import type { TxnSession } from "./session.ts";
 
-/** What is the same for all requests of a transaction. */
+/** The state that all requests of a transaction share. */
 export interface TxnIdentity {
   readonly session: TxnSession;
   readonly locks: LockBreaker;
   readonly startTs: Timestamp;
-  /** When it began, on the clock. */
+  /** The start time on the local clock. */
   readonly beganAt: number;
-  /** Of all requests but those that write. */
+  /** The request context, except for data writes. */
   readonly context: ContextFields | undefined;
-  /** Of requests that write its data: with what changes how they are written. */
+  /** The request context of data writes, which adds the write options. */
   readonly writeContext: ContextFields | undefined;
-  /** Shared with whatever keeps it alive. */
+  /** Shared with the heartbeat. */
   readonly minCommitTs: MinCommitTs;
   /** Its pessimistic locks have no `min_commit_ts`; see `CommitterOptions.validate`. */
   readonly isSerializable?: boolean | undefined;
-  /** Hears of work that goes on after the call that started it. */
+  /** Called when a background task starts. */
   readonly onBackground?: ((task: BackgroundTask) => void) | undefined;
-  /** Throws when garbage collection may have taken what a conflict would show by. */
+  /** Throws if GC may have removed versions that conflict detection needs. */
   readonly checkCollected?: ((operation: Operation) => void | Promise<void>) | undefined;
   /** Runs a separate transaction of the same client. `txn` is a `Transaction`, whose module imports this one. */
   readonly runSeparately?: ((body: (txn: object) => Promise<void>) => Promise<void>) | undefined;
-  /** Finds out, later, what became of it. */
+  /** Queries the outcome of an undetermined commit. */
   readonly askFate: (primary: Uint8Array, options?: CallOptions) => Promise<WriteOutcome>;
-  /** Ends it, whatever of it has arrived, when nobody does anything for it any more. */
+  /** Forces a final outcome after the owner has abandoned the transaction, without waiting for the TTL. */
   readonly settle: (primary: Uint8Array, operation: Operation) => Promise<WriteOutcome>;
 }
 
-/** Gets locks of other transactions out of the way. */
+/** The part of the lock resolver that writers use. */
 export interface LockBreaker {
-  /** Who waits for which locks. */
   readonly waits: Pick<LockRegistry, "watch">;
   /**
-   * Resolves what can be resolved.
-   *
-   * @returns how long the first of the others lives on, in milliseconds; 0 to try again at once
+   * Resolves the locks of finished or expired transactions.
+   * @returns milliseconds until the first live lock expires; 0 to retry immediately
    */
   breakLocks(
     locks: readonly LockInfo[],

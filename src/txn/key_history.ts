@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a store has of one key: all of its versions, and the lock.
+// Reads the MVCC versions and the lock of one key.
 
 import { type MvccInfo, Op } from "../../gen/kvrpcpb_pb.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
@@ -18,10 +18,10 @@ import type { TxnSession } from "./session.ts";
 /** An MVCC version of a key. */
 export interface KeyVersion {
   /**
-   * - `put`: it has written `value`.
-   * - `delete`: it has removed the key.
-   * - `lock`: it was committed with a lock of the key, and has not changed it.
-   * - `rollback`: it was rolled back. Stores keep that for some transactions only.
+   * - `put`: the transaction wrote `value`.
+   * - `delete`: it deleted the key.
+   * - `lock`: it committed a lock on the key without changing it.
+   * - `rollback`: it was rolled back. TiKV keeps only some rollback records.
    */
   readonly kind: "put" | "delete" | "lock" | "rollback";
   /** The transaction's start timestamp. */
@@ -35,17 +35,17 @@ export interface KeyVersion {
 /** A lock of a running or abandoned transaction. */
 export interface KeyLock {
   /**
-   * - `put`, `delete`: it is about to write `value`, or to remove the key.
-   * - `lock`: it blocks other writers until its commit.
-   * - `pessimistic`: it blocks other writers while it runs; nothing is written yet.
-   * - `shared`: several may have locked the key to read it; this is one of them.
+   * - `put`, `delete`: a prewritten value or deletion.
+   * - `lock`: a prewritten lock that does not change the key.
+   * - `pessimistic`: a pessimistic lock; nothing is prewritten yet.
+   * - `shared`: one of the share-mode locks on the key.
    */
   readonly kind: "put" | "delete" | "lock" | "pessimistic" | "shared";
   /** The transaction's start timestamp. */
   readonly startTs: Timestamp;
   /** The transaction's primary key; see {@linkcode Locks.endOf}. */
   readonly primary: Uint8Array;
-  /** What a `put` is about to write. */
+  /** The prewritten value of a `put`. */
   readonly value: Uint8Array | undefined;
 }
 
@@ -57,13 +57,12 @@ export interface KeyHistory {
   readonly lock: KeyLock | undefined;
 }
 
-/** What a history is read with. */
 export interface KeyHistoryContext {
   readonly session: TxnSession;
   readonly defaults: CallOptions;
 }
 
-/** Asks the leader of the key's region for all that it has of it. */
+/** Sends MvccGetByKey to the leader of the key's region. */
 export async function readKeyHistory(
   { session, defaults }: KeyHistoryContext,
   input: KeyInput,
@@ -85,7 +84,7 @@ export async function readKeyHistory(
 }
 
 function historyOf({ lock, writes, values }: MvccInfo): KeyHistory {
-  // A short value is in the record of its version, a long one apart from it, by the start of the transaction.
+  // Short values are inlined in the write or lock record; long ones are in the default CF, keyed by startTs.
   const long = new Map(values.map(({ startTs, value }) => [startTs, value]));
   const valueOf = ({ type, startTs, shortValue }: ValueRecord): Uint8Array | undefined => {
     if (type !== Op.Put) return undefined;
@@ -100,7 +99,7 @@ function historyOf({ lock, writes, values }: MvccInfo): KeyHistory {
         commitTs: kind === "rollback" ? undefined : write.commitTs as Timestamp,
         value: valueOf(write),
       };
-      // The rollback of a transaction that began when this one was committed has no place of its own.
+      // A rollback whose startTs equals this commitTs is stored as a flag on this record.
       return write.hasOverlappedRollback ? [rollbackOf(write.commitTs), version] : [version];
     }),
     lock: lock && {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Requests of the committer that name keys only: where they go, and in what order.
+// Batching for requests that carry only keys: commit, rollback and pessimistic rollback.
 
 import type { Operation } from "../async/operation.ts";
 import { equalBytes } from "../bytes/compare.ts";
@@ -11,13 +11,12 @@ import { STALE, type Stale } from "../region/stale.ts";
 import { COMMIT_LIMITS } from "./limits.ts";
 import type { TxnIdentity } from "./identity.ts";
 
-/** Some keys of one region, in one request. */
+/** The keys of one request. */
 export type KeysPart = ItemsPart<Uint8Array>;
 
-/** Sends one request; `STALE` when the region has to be looked up again. */
+/** Sends one batch. Returns `STALE` if the keys must be regrouped by region. */
 export type SendKeys = (part: KeysPart, operation: Operation) => Promise<Stale | undefined>;
 
-/** How keys are cut into requests. */
 function partsOf({ session }: Pick<TxnIdentity, "session">): Omit<ItemsSourceOptions<Uint8Array>, "items"> {
   const most = session.limits?.batchBytes ?? COMMIT_LIMITS.batchBytes;
   return {
@@ -28,7 +27,7 @@ function partsOf({ session }: Pick<TxnIdentity, "session">): Omit<ItemsSourceOpt
   };
 }
 
-/** Cuts keys by region and size. */
+/** Groups keys by region and size. */
 function keyParts(
   txn: Pick<TxnIdentity, "session">,
   keys: readonly Uint8Array[],
@@ -39,8 +38,8 @@ function keyParts(
 }
 
 /**
- * Sends keys everywhere. Unlike elsewhere the first failure does not end the rest: each key that is
- * done is one that nobody has to wait for. The first error is thrown when all have been tried.
+ * Sends all batches, even after a failure, because each lock removed unblocks other transactions. Throws the
+ * first error at the end.
  */
 export async function sendKeys(
   txn: Pick<TxnIdentity, "session">,
@@ -53,7 +52,7 @@ export async function sendKeys(
       const reply = await send(part, ofPart);
       return reply === STALE ? await keyParts(txn, part.items, ofPart) : undefined;
     } catch (error) {
-      // When the whole is over, so are the others.
+      // The other batches share this deadline.
       if (operation.deadline.isExpired()) throw error;
       failure ??= { error };
       return undefined;
@@ -64,7 +63,7 @@ export async function sendKeys(
   if (failure !== undefined) throw failure.error;
 }
 
-/** Sends the request that has the primary, alone. Returns the keys that were not in it. */
+/** Sends only the batch that contains the primary, and returns the remaining keys. */
 export async function sendPrimary(
   txn: Pick<TxnIdentity, "session">,
   { keys, primary }: { readonly keys: readonly Uint8Array[]; readonly primary: Uint8Array },
@@ -83,7 +82,7 @@ export async function sendPrimary(
   }
 }
 
-/** Some items before and behind one of a list that is in order: whatever goes into a request with it. */
+/** Returns a window of a sorted list around index `at`: the candidates for that item's batch. */
 export function around<T>(items: readonly T[], at: number): readonly T[] {
   const from = Math.max(0, Math.min(at - NEAR_ITEMS, items.length - 2 * NEAR_ITEMS));
   return items.slice(from, from + 2 * NEAR_ITEMS);
@@ -91,7 +90,7 @@ export function around<T>(items: readonly T[], at: number): readonly T[] {
 
 const NEAR_ITEMS = 512;
 /**
- * Per request. A commit copies each value of up to 255 bytes into its write record, so a request with short keys
- * becomes a far larger Raft entry, which a store refuses above 8 MiB.
+ * Per request. A commit copies each value of up to 255 bytes into its write record, so a request with short
+ * keys becomes a far larger Raft entry, which TiKV rejects above 8 MiB.
  */
 const MAX_KEYS = 4_096;

@@ -2,19 +2,19 @@
 
 import type { Settings } from "../config/settings.ts";
 
-/** The sizes at which a commit goes another way. Tests make them small. */
+/** Size thresholds of the commit protocol. Tests lower them. */
 export interface CommitLimits {
-  /** Bytes of a request; a key that has more with its value goes alone. */
+  /** The target size of a request. A larger mutation is sent alone. */
   readonly batchBytes: number;
-  /** Keys of an async commit: its primary lists all of them. */
+  /** The maximum number of keys in an async commit, whose primary lock lists them all. */
   readonly asyncMaxKeys: number;
-  /** Bytes of all of those keys. */
+  /** The maximum total size of those keys. */
   readonly asyncMaxKeyBytes: number;
-  /** How far ahead of the present a store may choose the timestamp of a commit, in milliseconds. */
+  /** How far max_commit_ts is ahead of the current time, in milliseconds. */
   readonly safeWindowMs: number;
-  /** Keys in one region from which on it is split before it is written to. */
+  /** A region that receives at least this many keys is split before the prewrite. */
   readonly preSplitKeys: number;
-  /** Bytes of keys and values between two of those splits. */
+  /** The size of the mutations between two split keys. */
   readonly preSplitBytes: number;
 }
 
@@ -29,10 +29,11 @@ export const COMMIT_LIMITS: CommitLimits = Object.freeze({
 });
 
 /**
- * Returns the function that weighs a key, with its value, against `batchBytes` in a request that creates locks.
+ * Returns a function that computes a mutation's size for batching, in a request that writes locks.
  *
- * A store writes all locks of a request in one Raft entry, and each lock repeats the primary key. A key therefore
- * weighs its own bytes or its lock's share of half an entry, whichever is more.
+ * TiKV writes all locks of a request in one Raft entry, and each lock repeats the primary key. The size is
+ * therefore the larger of the mutation's bytes and its lock's bytes, scaled so that a full batch fills half
+ * an entry.
  */
 export function lockWeigher(
   primary: Uint8Array,

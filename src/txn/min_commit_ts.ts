@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Who wants it raised: signs of life while the transaction runs, or its commit. */
 export type MinCommitTsWriter = "heartbeat" | "commit";
 
 /**
- * The least that a transaction may be committed at. It only grows. From the moment at which the commit
- * begins nobody else raises it: a sign of life that comes late must not move a timestamp that the
- * commit is just deciding by.
+ * A transaction's min_commit_ts, which only increases. Once the commit begins, only the committer may raise
+ * it, so that a late heartbeat cannot change the value that the commit uses.
  */
 export class MinCommitTs {
   #value = 0n;
@@ -16,12 +14,10 @@ export class MinCommitTs {
     return this.#value;
   }
 
-  /** Takes it over for the commit. */
   beginCommit(): void {
     this.#isCommitting = true;
   }
 
-  /** Raises it to `ts`, if that is more and the writer is still allowed to. */
   raise(ts: bigint, by: MinCommitTsWriter): void {
     if (by === "heartbeat" && this.#isCommitting) return;
     if (ts > this.#value) this.#value = ts;

@@ -9,33 +9,32 @@ import type { KeyQueue } from "./contention/key_queue.ts";
 import type { Latches } from "./latches.ts";
 import type { CommitLimits } from "./limits.ts";
 
-/** Where timestamps come from; PD is one. */
+/** A timestamp oracle (TSO). */
 export interface Oracle {
-  /** A timestamp above all that were handed out before the call, as a step of an operation. */
+  /** Returns a timestamp greater than all allocated before the call. */
   timestamp(operation: Operation): Promise<Timestamp>;
-  /** The largest that it gave out, if any; it may be old. */
+  /** The largest timestamp returned so far; it may be stale. */
   readonly latest?: Timestamp | undefined;
 }
 
-/** Makes room for writes; PD is one. */
 export interface RegionSplitter {
-  /** Splits regions so that one begins at each of the keys, and waits until they are on different stores. */
+  /** Splits regions at the keys, and waits until they are scattered. */
   split(keys: readonly Uint8Array[], operation: Operation): Promise<void>;
 }
 
-/** What transactions and snapshots of a client are built on; its keys are those of transactions. */
+/** The client state that transactions and snapshots share. */
 export interface TxnSession extends Session {
   readonly oracle: Oracle;
-  /** Work that goes on after the call that started it, such as the commit of secondaries. */
+  /** Runs background tasks, such as committing secondaries. */
   readonly background: Background;
-  /** Splits regions before a huge transaction is written to them. */
+  /** Pre-splits regions for large transactions. */
   readonly splitter?: RegionSplitter | undefined;
-  /** Every store, to be told of large transactions. */
+  /** All stores, for BroadcastTxnStatus. */
   readonly targets?: StoreTargets | undefined;
   /** Schedules the transactions of this client that have conflicted. */
   readonly keyQueue?: KeyQueue | undefined;
-  /** Finds conflicts between commits of this client. */
+  /** Detects conflicts between this client's commits locally. */
   readonly latches?: Latches | undefined;
-  /** Sizes that differ from `COMMIT_LIMITS`: the client's options, or a test's. */
+  /** Overrides of `COMMIT_LIMITS`, from client options or tests. */
   readonly limits?: Partial<CommitLimits> | undefined;
 }

@@ -2,7 +2,7 @@
 
 import type { TxnIdentity } from "./identity.ts";
 
-/** Tells a callback of the caller's. What it throws turns nothing into an error that is none. */
+/** Invokes a user callback. An exception becomes a warning event and does not affect the transaction. */
 export function tellCaller<T>(
   { session }: Pick<TxnIdentity, "session">,
   { name, callback }: { readonly name: string; readonly callback: ((value: T) => void) | undefined },

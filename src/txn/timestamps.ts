@@ -1,4 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** The largest timestamp there can be: later than every time to live. */
+/** The maximum timestamp, at which every lock TTL has expired. */
 export const MAX_TS = 0xffff_ffff_ffff_ffffn;

@@ -10,13 +10,13 @@ import { repeating } from "../locks/lock_calls.ts";
 import { CLEANUP_MS, releaseInBackground } from "../pessimistic/lock_releases.ts";
 
 /**
- * Takes the locks of a commit that has failed away, in the background. Never after an
- * `UndeterminedError`: those locks may be committed.
+ * Rolls back a failed commit in the background. Must not be called after an `UndeterminedError`, because the
+ * transaction may be committed.
  */
 export function cleanUp(run: CommitRun): void {
   const { txn, held, mutations, primary } = run.options;
   if (run.triesOnePc || !run.hasSent) {
-    // Nothing was written but what the transaction had locked before, or while it was prewritten.
+    // No prewrite lock exists, only pessimistic locks acquired before or during the prewrite.
     const locked = mutations.filter(({ key, check }) => check === "lock" || held?.has(key) === true);
     void releaseInBackground(txn, { keys: locked.map(({ key }) => key) });
     return;
@@ -32,8 +32,8 @@ export function cleanUp(run: CommitRun): void {
       if (reply.error !== undefined) throw writeErrorOf(reply.error, { txn, method: "KvBatchRollback" });
       return undefined;
     };
-    // The primary first: a secondary that is gone while the primary can still be committed would
-    // leave half a transaction.
+    // Roll back the primary first: if it could still commit after a secondary is rolled back, the transaction
+    // would not be atomic.
     const rest = await sendPrimary(txn, { keys, primary }, { operation, send });
     await sendKeys(txn, rest, { operation, send });
   });

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The second phase: the primary decides, the secondaries follow in the background.
 
 import type { KeyError } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
@@ -16,17 +15,16 @@ import { repeating } from "../locks/lock_calls.ts";
 import { timestampForCommit } from "./timestamp.ts";
 import { commitBody } from "./requests.ts";
 
-/** What is committed. */
 export interface CommitWork {
-  /** All keys with a lock, in order. */
+  /** The prewritten keys, sorted. */
   readonly keys: readonly Uint8Array[];
   readonly commitTs: Timestamp;
 }
 
 /**
- * Commits the primary, with the keys that share its request, and returns the timestamp of the
- * commit and the keys that are left. Rejects with an `UndeterminedError` when the answer was lost;
- * after any other error it is certain that the transaction is not committed.
+ * Commits the batch that contains the primary, and returns the final commitTs and the remaining keys. Rejects
+ * with an `UndeterminedError` if the response was lost; any other error means that the transaction is not
+ * committed.
  */
 export async function commitPrimary(
   run: CommitRun,
@@ -68,8 +66,8 @@ async function decide(run: CommitRun, work: CommitWork, operation: Operation): P
 }
 
 /**
- * A reader has moved the least timestamp of the primary beyond ours: another one is needed. Any
- * other error is the end of the transaction.
+ * Handles CommitTsExpired: a reader has pushed the primary's min_commit_ts past commitTs, so a new one is
+ * fetched. Any other key error aborts the transaction.
  */
 async function laterTimestamp(run: CommitRun, error: KeyError, operation: Operation): Promise<Timestamp> {
   const { txn, primary } = run.options;
@@ -78,7 +76,7 @@ async function laterTimestamp(run: CommitRun, error: KeyError, operation: Operat
     throw writeErrorOf(error, { txn, method: "KvCommit" });
   }
   const { minCommitTs, attemptedCommitTs } = commitTsExpired;
-  // No reader is that far ahead: the lock or the answer is broken (client-go, `commit.go`).
+  // No reader is that far ahead, so the lock or the response is corrupt (as in client-go's `commit.go`).
   if (minCommitTs - attemptedCommitTs > MAX_AHEAD) {
     const aheadMs = physicalMsOf((minCommitTs - attemptedCommitTs) as Timestamp);
     throw new TikvError(
@@ -90,8 +88,8 @@ async function laterTimestamp(run: CommitRun, error: KeyError, operation: Operat
 }
 
 /**
- * Commits keys in the background. The transaction is committed, so nothing that fails here is an
- * error for anybody: whoever meets a lock that is left commits it.
+ * Commits keys after the commit point. Failures are not returned to the caller: lock resolution commits any
+ * remaining lock.
  */
 export function commitInBackground(run: CommitRun, { keys, commitTs }: CommitWork): void {
   if (keys.length === 0) return;
@@ -106,7 +104,7 @@ export function commitInBackground(run: CommitRun, { keys, commitTs }: CommitWor
         const request = sender.request(COMMANDS.KvCommit, body, { context: txn.writeContext });
         const reply = await sender.send(region, request, ofPart);
         if (reply === STALE) return STALE;
-        // Never another timestamp: there is one for all keys.
+        // CommitTsExpired is not retried here: all keys must have the same commitTs.
         if (reply.error !== undefined) throw writeErrorOf(reply.error, { txn, method: "KvCommit" });
         return undefined;
       },
@@ -116,5 +114,5 @@ export function commitInBackground(run: CommitRun, { keys, commitTs }: CommitWor
 
 /** client-go's `CommitSecondaryMaxBackoff`. */
 const SECONDARIES_MS = 41_000;
-/** An hour, as the difference of two timestamps. */
+/** One hour, as a TSO difference. */
 const MAX_AHEAD = 3_600_000n << 18n;

@@ -40,9 +40,9 @@ export async function commitTransaction(run: CommitRun, operation: Operation): P
   }
 }
 
-/** After the prewrite: the timestamp of the commit, and how it was reached. */
+/** Completes the commit after a successful prewrite. */
 async function decide(run: CommitRun, operation: Operation): Promise<CommitOutcome> {
-  // A CheckNotExists mutation has no lock.
+  // A CheckNotExists mutation writes no lock.
   const mutations = run.options.mutations.filter(({ op }) => op !== "check-not-exists");
   const keys = mutations.map(({ key }) => key);
   if (run.triesOnePc) return { commitTs: run.onePcCommitTs as Timestamp, path: "1pc" };
@@ -57,14 +57,14 @@ async function decide(run: CommitRun, operation: Operation): Promise<CommitOutco
     run.hasOnePcDoubt = false;
   }
   const commitTs = await timestampForCommit(run, operation);
-  // With nothing but checks there is nothing that could be committed.
+  // Only CheckNotExists mutations: there is no lock to commit.
   if (keys.length === 0) return { commitTs, path: "2pc" };
   const rest = await commitPrimary(run, { keys, commitTs }, operation);
   commitInBackground(run, rest);
   return { commitTs: rest.commitTs, path: "2pc" };
 }
 
-/** Something may be not as asserted because what the assertion relies on has changed. */
+/** A schema change can cause an assertion failure, so an error from `checkSchema` takes precedence. */
 async function reasonOf(run: CommitRun, error: unknown, operation: Operation): Promise<unknown> {
   const { checkSchema, txn } = run.options;
   if (checkSchema === undefined || operation.deadline.isAbortReason(error)) return error;
@@ -73,7 +73,7 @@ async function reasonOf(run: CommitRun, error: unknown, operation: Operation): P
   try {
     currentTs = await txn.session.oracle.timestamp(operation);
   } catch {
-    // What is known says more than that a second look at it was not possible.
+    // The assertion failure is more useful than the TSO error.
     return error;
   }
   try {
@@ -84,7 +84,7 @@ async function reasonOf(run: CommitRun, error: unknown, operation: Operation): P
   }
 }
 
-/** The sizes from which on client-go writes a line about it. */
+/** Emits `large-commit` at the thresholds at which client-go logs a large transaction. */
 function emitIfLarge({ options, sizeBytes }: CommitRun): void {
   const { txn, mutations: { length: keys } } = options;
   if (keys <= LARGE_KEYS && sizeBytes <= LARGE_BYTES) return;

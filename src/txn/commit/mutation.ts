@@ -1,48 +1,47 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a buffered write becomes in the commit, as a table.
 
 import { hasFlag, KEY_FLAG, type KeyFlags } from "../buffer/key_flags.ts";
 import type { PendingWrite } from "../buffer/pending_write.ts";
 
-/** What a commit does to one key. */
+/** The mutation of one key in a prewrite. */
 export interface CommitMutation {
   readonly op: "put" | "insert" | "delete" | "lock" | "shared-lock" | "check-not-exists";
   readonly key: Uint8Array;
-  /** Of a put and an insert, until it is prewritten. */
+  /** Set for `put` and `insert`; dropped after the prewrite. */
   value?: Uint8Array | undefined;
   readonly assertion: "none" | "exists" | "not-exists";
-  /** In a pessimistic transaction: that its lock is still there, what a lock would have, or nothing. */
+  /** The prewrite's `pessimistic_actions` entry: verify the pessimistic lock, check constraints, or skip. */
   readonly check: "none" | "lock" | "constraint";
 }
 
-/** What is known of a key when its transaction is committed. */
+/** The buffered state of a key at commit. */
 export interface MutationFacts {
   readonly isPessimistic: boolean;
   readonly flags: KeyFlags;
   readonly write: PendingWrite;
-  /** The lock that the transaction has, or will have, on the key besides its write. */
+  /** The pessimistic lock that the transaction holds, or will acquire, on the key. */
   readonly lock: "none" | "exclusive" | "shared";
-  /** The caller does not want the write committed. */
+  /** The caller's filter excludes the write from the commit. */
   readonly isFiltered: boolean;
 }
 
 /**
- * What is done to the key; undefined for nothing.
+ * Returns the mutation type for a key, or undefined to omit the key.
  *
- * A key that is locked gets a lock in the commit at least, whatever becomes of its write: that releases
- * it, and fails if it was lost. client-go leaves the lock of a delete that is filtered out behind.
+ * A locked key gets at least a Lock mutation, so that the commit releases the lock and fails if it was lost.
+ * (client-go leaks the lock of a filtered delete.)
  */
 export function opOf(facts: MutationFacts): CommitMutation["op"] | undefined {
   const { isPessimistic, flags, write, isFiltered } = facts;
   if (isFiltered || write.kind === "lock-only") return LOCK_OPS[facts.lock];
   const isPresumed = hasFlag(flags, KEY_FLAG.presumeNotExists);
   if (write.kind === "value") return isPresumed ? "insert" : "put";
-  // What was inserted here is gone again: that it may be is all there is to find out.
+  // Inserted and then deleted: only the uniqueness check remains.
   if (isPresumed && !isPessimistic) return "check-not-exists";
   return hasFlag(flags, KEY_FLAG.newlyInserted) ? LOCK_OPS[facts.lock] : "delete";
 }
 
-/** What the flags assert of a key; with both there is nothing that can be asserted. */
+/** Returns the key's assertion. Both flags together mean "unknown". */
 export function assertionOf(flags: KeyFlags): CommitMutation["assertion"] {
   const exists = hasFlag(flags, KEY_FLAG.assertExist);
   const isAbsent = hasFlag(flags, KEY_FLAG.assertNotExist);
@@ -50,7 +49,7 @@ export function assertionOf(flags: KeyFlags): CommitMutation["assertion"] {
   return exists ? "exists" : "not-exists";
 }
 
-/** Whether the prewrite has to find the lock, or checks what no lock has checked. */
+/** Returns the pessimistic action for a key. */
 export function checkOf({ isPessimistic, flags, lock }: MutationFacts): CommitMutation["check"] {
   if (!isPessimistic) return "none";
   if (lock !== "none") return "lock";
@@ -63,7 +62,7 @@ const LOCK_OPS = {
   "shared": "shared-lock",
 } as const satisfies Readonly<Record<MutationFacts["lock"], CommitMutation["op"] | undefined>>;
 
-/** Bytes of a mutation as it counts for the size of requests. */
+/** The size of a mutation for batching, in bytes. */
 export function sizeOfMutation({ key, value }: CommitMutation): number {
   return key.length + (value?.length ?? 0);
 }

@@ -6,8 +6,9 @@ import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { CommitRun } from "./run.ts";
 
 /**
- * When a request that was lost had committed in one phase; 0 when it had not. A store takes further
- * prewrites of such a transaction, and commits of it, as done already, and does not say when that was.
+ * Returns the commitTs if an undetermined 1PC prewrite committed the transaction, or 0. CheckTxnStatus is
+ * needed because TiKV reports success for a later prewrite or commit of such a transaction without returning
+ * its commitTs.
  */
 export async function onePcCommitTs(run: CommitRun, operation: Operation): Promise<bigint> {
   const { txn, primary } = run.options;
@@ -15,7 +16,7 @@ export async function onePcCommitTs(run: CommitRun, operation: Operation): Promi
   const request = session.routing.sender.request(COMMANDS.KvCheckTxnStatus, {
     primaryKey: primary,
     lockTs: startTs,
-    // Only a question: no lock is too old at this time, and no reader asks.
+    // Read-only: zero timestamps neither expire the lock nor push its min_commit_ts.
     callerStartTs: 0n,
     currentTs: 0n,
     rollbackIfNotExist: false,

@@ -7,8 +7,8 @@ import { sizeOfMutation } from "./mutation.ts";
 import type { CommitMutation } from "./mutation.ts";
 
 /**
- * Splits the regions that a huge transaction writes very much to, so that the load is not on one store.
- * It may help and is not needed: what fails is told to the observer, and takes a share of the time.
+ * Splits the regions that receive very many mutations, to spread the load across stores. Best effort: it uses
+ * a fraction of the deadline, and a failure only emits a warning.
  */
 export async function preSplit(run: CommitRun, operation: Operation): Promise<void> {
   const { session } = run.options.txn;
@@ -41,7 +41,7 @@ export async function preSplit(run: CommitRun, operation: Operation): Promise<vo
   }
 }
 
-/** Keys between which there are about as many bytes as a region should get at a time. */
+/** Returns a split key every `preSplitBytes`. */
 function splitKeysOf({ limits }: CommitRun, mutations: readonly CommitMutation[]): Uint8Array[] {
   const keys: Uint8Array[] = [];
   let bytes = 0;
@@ -54,7 +54,7 @@ function splitKeysOf({ limits }: CommitRun, mutations: readonly CommitMutation[]
   return keys;
 }
 
-/** client-go's `splitRegionBackoff` at its most. */
+/** The upper bound of client-go's `splitRegionBackoff`. */
 const MAX_SPLIT_MS = 120_000;
-/** Of the time that is left; the rest is for the commit. */
+/** The fraction of the remaining deadline that splitting may use. */
 const SHARE = 0.25;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The first phase: every key is checked and locked; with 1PC and async commit that decides.
+// The prewrite phase: checks each key for conflicts and locks it. In 1PC and async commit, this is the commit
+// point.
 
 import type { Operation } from "../../async/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
@@ -22,8 +23,8 @@ import { judge } from "./prewrite_errors.ts";
 import { lockTtlMs, MAX_TXN_SIZE, prewriteBody, type PrewritePart } from "./requests.ts";
 
 /**
- * Prewrites all keys. Rejects with an `UndeterminedError` when an answer was lost that may have
- * committed the transaction; after any other error it is certain that it is not committed.
+ * Prewrites all keys. Rejects with an `UndeterminedError` if a request without a response may have committed
+ * the transaction; any other error means that it is not committed.
  */
 export async function prewriteAll(run: CommitRun, operation: Operation): Promise<void> {
   const { session } = run.options.txn;
@@ -41,12 +42,12 @@ export async function prewriteAll(run: CommitRun, operation: Operation): Promise
     });
   } catch (error) {
     if (run.doubt !== undefined) throw run.doubt;
-    // With a key that is not as asserted it is not committed, whatever became of the others.
+    // A key that failed its assertion has no lock, so the transaction cannot have committed.
     const { assertionError } = run;
     if (assertionError !== undefined) throw isUndetermined(error, whole) ? assertionError : error;
-    // Nor is it with a key that nobody has been asked to lock.
+    // Nor can it have committed if some key was never sent.
     if (whole.isUndetermined && run.isDecidedByPrewrite && run.unsentKeys === 0) {
-      // What became of it is there to be asked for, unless its answer was lost on the way.
+      // The 1PC request is no longer in flight, so CheckTxnStatus gives the final outcome.
       if (run.triesOnePc && whole.doubt === "decided" && !operation.deadline.isExpired()) {
         run.onePcCommitTs = await onePcCommitTs(run, operation);
         if (run.onePcCommitTs !== 0n) return;
@@ -68,11 +69,11 @@ export async function prewriteAll(run: CommitRun, operation: Operation): Promise
 
 interface PartsSource {
   readonly mutations: readonly CommitMutation[];
-  /** The part that these were in when its region turned out to be another. */
+  /** The batch that is being regrouped after a region error. */
   readonly origin: PrewritePart | undefined;
 }
 
-/** Cuts mutations by region and size. More than one part cannot commit in one phase. */
+/** Groups mutations by region and size, the primary's batch first. More than one batch disables 1PC. */
 async function partsOf(
   run: CommitRun,
   { mutations, origin }: PartsSource,
@@ -84,7 +85,7 @@ async function partsOf(
   const parts = groups.flatMap(({ region, items }) => {
     const pieces = cutByBytes(items, weigherOf(run), run.limits.batchBytes);
     const isSame = origin !== undefined && groups.length === 1 && pieces.length === 1;
-    // Nobody knows any more how many keys are where: no reader may clean up key by key then.
+    // After regrouping, the region's key count is unknown: disable resolve-lock-lite.
     const txnSize = isSame ? origin.txnSize : origin === undefined ? BigInt(items.length) : MAX_TXN_SIZE;
     return pieces.map((piece): PrewritePart => ({
       region,
@@ -112,8 +113,8 @@ function weigherOf({ options, limits }: CommitRun): (mutation: CommitMutation) =
 }
 
 /**
- * The parts of a commit with so many keys that the first are on their way while most are still to be cut. The
- * one with the primary comes first.
+ * Builds the batches of a large commit lazily, so that sending overlaps with grouping. The primary's batch
+ * comes first.
  */
 class LargeCommit implements PartSource<PrewritePart> {
   readonly #run: CommitRun;
@@ -135,7 +136,7 @@ class LargeCommit implements PartSource<PrewritePart> {
       return parts.map(({ region, items }) => ({
         region,
         mutations: items,
-        // How many there are in a region turns out later.
+        // The region's key count is not known yet.
         txnSize: MAX_TXN_SIZE,
         isSent: false,
         isRetry: false,
@@ -172,7 +173,7 @@ async function prewritePart(
       const reply = await send(run, part, operation);
       if (reply === STALE) {
         const parts = await partsOf(run, { mutations: part.mutations, origin: part }, operation);
-        // Several parts carry the doubt themselves: an answer to one of them ends it.
+        // Each new batch inherits the undetermined state, and its response clears it.
         if (parts.length > 1) operation.settleDoubt();
         return parts;
       }
@@ -182,7 +183,7 @@ async function prewritePart(
       }
       const { failure, assertion, locks: found, isSettled, isRefuted } = judge(run, reply.errors);
       const { pastDoubt } = operation;
-      // A request that was lost may still be on its way, and not meet what this one has met.
+      // An earlier attempt that is still in flight may not hit this error, unless the error is permanent.
       const isOver = pastDoubt === "open" ? isSettled : isRefuted;
       if (pastDoubt !== undefined && !isOver) operation.markUndetermined(pastDoubt);
       if (failure !== undefined) throw failure;
@@ -200,9 +201,9 @@ async function prewritePart(
       watch.update(found);
       const waitMs = await locks.breakLocks(found, { startTs, context, releasesRegion: true }, operation);
       if (waitMs > 0) {
-        // Without keys elsewhere it has none locked, and keeps nobody waiting.
+        // If this is the only batch, the transaction has no prewrite lock that blocks others.
         const hasOthers = part.mutations.length < run.options.mutations.length;
-        // A lock that changes hands has a queue, which a prewrite cannot join.
+        // A new holder means that pessimistic waiters are queued, and a prewrite cannot join the queue.
         const isQueued = run.options.isContended === true ||
           (holderTs ??= blocker.lockVersion) !== blocker.lockVersion;
         if (run.options.yieldsToLocks === true && (hasOthers || isQueued)) {
@@ -234,7 +235,7 @@ async function send(
     return await sender.send(part.region, request, operation);
   } catch (error) {
     if (!isUndetermined(error, operation) || run.isDecidedByPrewrite) throw error;
-    // Whether this one was written decides nothing: it is written again, as the same.
+    // In 2PC a prewrite is idempotent and is not the commit point, so it is safe to retry.
     operation.settleDoubt();
     await operation.backoffs.wait("regionMiss", error, { regionId: part.region.id });
     return STALE;
@@ -243,7 +244,7 @@ async function send(
       part.isSent = true;
       run.unsentKeys -= part.mutations.length;
     }
-    // The store may have done it before: it is to take what it finds of this transaction as its own.
+    // An earlier attempt may have been applied: set is_retry_request.
     if (operation.attempts > attempts + 1 || operation.pastDoubt === "open") part.isRetry = true;
   }
 }
@@ -254,27 +255,28 @@ function onPrewritten(run: CommitRun, part: PrewritePart, reply: PrewriteReply):
       run.onePcCommitTs = reply.onePcCommitTs;
       return;
     }
-    // Locks were written that are none of an async commit.
+    // TiKV fell back to 2PC and wrote ordinary locks.
     run.fallBack();
     if (reply.minCommitTs !== 0n) {
       throw new TikvError("protocol", "Invalid prewrite response: it fell back from 1PC but has a timestamp");
     }
   } else if (reply.onePcCommitTs !== 0n) {
-    // Whatever that store has done cannot be taken back.
+    // The store has committed part of the transaction, which cannot be rolled back.
     throw run.undetermined(
       new TikvError("protocol", "Invalid prewrite response: unrequested one-phase commit"),
     );
   } else if (run.usesAsyncCommit) {
-    // Nothing is to be concluded from a lock that is no async commit's.
+    // A min_commit_ts of 0 means that TiKV wrote ordinary locks, so the transaction falls back to 2PC.
     if (reply.minCommitTs === 0n) run.fallBack();
     else run.raiseMinCommitTs(reply.minCommitTs);
   }
-  // Other keys may have to be waited for, and so may the timestamp of the commit, or what is to be found out
-  // about it. Most transactions are over before the first sign of life is due.
+  // The primary is locked: keep it alive during lock waits, the commit wait and validation. Most transactions
+  // finish before the first heartbeat.
   if (!hasPrimary(run, part)) return;
   run.options.keepAlive({
     ttlMs: lockTtlMs(run.sizeBytes, 0),
-    // Whom it waits for may wait for this lock, which no store finds out: then it has to come to its end.
+    // TiKV does not detect deadlocks between prewrites. Pausing heartbeats lets the lock expire and breaks
+    // the cycle.
     isHeldUp: () => run.partsHeldUp > 0,
   });
 }
@@ -287,7 +289,7 @@ function hasPrimary(run: CommitRun, { mutations }: PrewritePart): boolean {
   return mutations.some(({ key }) => equalBytes(key, run.options.primary));
 }
 
-/** From here on the parts are not cut in one go. */
+/** Above this number of keys, batches are built lazily. */
 const MANY_KEYS = 1_024;
 
 function whole<T>(items: readonly T[]): readonly (readonly T[])[] {

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the errors of keys in an answer to a prewrite mean.
 
 import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";
@@ -9,24 +8,25 @@ import type { CommitRun } from "./run.ts";
 import type { CommitMutation } from "./mutation.ts";
 import { singleLocksOf } from "../locks/lock.ts";
 
-/** What follows from the errors of one answer. */
+/** The classified key errors of one prewrite response. */
 export interface PrewriteVerdict {
-  /** Ends the commit. */
+  /** Aborts the commit. */
   readonly failure: TikvError | undefined;
-  /** Ends it as well, but says less than any other failure, which may be the reason for it. */
+  /** Also aborts the commit, but any other failure takes precedence because it may be the cause. */
   readonly assertion: TikvError | undefined;
-  /** Have to be got out of the way; then the request is sent again. */
+  /** Locks to resolve before the request is retried. */
   readonly locks: readonly LockInfo[];
   /**
-   * No request with these keys can commit the transaction any more, whether one that was lost or one
-   * that is still on its way: what was found is there for good.
+   * The error is permanent: no attempt with these keys can commit the transaction, even one still in flight.
    */
   readonly isSettled: boolean;
-  /** No request that came before this one has committed the transaction: the store would know the key by it. */
+  /**
+   * No earlier attempt was applied: TiKV would have found this transaction's lock or commit record on the
+   * key.
+   */
   readonly isRefuted: boolean;
 }
 
-/** Judges the errors of an answer. */
 export function judge(run: CommitRun, errors: readonly KeyError[]): PrewriteVerdict {
   const { txn, isPessimistic, failsOnLock } = run.options;
   const locks: LockInfo[] = [];
@@ -42,7 +42,7 @@ export function judge(run: CommitRun, errors: readonly KeyError[]): PrewriteVerd
       continue;
     }
     for (const lock of singleLocksOf(error.locked)) {
-      // Whoever began later will not be waited for: this transaction would find its write anyway.
+      // Do not wait for a younger transaction: its commit would be a write conflict anyway.
       if (failsOnLock || (!isPessimistic && lock.lockVersion > txn.startTs)) {
         const failure = conflictWithLock(txn, lock);
         return { failure, assertion, locks, isSettled: false, isRefuted: writes(run, lock.key) };
@@ -75,16 +75,16 @@ function failureOf(run: CommitRun, error: KeyError): TikvError {
 }
 
 /**
- * A version that is too new, or that exists and should not, stays; and had the lost request been there
- * before, the store would know this transaction by the key and not complain. What the transaction only
- * checks is no such key: somebody may have written it since the lost request was there.
+ * WriteConflict and AlreadyExist are permanent, and TiKV would not return them if an earlier attempt had been
+ * applied. The exception is a conflict on a CheckNotExists key: it is not locked, so another transaction may
+ * have written it after that attempt.
  */
 function isFinal(run: CommitRun, { conflict, alreadyExist }: KeyError): boolean {
   if (alreadyExist !== undefined) return true;
   return conflict !== undefined && mutationOf(run, conflict.key)?.op !== "check-not-exists";
 }
 
-/** Not only checks the key. */
+/** Whether the prewrite locks the key. */
 function writes(run: CommitRun, key: Uint8Array): boolean {
   const mutation = mutationOf(run, key);
   return mutation !== undefined && mutation.op !== "check-not-exists";

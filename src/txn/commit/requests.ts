@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The bodies of the requests that lock and commit, made of what a transaction knows.
 
 import { Assertion, CommitRole, Op, PrewriteRequest_PessimisticAction } from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";
@@ -15,31 +14,33 @@ import type { CommitMutation } from "./mutation.ts";
 import type { Doubt } from "../../async/operation.ts";
 import type { Region } from "../../region/cache/region.ts";
 
-/** Stands for "nobody knows how many keys there are". */
+/** The `txn_size` for an unknown number of keys. */
 export const MAX_TXN_SIZE = 0xffff_ffff_ffff_ffffn;
 
-/** How long a lock lives that nobody keeps alive, in milliseconds (client-go's `txnLockTTL`). */
+/**
+ * The initial lock TTL in milliseconds, which grows with the transaction's size (client-go's `txnLockTTL`).
+ */
 export function lockTtlMs(sizeBytes: number, elapsedMs: number): number {
   if (sizeBytes < SIZED_TTL_BYTES) return DEFAULT_TTL_MS + elapsedMs;
   const ttlMs = Math.floor(TTL_FACTOR * Math.sqrt(sizeBytes / (1024 * 1024)));
   return Math.min(MAX_TTL_MS, Math.max(DEFAULT_TTL_MS, ttlMs)) + elapsedMs;
 }
 
-/** Some keys of one region, in one request. */
+/** The mutations of one prewrite request. */
 export interface PrewritePart {
   readonly region: Region;
   readonly mutations: readonly CommitMutation[];
-  /** Keys that the transaction has in the region, as far as that is known. */
+  /** The number of the transaction's keys in the region, or `MAX_TXN_SIZE`. */
   readonly txnSize: bigint;
-  /** A request with these keys has gone out. */
+  /** A request with these keys has been sent. */
   isSent: boolean;
-  /** One has, and may have been executed. */
+  /** An earlier attempt may have been applied. */
   isRetry: boolean;
-  /** Of a request with these keys that may have committed the transaction. */
+  /** Inherited from an earlier attempt that may have committed the transaction. */
   readonly doubt: Doubt | undefined;
 }
 
-/** A prewrite of some keys. The one with the primary names all others, if that is to decide. */
+/** Builds a PrewriteRequest. In async commit, the primary's batch lists all secondaries. */
 export function prewriteBody(run: CommitRun, part: PrewritePart, hasPrimary: boolean): PrewriteBody {
   const { options } = run;
   const { txn, primary, isPessimistic, assertionLevel } = options;
@@ -67,7 +68,7 @@ function prewriteTtl(run: CommitRun): bigint {
   const { txn, isPessimistic } = run.options;
   const ttlMs = lockTtlMs(run.sizeBytes, run.elapsedMs);
   if (!isPessimistic || !run.usesAsyncCommit) return BigInt(ttlMs);
-  // Nobody may resolve the lock before the last moment that it could be committed at.
+  // The lock must not expire before max_commit_ts.
   const windowMs = physicalMsOf(run.maxCommitTs as Timestamp) - physicalMsOf(txn.startTs) + 1;
   return BigInt(Math.max(ttlMs, windowMs));
 }
@@ -79,9 +80,9 @@ function secondariesOf({ options }: CommitRun): Uint8Array[] {
 }
 
 /**
- * Stores take any pessimistic lock of the transaction for the one that it knows of, unless they are told
- * (`actions/prewrite.rs`). A request that a caller has given up may have taken another one since, over
- * data that the transaction has not seen.
+ * Pins the for_update_ts of each pessimistic lock. Otherwise TiKV accepts any lock of the transaction
+ * (`actions/prewrite.rs`), including one that an abandoned request acquired over a version that the
+ * transaction has not read.
  */
 function constraintsOf(
   { options }: CommitRun,
@@ -95,12 +96,10 @@ function constraintsOf(
   });
 }
 
-/** A mutation as requests have it. */
 export function mutationBody({ op, key, value, assertion }: CommitMutation): MutationBody {
   return { op: OPS[op], key, value, assertion: ASSERTIONS[assertion] };
 }
 
-/** A commit of keys of one region. */
 export function commitBody(
   run: CommitRun,
   { keys, commitTs, role }: {

@@ -10,10 +10,12 @@ import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
 import { COMMIT_LIMITS, type CommitLimits } from "../limits.ts";
 import { type CommitMutation, sizeOfMutation } from "./mutation.ts";
 
-/** How a transaction was committed: `none` when it had nothing to write. */
+/** The commit protocol that a transaction used; `none` if it had no writes. */
 export type CommitPath = "none" | "1pc" | "async" | "2pc";
 
-/** A commit timestamp has to be above `untilTs`; it is waited for at most `timeoutMs`. */
+/**
+ * Commit wait: commitTs must exceed `untilTs`. The commit waits at most `timeoutMs` for the TSO to pass it.
+ */
 export interface CommitWait {
   readonly untilTs: Timestamp;
   readonly timeoutMs: number;
@@ -37,40 +39,43 @@ export interface CommitStamp {
   readonly deadlineTs: Timestamp;
 }
 
-/** What is committed, and how. */
+/** The inputs of a commit. */
 export interface CommitterOptions {
   readonly txn: TxnIdentity;
-  /** In the order of their keys; not empty. */
+  /** Sorted by key; not empty. */
   readonly mutations: readonly CommitMutation[];
   readonly primary: Uint8Array;
   readonly isPessimistic: boolean;
   /** The largest for-update timestamp of its locks; 0 in an optimistic transaction. */
   readonly forUpdateTs: bigint;
-  /** The moment that it has read, when that is not its start. */
+  /** The read timestamp, if it differs from startTs. */
   readonly readTs?: Timestamp | undefined;
-  /** The pessimistic locks, which must still be those that the transaction knows of. */
+  /** The held pessimistic locks, whose for_update_ts the prewrite verifies. */
   readonly held?: ReadonlyKeyMap<{ readonly forUpdateTs: bigint }> | undefined;
   readonly canUseAsyncCommit: boolean;
   readonly canUseOnePc: boolean;
-  /** What is wrong by what its own locks have told. It may be that they were lost: the prewrite knows better. */
+  /**
+   * An assertion failure detected from pessimistic lock results. It is thrown after the prewrite, which first
+   * verifies that those locks were not lost.
+   */
   readonly stashedError?: TikvError | undefined;
   readonly assertionLevel: AssertionLevel;
   readonly isCausal: boolean;
   readonly commitWait?: CommitWait | undefined;
-  /** Waits for keys that others have locked, and locks them. Only pessimistic transactions have it. */
+  /** Acquires pessimistic locks on keys that block the prewrite. Pessimistic transactions only. */
   readonly lockInserts?:
     | ((keys: readonly Uint8Array[], operation: Operation) => Promise<void>)
     | undefined;
-  /** Locks in the way are a write conflict at once, and are not resolved. */
+  /** Fail with a write conflict on any lock, without resolving it. */
   readonly failsOnLock: boolean;
-  /** Does not wait for transactions that live while it has keys locked: that is a write conflict. */
+  /** Fail with a write conflict instead of waiting for a live transaction while holding prewrite locks. */
   readonly yieldsToLocks?: boolean | undefined;
-  /** With `yieldsToLocks`, it never waits: transactions are known to queue for its keys. */
+  /** Other transactions are queued for these keys: with `yieldsToLocks`, never wait. */
   readonly isContended?: boolean | undefined;
-  /** Refuses a commit timestamp; with it neither async commit nor 1PC are used. */
+  /** Returns false to reject a commitTs. Disables async commit and 1PC. */
   readonly acceptsCommitTs?: ((commitTs: Timestamp) => boolean) | undefined;
   readonly stamp?: CommitStamp | undefined;
-  /** Throws when what the transaction relies on does not hold at a moment at which it is to be committed. */
+  /** Throws if the caller's schema is not valid at `ts`. */
   readonly checkSchema?: ((ts: Timestamp) => void | PromiseLike<void>) | undefined;
   /**
    * Throws unless the reads are still valid at the commit timestamp. Requires two-phase commit. The locks then
@@ -78,44 +83,43 @@ export interface CommitterOptions {
    * push would need another validation, and steady readers would starve the commit.
    */
   readonly validate?: ((commitTs: Timestamp, operation: Operation) => Promise<void>) | undefined;
-  /** Begins to keep the primary alive; called when it was prewritten. */
+  /** Starts the heartbeat; called once the primary is prewritten. */
   readonly keepAlive: (options: AliveOptions) => void;
 }
 
-/** One commit on its way: what it still may do, and what it has found out. */
+/** The state of one commit, like client-go's `twoPhaseCommitter`. */
 export class CommitRun {
   readonly options: CommitterOptions;
   readonly limits: CommitLimits;
-  /** Of all keys and values. */
+  /** The total size of keys and values. */
   readonly sizeBytes: number;
   /**
-   * For stores, what makes a prewrite a pessimistic one. A check of a constraint is one of those also in
-   * a transaction that has no lock yet. It finds versions that are newer than this, and so the moment that
-   * was read has to be it where that is older than the start.
+   * A nonzero value makes the prewrite pessimistic, which a constraint check requires even if no lock is
+   * held. That check conflicts with versions newer than this, so it is readTs if readTs is before startTs.
    */
   readonly forUpdateTs: bigint;
   triesOnePc: boolean;
   usesAsyncCommit: boolean;
-  /** Keys for which no prewrite has gone out so far. */
+  /** The number of keys for which no prewrite has been sent. */
   unsentKeys: number;
-  /** The most that a store may choose by itself; 0 for no limit. */
+  /** The upper bound of a commitTs that TiKV calculates; 0 for none. */
   maxCommitTs = 0n;
-  /** When a store committed it in one phase; 0 when none did. */
+  /** The commitTs of a successful 1PC; otherwise 0. */
   onePcCommitTs = 0n;
   /**
-   * A request that may commit in one phase was lost before its region turned out to have split.
-   * Without an answer to what followed it, nobody knows whether the transaction is committed.
+   * A 1PC prewrite got no response, and a region split then forced several batches. The first request may
+   * have committed the transaction.
    */
   hasOnePcDoubt = false;
-  /** Regions that it writes to, as far as that was found out. */
+  /** The number of regions written, if known. */
   regions = 0;
-  /** Parts of the prewrite that wait for locks of others. */
+  /** The number of prewrite batches that are waiting for locks. */
   partsHeldUp = 0;
-  /** Says less than any other failure, which may be the reason for it. */
+  /** Deferred, because any other failure may be its cause and takes precedence. */
   assertionError: TikvError | undefined;
-  /** How long its timestamp was waited for. */
+  /** Set if the commit wait had to back off. */
   lag: CommitLag | undefined;
-  /** The error that says that nobody knows how it ended, once there is one. */
+  /** Set once the outcome is undetermined. */
   doubt: UndeterminedError | undefined;
 
   constructor(options: CommitterOptions) {
@@ -134,33 +138,31 @@ export class CommitRun {
     this.raiseMinCommitTs((forUpdateTs > txn.startTs ? forUpdateTs : txn.startTs) + 1n);
   }
 
-  /** How it is being committed, as far as is known. */
+  /** The protocol currently in use. */
   get path(): Exclude<CommitPath, "none"> {
     if (this.triesOnePc || this.onePcCommitTs !== 0n) return "1pc";
     return this.usesAsyncCommit ? "async" : "2pc";
   }
 
-  /** Its commit is decided by the prewrite, so a lost prewrite may have committed it. */
+  /** Whether the prewrite is the commit point, so that a lost response leaves the outcome undetermined. */
   get isDecidedByPrewrite(): boolean {
     return this.triesOnePc || this.usesAsyncCommit || this.hasOnePcDoubt;
   }
 
-  /** A prewrite has gone out. */
+  /** Whether any prewrite has been sent. */
   get hasSent(): boolean {
     return this.unsentKeys < this.options.mutations.length;
   }
 
-  /** Time since the transaction began, in milliseconds. */
   get elapsedMs(): number {
     return elapsedMsOf(this.options.txn);
   }
 
-  /** The least that the transaction may be committed at. */
   get minCommitTs(): bigint {
     return this.options.txn.minCommitTs.value;
   }
 
-  /** Frees the values: a commit names keys only, and may go on in the background for a while. */
+  /** Frees the values: the commit phase needs only keys, and may continue in the background. */
   discardValues(): void {
     for (const mutation of this.options.mutations) mutation.value = undefined;
   }
@@ -169,16 +171,16 @@ export class CommitRun {
     this.options.txn.minCommitTs.raise(ts, "commit");
   }
 
-  /** Goes on with two phases. Locks that an async commit has written are committed like others. */
+  /** Falls back to 2PC. Async commit locks that are already written are committed like ordinary ones. */
   fallBack(): void {
     this.triesOnePc = false;
     this.usesAsyncCommit = false;
   }
 
-  /** What the caller gets when the answer that decides was lost. */
+  /** Marks the commit as undetermined and returns the error for the caller. */
   undetermined(error: unknown, operation?: Operation): UndeterminedError {
     const { txn, primary } = this.options;
-    // Those of the layers below say the same; what the caller aborted with is kept as it is.
+    // Unwrap an UndeterminedError from a lower layer, but keep the caller's abort reason as it is.
     const isOurs = error instanceof UndeterminedError && operation?.deadline.isAbortReason(error) !== true;
     const cause = isOurs ? error.cause ?? error : error;
     const seen = error instanceof Error ? `: ${error.message}` : "";

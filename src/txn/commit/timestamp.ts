@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The timestamp of a commit: where it comes from, and what may be against it.
 
 import type { Operation } from "../../async/operation.ts";
 import { TikvError, TxnAbortedError } from "../../errors.ts";
@@ -7,14 +6,14 @@ import { physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import type { CommitRun } from "./run.ts";
 
 /**
- * What has to be certain before a prewrite, because a prewrite that decides cannot be taken back: that
- * the transaction is not too old, and what it may be committed at.
+ * Sets minCommitTs and maxCommitTs and checks the transaction's age. This precedes the prewrite, which is
+ * irreversible in 1PC and async commit.
  */
 export async function prepareTimestamps(run: CommitRun, operation: Operation): Promise<void> {
   const { txn, isCausal, commitWait, checkSchema, stamp } = run.options;
   if (stamp !== undefined && commitWait === undefined) run.raiseMinCommitTs(stamp.ts + 1n);
   else if (run.isDecidedByPrewrite && (!isCausal || commitWait !== undefined)) {
-    // Whoever began before this call must not see the transaction as one of their past.
+    // Linearizability: commitTs must exceed the startTs of every transaction that began before this call.
     run.raiseMinCommitTs(await timestampAfterWait(run, operation) + 1n);
   }
   const { latest = txn.startTs } = txn.session.oracle;
@@ -26,12 +25,13 @@ export async function prepareTimestamps(run: CommitRun, operation: Operation): P
   if (stamp !== undefined && stamp.deadlineTs < run.maxCommitTs) run.maxCommitTs = stamp.deadlineTs;
 }
 
-/** A timestamp to commit at, after everything is prewritten. Throws if it must not be committed at it. */
+/** Fetches the commitTs of a 2PC after the prewrite. Throws if a check rejects it. */
 export async function timestampForCommit(run: CommitRun, operation: Operation): Promise<Timestamp> {
   const { acceptsCommitTs, checkSchema, validate, txn } = run.options;
   let commitTs = await timestampAfterWait(run, operation);
-  // No store enforces the minimum here. A fair lock can follow a version whose timestamp a store chose, and which
-  // PD has yet to allocate: committing at that timestamp would overwrite the version.
+  // These locks have no min_commit_ts, so TiKV does not enforce it. A fair lock can follow a version whose
+  // commitTs TiKV calculated and PD has not allocated yet; committing at that timestamp would overwrite the
+  // version.
   while (validate !== undefined && commitTs < run.minCommitTs) {
     const cause = new TikvError("timeout", "Cannot commit: the TSO is behind a version that was read");
     await operation.backoffs.wait("commitTSLag", cause);
@@ -50,8 +50,8 @@ export async function timestampForCommit(run: CommitRun, operation: Operation): 
 }
 
 /**
- * A new timestamp. When it has to be above one that another cluster gave out, it is waited for, unless
- * that is further ahead than the caller wants to wait.
+ * Fetches a timestamp. With a commit wait, polls the TSO until it passes `untilTs`, and fails immediately if
+ * the lag exceeds the timeout.
  */
 async function timestampAfterWait(run: CommitRun, operation: Operation): Promise<Timestamp> {
   const { txn, commitWait } = run.options;
@@ -64,7 +64,7 @@ async function timestampAfterWait(run: CommitRun, operation: Operation): Promise
   const part = operation.fork({ deadline: operation.deadline.within(timeoutMs) });
   try {
     for (let retries = 1;; retries++) {
-      // The last wait ends right before the time is over.
+      // End the last backoff just before the deadline.
       const maxMs = Math.max(1, Math.min(lagMs + 1, part.deadline.remainingMs() - 1));
       await part.backoffs.wait("commitTSLag", lagError(lagMs), { maxMs });
       const next = await oracle.timestamp(part);

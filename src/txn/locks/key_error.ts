@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What stores answer about a key when they did not do what was asked: one table, error → kind.
+// Maps `kvrpcpb.KeyError` to the client's errors.
 
 import { Assertion, type KeyError, type LockInfo, WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { keyExistsMessage, shortKey, shortText } from "../../bytes/redact.ts";
@@ -18,23 +18,19 @@ import {
 import type { Timestamp } from "../../types.ts";
 import { singleLocksOf } from "./lock.ts";
 
-/** What is known besides the error. */
 export interface KeyErrorFacts {
-  /** The RPC that was answered, such as `"KvPrewrite"`. */
+  /** The RPC that failed, such as `"KvPrewrite"`. */
   readonly method: string;
-  /** Shows keys and texts of stores in messages; `revealKeys` of the settings. */
+  /** Include keys and TiKV's error text in messages. */
   readonly revealKeys: boolean;
 }
 
-/** The locks that an error tells of; none when it tells of something else. */
+/** Returns the locks of a `locked` error; empty for any other error. */
 export function locksInError({ locked }: KeyError): readonly LockInfo[] {
   return locked === undefined ? [] : singleLocksOf(locked);
 }
 
-/**
- * The error that a caller gets for one of a key. Locks are waited for or resolved before: one that
- * gets here was not expected.
- */
+/** Converts a key error. Callers handle `locked` first, so here it is a protocol error. */
 export function keyErrorOf(error: KeyError, facts: KeyErrorFacts): TikvError {
   for (const row of ROWS) {
     const made = row(error, facts);
@@ -48,8 +44,8 @@ export function keyErrorOf(error: KeyError, facts: KeyErrorFacts): TikvError {
 type Row = (error: KeyError, facts: KeyErrorFacts) => TikvError | undefined;
 
 /**
- * In this order, because texts come along with fields that say more: a conflict has its text in
- * `retryable` as well (`extract_key_error` in `src/storage/errors.rs` of TiKV).
+ * Structured fields come first, because TiKV also sets `retryable` for a conflict (`extract_key_error` in
+ * `src/storage/errors.rs`).
  */
 const ROWS: readonly Row[] = [
   conflictOf,
@@ -140,7 +136,9 @@ function assertionOf({ assertionFailed: one }: KeyError, facts: KeyErrorFacts): 
   });
 }
 
-/** What TiKV has no field for comes as the debug form of its error: these can be told apart. */
+/**
+ * Errors without a protobuf field arrive as Rust debug text in `abort`; the known ones are matched by name.
+ */
 function abortOf(text: string, facts: KeyErrorFacts): TikvError {
   const seen = shortText(text, facts.revealKeys);
   const known = KNOWN_ABORTS.find(({ name }) => text.includes(name));

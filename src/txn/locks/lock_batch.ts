@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Ending transactions before garbage collection: all of a page of locks, dead or alive.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
@@ -13,14 +12,14 @@ import { MAX_TS } from "../timestamps.ts";
 import { recover } from "./lock_recovery.ts";
 import type { ResolverParts } from "./lock_settlement.ts";
 
-/** The locks of one region, each of one transaction. */
+/** A page of ScanLock results from one region, with shared locks expanded. */
 export interface LockPage {
   readonly locks: readonly LockInfo[];
   readonly region: Region;
   readonly context: ContextFields | undefined;
 }
 
-/** Ends the transactions of all locks of a page; false when its region has changed meanwhile. */
+/** Force-resolves a page of locks for GC, regardless of TTL. Returns false if the region has changed. */
 export async function endAll(
   parts: ResolverParts,
   { locks, region, context }: LockPage,
@@ -29,9 +28,9 @@ export async function endAll(
   const endings = new Map<string, { readonly ending: Ending; readonly keys: Uint8Array[] }>();
   for (const lock of locks) {
     if (isPessimisticLock(lock)) {
-      // After the question, which has to come first: the primary's lock may protect newer ones.
+      // CheckTxnStatus must come first: the primary lock may protect newer locks.
       await askToEnd(parts, { lock, forcesSyncCommit: false, context }, operation);
-      // Not through its transaction's ending: the primary of such a lock may be the wrong one.
+      // Use PessimisticRollback, not the transaction's status: this lock may name a stale primary.
       await parts.calls.release(lock, { operation, context });
       continue;
     }
@@ -48,7 +47,8 @@ export async function endAll(
   const all = [...endings.values()];
   const isAlone = ({ ending }: typeof all[number]): boolean =>
     all.every((other) => other.ending === ending || other.ending.startTs !== ending.startTs);
-  // What is said of a start holds for every lock with it in the region: see `TransactionName`.
+  // A batch ResolveLock matches by startTs alone, so transactions that share one are resolved by key; see
+  // `TxnId`.
   for (const one of all.filter((one) => !isAlone(one))) {
     await parts.calls.resolveKeys(one.keys, one.ending, { operation, context });
   }

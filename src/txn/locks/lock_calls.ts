@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The requests that find out about locks and take them away. Sent twice they end as sent once, so
-// a lost answer is no doubt of whoever met the lock: the request is sent again.
+// The RPCs of lock resolution. All are idempotent, so a lost response is retried and never makes the caller's
+// operation undetermined.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Environment } from "../../async/clock.ts";
@@ -22,40 +22,42 @@ import { keyErrorOf } from "./key_error.ts";
 import { isPessimisticLock } from "./lock.ts";
 import { answerOf, type PrimaryAnswer } from "./txn_status.ts";
 
-/** What is asked of a primary. */
+/** The parameters of CheckTxnStatus. */
 export interface StatusQuery {
   readonly primary: Uint8Array;
   readonly startTs: bigint;
-  /** Whoever reads at this timestamp need not wait if the transaction can be committed later; 0: nobody. */
+  /**
+   * TiKV pushes the primary's min_commit_ts past this timestamp, so that the reader need not wait. 0 does not
+   * push.
+   */
   readonly callerTs: bigint;
-  /** Locks that are older than their time to live at this timestamp are rolled back. */
+  /** TiKV rolls back a primary lock whose TTL has expired at this timestamp. */
   readonly currentTs: bigint;
-  /** Leaves a rollback where there is nothing of the transaction. */
+  /** Write a rollback record if the primary has neither a lock nor a write record. */
   readonly rollsBackIfMissing: boolean;
-  /** Takes an async commit for a plain one. */
+  /** Treat an async commit lock as a 2PC lock. */
   readonly forcesSyncCommit: boolean;
   readonly isPessimistic: boolean;
   readonly isTxnFile: boolean;
 }
 
-/** How a transaction ended, for the requests that make its locks so. */
+/** A transaction's outcome, as ResolveLock takes it. */
 export interface Ending {
   readonly startTs: bigint;
-  /** 0: it was rolled back. */
+  /** 0 means rolled back. */
   readonly commitTs: bigint;
   readonly isTxnFile: boolean;
 }
 
-/** Regions that have no lock of a transaction any more, by version. */
+/** The region versions in which a transaction's locks are already resolved. */
 export type CleanRegions = Set<string>;
 
-/** Options of {@linkcode LockCalls}. */
 export interface LockCallsOptions {
   readonly routing: Routing;
   readonly settings: { readonly revealKeys: boolean; readonly environment: Environment };
 }
 
-/** Sends the requests; all keys are those of the caller. */
+/** Sends lock resolution RPCs. Keys have no keyspace prefix. */
 export class LockCalls {
   readonly routing: Routing;
   readonly #settings: LockCallsOptions["settings"];
@@ -66,7 +68,6 @@ export class LockCalls {
     this.routing = { ...routing, sender: repeating(routing.sender) };
   }
 
-  /** Asks the primary of a transaction how that is doing. */
   async askPrimary(
     query: StatusQuery,
     operation: Operation,
@@ -80,7 +81,7 @@ export class LockCalls {
       rollbackIfNotExist: query.rollsBackIfMissing,
       forceSyncCommit: query.forcesSyncCommit,
       resolvingPessimisticLock: query.isPessimistic,
-      // Without it a secondary could be taken for the primary, and its rollback for that of all.
+      // Otherwise a stale primary could be rolled back and mistaken for the whole transaction's status.
       verifyIsPrimary: true,
       isTxnFile: query.isTxnFile,
     }, { context });
@@ -90,7 +91,9 @@ export class LockCalls {
     throw this.#errorOf("KvCheckTxnStatus", reply.error);
   }
 
-  /** Looks at keys of an async commit. One that has no lock of it is kept from ever having one. */
+  /**
+   * Sends CheckSecondaryLocks. TiKV writes a rollback record on any key that is neither locked nor committed.
+   */
   async checkSecondaries(
     keys: readonly Uint8Array[],
     startTs: bigint,
@@ -116,7 +119,7 @@ export class LockCalls {
     }, operation);
   }
 
-  /** Makes the locks of keys what their transaction is. */
+  /** Commits or rolls back the locks on the given keys (resolve-lock-lite). */
   async resolveKeys(
     keys: readonly Uint8Array[],
     ending: Ending,
@@ -135,8 +138,7 @@ export class LockCalls {
   }
 
   /**
-   * Makes all locks of a transaction in the region of a key what the transaction is. Whoever asks
-   * for the same at the same time shares one request.
+   * Resolves all locks of a transaction in the region of `key`. Concurrent identical calls share one request.
    */
   async resolveRegion(
     key: Uint8Array,
@@ -159,7 +161,7 @@ export class LockCalls {
         reply = await this.#flights.run(id, {
           deadline: operation.deadline,
           what: "resolve locks",
-          // Those who share it have deadlines of their own, so it must not end with that of the first.
+          // The shared request must outlive the first caller's deadline.
           run: (signal) => {
             const deadline = Deadline.after(environment.clock, FLIGHT_MS, signal);
             const flight = new Operation(operation.name, { deadline, environment });
@@ -169,7 +171,8 @@ export class LockCalls {
           },
         });
       } catch (error) {
-        // A store answers when it has taken all of them away, a few hundred at a time, and goes on with the rest.
+        // TiKV resolves a few hundred locks at a time and responds only at the end, so a retry makes
+        // progress.
         const isSlow = TikvError.is(error) && error.kind === "timeout" && !operation.deadline.isExpired();
         if (isSlow) continue;
         throw error;
@@ -181,13 +184,16 @@ export class LockCalls {
     }
   }
 
-  /** Takes a pessimistic lock away, or all of its transaction in the region. Newer ones stay. */
+  /**
+   * Rolls back a pessimistic lock, or all of its transaction's in the region. Locks with a newer
+   * for_update_ts remain.
+   */
   async release(
     lock: LockInfo,
     { operation, context, clean }: {
       readonly operation: Operation;
       readonly context?: ContextFields | undefined;
-      /** Absent: this lock only. */
+      /** If absent, only this lock is rolled back. */
       readonly clean?: CleanRegions | undefined;
     },
   ): Promise<void> {
@@ -212,7 +218,10 @@ export class LockCalls {
     }
   }
 
-  /** Ends many transactions in one region; false when the region has changed, so that it has to be scanned again. */
+  /**
+   * Resolves several transactions in one region. Returns false if the region has changed and must be
+   * rescanned.
+   */
   async resolveTransactions(
     region: Region,
     endings: readonly Ending[],
@@ -235,8 +244,7 @@ export class LockCalls {
   #errorOf(method: string, error: Parameters<typeof keyErrorOf>[0] | undefined): TikvError {
     const { revealKeys } = this.#settings;
     if (error === undefined) return new TikvError("protocol", `Invalid response to ${method}`);
-    // None of these requests is one of the transaction that the caller has: whatever is wrong with the
-    // other one is nothing that the caller's own could be retried for.
+    // The error concerns another transaction, so it must not look like a retryable error of the caller's.
     const cause = keyErrorOf(error, { method, revealKeys });
     const message = `Cannot resolve a lock of another transaction: ${cause.message}`;
     return new TikvError(cause.kind === "unsupported" ? "unsupported" : "protocol", message, {
@@ -246,7 +254,6 @@ export class LockCalls {
   }
 }
 
-/** Tells what to ask the primary of a lock. */
 export function queryOf(
   lock: LockInfo,
   facts: Pick<StatusQuery, "callerTs" | "currentTs" | "rollsBackIfMissing" | "forcesSyncCommit">,
@@ -270,7 +277,10 @@ function versionOf({ id, confVer, version }: Region): string {
   return `${id}/${confVer}/${version}`;
 }
 
-/** Sends again what may have been executed: for requests that do no harm the second time. */
+/**
+ * Wraps a sender for idempotent commands: an undetermined result backs off and returns `STALE`, so that the
+ * caller retries.
+ */
 export function repeating(sender: RequestSender): RequestSender {
   return {
     request: (command, body, options) => sender.request(command, body, options),
@@ -296,13 +306,13 @@ function same<T>(value: T): T {
 }
 
 /**
- * The store writes each key several times into one entry of its log, which has a limit (8 MiB); a region has
- * rarely as many of one transaction.
+ * TiKV writes each key several times into one Raft entry, which is limited to 8 MiB. Few transactions reach
+ * this batch size in one region.
  */
 const KEY_LIMIT = {
   most: 1024 * 1024,
-  // About what a lock has besides its key.
+  // 256 is the approximate size of a lock without its key.
   sizeOf: (key: Uint8Array): number => key.length + 256,
 } as const;
-/** As long as a lock that is in the way is waited for. */
+/** The timeout of a shared ResolveLock request; equal to the default call timeout. */
 const FLIGHT_MS = 20_000;

@@ -8,14 +8,14 @@ import { hex } from "../../bytes/hex.ts";
 import type { ClientEvent, Observer } from "../../observe/events.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 
-/** What is taken away. */
+/** A job that resolves locks of one finished transaction. */
 export interface CleanUpWork {
-  /** Whoever met the locks. */
+  /** The operation that encountered the locks. */
   readonly operation: Operation;
-  /** Goes on behind the caller, whom it cannot fail. */
+  /** Run in the background; a failure does not affect the caller. */
   readonly isDetached: boolean;
   readonly context: ContextFields | undefined;
-  /** What is done to the keys; the same for the same transaction. */
+  /** Identifies the transaction and the action, for deduplication. */
   readonly id: string;
   readonly keys: readonly Uint8Array[];
   readonly work: (
@@ -25,7 +25,6 @@ export interface CleanUpWork {
   ) => Promise<void>;
 }
 
-/** Options of {@linkcode CleanUp}. */
 export interface CleanUpOptions {
   readonly background: Pick<Background, "start">;
   readonly environment: Environment;
@@ -33,12 +32,12 @@ export interface CleanUpOptions {
 }
 
 /**
- * Takes locks away whose transactions are over: while the caller waits, or behind it. Readers that
- * meet the same lock at the same time do not each ask for it to be taken away.
+ * Resolves locks of finished transactions, inline or in the background. Background jobs are deduplicated by
+ * key.
  */
 export class CleanUp {
   readonly #options: CleanUpOptions;
-  /** Keys that are being worked on behind callers. */
+  /** Keys with a background job in flight. */
   readonly #underWay = new Set<string>();
   #running = 0;
 
@@ -57,7 +56,7 @@ export class CleanUp {
       this.#start(job, { ids: [...ids.keys()], rest });
       return;
     }
-    // So many are under way that the caller has to do its own.
+    // Too many background jobs: resolve inline, as backpressure.
     try {
       await work(operation, context, rest);
     } catch (error) {
@@ -66,7 +65,7 @@ export class CleanUp {
     }
   }
 
-  /** Tells observers what was done about a lock. */
+  /** Emits a `lock` event. */
   tell(operation: string, event: Omit<Extract<ClientEvent, { type: "lock" }>, "type" | "operation">): void {
     this.#options.observe({ type: "lock", operation, ...event });
   }
@@ -76,7 +75,7 @@ export class CleanUp {
     { ids, rest }: { readonly ids: readonly string[]; readonly rest: readonly Uint8Array[] },
   ): void {
     const { background, environment, observe } = this.#options;
-    // It is nobody's resource group that pays for it, but whose request led to it stays known.
+    // Keep the request source for attribution, but do not charge the caller's resource group.
     const { requestSource } = context ?? {};
     const ofWork = requestSource === undefined ? undefined : { requestSource };
     const isStarted = background.start(NAME, async (signal) => {
@@ -84,7 +83,7 @@ export class CleanUp {
       try {
         await work(new Operation(NAME, { deadline, environment, observer: observe }), ofWork, rest);
       } catch (error) {
-        // Whoever meets these locks next resolves them.
+        // The next reader or writer resolves these locks.
         if (!signal.aborted) this.#warn(error);
       } finally {
         this.#running--;
@@ -92,7 +91,7 @@ export class CleanUp {
         for (const id of ids) this.#underWay.delete(id);
       }
     });
-    // A client that is being closed leaves them to others.
+    // The client is closing.
     if (!isStarted) return;
     this.#running++;
     observe({ type: "lock-resolution", state: "started" });
@@ -107,7 +106,7 @@ export class CleanUp {
 }
 
 const NAME = "txn.resolveLocks";
-/** client-go allows 10,000 (`AsyncResolveLockSemaphoreLimit`), which no store gains from. */
+/** client-go allows 10,000 (`AsyncResolveLockSemaphoreLimit`), more than a store can use. */
 const MAX_RUNNING = 256;
 /** client-go's `asyncResolveLockMaxBackoff`. */
 const BUDGET_MS = 40_000;

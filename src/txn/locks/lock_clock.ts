@@ -5,16 +5,15 @@ import type { Observer } from "../../observe/events.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import type { Oracle } from "../session.ts";
 
-/** A timestamp, and when it was asked for on the local clock. */
+/** A timestamp and the local time at which it was requested. */
 export interface Reading {
   readonly ts: Timestamp;
   readonly at: number;
 }
 
 /**
- * The time by which locks expire: that of the cluster, never the local one. A reading is used for
- * a moment, so that many locks met at once need one. It may be behind, by which a lock lives a
- * little longer; it is never ahead, by which a live one would be taken for dead.
+ * The clock for lock TTL checks. It uses TSO time, never local time, and briefly caches the last timestamp. A
+ * cached timestamp can lag, which only delays expiry; it is never ahead, which would expire a live lock.
  */
 export class LockClock implements Oracle {
   readonly #oracle: Oracle;
@@ -26,19 +25,18 @@ export class LockClock implements Oracle {
     this.#observe = observe;
   }
 
-  /** The largest timestamp that was seen; it may be old. */
+  /** The largest timestamp seen; it may be stale. */
   get latest(): Timestamp | undefined {
     return this.#last?.ts;
   }
 
-  /** The newest timestamp that this client has got. */
   get last(): Reading | undefined {
     return this.#last;
   }
 
-  /** A new timestamp, which the next question about a lock may use as well. */
+  /** Fetches a new timestamp and caches it. */
   async timestamp(operation: Operation): Promise<Timestamp> {
-    // Before it was asked for: the reading is not older than this.
+    // Taken before the request, so that the age is never underestimated.
     const at = operation.environment.clock.now();
     const ts = await this.#oracle.timestamp(operation);
     if (this.#last === undefined || ts > this.#last.ts) this.#last = { ts, at };
@@ -53,11 +51,9 @@ export class LockClock implements Oracle {
   }
 
   /**
-   * Refuses a timestamp that the cluster has not handed out yet. Who reads at one would see other data
-   * there later, and would have every commit wait behind it until then. Asks only when the timestamp
-   * is above all that this client has seen.
-   *
-   * @param what as the error says it
+   * Rejects a timestamp that PD has not allocated yet. A read at it would not be repeatable, and would push
+   * later commits past it. Contacts PD only if `ts` exceeds every timestamp seen.
+   * @param what the action, for the error message
    */
   assertIssued(ts: Timestamp, operation: Operation, what: string): void | Promise<void> {
     if (this.#last !== undefined && ts <= this.#last.ts) return;
@@ -85,8 +81,8 @@ export class LockClock implements Oracle {
   }
 
   /**
-   * A timestamp that is no more than a moment old, or a little more while PD does not answer. It is not
-   * before `since`, a moment that somebody has told of, unless the cluster itself is.
+   * Returns a timestamp at most `MAX_AGE_MS` old, or an older one if PD is unavailable. A cached timestamp
+   * before `since` is refreshed.
    */
   async now(operation: Operation, since: bigint = 0n): Promise<Timestamp> {
     const last = this.#last;
@@ -97,7 +93,7 @@ export class LockClock implements Oracle {
       return await this.timestamp(operation.fork({ deadline: operation.deadline.within(PATIENCE_MS) }));
     } catch (error) {
       operation.deadline.throwIfExpired("get a timestamp");
-      // Locks of transactions that are over can be resolved all the same; the others live longer.
+      // Locks of finished transactions can still be resolved; others only expire later.
       const message = "Failed to get a timestamp for lock TTL checks; using an older one";
       this.#observe({ type: "warning", message, cause: error });
       return last.ts;
@@ -108,7 +104,7 @@ export class LockClock implements Oracle {
 const READ = "read at";
 const YEAR_2001_SECONDS = 1_000_000_000n;
 const YEAR_2286_MS = 10_000_000_000_000n;
-/** Far below the shortest time to live of a lock, 3 s; client-go's reading is up to 2 s old. */
+/** Far below the minimum lock TTL of 3 s. client-go's cached timestamp is up to 2 s old. */
 const MAX_AGE_MS = 200;
-/** Time for PD to answer as long as there is an older reading. */
+/** The TSO timeout when a cached timestamp is available as a fallback. */
 const PATIENCE_MS = 1_000;

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// What to do about a lock, as data: from what its primary says to a step, and from how the
-// transaction ended to what a reader may do with it.
+// The decision tables of lock resolution: from the primary's status to the resolver's next step, and from the
+// transaction's status to the reader's action.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { isPessimisticLock, isPrimaryLock } from "./lock.ts";
 import type { PrimaryAnswer, TxnStatus } from "./txn_status.ts";
 
-/** What is found about a lock and its primary. */
+/** The primary's status, combined with the type and TTL of the encountered lock. */
 export type LockCase =
   | "missing, expired"
   | "missing, pessimistic"
@@ -21,16 +21,15 @@ export type LockCase =
   | "rolled-back";
 
 /**
- * What is done:
- *
- * - `wait`: until the primary's time is up, or less if the owner is done earlier.
- * - `wait-own`: the same by the lock's own time; the owner may be about to lock its primary.
- * - `ask-again`: after a short wait; the prewrite of the primary may still be on its way.
- * - `ask-to-roll-back`: the question leaves a record, so that the primary cannot be written any more.
- * - `recover`: the other keys of an async commit decide.
- * - `resolve`: the lock is made what its transaction is, a write or nothing.
- * - `release`: the pessimistic lock is taken away; its transaction is left alone.
- * - `fail`: TiKV does not answer so.
+ * The resolver's next step:
+ * - `wait`: back off, at most until the primary's TTL expires.
+ * - `wait-own`: the same with the encountered lock's TTL; the owner may be about to lock its primary.
+ * - `poll`: repeat CheckTxnStatus after a backoff; the primary's prewrite may be in flight.
+ * - `roll-back-missing`: repeat it with `rollback_if_not_exist`, which blocks a late prewrite of the primary.
+ * - `recover`: determine the outcome of an async commit from its secondaries.
+ * - `resolve`: commit or roll back the lock with ResolveLock.
+ * - `release`: remove the lock with PessimisticRollback, which does not abort its transaction.
+ * - `fail`: the response violates the protocol.
  */
 export type LockStep =
   | "wait"
@@ -42,36 +41,33 @@ export type LockStep =
   | "release"
   | "fail";
 
-/** The table. */
 export const LOCK_STEPS = {
-  // Before its time is up it must not be rolled back: the primary may come last.
+  // Batches are prewritten concurrently, so a missing primary is rolled back only after the TTL.
   "missing, expired": "ask-to-roll-back",
   "missing, pessimistic": "wait-own",
   "missing, prewritten": "ask-again",
-  // A pessimistic transaction may have chosen another primary after this lock.
+  // A pessimistic transaction may have changed its primary since it acquired this lock.
   "mismatch, pessimistic": "release",
   "mismatch, prewritten": "fail",
   "alive": "wait",
   "alive, async commit, expired": "recover",
-  // Whatever became of the transaction, this lock was none of its writes.
+  // A pessimistic lock carries no write, so it is removed whatever the outcome.
   "over, pessimistic": "release",
-  // A prewritten lock with such a primary would be rolled back without anybody knowing why.
+  // TiKV returns this status only for `resolving_pessimistic_lock`; it does not justify a rollback.
   "released, prewritten": "fail",
   "committed": "resolve",
   "rolled-back": "resolve",
 } as const satisfies Readonly<Record<LockCase, LockStep>>;
 
-/** What the case depends on besides the lock and the answer. */
 export interface CaseFacts {
-  /** By the timestamps of the cluster, the lock's own time is up. */
+  /** The encountered lock's TTL has expired, in TSO time. */
   readonly isLockExpired: boolean;
-  /** By the same, the time that the primary tells is up. */
+  /** The primary lock's TTL has expired, in TSO time. */
   readonly isPrimaryExpired: boolean;
-  /** The primary was told to take an async commit for a plain one. */
+  /** The request had `force_sync_commit`. */
   readonly isSyncForced: boolean;
 }
 
-/** Names what was found. */
 export function caseOf(lock: LockInfo, response: PrimaryAnswer, facts: CaseFacts): LockCase {
   const isPessimistic = isPessimisticLock(lock);
   switch (response.state) {
@@ -93,12 +89,11 @@ export function caseOf(lock: LockInfo, response: PrimaryAnswer, facts: CaseFacts
 }
 
 /**
- * What a reader at a timestamp may do about a transaction: look past its locks, look through them
- * at what they are about to write, try again, or wait.
+ * How a reader handles a transaction's locks: skip them (`resolved_locks`), read their values
+ * (`committed_locks`), retry, or back off.
  */
 export type ReadVerdict = "ignore" | "read-through" | "retry" | "wait";
 
-/** Judges for a read at `readTs`. */
 export function verdictOf(status: TxnStatus, readTs: bigint): ReadVerdict {
   switch (status.state) {
     case "alive":
@@ -112,22 +107,22 @@ export function verdictOf(status: TxnStatus, readTs: bigint): ReadVerdict {
   }
 }
 
-/** How locks are resolved: one by one, all of their transaction in a region, or not at all. */
+/** The scope of a ResolveLock request. */
 export type ResolveMode = "keys" | "region" | "nothing";
 
 /**
- * Small transactions are resolved by their keys. Of large ones all locks of the region are, which
- * makes the store look at every key of it.
+ * Small transactions are resolved by key. Large ones are resolved per region, which makes TiKV scan the
+ * region's locks.
  */
 export function resolveModeOf(lock: LockInfo, liteThreshold: number): ResolveMode {
   if (lock.txnSize >= liteThreshold) return "region";
-  // The question has resolved the lock of the primary.
+  // CheckTxnStatus has already resolved the primary lock.
   return isPrimaryLock(lock) ? "nothing" : "keys";
 }
 
 /**
- * Milliseconds until a lock's time is up, by the timestamps of the cluster; 0 or less when it is.
- * As strict as TiKV: at the last millisecond it still lives.
+ * Milliseconds until a lock expires in TSO time; 0 or less if it has. As in TiKV, a lock is still live in the
+ * last millisecond of its TTL.
  */
 export function remainingMs(startTs: bigint, ttlMs: number, now: bigint): number {
   return Number((startTs >> 18n) - (now >> 18n)) + ttlMs + 1;

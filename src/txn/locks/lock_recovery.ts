@@ -1,6 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Async commits whose owner is gone. They are committed when all of their keys were prewritten,
-// which the keys themselves tell; the timestamp is the largest of those that they demand.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
@@ -9,21 +7,24 @@ import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { LockCalls } from "./lock_calls.ts";
 import { type FinalStatus, keysOfAsyncCommit } from "./txn_status.ts";
 
-/** How an async commit ended, or `sync` when it has gone on as a plain commit: its primary decides then. */
+/** The outcome of an async commit, or `sync` if it fell back to 2PC and the primary decides. */
 export type Recovered = FinalStatus | { readonly state: "sync" };
 
-/** What is read of an answer of `CheckSecondaryLocks`. */
+/** The relevant fields of a CheckSecondaryLocks response. */
 export interface SecondariesReply {
   readonly locks: readonly LockInfo[];
   readonly commitTs: bigint;
 }
 
-/** Puts the answers of all regions together. */
+/**
+ * Merges the CheckSecondaryLocks responses of an async commit. It is committed if every key was prewritten,
+ * and its commitTs is the largest min_commit_ts of its locks.
+ */
 export class Secondaries {
   readonly #startTs: bigint;
-  /** The least that the locks which were found demand. */
+  /** The largest min_commit_ts seen. */
   #minCommitTs: bigint;
-  /** The timestamp that keys without a lock tell; 0 when they were rolled back. */
+  /** The commitTs reported for keys without a lock; 0 if they were rolled back. */
   #decidedTs: bigint | undefined;
   #isSync = false;
 
@@ -32,10 +33,10 @@ export class Secondaries {
     this.#minCommitTs = primary.minCommitTs;
   }
 
-  /** Takes the answer for `count` keys. */
+  /** Adds the response to a request with `count` keys. */
   add({ locks, commitTs }: SecondariesReply, count: number): void {
     if (locks.length < count) {
-      // A key without a lock tells how it ended, or was kept from ever having one.
+      // A key without a lock is either committed or rolled back, which decides the transaction.
       if (this.#decidedTs !== undefined && this.#decidedTs !== commitTs) {
         throw this.#broken(`one key reports ${endText(this.#decidedTs)}, another ${endText(commitTs)}`);
       }
@@ -50,9 +51,8 @@ export class Secondaries {
     }
   }
 
-  /** What the keys say together. */
   outcome(): Recovered {
-    // A lock that is no async commit's takes no part in the decision, so the keys cannot decide.
+    // A 2PC lock means that the transaction fell back, so only the primary can decide.
     if (this.#isSync) return { state: "sync" };
     if (this.#decidedTs === 0n) return { state: "rolled-back" };
     if (this.#decidedTs === undefined) return { state: "committed", commitTs: this.#minCommitTs };
@@ -69,7 +69,7 @@ export class Secondaries {
   }
 }
 
-/** Asks all keys of an async commit. */
+/** Determines the outcome of an expired async commit from its secondaries. */
 export async function recover(
   calls: LockCalls,
   primary: LockInfo,
@@ -84,7 +84,6 @@ export async function recover(
   return secondaries.outcome();
 }
 
-/** All keys that may be locked by an async commit. */
 export function keysOf(primary: LockInfo, primaryKey: Uint8Array): Uint8Array[] {
   return keysOfAsyncCommit(primaryKey, primary.secondaries);
 }

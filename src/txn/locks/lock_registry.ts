@@ -15,19 +15,19 @@ export interface ResolvingLock {
   readonly primary: Uint8Array;
 }
 
-/** What one caller waits for. */
+/** One caller's entry in the {@linkcode LockRegistry}. */
 export interface LockWatch {
-  /** The locks that it waits for by now. */
+  /** Replaces the locks that the caller is waiting for. */
   update(locks: readonly LockInfo[]): void;
-  /** It waits no more. */
+  /** Removes the entry. */
   done(): void;
 }
 
-/** Who waits for which locks at this moment, for those who want to know. */
+/** Tracks the client's current lock waits, for `locks.waiting()`. */
 export class LockRegistry {
   readonly #watches = new Map<LockWatch, readonly ResolvingLock[]>();
 
-  /** Begins to watch a caller. Every watch has to be done. */
+  /** Registers a waiter, which must call `done()`. */
   watch(callerTs: bigint): LockWatch {
     const watch: LockWatch = {
       update: (locks) =>
@@ -45,7 +45,6 @@ export class LockRegistry {
     return watch;
   }
 
-  /** All of them. */
   list(): ResolvingLock[] {
     return [...this.#watches.values()].flat();
   }

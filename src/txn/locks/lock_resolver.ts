@@ -28,16 +28,15 @@ import { isFinal, type TransactionEnd, TxnStatusCache } from "./txn_status.ts";
 
 export type { ResolveOptions, ResolveResult } from "./lock_settlement.ts";
 
-/** What is known of garbage collection. */
+/** The resolver's view of the GC safe point. */
 export interface CollectionState {
-  /** Whether what became of a transaction may have been collected before now. */
+  /** Whether GC may have removed the transaction's commit record. */
   hasPassed(
     txn: { readonly startTs: bigint; readonly ageMs: number },
     operation: Operation,
   ): Promise<boolean>;
 }
 
-/** Options of a new {@linkcode LockResolver}. */
 export interface LockResolverOptions {
   readonly routing: Routing;
   readonly settings: Pick<Settings, "environment" | "observe" | "revealKeys" | "resolveLockLiteThreshold">;
@@ -46,28 +45,23 @@ export interface LockResolverOptions {
   readonly safePoint: CollectionState;
 }
 
-/** Who meets locks, and what it wants of them; see {@linkcode ResolveOptions}. */
+/** The writer that encountered the locks; see {@linkcode ResolveOptions}. */
 export interface LockCaller extends Pick<ResolveOptions, "releasesRegion" | "resolvesRegion" | "context"> {
   readonly startTs: bigint;
 }
 
-/** A transaction whose end is asked for. */
+/** A transaction whose outcome is queried. */
 export interface AskedTransaction {
   readonly startTs: bigint;
   readonly primary: Uint8Array;
-  /** It is the caller's own, and the caller does nothing for it any more: its time is up. */
+  /** The caller owns the transaction and has abandoned it: treat its TTL as expired. */
   readonly isGivenUp?: boolean | undefined;
 }
 
-/**
- * Finds out what became of transactions whose locks are in the way, and takes the locks of those
- * that are over away. The primary key of a transaction decides; the time by which a transaction
- * that is not heard of any more is over is that of the cluster.
- */
+/** Checks the status of the transactions that own blocking locks, and resolves the locks of finished ones. */
 export class LockResolver {
   readonly #parts: ResolverParts;
   readonly #safePoint: CollectionState;
-  /** Who waits for which locks. */
   readonly waits: LockRegistry = new LockRegistry();
 
   constructor({ routing, settings, clock, background, safePoint }: LockResolverOptions) {
@@ -83,7 +77,9 @@ export class LockResolver {
     };
   }
 
-  /** Resolves what can be resolved. Its requests are no writes of the caller: they leave no doubt behind. */
+  /**
+   * Resolves the locks of finished or expired transactions. Never makes the caller's operation undetermined.
+   */
   async resolve(
     locks: readonly LockInfo[],
     options: ResolveOptions,
@@ -99,7 +95,9 @@ export class LockResolver {
     return await (tracing === undefined ? work() : tracing.run("resolve locks", { attributes, work }));
   }
 
-  /** As {@linkcode LockResolver.resolve} for whoever writes: the milliseconds to wait, 0 to try again at once. */
+  /**
+   * {@linkcode LockResolver.resolve} for writers. Returns the milliseconds to wait; 0 to retry immediately.
+   */
   async breakLocks(
     locks: readonly LockInfo[],
     caller: LockCaller,
@@ -111,19 +109,17 @@ export class LockResolver {
   }
 
   /**
-   * How a transaction ended. One that its primary has nothing of is rolled back by the question,
-   * so that the answer stays true; one that lives is waited for, or rolled back as well where its
-   * owner asks. Once garbage collection has passed its start, that the primary has nothing of it says
-   * nothing any more.
+   * Returns a transaction's final outcome, waiting for a live one unless it is abandoned. A missing primary
+   * is rolled back, so that the result cannot change. Once GC has passed startTs, a missing record proves
+   * nothing, and the outcome is `unknown`.
    */
   async endOf(txn: AskedTransaction, operation: Operation, context?: ContextFields): Promise<TransactionEnd> {
     return await apart(operation, (part) => this.#endOf(txn, part, context));
   }
 
   /**
-   * Ends the transactions of locks whether their time is up or not, for garbage collection: nothing
-   * older than its safe point may stay undecided. False when the region has changed and has to be
-   * scanned again.
+   * Resolves locks regardless of TTL, for GC: no transaction before the safe point may remain undecided.
+   * Returns false if the region has changed and must be rescanned.
    */
   async endAll(
     locks: readonly LockInfo[],
@@ -153,7 +149,7 @@ export class LockResolver {
           primary,
           startTs,
           callerTs: 0n,
-          // No request of the owner can commit it any more that has not arrived by now.
+          // MAX_TS expires the lock, so that a commit request still in flight fails.
           currentTs: isGivenUp ? MAX_TS : now,
           rollsBackIfMissing: true,
           forcesSyncCommit,
@@ -164,7 +160,7 @@ export class LockResolver {
         context,
       );
       if (isFinal(response)) {
-        // Asked after the store, which may have collected it a moment before.
+        // Check the safe point after CheckTxnStatus: GC may have run just before it.
         const ageMs = physicalMsOf(now) - physicalMsOf(startTs as Timestamp);
         const isUncertain = response.state === "rolled-back" &&
           await this.#safePoint.hasPassed({ startTs, ageMs }, operation);
@@ -197,7 +193,7 @@ export class LockResolver {
   }
 }
 
-/** Whatever becomes of other transactions' locks leaves no doubt about what the caller has written. */
+/** Runs `work` in a child operation whose undetermined state does not propagate to the caller. */
 async function apart<T>(operation: Operation, work: (part: Operation) => Promise<T>): Promise<T> {
   const part = operation.fork({ isolatesUndetermined: true });
   try {

@@ -18,36 +18,35 @@ import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { countLocks } from "./lock.ts";
 import type { LockResolver } from "./lock_resolver.ts";
 
-/** Where locks are, and who resolves them. */
 export interface LockSpace {
   readonly routing: Routing;
   readonly locks: Pick<LockResolver, "endAll" | "breakLocks">;
 }
 
-/** Which locks are looked for. */
+/** The parameters of a lock scan. */
 export interface LockSearch {
   readonly range: KeyRange;
-  /** Those of transactions that began later are left out. */
+  /** Locks with a later startTs are omitted. */
   readonly maxTs: bigint;
   /**
-   * Locks of a page.
+   * Locks per page.
    *
    * @default {1024}
    */
   readonly limit?: number | undefined;
 }
 
-/** Locks that one region has. */
+/** A page of locks from one region. */
 export interface FoundLocks {
   readonly locks: readonly LockInfo[];
   readonly region: Region;
-  /** Where to go on; undefined at the end. */
+  /** The range still to scan; undefined at the end. */
   readonly rest: KeyRange | undefined;
-  /** A key that is locked in share mode, of whose locks there may be more. */
+  /** The last key, if it has a shared lock whose holders the limit may have truncated. */
   readonly openKey: Uint8Array | undefined;
 }
 
-/** Reads the locks at the beginning of a range: a page of them, from one region. */
+/** Reads the first page of locks in a range, from one region. */
 export async function scanLocks(
   { routing: { regions, sender }, locks }: Pick<LockSpace, "routing"> & {
     readonly locks: Pick<LockResolver, "breakLocks">;
@@ -72,8 +71,8 @@ export async function scanLocks(
       if (locked === undefined) {
         throw new TikvError("server", `Lock scan failed: the store returned "${textOf(reply.error)}"`);
       }
-      // A lock that is only in memory yet, which stores tell of instead of the others (`scan_lock` in
-      // `src/storage/mod.rs` of TiKV). It is on disk, or gone, in a moment.
+      // TiKV returns an in-memory lock of an async commit or 1PC as an error (`scan_lock` in
+      // `src/storage/mod.rs`). It is persisted or released shortly.
       const maxMs = await locks.breakLocks([locked], { startTs: 0n }, operation);
       const cause = new TikvError("timeout", `Transaction ${locked.lockVersion} is being written`);
       await operation.backoffs.wait("txnLock", cause, { maxMs: Math.max(1, maxMs) });
@@ -93,7 +92,7 @@ export async function scanLocks(
   }
 }
 
-/** As {@linkcode scanLocks}, with all locks of each key that is locked in share mode. */
+/** Like {@linkcode scanLocks}, but never truncates the holders of a shared lock. */
 export async function scanWholeKeys(
   space: LockSpace,
   search: LockSearch,
@@ -101,15 +100,15 @@ export async function scanWholeKeys(
 ): Promise<Pick<FoundLocks, "locks" | "rest">> {
   const { locks, rest, openKey } = await scanLocks(space, search, operation);
   if (openKey === undefined) return { locks, rest };
-  // By itself, as one key may have more locks than a page.
+  // Rescan the key without a limit: it may have more holders than fit in a page.
   const range = { start: openKey, end: keyAfter(openKey) };
   const ofKey = await scanLocks(space, { range, maxTs: search.maxTs, limit: NO_LIMIT }, operation);
   return { locks: [...locks.slice(0, -1), ...ofKey.locks], rest };
 }
 
 /**
- * Ends all transactions that have locks in a range and began no later than a timestamp, whether they live or
- * not. Returns how many locks there were.
+ * Force-resolves all locks in a range with startTs at or before `maxTs`, including live ones. Returns their
+ * number.
  */
 export async function endLocks(
   space: LockSpace,
@@ -119,7 +118,7 @@ export async function endLocks(
   let count = 0;
   let rest: KeyRange | undefined = range;
   while (rest !== undefined) {
-    // Of its own time, so that one region that is away does not keep the work for ever.
+    // A per-page timeout, so that an unavailable region cannot block the scan forever.
     const ofPage = operation.fork({ deadline: operation.deadline.within(PAGE_MS) });
     try {
       const { locks, region, rest: next, openKey }: FoundLocks = await scanLocks(
@@ -127,10 +126,10 @@ export async function endLocks(
         { range: rest, maxTs },
         ofPage,
       );
-      // What was found in a region that has changed since is looked for again.
+      // Rescan if the region has changed.
       if (locks.length > 0 && !await space.locks.endAll(locks, region, { operation: ofPage })) continue;
       count += locks.length;
-      // Those that were found there are gone by then.
+      // Resume at the truncated key; the holders seen so far are resolved.
       rest = openKey === undefined ? next : { start: openKey, end: rest.end };
     } finally {
       operation.join(ofPage);
@@ -143,9 +142,9 @@ function textOf({ abort, retryable }: { readonly abort: string; readonly retryab
   return abort === "" ? retryable : abort;
 }
 
-/** As client-go (`GCScanLockLimit`). */
+/** client-go's `GCScanLockLimit`. */
 const PAGE = 1024;
-/** As stores take it. */
+/** ScanLock treats 0 as unlimited. */
 const NO_LIMIT = 0;
-/** As client-go for a region (`GcResolveLockMaxBackoff`). */
+/** client-go's `GcResolveLockMaxBackoff`. */
 const PAGE_MS = 100_000;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// One call of the lock resolver: asks the primaries, follows the table, and takes locks away.
+// One call of the lock resolver: checks each transaction's status, applies `LOCK_STEPS`, and resolves the
+// locks.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
@@ -16,24 +17,19 @@ import { caseOf, LOCK_STEPS, remainingMs, resolveModeOf, verdictOf } from "./loc
 import { keysOf, recover } from "./lock_recovery.ts";
 import { type FinalStatus, isFinal, type TxnStatus, type TxnStatusCache } from "./txn_status.ts";
 
-/** What is to be done about locks, and for whom. */
 export interface ResolveOptions {
-  /**
-   * When the caller reads, or began. 0 for a caller that has no snapshot: nobody's commit is
-   * pushed behind it then.
-   */
+  /** The caller's read or start timestamp. 0 does not push min_commit_ts. */
   readonly callerTs: bigint;
-  /** A read may go on before the locks are gone; a write needs them gone. */
+  /** A read can proceed before the locks are removed; a write cannot. */
   readonly mode: "read" | "write";
-  /** Takes only these locks away, however large their transaction is. */
+  /** Resolve only the given keys, regardless of the transaction's size. */
   readonly isLite?: boolean | undefined;
-  /** Takes all locks of a transaction that is over away that the region has, however small it is. */
+  /** Resolve all of a finished transaction's locks in the region, regardless of its size. */
   readonly resolvesRegion?: boolean | undefined;
-  /** A read that cannot look through locks: it goes on when they are gone. */
+  /** The read cannot bypass locks, so it waits until they are removed. */
   readonly needsCleanUp?: boolean | undefined;
-  /** Takes all pessimistic locks of a transaction that is over away that the region has. */
+  /** Roll back all of a finished transaction's pessimistic locks in the region. */
   readonly releasesRegion?: boolean | undefined;
-  /** What the caller's requests say of themselves. */
   readonly context?: ContextFields | undefined;
   /** The caller repeats its request after a wait, so a missing primary is polled for only briefly. */
   readonly isRepeated?: boolean | undefined;
@@ -44,17 +40,16 @@ export interface ResolveOptions {
 /** Returns the longest wait for a live lock in milliseconds, or throws to end the read. */
 export type LockWaitLimit = (lock: LockInfo) => number;
 
-/** What came of it. */
 export interface ResolveResult {
-  /** Time until the first of the transactions that live has to be over; 0: try again at once. */
+  /** Milliseconds until the first live lock expires; 0 to retry immediately. */
   readonly waitMs: number;
-  /** Transactions whose locks the reader may look past. */
+  /** Transactions whose locks the reader may skip (`resolved_locks`). */
   readonly ignored: readonly bigint[];
-  /** Transactions whose locks the reader may look through: they are committed. */
+  /** Committed transactions whose locked values the reader must see (`committed_locks`). */
   readonly readThrough: readonly bigint[];
 }
 
-/** What calls of one resolver share. */
+/** The dependencies that all calls of one resolver share. */
 export interface ResolverParts {
   readonly calls: LockCalls;
   readonly clock: LockClock;
@@ -65,20 +60,19 @@ export interface ResolverParts {
   readonly liteThreshold: number;
 }
 
-/** What was found out about one transaction. */
+/** The decision for one lock group. */
 interface Finding {
   readonly step: "wait" | "resolve" | "release";
-  /** Absent when its primary is another key. */
+  /** Undefined if the primary is missing or mismatched, or was not checked. */
   readonly status: TxnStatus | undefined;
-  /** How long it lives at most, for `wait`. */
+  /** For `wait`: the remaining TTL. */
   readonly waitMs: number;
-  /** The primary was asked just now, which has resolved its own lock. */
+  /** The status comes from a CheckTxnStatus just sent, which has also resolved the primary lock. */
   readonly isFresh: boolean;
   /** All keys of an async commit, which are resolved together. */
   readonly allKeys: readonly Uint8Array[];
 }
 
-/** Resolves the locks that somebody met. */
 export class LockSettlement {
   readonly #parts: ResolverParts;
   readonly #options: ResolveOptions;
@@ -123,7 +117,7 @@ export class LockSettlement {
     });
   }
 
-  /** Asks until it is clear what has to be done. */
+  /** Repeats CheckTxnStatus until the step is `wait`, `resolve` or `release`. */
   async #find(lock: LockInfo, operation: Operation): Promise<Finding> {
     const { calls, clock, known } = this.#parts;
     const txn = { startTs: lock.lockVersion, primary: lock.primaryLock };
@@ -139,7 +133,8 @@ export class LockSettlement {
       operation.deadline.throwIfExpired("resolve a lock");
       const now = await clock.now(operation, startTs);
       if (startTs > now) return ofFuture(lock, now);
-      // A store says 0 to a pessimistic transaction that writes: this lock must go in any case.
+      // TiKV reports TTL 0 for a pessimistic lock that blocks a pessimistic prewrite: it must be resolved
+      // unconditionally.
       const isUnconditional = lock.lockTtl === 0n;
       const response = await calls.askPrimary(
         queryOf(lock, {
@@ -163,7 +158,7 @@ export class LockSettlement {
       const status = response.state === "missing" || response.state === "mismatch" ? undefined : response;
       switch (step) {
         case "wait":
-          // Heartbeats reach the primary only, so its time is the one that counts.
+          // Heartbeats extend only the primary's TTL, so that one applies.
           return { step, status, waitMs: Math.max(1, primaryMs), isFresh: true, allKeys: [] };
         case "wait-own":
           return { step: "wait", status, waitMs: Math.max(1, ownMs), isFresh: true, allKeys: [] };
@@ -228,7 +223,7 @@ export class LockSettlement {
     });
   }
 
-  /** All keys of an async commit: whoever meets another one would have to find out anew. */
+  /** Resolves all keys of an async commit, so that other clients need not repeat the recovery. */
   async #resolveAll(lock: LockInfo, { allKeys, status }: Finding, operation: Operation): Promise<void> {
     const txn = { startTs: lock.lockVersion, primary: lock.primaryLock };
     const onDone = (): void => this.#parts.known.settle(txn);
@@ -272,7 +267,7 @@ export class LockSettlement {
     });
   }
 
-  /** Nobody waits for the locks to be gone. */
+  /** Whether locks are resolved in the background. */
   get #isDetached(): boolean {
     return this.#options.mode === "read" && this.#options.needsCleanUp !== true;
   }
@@ -313,8 +308,8 @@ function over(
 }
 
 /**
- * A lock of a transaction that began after now: its client has made its start up. To ask its primary ends
- * the store (`rpc/store/timestamps.ts`), so it is left alone until the cluster has come that far.
+ * Handles a lock whose startTs PD has not allocated yet. CheckTxnStatus with it would crash TiKV, so the lock
+ * is treated as live until the TSO catches up.
  */
 function ofFuture(lock: LockInfo, now: bigint): Finding {
   const waitMs = Math.max(1, remainingMs(lock.lockVersion, Number(lock.lockTtl), now));
@@ -326,7 +321,7 @@ function endingOf(lock: LockInfo, status: TxnStatus | undefined): Ending {
   return { startTs: lock.lockVersion, commitTs, isTxnFile: lock.isTxnFile };
 }
 
-/** Also by how it ended: see {@linkcode TransactionName}. */
+/** Includes commitTs, because transactions can share a startTs; see `TxnId`. */
 function idOf({ startTs, commitTs }: Ending): string {
   return `${startTs}/${commitTs}`;
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the primary key of a transaction says about it.
+// Transaction status as reported by CheckTxnStatus, and its cache.
 
 import { Action, type KeyError, type LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";
@@ -8,55 +8,46 @@ import { withJson } from "../../bytes/json_form.ts";
 import { TikvError, type WriteOutcome } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 
-/** It may still be committed. Ended by its commit, its rollback, or by its time to live. */
+/** The primary is locked, so the transaction may still commit. */
 export interface AliveStatus {
   readonly state: "alive";
-  /** Of the primary, counted from the start of the transaction. */
+  /** The primary lock's TTL, measured from startTs. */
   readonly ttlMs: number;
-  /** It will be committed after the timestamp that the question was asked for. */
+  /** The transaction can only commit after the request's `caller_start_ts`. */
   readonly isMinCommitTsPushed: boolean;
-  /** The primary's lock if the transaction is an async commit: its other keys then decide with it. */
+  /** The primary lock of an async commit, which lists the secondaries. */
   readonly asyncPrimary: LockInfo | undefined;
 }
 
-/** Its writes are visible from a timestamp on. Final. */
 export interface CommittedStatus {
   readonly state: "committed";
   readonly commitTs: bigint;
 }
 
-/** None of its writes will ever be visible. Final. */
 export interface RolledBackStatus {
   readonly state: "rolled-back";
 }
 
 /**
- * The key has no pessimistic lock of it any more. That says nothing of the transaction, which may
- * have another primary by now and be committed there.
+ * The pessimistic lock on the queried primary is gone. This is not final: the transaction may have chosen
+ * another primary and committed.
  */
 export interface ReleasedStatus {
   readonly state: "released";
 }
 
-/** What is true of a transaction for ever. */
+/** A status that can never change. */
 export type FinalStatus = CommittedStatus | RolledBackStatus;
 
-/**
- * How a transaction ended: `unknown` when garbage collection has passed its start, and with it what stores
- * know of it.
- */
+/** A transaction's outcome; `unknown` if GC may have removed its commit record. */
 export type TransactionEnd = FinalStatus | { readonly state: "unknown" };
 
-/** What a primary says of its transaction. */
 export type TxnStatus = AliveStatus | FinalStatus | ReleasedStatus;
 
-/**
- * The answer of a primary: what it says, `missing` when it has never heard of the transaction, or
- * `mismatch` when the transaction calls another key its primary.
- */
+/** The result of CheckTxnStatus: a status, `missing` for TxnNotFound, or `mismatch` for PrimaryMismatch. */
 export type PrimaryAnswer = TxnStatus | { readonly state: "missing" } | { readonly state: "mismatch" };
 
-/** The fields of an answer to `CheckTxnStatus` that tell of the transaction. */
+/** The relevant fields of a CheckTxnStatus response. */
 export interface StatusReply {
   readonly error?: KeyError | undefined;
   readonly lockTtl: bigint;
@@ -65,7 +56,7 @@ export interface StatusReply {
   readonly lockInfo?: LockInfo | undefined;
 }
 
-/** Reads an answer of `CheckTxnStatus`; undefined when it is an error that says nothing of the transaction. */
+/** Decodes a CheckTxnStatus response. Returns undefined for any other key error. */
 export function answerOf(reply: StatusReply): PrimaryAnswer | undefined {
   const { error, lockTtl, commitVersion, action, lockInfo } = reply;
   if (error !== undefined) {
@@ -84,36 +75,32 @@ export function answerOf(reply: StatusReply): PrimaryAnswer | undefined {
   return { state: ENDED_BY[action] ?? "released" };
 }
 
-/** What an action means when the primary is not locked and not committed. */
+/** The status for each action when the primary is neither locked nor committed. */
 const ENDED_BY: Readonly<Record<number, "rolled-back" | "released">> = {
   [Action.NoAction]: "rolled-back",
   [Action.TTLExpireRollback]: "rolled-back",
   [Action.LockNotExistRollback]: "rolled-back",
-  // Only the lock is gone: the transaction has no record of it.
+  // These write no rollback record.
   [Action.TTLExpirePessimisticRollback]: "released",
   [Action.LockNotExistDoNothing]: "released",
 };
 
 /**
- * A transaction, by its start and the key that decides over it. Stores know it by the start alone; but a
- * client that begins where it likes can make two with the same, of which one was committed and the other not.
+ * Identifies a transaction. TiKV uses startTs alone, but a client that supplies its own startTs can create
+ * two transactions with the same one and different outcomes.
  */
 export interface TransactionName {
   readonly startTs: bigint;
   readonly primary: Uint8Array;
 }
 
-/** What is remembered of a transaction that is over. */
 export interface KnownStatus {
   readonly status: FinalStatus;
-  /** Keys of an async commit that may still be locked, the primary among them. */
+  /** The keys of an async commit that may still be locked, including the primary. */
   readonly lockedKeys: readonly Uint8Array[];
 }
 
-/**
- * Transactions that are over, so that their primary is asked once. What is not final is never kept;
- * the least recently used go first.
- */
+/** An LRU cache of final statuses, which saves repeated CheckTxnStatus requests. */
 export class TxnStatusCache {
   readonly #limit: number;
   readonly #known = new Map<string, KnownStatus>();
@@ -136,8 +123,8 @@ export class TxnStatusCache {
   }
 
   /**
-   * Remembers how a transaction ended. Two answers that contradict each other are a `protocol`
-   * error: data is lost or invented somewhere, and going on would spread it.
+   * Caches a final status. A contradiction indicates corruption, so it throws a `protocol` error instead of
+   * spreading it.
    */
   add(txn: TransactionName, status: FinalStatus, lockedKeys: readonly Uint8Array[] = []): void {
     const id = idOf(txn);
@@ -157,7 +144,7 @@ export class TxnStatusCache {
     }
   }
 
-  /** Notes that none of its keys is locked any more. */
+  /** Records that all of the transaction's keys are resolved. */
   settle(txn: TransactionName): void {
     const id = idOf(txn);
     const known = this.#known.get(id);
@@ -169,19 +156,18 @@ function idOf({ startTs, primary }: TransactionName): string {
   return `${startTs}/${hex(primary)}`;
 }
 
-/** Tells whether the status is one that stays. */
 export function isFinal(status: PrimaryAnswer): status is FinalStatus {
   return status.state === "committed" || status.state === "rolled-back";
 }
 
-/** The same as callers are told it. */
+/** Converts an outcome to its public form. */
 export function fateOf(end: TransactionEnd): WriteOutcome {
   return end.state === "committed"
     ? withJson({ state: "committed", commitTs: end.commitTs as Timestamp })
     : { state: end.state };
 }
 
-/** All keys of an async commit, each once. */
+/** Returns all keys of an async commit, without duplicates. */
 export function keysOfAsyncCommit(primary: Uint8Array, secondaries: readonly Uint8Array[]): Uint8Array[] {
   return [primary, ...secondaries.filter((key) => !equalBytes(key, primary))];
 }

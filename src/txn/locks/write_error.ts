@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a write fails with.
+// The errors of a transaction's write requests.
 
 import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { shortKey } from "../../bytes/redact.ts";
@@ -9,7 +9,6 @@ import type { TxnIdentity } from "../identity.ts";
 import { keyErrorOf } from "./key_error.ts";
 import { ownerText } from "./lock.ts";
 
-/** The error of a key, in an answer to a request of a transaction. */
 export function writeErrorOf(error: KeyError, { txn, method }: {
   readonly txn: Pick<TxnIdentity, "session">;
   readonly method: string;
@@ -17,7 +16,7 @@ export function writeErrorOf(error: KeyError, { txn, method }: {
   return keyErrorOf(error, { method, revealKeys: txn.session.settings.revealKeys });
 }
 
-/** The lock of a transaction that is not waited for, as the conflict that it would be anyway. */
+/** The write conflict for a lock that the transaction does not wait for. */
 export function conflictWithLock(
   { session, startTs }: TxnIdentity,
   lock: Pick<LockInfo, "lockVersion" | "key">,
@@ -36,7 +35,6 @@ export function conflictWithLock(
   );
 }
 
-/** A lock that was not free in time. */
 export function lockWaitError({ session }: TxnIdentity, lock: LockInfo, why: string): LockWaitTimeoutError {
   const { lockVersion, key } = lock;
   const shown = shortKey(key, session.settings.revealKeys);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What is locked by a statement that may be run again: not yet for good, and kept from run to run.
+// Fair locking (client-go's aggressive locking): a statement keeps its locks provisionally across retries.
 
 import { equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
@@ -8,14 +8,13 @@ import { KeyExistsError, TikvError } from "../../errors.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import type { LockedKey, LockTarget } from "./pessimistic_request.ts";
 
-/** A lock that the statement holds. */
 export interface FairLock {
   readonly locked: LockedKey;
-  /** The value was asked for, so that it is known. */
+  /** The lock request had `return_values`. */
   readonly hasValue: boolean;
 }
 
-/** What a lock call wants. */
+/** The lock options that determine whether a lock can be reused. */
 export interface FairWishes {
   readonly forUpdateTs?: bigint | undefined;
   readonly returnsValues: boolean;
@@ -23,8 +22,8 @@ export interface FairWishes {
 }
 
 /**
- * The locks of one statement: those of the run that is on, and those of the run before it that this
- * one has not asked for so far. What a third run does not ask for either is given back.
+ * The provisional locks of one statement: those of the current run, and those of the previous run that it has
+ * not requested yet. The latter are released when the current run ends.
  */
 export class FairStage {
   readonly #shown: (key: Uint8Array) => string;
@@ -35,57 +34,57 @@ export class FairStage {
   #beganAt: number;
   #lastBeganAt: number;
 
-  /** `now` is a point on the clock; `shown` is how keys are written in messages. */
+  /** `now` is local clock time; `formatKey` formats keys for messages. */
   constructor(now: number, shown: (key: Uint8Array) => string) {
     this.#beganAt = this.#lastBeganAt = now;
     this.#shown = shown;
   }
 
-  /** Keys of this run. */
+  /** The locks of the current run. */
   get current(): KeyMap<FairLock> {
     return this.#current;
   }
 
-  /** How many keys are locked. */
   get size(): number {
     return this.#current.size + this.#last.size;
   }
 
-  /** Whether the transaction has its primary because of this run. */
+  /** Whether the current run chose the transaction's primary. */
   get hasChosenPrimary(): boolean {
     return this.#primary !== undefined;
   }
 
-  /** Whether a key is locked, by this run or the one before. */
+  /** Whether the current or the previous run has locked the key. */
   has(key: Uint8Array): boolean {
     return this.#current.has(key) || this.#last.has(key);
   }
 
-  /** All keys, those of the run before included. */
   *keys(): Generator<Uint8Array, void, undefined> {
     yield* this.#current.keys();
     yield* this.#last.keys();
   }
 
-  /** Keys of the run before that this one has not asked for. */
+  /** The keys of the previous run that the current one has not requested. */
   unused(): Uint8Array[] {
     return [...this.#last.keys()];
   }
 
-  /** The primary of the run before, if it is among some keys: with that one its locks can be used again. */
+  /**
+   * Returns the previous run's primary if it is among `targets`. Keeping it makes that run's locks reusable.
+   */
   lastPrimaryIn(targets: readonly LockTarget[]): Uint8Array | undefined {
     const last = this.#lastPrimary;
     return last !== undefined && targets.some(({ key }) => equalBytes(key, last)) ? last : undefined;
   }
 
-  /** Notes the primary that the transaction has got in this run; undefined when it has lost it again. */
+  /** Records the primary that the current run chose; undefined resets it. */
   choosePrimary(primary: Uint8Array | undefined): void {
     this.#primary = primary;
   }
 
   /**
-   * Takes a lock over from the run before, if it saves a request; undefined if there is none that does.
-   * What it was in spite of is of no interest any more: the run that knew less is over.
+   * Reuses a lock of the previous run without an RPC, or returns undefined. Its conflictTs is cleared,
+   * because the conflict applied to that run's older forUpdateTs.
    */
   reuse(target: LockTarget, wishes: FairWishes, now: number): LockedKey | undefined {
     const { key, shouldNotExist } = target;
@@ -105,20 +104,19 @@ export class FairStage {
     return { ...withOwnValue(last.locked), target, conflictTs: 0n };
   }
 
-  /** Notes a lock of this run. */
   add(lock: FairLock): void {
     const { key } = lock.locked.target;
     this.#last.delete(key);
     this.#current.set(key, { ...lock, locked: withOwnValue(lock.locked) });
   }
 
-  /** Forgets a key that is being given back. */
+  /** Removes a key that is being released. */
   drop(key: Uint8Array): void {
     this.#last.delete(key);
     this.#current.delete(key);
   }
 
-  /** Begins the next run. Returns the keys that two runs in a row have not asked for. */
+  /** Starts the next run. Returns the keys to release: those that the finished run did not request again. */
   next(now: number): Uint8Array[] {
     const unused = this.unused();
     this.#last = this.#current;
@@ -130,12 +128,15 @@ export class FairStage {
     return unused;
   }
 
-  /** It names the right primary, tells what is asked for now, and is young enough to be there still. */
+  /**
+   * A lock is reusable if it names the current primary, cannot have expired, and returned the results that
+   * are now requested.
+   */
   #canReuse({ locked, hasValue }: FairLock, wishes: FairWishes, now: number): boolean {
     const isSamePrimary = this.#primary === undefined ||
       (this.#lastPrimary !== undefined && equalBytes(this.#primary, this.#lastPrimary));
     if (!isSamePrimary || now - this.#lastBeganAt >= MANAGED_LOCK_TTL_MS) return false;
-    // After a conflict everything is told, asked for or not.
+    // LockedWithConflict always returns the value and existence.
     if (hasValue || locked.conflictTs > 0n) return true;
     return !wishes.returnsValues && (!wishes.checksExistence || locked.exists !== undefined);
   }

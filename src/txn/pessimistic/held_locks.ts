@@ -4,19 +4,19 @@ import { KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { TikvError } from "../../errors.ts";
 import type { LockedKey } from "./pessimistic_request.ts";
 
-/** A lock that the transaction holds. */
+/** A pessimistic lock that the transaction holds. */
 export interface HeldLock {
-  /** Undefined when it was never asked for. */
+  /** Undefined if existence was not requested. */
   readonly exists: boolean | undefined;
   readonly isShared: boolean;
   /**
-   * What the lock stands for: nobody has written the key between that and now. A lock with another one
-   * is none that the transaction knows of, but one of a request that nobody waited for any more.
+   * The key has no version after this timestamp. If the lock in TiKV has a different for_update_ts, an
+   * abandoned request acquired it.
    */
   readonly forUpdateTs: bigint;
 }
 
-/** The pessimistic locks that a transaction has for good. */
+/** The locks that are held until the transaction ends, as opposed to a statement's provisional locks. */
 export class HeldLocks {
   readonly #held = new KeyMap<HeldLock>();
   #sharedCount = 0;
@@ -41,7 +41,6 @@ export class HeldLocks {
     return this.#held.keys();
   }
 
-  /** Whether it is there and others may have it as well. */
   isShared(key: Uint8Array): boolean {
     return this.#sharedCount > 0 && this.#held.get(key)?.isShared === true;
   }
@@ -58,7 +57,7 @@ export class HeldLocks {
   }
 }
 
-/** Whether a key has still to be locked. Throws for a lock that is not enough and cannot be changed. */
+/** Whether a lock request is needed. Throws on an upgrade from share mode, which TiKV does not support. */
 export function needsLock(held: HeldLock | undefined, isShared: boolean): boolean {
   if (held === undefined) return true;
   if (isShared || !held.isShared) return false;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Requests for locks that nobody waits for any more. Stores serve them all the same.
+// Releasing pessimistic locks, including those that TiKV grants to an abandoned request.
 
 import type { Operation } from "../../async/operation.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
@@ -19,39 +19,36 @@ import { repeating } from "../locks/lock_calls.ts";
 import { LockReleases } from "./lock_releases.ts";
 import { lockedAt } from "./pessimistic_request.ts";
 
-/** A request whose answer its caller did not wait for. */
+/** A lock request whose caller stopped waiting for the response. */
 export interface LateRequest {
   readonly keys: readonly Uint8Array[];
   readonly forUpdateTs: bigint;
 }
 
-/** What {@linkcode LateLocks} are made with. */
 export interface LateLocksParts {
   readonly txn: TxnIdentity;
-  /** Whether the transaction has the lock by now, and knows of it. */
+  /** Whether the transaction has since acquired the lock through another request. */
   readonly isHeld: (key: Uint8Array) => boolean;
-  /** Whether a call that runs asks for it. */
+  /** Whether the running lock call has requested the key. */
   readonly isAsked: (key: Uint8Array) => boolean;
-  /** Resolves when no such call runs. */
+  /** Resolves when no lock call is running. */
   readonly settled: () => Promise<void>;
 }
 
-/** How a transaction ended, for its locks: `committed` if that may be, `undone` if nothing of it can be. */
+/** `committed` if the transaction may have committed; `undone` if it certainly has not. */
 export type LocksEnd = "committed" | "undone";
 
 /**
- * What becomes of such requests. A lock that one gets would keep others away for as long as it lives, so
- * its answer is heard out, and the lock given back.
+ * Cleans up after abandoned lock requests. A lock granted to one would block others until its TTL expires, so
+ * the response is awaited in the background and the lock is released.
  *
- * Where no answer comes, the request may still be on its way. A transaction that is rolled back leaves a
- * record at the key then, which refuses it (`actions/acquire_pessimistic_lock.rs`). One that is committed
- * must not: the key may have been its primary once, and whoever asks there would take the transaction for
- * rolled back.
+ * Without a response, the request may still be in flight. A rolled-back transaction then writes a rollback
+ * record on the key, which makes TiKV reject the request (`actions/acquire_pessimistic_lock.rs`). A committed
+ * transaction must not: the key may be a former primary, and CheckTxnStatus on it would report a rollback.
  */
 export class LateLocks {
-  /** Locks on their way back. */
   readonly releases: LockReleases;
-  /** Requests that are being heard out, by their keys. */
+  /** The background tasks that await a response, by key. */
   readonly #owed = new KeyMap<Promise<void>>();
   readonly #txn: TxnIdentity;
   readonly #parts: LateLocksParts;
@@ -64,14 +61,14 @@ export class LateLocks {
     this.#parts = parts;
   }
 
-  /** Whether there are keys that may be locked at any time. */
+  /** Whether a request without a response may still lock a key. */
   get hasLost(): boolean {
     return this.#lost.size > 0;
   }
 
-  /** Hears a request out. */
+  /** Awaits the response of an abandoned request in the background. */
   hearOut(request: LateRequest, answer: Promise<PessimisticLockReply>): void {
-    // It is looked at below, or by nobody.
+    // Avoid an unhandled rejection if the task is skipped.
     answer.catch(() => {});
     let isHeard = false;
     const { keys } = request;
@@ -88,29 +85,31 @@ export class LateLocks {
   }
 
   /**
-   * Waits until keys can be locked again: for locks of them on their way back, and a moment for answers
-   * that are owed. A late request would make another lock of the one that is taken meanwhile, and the
-   * commit would take that for lost.
+   * Waits for pending releases of `keys`, and briefly for pending responses. A late request would change the
+   * for_update_ts of a newly acquired lock, and the prewrite would treat that lock as lost.
    */
   async wait(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
     const owed = keys.flatMap((key) => this.#owed.get(key) ?? []);
     if (owed.length > 0) {
       const moment = operation.deadline.within(PATIENCE_MS);
-      // Without the answer it goes on all the same, unless its own time is over.
+      // Proceed without the response, unless the caller's deadline has expired.
       await moment.race(Promise.all(owed), "wait for a lock response").catch(() => {});
       operation.deadline.throwIfExpired("lock keys");
     }
     await this.releases.wait(keys, operation);
   }
 
-  /** Gives the locks back that are there when the transaction is over, and has late requests refused. */
+  /**
+   * Releases `keys` at the end of the transaction. After a rollback, also fences off requests still in
+   * flight.
+   */
   async end(how: LocksEnd, keys: readonly Uint8Array[], operation: Operation): Promise<void> {
     this.#end = how;
     if (keys.length > 0) await releaseLocks(this.#txn, { keys }, operation);
     if (how === "undone") await this.#refuseLost(operation);
   }
 
-  /** As {@linkcode end}, without making anybody wait. */
+  /** Like {@linkcode end}, in the background. */
   endInBackground(how: LocksEnd, keys: readonly Uint8Array[]): void {
     this.#end = how;
     if (keys.length === 0 && (how === "committed" || !this.hasLost)) return;
@@ -138,13 +137,13 @@ export class LateLocks {
   ): Promise<void> {
     let ts: bigint | undefined;
     try {
-      // A client that is closed does not wait; what it gives up may be refused.
+      // Stop waiting when the client closes; the keys then count as lost.
       const { deadline } = operation;
       const reply = await deadline.withSignal(this.#txn.session.closing).race(
         answer,
         "wait for a pending response",
       );
-      // It is also given to what was proposed already.
+      // A region error can also follow a Raft proposal, so the lock may exist.
       if (reply.regionError !== undefined) throw reply.regionError;
       ts = lockedAt(reply, forUpdateTs);
     } catch (error) {
@@ -158,7 +157,7 @@ export class LateLocks {
     else await releaseLocks(this.#txn, { keys }, operation);
   }
 
-  /** Gives locks back that a transaction that goes on does not know of, unless it wants them by now. */
+  /** Releases the late locks of a running transaction, except those that it now holds. */
   async #giveBack({ keys, forUpdateTs }: Required<Release>, operation: Operation): Promise<void> {
     const { isHeld, isAsked, settled } = this.#parts;
     let rest = keys;
@@ -166,15 +165,15 @@ export class LateLocks {
       const free = rest.filter((key) => !isHeld(key) && !isAsked(key));
       await this.releases.start({ keys: free, forUpdateTs }, operation);
       rest = rest.filter(isAsked);
-      // A call that asks for them again has them then, or has not got them.
+      // Recheck the requested keys once the running call has succeeded or failed.
       if (rest.length > 0) await settled();
     }
   }
 }
 
 /**
- * Leaves a record of the rollback at keys. It is protected: one that is not goes when the next transaction
- * is rolled back at the key, and on a key that many give up that is at once.
+ * Writes protected rollback records, using CheckSecondaryLocks. The next rollback on a key collapses an
+ * unprotected record, which happens almost immediately on a hot key.
  */
 async function refuseLocks(
   txn: TxnIdentity,
@@ -185,7 +184,7 @@ async function refuseLocks(
   await sendKeys(txn, keys, {
     operation,
     send: async ({ region, items }, ofPart) => {
-      // One by one: a store looks no further than the first key that it rolls back.
+      // One key per request: TiKV stops at the first key that it rolls back.
       for (const key of items) {
         const body = { keys: [key], startVersion: txn.startTs };
         const request = sender.request(COMMANDS.KvCheckSecondaryLocks, body, { context: txn.context });
@@ -200,5 +199,5 @@ async function refuseLocks(
   });
 }
 
-/** Most answers that will come do by then; a store that hangs must not hold a call up. */
+/** Long enough for most responses, and short enough that a hung store does not stall the call. */
 const PATIENCE_MS = 500;

@@ -11,20 +11,20 @@ import { MAX_TS } from "../timestamps.ts";
 import { sendKeys } from "../key_requests.ts";
 import { startInBackground } from "../background.ts";
 
-/** Pessimistic locks that are given back. */
+/** The parameters of a PessimisticRollback. */
 export interface Release {
   readonly keys: readonly Uint8Array[];
   /**
-   * Locks with a larger for-update timestamp stay: the transaction goes on, and may have locked the key
-   * again. Absent: it is over, and wants none of them. What a request has got that nobody waited for may
-   * have a larger one than was ever asked for.
+   * Locks with a larger for_update_ts remain, because the transaction may have locked the key again. Omitted
+   * at the end of the transaction, to also remove locks that an abandoned fair request acquired at a later
+   * timestamp.
    */
   readonly forUpdateTs?: bigint | undefined;
 }
 
 /**
- * Pessimistic locks on their way back. It is the client that gives them back, in its own time: the
- * caller whose lock call failed may have given up.
+ * Tracks in-flight pessimistic rollbacks. They do not use the deadline of the failed lock call, which may
+ * have expired.
  */
 export class LockReleases {
   readonly #txn: TxnIdentity;
@@ -34,26 +34,20 @@ export class LockReleases {
     this.#txn = txn;
   }
 
-  /**
-   * Begins to give locks back, as work of its own or within an operation. The promise resolves when that
-   * is over, however it ended.
-   */
+  /** Releases locks within `operation`, or in the background without one. Never rejects. */
   async start(release: Release, operation?: Operation): Promise<void> {
     const { keys } = release;
     if (keys.length === 0) return;
     const done = operation === undefined
       ? releaseInBackground(this.#txn, release)
-      // Whoever meets a lock that is left resolves it.
+      // Lock resolution removes any remaining lock.
       : releaseLocks(this.#txn, release, operation).catch(() => {});
     for (const key of keys) this.#running.set(key, done);
     await done;
     for (const key of keys) if (this.#running.get(key) === done) this.#running.delete(key);
   }
 
-  /**
-   * Waits until none of the keys is being given back: a lock that is taken meanwhile could be gone right
-   * afterwards.
-   */
+  /** Waits for in-flight rollbacks of `keys`, which could otherwise remove a newly acquired lock. */
   async wait(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
     const waits = keys.flatMap((key) => this.#running.get(key) ?? []);
     if (waits.length > 0) await operation.deadline.race(Promise.all(waits), "release locks");
@@ -63,10 +57,7 @@ export class LockReleases {
 /** client-go's `cleanupMaxBackoff`. */
 export const CLEANUP_MS = 20_000;
 
-/**
- * Gives pessimistic locks back without making anybody wait for it; not even a caller that has given
- * up keeps it from that. The promise resolves when it is over, however it ended.
- */
+/** Releases pessimistic locks in the background, even if the caller has aborted. Never rejects. */
 export function releaseInBackground(txn: TxnIdentity, release: Release): Promise<void> {
   if (release.keys.length === 0) return Promise.resolve();
   return startInBackground(
@@ -76,7 +67,7 @@ export function releaseInBackground(txn: TxnIdentity, release: Release): Promise
   );
 }
 
-/** Gives pessimistic locks back. */
+/** Sends PessimisticRollback for the keys. */
 export async function releaseLocks(
   txn: TxnIdentity,
   { keys, forUpdateTs = MAX_TS }: Release,

@@ -1,19 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 // Locks several keys so that every wait is fair and in key order.
 //
-// TiKV hands a released lock to the oldest waiter only if its request has one key. It wakes any other request with a
-// write conflict, and the rest of the queue 20 ms later (`src/storage/lock_manager/lock_waiting_queue.rs`). So
-// batches are sent without waiting, and a key that blocks one is waited for alone, with no later key held.
+// TiKV grants a released lock to the oldest waiter only if its request has a single key. It wakes any other
+// request with a write conflict, and the rest of the queue 20 ms later
+// (`src/storage/lock_manager/lock_waiting_queue.rs`). Batches are therefore sent in no-wait mode, and a
+// blocked key is retried in a single-key request while no later key is held.
 
 import { compareBytes, countBefore } from "../../bytes/compare.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import type { LockedKey, LockTarget } from "./pessimistic_request.ts";
 
-/** The requests that {@linkcode lockInOrder} is made of. */
+/** The requests that {@linkcode lockInOrder} uses. */
 export interface LockSteps {
-  /** Locks one key, and waits for it. */
+  /** Locks one key, waiting if necessary. */
   readonly wait: (target: LockTarget) => Promise<LockedKey[]>;
-  /** Locks the batches that are free, and reports a key of each other one. */
+  /** Locks batches without waiting, and reports one key of each blocked batch. */
   readonly probe: (
     targets: readonly LockTarget[],
     onBlocked: (key: Uint8Array) => void,

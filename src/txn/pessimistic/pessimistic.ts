@@ -25,29 +25,23 @@ import {
   untilCurrent,
 } from "./pessimistic_request.ts";
 
-/** What {@linkcode PessimisticLocks} are made with. */
 export interface PessimisticLocksParts {
   readonly txn: TxnIdentity;
   readonly heartbeat: Heartbeat;
-  /** Is told of each lock that is held for good. */
+  /** Called for each lock that is now held until the transaction ends. */
   readonly onHeld: (key: Uint8Array, lock: HeldLock) => void;
 }
 
-/**
- * The pessimistic locks of one transaction: which it holds, and which of them is the primary.
- *
- * A statement that may be run again has locks of its own, from {@linkcode PessimisticLocks.startFair}
- * on: they are the transaction's for good with {@linkcode PessimisticLocks.doneFair}.
- */
+/** The pessimistic locks and the primary key of one transaction. */
 export class PessimisticLocks {
   readonly #txn: TxnIdentity;
   readonly #heartbeat: Heartbeat;
   readonly #onHeld: (key: Uint8Array, lock: HeldLock) => void;
   readonly #held = new HeldLocks();
-  /** Keys that may be locked although nobody said so: they were asked for, and no answer settled it. */
+  /** Keys that may be locked: a request was sent, and no response has confirmed or ruled out the lock. */
   readonly #doubtful = new KeySet();
   readonly #late: LateLocks;
-  /** Keys that the call that runs wants to lock. */
+  /** The keys of the running lock call. */
   #asked: KeySet = new KeySet();
   readonly #turns: Semaphore = new Semaphore(1);
   #fair: FairStage | undefined;
@@ -68,12 +62,12 @@ export class PessimisticLocks {
     this.#onHeld = onHeld;
   }
 
-  /** The key that decides over the transaction; none before the first lock. */
+  /** Undefined before the first lock. */
   get primary(): Uint8Array | undefined {
     return this.#primary;
   }
 
-  /** Takes the primary that a commit has chosen, where no lock has: keys that it still has to lock name it. */
+  /** Adopts the committer's primary if there is none yet, for locks acquired during the commit. */
   usePrimary(key: Uint8Array): void {
     this.#primary ??= key;
   }
@@ -83,27 +77,26 @@ export class PessimisticLocks {
     return this.#forUpdateTs;
   }
 
-  /** Whether a fair lock call has met another transaction. */
+  /** Whether a fair lock call has encountered another transaction. */
   get isContended(): boolean {
     return this.#isContended;
   }
 
-  /** How many keys are locked. */
   get size(): number {
     return this.#held.size + (this.#fair?.size ?? 0);
   }
 
-  /** Whether there is, or may be, a lock to give back. */
+  /** Whether any lock may need to be released. */
   get mayHold(): boolean {
     return this.size > 0 || this.#doubtful.size > 0 || this.#late.hasLost;
   }
 
-  /** The locks that it has for good. */
+  /** Excludes the running statement's provisional locks. */
   get held(): ReadonlyKeyMap<HeldLock> {
     return this.#held.all;
   }
 
-  /** The lock on a key, if the transaction has it. */
+  /** Returns the lock on a key, including a provisional lock of the current statement run. */
   heldLock(key: Uint8Array): HeldLock | undefined {
     const held = this.#held.get(key);
     if (held !== undefined || this.#fair === undefined) return held;
@@ -113,12 +106,12 @@ export class PessimisticLocks {
     return { exists, isShared: false, forUpdateTs };
   }
 
-  /** Throws when it is known that the primary was lost: the transaction cannot be committed then. */
+  /** Throws if the primary lock is known to be lost, in which case the transaction cannot commit. */
   assertKept(): void {
     if (this.#heartbeat.lost !== undefined) throw this.#heartbeat.lost;
   }
 
-  /** Refuses to write a key that is only shared. */
+  /** Rejects a write to a key that is locked in share mode. */
   assertExclusive(key: Uint8Array): void {
     if (!this.#held.isShared(key)) return;
     throw new TikvError(
@@ -128,16 +121,15 @@ export class PessimisticLocks {
   }
 
   /**
-   * Locks keys, each of them once and in order; those that are locked by then, as by a call that ran at
-   * the same time, are left out of the result. All or nothing: when it fails, the locks that it took
-   * are given back.
+   * Locks `targets`, which are sorted and distinct. Keys that are already locked are omitted from the result.
+   * On failure, the locks that this call acquired are released.
    */
   async lock(
     targets: readonly LockTarget[],
     wishes: LockWishes,
     operation: Operation,
   ): Promise<LockedKey[]> {
-    // One call at a time: the first one chooses the primary.
+    // Serialize lock calls: the first one chooses the primary.
     const turn = await this.#turns.acquire(operation.deadline, WAIT_FOR_CALLS);
     try {
       const missing = targets.filter(({ key }) => needsLock(this.heldLock(key), wishes.isShared));
@@ -148,13 +140,13 @@ export class PessimisticLocks {
     }
   }
 
-  /** Resolves when no lock call runs any more. */
+  /** Resolves when no lock call is running. */
   async settled(): Promise<void> {
     const { clock } = this.#txn.session.settings.environment;
     (await this.#turns.acquire(Deadline.never(clock), WAIT_FOR_CALLS)).release();
   }
 
-  /** From here on locks are those of a statement that may be run again. */
+  /** Starts a statement: locks are provisional until `doneFair()`. */
   startFair(): void {
     if (this.#fair !== undefined) {
       throw new TikvError("misuse", "Cannot begin fair locking: it is already active");
@@ -162,17 +154,17 @@ export class PessimisticLocks {
     this.#fair = new FairStage(this.#now(), (key) => this.#shown(key));
   }
 
-  /** The statement is run again. Gives back what its last two runs did not ask for. */
+  /** Starts the statement's next run, and releases the locks that the finished run did not reuse. */
   retryFair(): void {
     const fair = this.#fair;
     if (fair === undefined) return;
-    // The next run may lock other keys first. The old primary lives on meanwhile.
+    // The next run may choose another primary. Heartbeats for the old one continue until then.
     if (fair.hasChosenPrimary) this.#primary = undefined;
     else if (this.#primary === undefined) this.#heartbeat.stop();
     this.#giveBack(fair.next(this.#now()));
   }
 
-  /** The statement has failed: its locks are given back. Does nothing when fair locking is off. */
+  /** Releases the locks of a failed statement. No-op outside fair locking. */
   cancelFair(): void {
     const fair = this.#fair;
     if (fair === undefined) return;
@@ -182,18 +174,18 @@ export class PessimisticLocks {
     this.#giveBack([...fair.keys()]);
   }
 
-  /** The statement is done: its locks are the transaction's. Does nothing when fair locking is off. */
+  /** Keeps the locks of the statement's last run. No-op outside fair locking. */
   doneFair(): void {
     const fair = this.#fair;
     if (fair === undefined) return;
-    // Whatever fails from here on, no later call takes the statement to be running.
+    // Leave fair locking first, in case a later step throws.
     this.#fair = undefined;
     if (this.#primary === undefined) this.#heartbeat.stop();
     this.#giveBack(fair.unused());
     this.#hold(Array.from(fair.current.values(), ({ locked }) => locked), false);
   }
 
-  /** Gives back every lock, those included that may only be there. No more are taken. */
+  /** Releases all locks, including undetermined ones, and stops the heartbeat permanently. */
   async release(operation: Operation): Promise<void> {
     this.#heartbeat.close();
     (await this.#turns.acquire(operation.deadline, WAIT_FOR_CALLS)).release();
@@ -201,19 +193,19 @@ export class PessimisticLocks {
     try {
       await this.#late.end("undone", keys, operation);
     } catch (error) {
-      // Whoever calls may try once more.
+      // Keep the keys, so that the caller can retry.
       for (const key of keys) this.#doubtful.add(key);
       throw error;
     }
   }
 
-  /** As {@linkcode release}, without making anybody wait. What is written by then is left alone. */
+  /** Like {@linkcode release}, in the background. Prewritten locks are not affected. */
   releaseInBackground(how: LocksEnd): void {
     this.#heartbeat.close();
     this.#late.endInBackground(how, this.#takeAll());
   }
 
-  /** Gives back what a commit did not know of, when it is over. */
+  /** After a commit, releases the undetermined locks, which its mutations did not cover. */
   releaseDoubtful(how: LocksEnd): void {
     const keys = [...this.#doubtful].filter((key) => !this.#held.has(key));
     this.#doubtful.clear();
@@ -245,7 +237,7 @@ export class PessimisticLocks {
     try {
       let left = targets;
       if (wishes.locksOnlyIfExists && rest.length > 0) {
-        // Only what is there can be the primary, which the others need.
+        // With lock_only_if_exists, lock one key at a time until one exists and becomes the primary.
         while (this.#primary === undefined && left.length > 0) {
           locked = [...locked, ...await this.#lockSome(left.slice(0, 1), wishes, operation)];
           left = left.slice(1);
@@ -275,7 +267,7 @@ export class PessimisticLocks {
     if (second === undefined || !isOrdered) return await this.#lockSome(targets, wishes, operation);
     const waitUntil = this.#now() + wishes.waitMs;
     const { routing: { regions }, oracle } = this.#txn.session;
-    // Locks that nobody releases cost a store's whole wait each, and only a waiting batch resolves many at once.
+    // Each orphaned lock costs a full server-side wait, and only a waiting batch resolves many together.
     const owners = { startTs: new Set<bigint>(), hasResolved: false };
     let recentTs: bigint | undefined = await oracle.timestamp(operation);
     const step = async (
@@ -322,7 +314,7 @@ export class PessimisticLocks {
     if (rest.length === 0) return [...reused.values()];
     const send = (timed: TimedWishes): Promise<LockedKey[]> => this.#send(rest, timed, operation);
     const locked = await untilCurrent(this.#txn, wishes, { operation, send });
-    // What is not there was not locked, so it cannot be the primary either.
+    // An absent key was not locked, so it cannot be the primary.
     if (isFirst && wishes.locksOnlyIfExists && locked[0]?.exists !== true) this.#forgetPrimary();
     return [...reused.values(), ...locked];
   }
@@ -338,13 +330,12 @@ export class PessimisticLocks {
     const isFirstLock = targets.length === 1 && this.size === 0 && this.#doubtful.size === 0 &&
       wishes.isInCommit !== true;
     const [first] = targets as [LockTarget];
-    // A store that has answered each request for the only key has said that it is not locked. So has one that
-    // has refused a probe.
+    // An error response proves that a key is not locked only for a single-key request or a probe.
     const settled = targets.length === 1 || wishes.onBlocked !== undefined
       ? targets.filter(({ key }) => !this.#doubtful.has(key))
       : [];
     let isSettled = settled.length > 0;
-    // From here on a request may be on its way, also when the call has ended.
+    // From here a request may be in flight, even after the call ends.
     for (const { key } of targets) this.#doubtful.add(key);
     const call: LockCall = {
       txn: this.#txn,
@@ -357,7 +348,7 @@ export class PessimisticLocks {
         this.#raise(key.forUpdateTs);
         if (key.conflictTs > 0n) this.#isContended = true;
         const isMissing = wishes.locksOnlyIfExists && key.exists !== true;
-        // From here on others wait for it: it has to be kept alive also while the rest is locked.
+        // Start heartbeats now: locking the other keys may take longer than the TTL.
         if (!isMissing && equalBytes(key.target.key, primary)) this.#heartbeat.start(primary);
       },
       leave: (left, answer) => {
@@ -398,19 +389,19 @@ export class PessimisticLocks {
     }
   }
 
-  /** After a failure of a lock call. */
+  /** Releases the locks of a failed call. */
   async #undo(targets: readonly LockTarget[], error: unknown, operation: Operation): Promise<void> {
     const keys = targets.map(({ key }) => key)
       .filter((key) => this.#doubtful.has(key) || this.#fair?.current.has(key) === true);
     const released = this.#giveBack(keys);
-    // The others of the circle wait for just these locks.
+    // The other transactions in the deadlock are waiting for these locks.
     const isDeadlock = TikvError.is(error) && error.kind === "deadlock";
     if (isDeadlock) await operation.deadline.race(released, "release locks").catch(() => {});
   }
 
   /**
-   * Begins to give locks back. A request that is still on its way may lock a key after this: the end of
-   * the transaction looks after it once more.
+   * Starts a pessimistic rollback. An in-flight request may lock a key afterwards, so undetermined keys are
+   * released again when the transaction ends.
    */
   #giveBack(keys: readonly Uint8Array[]): Promise<void> {
     for (const key of keys) this.#fair?.drop(key);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Requests for pessimistic locks: sent until they are answered, waiting where they may.
+// Sends PessimisticLock requests, with retries, lock waits and lock resolution.
 
 import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import {
@@ -29,21 +29,24 @@ import { repeating } from "../locks/lock_calls.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 
-/** What a lock call wants. */
+/** The options of one lock call. */
 export interface LockWishes {
-  /** Versions after it are a write conflict; absent: now, and again if somebody was faster. */
+  /**
+   * A newer version is a write conflict. If absent, a new timestamp is fetched, and again after each
+   * conflict.
+   */
   readonly forUpdateTs?: bigint | undefined;
-  /** How long locks of others are waited for; 0: not at all, `Infinity`: as long as the call lasts. */
+  /** The lock wait timeout: 0 for no-wait, `Infinity` to wait until the call's deadline. */
   readonly waitMs: number;
   readonly returnsValues: boolean;
   readonly checksExistence: boolean;
   readonly locksOnlyIfExists: boolean;
   readonly isShared: boolean;
-  /** A single key is locked even if it was written meanwhile, as soon as its holder lets go of it. */
+  /** Use fair locking: a single key is locked as soon as it is released, even if it has a newer version. */
   readonly isFair: boolean;
-  /** The transaction is being committed: others may wait for what that has written. */
+  /** The commit has begun, so other transactions may be waiting for its prewrite locks. */
   readonly isInCommit?: boolean | undefined;
-  /** If set, a batch that meets a lock or a newer version is skipped, and the key is reported here. */
+  /** If set, a batch that encounters a lock or a newer version is skipped, and the key is reported here. */
   readonly onBlocked?: ((key: Uint8Array) => void) | undefined;
   /** Without `forUpdateTs`, the timestamp to try first: one that an earlier step of the call has used. */
   readonly recentTs?: bigint | undefined;
@@ -51,46 +54,45 @@ export interface LockWishes {
   readonly owners?: MetOwners | undefined;
 }
 
-/** The transactions whose locks a call has met. */
+/** The transactions whose locks a call has encountered. */
 export interface MetOwners {
   readonly startTs: Set<bigint>;
   /** Whether one of them had finished or crashed, so that its locks had to be resolved. */
   hasResolved: boolean;
 }
 
-/** The same at a moment. */
+/** The options of one attempt, with its timestamp and wait deadline. */
 export interface TimedWishes extends LockWishes {
   readonly forUpdateTs: bigint;
-  /** Point on the clock; `undefined`: never wait. */
+  /** The end of the lock wait on the local clock; undefined for no-wait. */
   readonly waitUntil: number | undefined;
 }
 
-/** A key to lock. */
 export interface LockTarget {
   readonly key: Uint8Array;
-  /** It must not exist: an insert. */
+  /** Assert that the key does not exist, for an insert. */
   readonly shouldNotExist: boolean;
 }
 
-/** What was found out about a key when it was locked. */
+/** The result of locking one key. */
 export interface LockedKey {
   readonly target: LockTarget;
-  /** Undefined when it was not asked for. */
+  /** Undefined if existence was not requested. */
   readonly exists: boolean | undefined;
-  /** The newest value, when it was asked for and there is one. */
+  /** The latest value, if it was requested and exists. */
   readonly value: Uint8Array | undefined;
-  /** A version that is newer than the request, in spite of which it was locked; 0 if none. */
+  /** `locked_with_conflict_ts`: the commitTs of a version newer than the request's forUpdateTs, or 0. */
   readonly conflictTs: bigint;
-  /** The for-update timestamp that the lock has: that of the request, or that of the newer version. */
+  /** The lock's for_update_ts: the request's, or `conflictTs` if that is set. */
   readonly forUpdateTs: bigint;
 }
 
-/** What all requests of one lock call have in common. */
+/** The state that all requests of one lock call share. */
 export interface LockCall extends Pick<LockWishes, "onBlocked" | "owners"> {
   readonly txn: TxnIdentity;
   readonly primary: Uint8Array;
   readonly forUpdateTs: bigint;
-  /** Point on the clock after which a lock of somebody else is not waited for; `undefined`: never wait. */
+  /** The end of the lock wait on the local clock; undefined for no-wait. */
   readonly waitUntil: number | undefined;
   readonly returnsValues: boolean;
   readonly checksExistence: boolean;
@@ -98,15 +100,15 @@ export interface LockCall extends Pick<LockWishes, "onBlocked" | "owners"> {
   readonly isShared: boolean;
   /** The transaction has no lock yet, so it cannot be part of a deadlock. */
   readonly isFirstLock: boolean;
-  /** Locks the key even if it was written meanwhile, and says so (fair locking). */
+  /** Use WakeUpModeForceLock, which locks the key despite a newer version and reports the conflict. */
   readonly allowsConflict: boolean;
-  /** Takes what was locked. */
+  /** Called for each key that is locked. */
   readonly take: (locked: LockedKey) => void;
-  /** Takes over what nobody waits for any more: the request may get its locks all the same. */
+  /** Called with the pending response of an abandoned request, which may still acquire its locks. */
   readonly leave: (targets: readonly LockTarget[], answer: Promise<PessimisticLockReply>) => void;
 }
 
-/** Keys of one region. */
+/** The keys of one request. */
 export interface LockPart {
   readonly region: Region;
   readonly targets: readonly LockTarget[];
@@ -114,8 +116,8 @@ export interface LockPart {
 }
 
 /**
- * Asks for locks until they are as current as they have to be: without a timestamp of the caller's, a
- * version that came in between is not his business.
+ * Calls `send`, retrying write conflicts with a new forUpdateTs. If the caller fixed forUpdateTs, a newer
+ * version is an error.
  */
 export async function untilCurrent<T>(
   { session }: Pick<TxnIdentity, "session">,
@@ -130,14 +132,14 @@ export async function untilCurrent<T>(
       return await send({ ...wishes, forUpdateTs, waitUntil });
     } catch (error) {
       if (!(error instanceof WriteConflictError)) throw error;
-      // Whoever waited by races is woken with a conflict also when nothing was written.
+      // In WakeUpModeNormal, TiKV wakes a waiter with a write conflict even if nothing was committed.
       if (wishes.forUpdateTs !== undefined && error.conflictCommitTs > wishes.forUpdateTs) throw error;
       await operation.backoffs.wait("txnLockFast", error);
     }
   }
 }
 
-/** Sends the requests of a lock call, the one with the primary first. */
+/** Sends the batches of a lock call, the primary's first. */
 export async function sendLocks(
   call: LockCall,
   targets: readonly LockTarget[],
@@ -146,7 +148,7 @@ export async function sendLocks(
   const { concurrency } = call.txn.session.routing;
   const parts = await lockPartsOf(call, targets, { operation, isRetry: false });
   const at = parts.findIndex((part) => part.targets.some(({ key }) => equalBytes(key, call.primary)));
-  // A lock whose primary does not exist would be taken for one that is over.
+  // A resolver would roll back a secondary lock whose primary is missing.
   const [first] = at < 0 ? [] : parts.splice(at, 1);
   let isBlocked = false;
   const onBlocked = call.onBlocked && ((key: Uint8Array): void => {
@@ -160,7 +162,7 @@ export async function sendLocks(
   }
 }
 
-/** Cuts keys by region and size. */
+/** Groups keys by region and size. */
 async function lockPartsOf(
   call: LockCall,
   targets: readonly LockTarget[],
@@ -178,16 +180,16 @@ async function lockPartsOf(
   return parts.map(({ region, items }) => ({ region, targets: items, isRetry }));
 }
 
-/** What was in the way of a part. */
+/** The locks that have blocked a batch. */
 interface MetLocks {
-  /** Transactions whose locks were. */
+  /** Their owners. */
   readonly startTs: Set<bigint>;
-  /** The lock that was last. */
+  /** The most recent one. */
   blocker: LockInfo | undefined;
   readonly watch: LockWatch;
 }
 
-/** Locks the keys of a part. Returns the parts that take its place when its region has changed. */
+/** Locks the keys of a batch. Returns replacement batches if it must be regrouped. */
 async function lockPart(
   call: LockCall,
   part: LockPart,
@@ -204,7 +206,7 @@ async function lockPart(
     const { blocker } = met;
     const { deadline } = operation;
     if (blocker === undefined || !deadline.isExpired() || deadline.isAborted) throw error;
-    // Not what the last request was told is what it waited for.
+    // Report the blocking lock, which explains the timeout better than the last error.
     const shown = shortKey(blocker.key, call.txn.session.settings.revealKeys);
     const late = deadline.timeoutError(
       `lock key ${shown}, held by ${ownerText(blocker.lockVersion)}`,
@@ -223,11 +225,11 @@ async function lockUntilDone(
 ): Promise<LockPart[] | undefined> {
   const { session, context } = call.txn;
   const late: LateAnswers = {
-    // Then the lock is over, and others take it away themselves.
+    // After that the lock has expired, and other transactions can resolve it.
     withinMs: MANAGED_LOCK_TTL_MS,
     take: (answer) => call.leave(part.targets, answer as Promise<PessimisticLockReply>),
   };
-  // Whether a lost one was executed decides nothing: the next one finds the lock as its own.
+  // PessimisticLock is idempotent: a retry finds the transaction's own lock.
   const sender = repeating(session.routing.sender);
   for (;;) {
     operation.deadline.throwIfExpired("lock keys");
@@ -240,7 +242,7 @@ async function lockUntilDone(
       reply = await sender.send(part.region, request, operation);
     } catch (error) {
       const halves = halvesOf({ region: part.region, items: part.targets }, error);
-      // The values are too many for one answer. The locks are there: who asks again is told of them.
+      // The response was too large. The locks are acquired, and smaller requests return their values.
       operation.settleDoubt();
       return halves.map(({ region, items }) => ({ region, targets: items, isRetry: true }));
     }
@@ -259,7 +261,7 @@ async function lockUntilDone(
   }
 }
 
-/** The for-update timestamp of the locks that a request has got; undefined if it got none. */
+/** Returns the for_update_ts of the locks that a request acquired; undefined if it failed. */
 export function lockedAt(reply: PessimisticLockReply, forUpdateTs: bigint): bigint | undefined {
   if (reply.errors.length > 0 || hasFailed(reply)) return undefined;
   const conflictTs = reply.results[0]?.lockedWithConflictTs ?? 0n;
@@ -272,7 +274,7 @@ function hasFailed({ results }: PessimisticLockReply): boolean {
 
 function takeReply(call: LockCall, { targets }: LockPart, reply: PessimisticLockReply): void {
   const { returnsValues, checksExistence, forUpdateTs } = call;
-  // A store that does not know of fair locking answers as if it had not been asked for.
+  // A store without fair locking ignores the wake-up mode and returns no `results`.
   const isFair = call.allowsConflict && reply.results.length > 0;
   const { observe } = call.txn.session.settings;
   if (isFair && observe !== noObserver) {
@@ -286,7 +288,7 @@ function takeReply(call: LockCall, { targets }: LockPart, reply: PessimisticLock
       if (result === undefined) throw shortReply(targets.length, reply.results.length);
       const { type, existence, value, lockedWithConflictTs } = result;
       const isConflict = type === PessimisticLockKeyResultType.LockResultLockedWithConflict;
-      // A conflict always tells of the newer version, whatever was asked for.
+      // LockedWithConflict always returns the value and existence.
       const isKnown = isConflict || returnsValues || checksExistence;
       call.take({
         target,
@@ -313,7 +315,10 @@ function shortReply(asked: number, answered: number): TikvError<"protocol"> {
   );
 }
 
-/** Does what lets the next attempt go on, or throws. */
+/**
+ * Resolves or waits for the blocking locks so that the request can be retried. Throws for other key errors
+ * and on lock wait timeout.
+ */
 async function getPast(
   call: LockCall,
   { part, met, errors }: {
@@ -330,11 +335,10 @@ async function getPast(
     if (error.locked === undefined) throw writeErrorOf(error, { txn, method: "KvPessimisticLock" });
     locks.push(...singleLocksOf(error.locked));
   }
-  // Who has just changed a lock is at work: neither the primary has to be asked nor anybody waited
-  // for longer than the store has done already.
+  // A recently updated lock has a live owner, so CheckTxnStatus is skipped.
   const idle = locks.filter(({ durationToLastUpdateMs: ms }) => ms === 0n || ms >= ACTIVE_MS);
-  // A store tells of one lock at a time, after a second of waiting for it: whoever left one has
-  // perhaps left them all.
+  // TiKV reports one lock per request, after waiting 1 s. A second lock of the same owner suggests many
+  // orphans, so resolve the whole region.
   const resolvesRegion = idle.some(({ lockVersion }) => met.startTs.has(lockVersion));
   for (const { lockVersion } of idle) met.startTs.add(lockVersion);
   met.blocker = locks[0];
@@ -360,19 +364,19 @@ async function getPast(
   }
 }
 
-/** What goes on the wire: how long the store lets the request wait; negative for not at all. */
+/** Returns the request's `wait_timeout`; negative for no-wait. */
 function waitMsOf({ txn, waitUntil }: LockCall, { deadline }: Operation): bigint {
   const { clock } = txn.session.settings.environment;
   if (waitUntil === undefined) return -1n;
   const mostMs = Math.min(waitUntil - clock.now(), STORE_WAIT_MS);
   const leftMs = Math.min(deadline.remainingMs(), txn.session.settings.attemptTimeoutMs);
-  // Back in time to say whose the lock is, and to be asked once more.
+  // Leave time before the deadline to receive the lock's owner and retry once.
   const restMs = Math.ceil(fittingWaitMs(mostMs, leftMs) ?? leftMs);
-  // 0 would be "as long as the store likes".
+  // 0 would select TiKV's default timeout.
   return restMs <= 0 ? -1n : BigInt(restMs);
 }
 
-/** A request for pessimistic locks. `waitMs` below 0 is not to wait. */
+/** Builds a PessimisticLockRequest. A negative `waitMs` means no-wait. */
 export function lockBody(call: LockCall, { targets }: LockPart, waitMs: bigint): PessimisticLockBody {
   const { txn, forUpdateTs, isShared } = call;
   return {
@@ -383,7 +387,7 @@ export function lockBody(call: LockCall, { targets }: LockPart, waitMs: bigint):
     })),
     primaryLock: call.primary,
     startVersion: txn.startTs,
-    // Measured from the start of the transaction, as all lives of locks are.
+    // Lock TTLs are measured from startTs.
     lockTtl: BigInt(elapsedMsOf(txn) + MANAGED_LOCK_TTL_MS),
     forUpdateTs,
     isFirstLock: call.isFirstLock,
@@ -405,5 +409,5 @@ export function lockBody(call: LockCall, { targets }: LockPart, waitMs: bigint):
 const ACTIVE_MS = 300n;
 const ACTIVE_WAIT_MS = 50;
 
-/** A store waits 1 s at most, whatever it is told (`wait-for-lock-timeout`); then it is asked again. */
+/** TiKV caps each wait at `wait-for-lock-timeout`, 1 s by default; the request is then retried. */
 const STORE_WAIT_MS = 1_000;

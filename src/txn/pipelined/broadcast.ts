@@ -6,20 +6,19 @@ import { runParts } from "../../plan/run.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { TxnIdentity } from "../identity.ts";
 
-/** How a transaction with very many locks is doing. */
+/** The status of a pipelined transaction, for BroadcastTxnStatus. */
 export interface TxnNews {
-  /** Nobody who reads before that needs to care about its locks. */
+  /** Readers before this timestamp can skip the transaction's locks. */
   readonly minCommitTs?: bigint | undefined;
-  /** When it was committed. */
   readonly commitTs?: bigint | undefined;
   readonly rolledBack?: boolean | undefined;
-  /** None of its locks is left. */
+  /** All locks are resolved. */
   readonly isCompleted?: boolean | undefined;
 }
 
 /**
- * Tells every store, so that readers need not ask the primary for each lock that they meet. It is only a
- * help: what goes wrong is of no consequence, and is not told. The primary has to know before.
+ * Sends the status to every store's cache, which saves readers a CheckTxnStatus. Best effort: errors are
+ * ignored. The primary must already have this status.
  */
 export async function broadcast(
   { session, startTs }: Pick<TxnIdentity, "session" | "startTs">,
@@ -36,16 +35,16 @@ export async function broadcast(
   });
   try {
     await runParts(await targets.list(part), async (store, ofStore) => {
-      // One that does not know of it, or is away, keeps nobody from the others.
+      // An old or unreachable store must not stop the broadcast.
       await targets.send(store, { command: COMMANDS.BroadcastTxnStatus, body }, ofStore).catch(() => {});
       return undefined;
     }, { operation: part, concurrency: CONCURRENCY });
   } catch {
-    // See above.
+    // Best effort.
   }
 }
 
-/** The same in the background, after a while; a client that is closed before that tells nobody. */
+/** Broadcasts in the background after a delay, unless the client closes first. */
 export function broadcastLater(
   txn: Pick<TxnIdentity, "session" | "startTs">,
   news: TxnNews,
@@ -69,6 +68,6 @@ export function broadcastLater(
   closing.addEventListener("abort", forget);
 }
 
-/** client-go's, for each store. */
+/** client-go's per-store timeout. */
 const TIMEOUT_MS = 5_000;
 const CONCURRENCY = 10;

@@ -8,9 +8,9 @@ import { timestampForCommit } from "../commit/timestamp.ts";
 import type { Pipeline } from "./pipeline.ts";
 
 /**
- * Commits the primary, which decides for everything that was flushed; the rest follows in the background.
- * Rejects with an `UndeterminedError` when the answer was lost; after any other error it is certain that
- * nothing is committed. (client-go gives a lost answer on as it is, which says that nothing was written.)
+ * Commits the primary of a pipelined transaction; the flushed locks are resolved in the background. Rejects
+ * with an `UndeterminedError` if the response was lost (client-go returns the plain RPC error); any other
+ * error means that the transaction is not committed.
  */
 export async function commitPipelined(
   run: CommitRun,
@@ -20,7 +20,7 @@ export async function commitPipelined(
   const { txn, primary } = run.options;
   const { keyCount: keys, sizeBytes } = pipeline;
   txn.session.settings.observe({ type: "large-commit", startTs: txn.startTs, keys, sizeBytes });
-  // Conflicts are found by versions, all flushes until now included.
+  // The conflict checks of all flushes are valid only if GC has not passed startTs.
   await txn.checkCollected?.(operation);
   const work = { keys: [primary], commitTs: await timestampForCommit(run, operation) };
   const { commitTs } = await commitPrimary(run, work, operation);

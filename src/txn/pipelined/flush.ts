@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// One flush: writes of a transaction that still runs, as locks in the stores.
+// One flush of a pipelined transaction: writes its buffered mutations to TiKV as locks.
 
 import { Assertion, type AssertionLevel, type KeyError, type LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
@@ -26,32 +26,31 @@ import { conflictWithLock, lockWaitError, writeErrorOf } from "../locks/write_er
 import type { FlushedRanges } from "./flushed_ranges.ts";
 import { type FlushPart, FlushParts } from "./mutations.ts";
 
-/** What is flushed, and how. */
 export interface Flush {
   readonly txn: TxnIdentity;
-  /** Counts the flushes from 1: stores keep what a later one has written. */
+  /** Numbers the flushes from 1. TiKV never overwrites a lock with an older generation. */
   readonly generation: bigint;
   readonly primary: Uint8Array;
   readonly mutations: Iterable<CommitMutation, void>;
   readonly concurrency: number;
   readonly failsOnLock: boolean;
   readonly assertionLevel: AssertionLevel;
-  /** Get every key before it is sent. */
+  /** Records each key before it is sent. */
   readonly ranges: FlushedRanges;
-  /** What earlier flushes have written of keys; empty for a delete. */
+  /** Reads the values of earlier flushes; a delete is an empty value. */
   readonly readEarlier: (keys: readonly Uint8Array[], operation: Operation) => Promise<KeyMap<Uint8Array>>;
   /** An earlier flush has locked the primary. */
   readonly isPrimaryFlushed: boolean;
-  /** The primary has its lock. */
+  /** Called once the primary is locked. */
   readonly onPrimary: () => void;
 }
 
-/** Writes everything. After any error the transaction cannot be committed any more. */
+/** Flushes all mutations. After an error the transaction cannot commit. */
 export async function flushWrites(flush: Flush, operation: Operation): Promise<void> {
   const { session } = flush.txn;
   const { regions, sender } = session.routing;
   const { batchBytes } = { ...COMMIT_LIMITS, ...session.limits };
-  // A store that has done it already does nothing the second time (`GenerationOutOfOrder` in TiKV).
+  // Flush is idempotent: TiKV ignores a repeated generation (`GenerationOutOfOrder`).
   const again = repeating(sender);
   const weigh = lockWeigher(flush.primary, { batchBytes, settings: session.settings });
   const cut = (items: readonly CommitMutation[]) => cutByBytes(items, weigh, batchBytes);
@@ -63,7 +62,7 @@ export async function flushWrites(flush: Flush, operation: Operation): Promise<v
   }, { operation, concurrency: flush.concurrency });
 }
 
-/** Returns what has to find its region again, if anything. */
+/** Returns the mutations to regroup after a region error, if any. */
 async function flushPart(
   flush: Flush,
   { region, items }: FlushPart,
@@ -102,7 +101,7 @@ async function flushPart(
       const waitMs = await txn.locks.breakLocks(locks, { startTs, context }, operation);
       const [blocker] = locks;
       if (waitMs > 0 && blocker !== undefined) {
-        // Whoever has it may wait for a lock of this transaction, which no store finds out.
+        // TiKV does not detect deadlocks between flushes, so the wait is bounded.
         heldUpAt ??= clock.now();
         if (clock.now() - heldUpAt >= LOCK_WAIT_MS) throw conflictWithLock(txn, blocker);
         const cause = lockWaitError(txn, blocker, "the flush is blocked");
@@ -148,7 +147,7 @@ function bodyOf(flush: Flush, mutations: readonly CommitMutation[]): BodyOf<"KvF
     startTs: txn.startTs,
     minCommitTs: txn.startTs + 1n,
     generation,
-    // From its start on. client-go leaves out the time until now, so that a lock may be over when it is written.
+    // Measured from startTs. client-go omits the elapsed time, so its locks can be expired when written.
     lockTtl: BigInt(elapsedMsOf(txn) + MANAGED_LOCK_TTL_MS),
     assertionLevel,
   };
@@ -160,9 +159,9 @@ interface Refused {
 }
 
 /**
- * The mutations without the mistake that a store makes about an insert over a delete of the same transaction:
- * it looks for a value among those that are committed, and not at the delete, which is only a lock
- * (`check_for_newer_version` in TiKV). Undefined when that is not what is wrong.
+ * Corrects a false AlreadyExist for an insert over the transaction's own flushed delete: TiKV checks only
+ * committed versions, and the delete is still a lock (`check_for_newer_version`). Returns undefined if the
+ * errors have another cause.
  */
 async function withoutOwnDeletes(
   { generation, readEarlier }: Flush,
@@ -181,7 +180,7 @@ async function withoutOwnDeletes(
   });
 }
 
-/** The locks that are in the way; throws whatever else is wrong. */
+/** Returns the locks to resolve; throws for any other key error. */
 function locksOf({ txn, failsOnLock }: Flush, { mutations, errors }: Refused): readonly LockInfo[] {
   const locks: LockInfo[] = [];
   for (const error of errors) {
@@ -193,7 +192,7 @@ function locksOf({ txn, failsOnLock }: Flush, { mutations, errors }: Refused): r
       throw new KeyExistsError(message, { key, value, context });
     }
     for (const lock of singleLocksOf(error.locked)) {
-      // Whoever began later will not be waited for: this transaction would find its write anyway.
+      // Do not wait for a younger transaction: its commit would be a write conflict anyway.
       if (failsOnLock || lock.lockVersion > txn.startTs) throw conflictWithLock(txn, lock);
       locks.push(lock);
     }
@@ -201,5 +200,5 @@ function locksOf({ txn, failsOnLock }: Flush, { mutations, errors }: Refused): r
   return locks;
 }
 
-/** client-go waits as long for everything that a flush may meet. */
+/** client-go's total backoff for a flush. */
 const LOCK_WAIT_MS = 20_000;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a transaction has flushed, read back. Only the transaction itself sees it so.
+// Reads a pipelined transaction's own flushed writes.
 
 import type { Operation } from "../../async/operation.ts";
 import { copyBytes, EMPTY } from "../../bytes/concat.ts";
@@ -17,8 +17,8 @@ import { countLocks } from "../locks/lock.ts";
 import { lockWaitError, writeErrorOf } from "../locks/write_error.ts";
 
 /**
- * Reads keys. An empty value is a delete, and a key that is not in the map was not flushed: it is what the
- * snapshot says. Taken for the same, deleted keys would come back.
+ * Reads keys with BufferBatchGet. An empty value is a delete; a missing key was not flushed and must be read
+ * from the snapshot. Confusing the two would resurrect deleted keys.
  */
 export async function readFlushed(
   txn: TxnIdentity,
@@ -45,7 +45,7 @@ export async function readFlushed(
   return found;
 }
 
-/** The flushed writes of a range, in order: stores tell of locks, and then of what is in those of this transaction. */
+/** Scans the flushed writes in key order: ScanLock finds the keys, and BufferBatchGet reads their values. */
 export function scanFlushed(txn: TxnIdentity, scan: ScanRequest, calls: PageCalls): Pages<LayerEntry> {
   const { isKeysOnly } = scan;
   return scanPages(scan, (page, operation) => loadPage(txn, { page, isKeysOnly }, operation), calls);
@@ -66,7 +66,7 @@ async function loadPage(
     if (reply === STALE) return STALE;
     const { error, locks } = reply;
     if (error?.locked !== undefined) {
-      // An async commit that is just being written: over in a moment.
+      // The in-memory lock of an async commit; it is released shortly.
       const cause = lockWaitError(txn, error.locked, "it is being written");
       await operation.backoffs.wait("txnLockFast", cause, { regionId: region.id });
       continue;
@@ -79,10 +79,10 @@ async function loadPage(
       if (lockType === Op.Del) return { key, value: undefined };
       if (values === undefined) return { key: copyBytes(key), value: EMPTY };
       const value = values.get(key);
-      // Empty: deleted since its lock was seen.
+      // An empty value means that the key was deleted after ScanLock.
       return { key: copyBytes(key), value: value === undefined || value.length === 0 ? undefined : value };
     });
-    // Locks of others count for the limit of the store.
+    // Other transactions' locks also count toward the limit.
     return { entries, lastKey: countLocks(locks) < limit ? undefined : locks.at(-1)?.key };
   }
 }

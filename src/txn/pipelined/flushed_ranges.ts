@@ -4,25 +4,25 @@ import { compareBytes } from "../../bytes/compare.ts";
 import { contains, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
 
 /**
- * Where a transaction has flushed keys to: a range for each region, so that its end is of no concern to those
- * in between. (client-go remembers the first key and the last, and visits every region from one to the other.)
+ * The flushed key range in each region, so that lock resolution skips untouched regions. (client-go keeps one
+ * range and visits every region in it.)
  */
 export class FlushedRanges {
   readonly #ranges = new Map<bigint, KeyRange>();
   #whole: KeyRange | undefined;
 
-  /** Whether the key is not beyond the first nor the last of all keys. */
+  /** Whether the key is between the lowest and the highest flushed key. */
   mayHave(key: Uint8Array): boolean {
     return this.#whole !== undefined && contains(this.#whole, key);
   }
 
-  /** Notes keys of a region, by the first and the last of them. To be called before they are sent. */
+  /** Records a batch by its first and last key. Must be called before the batch is sent. */
   add(regionId: bigint, first: Uint8Array, last: Uint8Array): void {
     this.#ranges.set(regionId, extended(this.#ranges.get(regionId), first, last));
     this.#whole = extended(this.#whole, first, last);
   }
 
-  /** All ranges in their order; those that overlap, because regions have split or merged, as one. */
+  /** Returns the sorted ranges, merging those that overlap after a region split or merge. */
   merged(): readonly KeyRange[] {
     const merged: KeyRange[] = [];
     for (const range of [...this.#ranges.values()].sort((a, b) => compareBytes(a.start, b.start))) {
@@ -36,7 +36,7 @@ export class FlushedRanges {
   }
 }
 
-/** The keys are copied where they are kept: they are parts of a buffer. */
+/** Copies the keys, which are views of the write buffer. */
 function extended(range: KeyRange | undefined, first: Uint8Array, last: Uint8Array): KeyRange {
   if (range === undefined) return { start: first.slice(), end: keyAfter(last) };
   const isBefore = compareBytes(first, range.start) < 0;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Entries of several places that lie over each other, put together in the order of their keys.
+// A merging iterator over sorted layers, in which upper layers shadow lower ones.
 
 import { compareBytes } from "../../bytes/compare.ts";
 import { copyBytes, EMPTY } from "../../bytes/concat.ts";
@@ -8,23 +8,22 @@ import type { Pages } from "../../plan/typed_reader.ts";
 import type { Entry } from "../../types.ts";
 import type { BufferEntry, BufferView } from "../buffer/pending_write.ts";
 
-/** One entry of a layer; without a value it hides those below it. */
+/** An entry without a value is a tombstone. */
 export interface LayerEntry {
   readonly key: Uint8Array;
   readonly value: Uint8Array | undefined;
 }
 
-/** Entries in the order of their keys, each once. */
+/** A cursor over entries with distinct, sorted keys. */
 export interface Layer {
-  /** The next one; undefined when there is none, or when it has to be waited for. */
+  /** The current entry; undefined at the end or while not ready. */
   readonly first: LayerEntry | undefined;
-  /** Whether `first` is what it says. */
+  /** False while the next page has to be loaded. */
   readonly isReady: boolean;
-  /** Goes on to the one behind `first`. */
   next(): void;
 }
 
-/** Entries that come in pages. */
+/** A layer over a paged scan. */
 export class PageLayer implements Layer {
   readonly #pages: Pages<LayerEntry>;
   #page: readonly LayerEntry[] = [];
@@ -47,7 +46,7 @@ export class PageLayer implements Layer {
     this.#at++;
   }
 
-  /** Waits until it is ready. */
+  /** Loads pages until the layer is ready. */
   async fill(): Promise<void> {
     while (!this.isReady) {
       const { done, value } = await this.#pages.next();
@@ -56,13 +55,13 @@ export class PageLayer implements Layer {
     }
   }
 
-  /** Ends what is on its way. */
+  /** Cancels the scan. */
   async close(): Promise<void> {
     await this.#pages.return();
   }
 }
 
-/** The writes of a buffer, for as long as nobody waits for anything. */
+/** A layer over a write buffer. It is valid only until the next `await`. */
 export class WritesLayer implements Layer {
   readonly #entries: Iterator<BufferEntry>;
   readonly isReady = true;
@@ -78,22 +77,21 @@ export class WritesLayer implements Layer {
     if (done === true) this.first = undefined;
     else {
       const { key, write } = entry;
-      // The bytes of a buffer are its own.
+      // Copy: the buffer owns these bytes.
       this.first = { key: key.slice(), value: write.kind === "value" ? write.value.slice() : undefined };
     }
   }
 }
 
-/** A part of what several layers say together. */
 export interface MergedPage {
   readonly entries: readonly Entry[];
-  /** The last key that was looked at; undefined when there is nothing behind it. */
+  /** The last key consumed; undefined if all layers are exhausted. */
   readonly lastKey: Uint8Array | undefined;
 }
 
 /**
- * Puts together what can be had without a wait, at most `most` entries. Where several layers have a key, the
- * first one of them counts.
+ * Merges up to `most` entries, stopping when a layer needs to load a page. For equal keys, the first layer
+ * wins.
  */
 export function mergeLayers(
   layers: readonly Layer[],

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The writes of one flush, cut into requests while the first ones are on their way.
 
 import type { Operation } from "../../async/operation.ts";
 import { Pace } from "../../async/pace.ts";
@@ -8,10 +7,10 @@ import type { ItemsPart, RegionSource, ShardItemsOptions } from "../../plan/shar
 import type { WriteBuffer } from "../buffer/buffer.ts";
 import { assertionOf, type CommitMutation, opOf } from "../commit/mutation.ts";
 
-/** Some writes of one region, in one request. */
+/** The mutations of one Flush request. */
 export type FlushPart = ItemsPart<CommitMutation>;
 
-/** What a flush writes, in the order of the keys. */
+/** Yields the buffer's mutations in key order. */
 export function* mutationsOf(
   writes: WriteBuffer,
   hasAssertions: boolean,
@@ -30,14 +29,14 @@ export function* mutationsOf(
 }
 
 /**
- * Cuts mutations by region and by size. Only those of some requests are objects at a
- * time: all of a flush would take several times the memory of its bytes.
+ * Groups mutations by region and size lazily. Materializing a whole flush as objects would take several times
+ * its size in memory.
  */
 export class FlushParts implements PartSource<FlushPart> {
   readonly #regions: RegionSource;
   readonly #mutations: Iterator<CommitMutation, void>;
   readonly #cut: ShardItemsOptions<CommitMutation>["cut"];
-  /** What has not filled a request yet. */
+  /** The last batch, which is not full yet. */
   #open: FlushPart | undefined;
   isOver = false;
 
@@ -87,5 +86,5 @@ export class FlushParts implements PartSource<FlushPart> {
   }
 }
 
-/** Mutations that are looked at in one go: a fraction of a millisecond. */
+/** Mutations grouped per step; a step takes well under a millisecond. */
 const WINDOW = 1_024;

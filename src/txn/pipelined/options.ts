@@ -3,7 +3,7 @@
 import * as schema from "../../config/schema.ts";
 import { nameOf } from "../../bytes/utf8.ts";
 
-/** How a pipelined transaction writes. */
+/** Options of a pipelined transaction. */
 export interface PipelinedOptions {
   /**
    * Buffer size in bytes that triggers a flush. Memory use can be twice this: one buffer in flight, one
@@ -32,10 +32,10 @@ export interface PipelinedOptions {
   readonly writeThrottleRatio?: number | undefined;
 }
 
-/** {@linkcode PipelinedOptions} checked and completed. */
+/** {@linkcode PipelinedOptions} with defaults applied. */
 export type PipelinedSettings = schema.Checked<PipelinedOptions, { flushConcurrency: number | undefined }>;
 
-/** Checks the option; undefined when the transaction is an ordinary one. */
+/** Validates the option. Returns undefined if the transaction is not pipelined. */
 export function checkPipelined(
   name: string,
   option: boolean | PipelinedOptions,

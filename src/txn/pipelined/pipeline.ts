@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The writes of a large transaction on their way to the stores while it still runs. At most one flush is
-// under way; what is written meanwhile is collected for the next one.
+// Flushes the writes of a large transaction to TiKV before it commits. At most one flush is in flight; new
+// writes are buffered for the next.
 
 import { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
 import { microtask } from "../../async/clock.ts";
@@ -23,19 +23,18 @@ import { mutationsOf } from "./mutations.ts";
 import type { PipelinedSettings } from "./options.ts";
 import { resolveFlushed, rollBackPrimary } from "./resolve.ts";
 
-/** What a pipeline is made of. */
 export interface PipelineParts {
   readonly txn: TxnIdentity;
   readonly settings: PipelinedSettings;
-  /** Where the transaction writes to; each flush empties it. */
+  /** The transaction's write buffer, which each flush empties. */
   readonly buffer: WriteBuffer;
   readonly failsOnLock: boolean;
   readonly assertionLevel: AssertionLevel;
   /** Called as writes leave the buffer. A rejection fails the transaction. */
   readonly beforeFlush?: (writes: BufferView, operation: Operation) => Promise<void> | undefined;
-  /** Called after the first flush has begun: from then on there is something to look after. */
+  /** Called when the first flush starts, after which the transaction needs cleanup. */
   readonly onStart: () => void;
-  /** The memory of the writes has changed by the end of a flush. */
+  /** Called when a flush ends and frees its memory. */
   readonly onMemoryChange: () => void;
 }
 
@@ -45,21 +44,21 @@ interface RunningFlush {
   readonly done: Promise<void>;
 }
 
-/** What a transaction has flushed, and what it is flushing. */
+/** The flush state of one pipelined transaction. */
 export class Pipeline {
   readonly txn: TxnIdentity;
-  /** Of the caller's loop that writes. */
+  /** Makes the caller's write loop yield to the event loop. */
   readonly pace: Pace;
   readonly #parts: PipelineParts;
   readonly #heartbeat: Heartbeat;
-  /** Aborted when the transaction is over. */
+  /** Aborted when the transaction ends. */
   readonly #over = new AbortController();
   #flushing: RunningFlush | undefined;
   #generation = 0n;
   #primary: CommitMutation | undefined;
   readonly #ranges = new FlushedRanges();
   #failure: { readonly error: unknown } | undefined;
-  /** A flush begins as soon as what runs has had its turn. */
+  /** A microtask that starts a flush is queued. */
   #isCalled = false;
   #keyCount = 0;
   #sizeBytes = 0;
@@ -75,62 +74,62 @@ export class Pipeline {
     });
   }
 
-  /** Whether anything has left the buffer. Until then it is a transaction like any other. */
+  /** Until the first flush, the transaction can commit like an ordinary one. */
   get hasFlushed(): boolean {
     return this.#generation > 0n;
   }
 
-  /** Whether there is any write, wherever it is. */
+  /** Whether there are any writes, buffered or flushed. */
   get hasWritten(): boolean {
     return this.hasFlushed || this.#parts.buffer.writeCount > 0;
   }
 
-  /** How many flushes have begun: while it stays the same, nothing leaves the buffer. */
+  /** The number of flushes started. */
   get generation(): bigint {
     return this.#generation;
   }
 
-  /** How many flushes have ended. What they have written is in the stores, and not in `writes` any more. */
+  /** The number of flushes finished. Their writes are in TiKV and no longer in `writes`. */
   get arrived(): bigint {
     return this.#flushing === undefined ? this.#generation : this.#generation - 1n;
   }
 
-  /** What is not in the stores yet, newest first. */
+  /** The buffers that are not in TiKV yet, newest first. */
   get writes(): readonly BufferView[] {
     const { buffer } = this.#parts;
     return this.#flushing === undefined ? [buffer] : [buffer, this.#flushing.writes];
   }
 
-  /** Keys that have left the buffer; one that was written again counts again. */
+  /** The number of keys flushed; a rewritten key counts again. */
   get keyCount(): number {
     return this.#keyCount;
   }
 
-  /** Bytes of those keys and their values. */
+  /** The size of the flushed keys and values. */
   get sizeBytes(): number {
     return this.#sizeBytes;
   }
 
-  /** Bytes of memory of what is on its way. */
+  /** The memory of the in-flight flush. */
   get memoryBytes(): number {
     return this.#flushing?.writes.memoryBytes ?? 0;
   }
 
-  /** Whether the buffer has enough for a flush. */
+  /** Whether the buffer has reached `flushBytes`. */
   get isDue(): boolean {
     const { buffer, settings } = this.#parts;
     return buffer.writeCount > 0 && buffer.memoryBytes >= settings.flushBytes;
   }
 
-  /** Throws what has gone wrong since: nothing that is done from then on could be committed. */
+  /** Throws if a flush or the heartbeat has failed, after which the transaction cannot commit. */
   assertAlive(): void {
     if (this.#failure !== undefined) throw this.#failure.error;
     if (this.#heartbeat.lost !== undefined) throw this.#heartbeat.lost;
   }
 
   /**
-   * Has to be called after each write: begins a flush when there is enough for one, and none is on its way. Not
-   * at once: what is written without a wait can still be taken back, up to a savepoint before it.
+   * Must be called after each write. Starts a flush if one is due and none is in flight. It starts in a
+   * microtask, so that synchronous writes can still be rolled back to a savepoint.
    */
   onWrite(): void {
     if (this.#isCalled || this.#flushing !== undefined || !this.isDue) return;
@@ -145,19 +144,19 @@ export class Pipeline {
     return this.#failure === undefined && this.#heartbeat.lost === undefined && !this.#over.signal.aborted;
   }
 
-  /** Waits until there is room for the next writes. */
+  /** Waits until the buffer is below `flushBytes`. */
   async makeRoom(operation: Operation): Promise<void> {
     while (this.isDue) await this.#advance(operation);
   }
 
-  /** Waits until every write is in the stores. */
+  /** Waits until all writes are flushed. */
   async flushAll(operation: Operation): Promise<void> {
     const { buffer } = this.#parts;
     this.assertAlive();
     while (this.#flushing !== undefined || buffer.writeCount > 0) await this.#advance(operation);
   }
 
-  /** What was written of keys and is not in the buffer any more: empty for a delete. */
+  /** Reads keys from the in-flight and finished flushes. A delete is an empty value. */
   async read(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>> {
     this.assertAlive();
     const found = new KeyMap<Uint8Array>();
@@ -173,30 +172,30 @@ export class Pipeline {
     return found;
   }
 
-  /** Flushes what is left; returns what has to be committed for all, undefined when nothing has a lock. */
+  /** Flushes the remaining writes and returns the primary's mutation; undefined if no key is locked. */
   async finish(operation: Operation): Promise<CommitMutation | undefined> {
     await this.flushAll(operation);
     return this.#primary;
   }
 
-  /** Ends what runs. */
+  /** Stops the heartbeat and cancels the in-flight flush. */
   stop(): void {
     this.#heartbeat.close();
     this.#over.abort(OVER);
   }
 
-  /** After the commit of the primary: makes all other locks writes, in the background. */
+  /** Commits the secondaries in the background, once the primary is committed. */
   commitRest(commitTs: Timestamp): void {
     this.#resolve("commit", { commitTs });
   }
 
-  /** Takes all locks away, in the background. Never when it may be committed. */
+  /** Rolls back in the background. Must not be called if the transaction may have committed. */
   undo(): void {
     this.stop();
     if (this.hasFlushed) this.#resolve("clean-up", { rolledBack: true });
   }
 
-  /** Begins the next flush, or waits for the one that runs. */
+  /** Starts the next flush, or waits for the one in flight. */
   async #advance(operation: Operation): Promise<void> {
     this.assertAlive();
     if (this.#flushing === undefined) return this.#start();
@@ -213,7 +212,7 @@ export class Pipeline {
     this.#flushing = { writes, done: this.#flush(writes, this.#generation) };
   }
 
-  /** Never rejects: what fails is told to whoever goes on with the transaction. */
+  /** Never rejects: `assertAlive()` throws the failure in the transaction's next call. */
   async #flush(writes: WriteBuffer, generation: bigint): Promise<void> {
     const { txn } = this;
     const { environment, observe: observer } = txn.session.settings;
@@ -241,7 +240,7 @@ export class Pipeline {
           ranges: this.#ranges,
           readEarlier: (keys, ofPart) => readFlushed(txn, keys, ofPart),
           isPrimaryFlushed: this.#heartbeat.isRunning || this.#heartbeat.lost !== undefined,
-          // A primary that was lost is not kept alive again: others may have seen it gone.
+          // Do not restart heartbeats for a lost primary: other transactions may have seen it rolled back.
           onPrimary: () => this.#heartbeat.lost ?? this.#heartbeat.start(first.key),
         }, operation);
       }
@@ -254,19 +253,19 @@ export class Pipeline {
         : this.#usualMs + (tookMs - this.#usualMs) * NEWEST;
     } catch (error) {
       this.#failure ??= { error };
-      // Nothing of it is of any use from now on: whoever waits for its locks need not.
+      // The transaction cannot commit, so let its locks expire.
       this.#heartbeat.close();
     } finally {
       this.#flushing = undefined;
       this.#parts.onMemoryChange();
-      // What was written meanwhile may be enough for the next one.
+      // The buffer may have filled during the flush.
       this.onWrite();
     }
   }
 
   /**
-   * The primary, or the first of the mutations as long as none has a lock; undefined when there are none. What
-   * is only checked leaves no lock, and so cannot stand for the others.
+   * Returns the primary, choosing the first mutation that writes a lock. CheckNotExists writes none, so it
+   * serves only as a placeholder for this flush. Undefined if there are no mutations.
    */
   #choosePrimary(writes: WriteBuffer): CommitMutation | undefined {
     if (this.#primary !== undefined) return this.#primary;
@@ -274,13 +273,13 @@ export class Pipeline {
     for (const mutation of mutationsOf(writes, false)) {
       first ??= mutation;
       if (mutation.op === "check-not-exists") continue;
-      // Kept until the end: not as a part of the buffer that it comes from.
+      // Copy the key, so that it does not retain the flushed buffer.
       return this.#primary = { ...mutation, key: mutation.key.slice(), value: undefined };
     }
     return first;
   }
 
-  /** Leaves others the part of the time that they are to have. */
+  /** Sleeps to maintain `writeThrottleRatio`. */
   async #pause({ deadline }: Operation): Promise<void> {
     const { writeThrottleRatio: ratio } = this.#parts.settings;
     if (ratio === 0 || this.#usualMs === undefined) return;
@@ -296,7 +295,7 @@ export class Pipeline {
       await this.#flushing?.done;
       if (primary === undefined) return;
       if (kind === "clean-up") await rollBackPrimary(txn, primary.key, operation);
-      // A store that does not hear of it keeps nobody waiting.
+      // Run concurrently, so that an unreachable store does not delay lock resolution.
       await Promise.all([
         broadcast(txn, news, operation),
         resolveFlushed({ txn, ranges: this.#ranges.merged(), commitTs, concurrency }, operation),
@@ -309,11 +308,11 @@ export class Pipeline {
 const OVER = new DOMException("The transaction has ended", "AbortError");
 /** client-go's `MaxPipelinedTxnTTL`. */
 const MAX_AGE_MS = 24 * 3_600_000;
-/** What a flush may wait for stores and locks: three times as long as in client-go, for a store that restarts. */
+/** The backoff budget of a flush: three times client-go's, to outlast a store restart. */
 const WAITS_MS = 60_000;
-/** Locks of very many regions; what is left is resolved by whoever meets it. */
+/** The timeout for resolving all regions. Other transactions resolve any remaining locks. */
 const RESOLVE_MS = 600_000;
-/** Requests that are on their way may still ask for it (client-go, `pipelined_flush.go`). */
+/** In-flight requests may still need the cached status (client-go's `pipelined_flush.go`). */
 const FORGET_AFTER_MS = 5_000;
-/** How much the newest flush says about the usual one. */
+/** The weight of the latest flush in the moving average of flush durations. */
 const NEWEST = 2 / 11;

@@ -4,7 +4,7 @@ import type { SnapshotSource } from "../transaction/source.ts";
 import { Pipeline, type PipelineParts } from "./pipeline.ts";
 import { PipelinedSource } from "./source.ts";
 
-/** What a pipelined transaction needs. It is passed in, so that the bundle of a client without it is smaller. */
+/** The implementation of pipelined transactions. It is injected, to keep it out of the core bundle. */
 export interface Pipelining {
   create(parts: PipelineParts): Pipeline;
   sourceOver(pipeline: Pipeline, below: SnapshotSource): SnapshotSource;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What becomes of the locks of a pipelined transaction that is over. Nobody remembers their keys, only the range.
+// Resolves the locks of a finished pipelined transaction by range, since its keys are not retained, and
+// broadcasts its status.
 
 import type { Operation } from "../../async/operation.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
@@ -12,21 +13,17 @@ import { sendToKey } from "../../plan/dispatch.ts";
 import { repeating } from "../locks/lock_calls.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
 
-/** Whose locks, and what they become. */
 export interface FlushedLocks {
   readonly txn: TxnIdentity;
-  /** Have all of them. */
+  /** Cover all flushed keys. */
   readonly ranges: readonly KeyRange[];
-  /** 0 takes them away. */
+  /** 0 rolls the locks back. */
   readonly commitTs: bigint;
-  /** Regions at a time. */
+  /** The number of regions resolved concurrently. */
   readonly concurrency: number;
 }
 
-/**
- * Makes all locks what their transaction is, region by region. What fails in one region does not keep others
- * from being done; the first error is thrown in the end.
- */
+/** Sends ResolveLock to each region, even after a failure. Throws the first error at the end. */
 export async function resolveFlushed(
   { txn, ranges, commitTs, concurrency }: FlushedLocks,
   operation: Operation,
@@ -44,7 +41,7 @@ export async function resolveFlushed(
   };
   const all = ranges.map((range): RangePart => ({ region: undefined, range }));
   await runParts(all, async (part, ofPart) => {
-    // Whatever becomes of a region meanwhile, what it was takes no longer: others wait for their turn.
+    // One timeout covers a region and any that it splits into, so that it cannot hold a slot indefinitely.
     const ofRegion = ofPart.fork({ deadline: ofPart.deadline.within(REGION_MS) });
     try {
       if (part.region === undefined) return await resolve(part, ofRegion);
@@ -61,8 +58,8 @@ export async function resolveFlushed(
 }
 
 /**
- * Rolls the primary back, whether its lock is there or not. It comes before everything else: from then on no
- * request that is late can make the transaction a committed one, of which half would be gone.
+ * Rolls back the primary, whether or not it is locked. This must precede the secondaries, so that a late
+ * request cannot commit a partly rolled-back transaction.
  */
 export async function rollBackPrimary(
   txn: TxnIdentity,
@@ -77,5 +74,5 @@ export async function rollBackPrimary(
   if (error !== undefined) throw writeErrorOf(error, { txn, method: "KvBatchRollback" });
 }
 
-/** As client-go for a region (`CommitSecondaryMaxBackoff`). */
+/** client-go's `CommitSecondaryMaxBackoff`. */
 const REGION_MS = 41_000;

@@ -14,9 +14,8 @@ import { mergeLayers, PageLayer, WritesLayer } from "./layers.ts";
 import type { Pipeline } from "./pipeline.ts";
 
 /**
- * What a pipelined transaction sees below the writes that it still has in its buffer: those that are on their
- * way, over those that are in the stores, over what was there before it. A write only ever moves down, so that
- * whoever asks from top to bottom does not miss it.
+ * The read layers below a pipelined transaction's buffer: the in-flight flush, the flushed locks, then the
+ * snapshot. A write only moves down, so reading from the top never misses it.
  */
 export class PipelinedSource implements SnapshotSource {
   readonly ts: Timestamp;
@@ -48,7 +47,7 @@ export class PipelinedSource implements SnapshotSource {
     return found;
   }
 
-  /** Only for a transaction that has not written: the stores do not count flushed writes. */
+  /** Valid only before the first write: TiKV does not count flushed writes. */
   count(range: KeyRange, operation: Operation): Promise<number> {
     return this.#below.count(range, operation);
   }
@@ -57,7 +56,7 @@ export class PipelinedSource implements SnapshotSource {
     if (scan.reverse) return yield* this.#scanBackwards(scan, calls);
     const pipeline = this.#pipeline;
     const { range, isKeysOnly, limit } = scan;
-    // What is deleted here makes a limit come out short, but a short scan needs no long pages.
+    // Own deletes can hide rows, so the snapshot scan has no limit; a small limit still sets the page size.
     const { batchSize = limit <= SHORT ? limit : undefined } = scan;
     const unlimited = { ...scan, batchSize, limit: Infinity };
     const below = new PageLayer(this.#below.scanPages(unlimited, calls));
@@ -73,7 +72,8 @@ export class PipelinedSource implements SnapshotSource {
           flushed = new PageLayer(scanFlushed(pipeline.txn, { ...unlimited, range: rest }, calls));
         }
         await Promise.all([below.fill(), flushed?.fill()]);
-        // What has arrived since then may be missing there, and is not above it any more.
+        // A flush finished during the wait: its writes have left memory and may be missing from the loaded
+        // page.
         if (pipeline.arrived !== arrived) continue;
         const writes = pipeline.writes.map((buffer) => new WritesLayer(buffer, rest as KeyRange));
         const layers = flushed === undefined ? [...writes, below] : [...writes, flushed, below];
@@ -90,7 +90,7 @@ export class PipelinedSource implements SnapshotSource {
     }
   }
 
-  /** Stores tell of locks forwards only, so that this is for a transaction that has not written. */
+  /** ScanLock is forward-only, so a reverse scan is valid only before the first write. */
   async *#scanBackwards(
     scan: SnapshotScan,
     calls: PageCalls,
@@ -112,7 +112,7 @@ export class PipelinedSource implements SnapshotSource {
   }
 }
 
-/** A scan of at most so many entries reads pages of its own size. */
+/** Up to this limit, a scan uses the limit as its page size. */
 const SHORT = 256;
-/** So that what is in memory only does not come as one page. */
+/** Bounds a page that comes entirely from memory. */
 const PAGE_KEYS = 1_024;

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The errors of a failed validation.
 
 import { shortKey } from "../../bytes/redact.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
@@ -15,7 +14,7 @@ export interface ReadConflict {
   readonly range: KeyRange | undefined;
   /**
    * What happened to the key, or the start timestamp of the transaction that has locked it. After a changed
-   * `count` the key is unknown, and the start of the range stands for it.
+   * `count` the key is unknown, and the start of the range is used instead.
    */
   readonly change: "inserted" | "updated" | "deleted" | "count" | bigint;
 }

@@ -20,12 +20,10 @@ export class PackedRows {
     });
   }
 
-  /** The number of entries. */
   get count(): number {
     return this.#ends.length / 2;
   }
 
-  /** The memory in use. */
   get sizeBytes(): number {
     return this.#bytes.length + this.#ends.byteLength;
   }

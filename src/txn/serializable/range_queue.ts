@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// Fairness among transactions that scan a range and write to it. TiKV has no range locks, so those that conflict
-// repeatedly queue for a pessimistic lock on a key that stands for the range. Others yield while it is locked:
-// they never back off, and would otherwise keep invalidating the first in line. Correctness does not depend on it.
+// Fairness among transactions that scan a range and write to it. TiKV has no range locks, so transactions
+// that conflict repeatedly queue for a pessimistic lock on a sentinel key of the range. Other transactions
+// yield while it is locked; otherwise they would keep invalidating the reads of the lock holder. Correctness
+// does not depend on this.
 
 import type { Operation } from "../../async/operation.ts";
 import { countBefore, equalBytes } from "../../bytes/compare.ts";
@@ -22,7 +23,7 @@ import type { Reads } from "./read_set.ts";
  */
 export type QueueRole = "holds" | "yields";
 
-/** Returns the key that stands for a range. It is only locked, never written. */
+/** Returns the sentinel key of a range. It is only locked, never written. */
 export function queueKeyOf({ start }: KeyRange): Uint8Array {
   return concatBytes(start.subarray(0, MAX_START_BYTES), SUFFIX);
 }
@@ -65,5 +66,5 @@ export async function yieldToQueue(
 const SUFFIX = utf8Encode("\0queue");
 /** A bound of a range can be longer than a key may be. */
 const MAX_START_BYTES = 256;
-/** Each costs a request. */
+/** Each queue check costs a request. */
 const MAX_QUEUES = 16;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a serializable transaction has read from the stores, kept for validation at commit.
+// The read set of a serializable transaction, kept for validation at commit.
 
 import { equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
@@ -27,7 +27,7 @@ export interface RangeRead {
   readonly range: KeyRange;
   /** In ascending key order. */
   readonly rows: PackedRows;
-  /** Keys that the page says nothing about, because they were read separately after a pessimistic lock. */
+  /** Keys excluded from the page, because they were read separately after a pessimistic lock. */
   readonly except: KeySet | undefined;
 }
 
@@ -44,7 +44,7 @@ export interface Reads {
   readonly counts: readonly CountRead[];
 }
 
-/** What a scan has read from the stores in one step. */
+/** The rows that one step of a scan read from TiKV. */
 export interface ScannedPage extends Pick<RangeRead, "range" | "except"> {
   /** In the order of the scan. */
   readonly rows: readonly Entry[];
@@ -123,7 +123,6 @@ export class ReadSet {
     return this.#isDropped || count > limit ? undefined : this.reads();
   }
 
-  /** Frees the memory. */
   drop(): void {
     this.#isDropped = true;
     for (const log of this.#logs) log.clear();
@@ -212,7 +211,7 @@ export class ReadLog {
     for (const [key, { reads, calls }] of [...this.#keys]) {
       const again = later.#keys.get(key);
       if (again === undefined || again.calls < calls) continue;
-      // Whether a key exists does not replace its value.
+      // An existence check does not supersede a read of the value.
       const hasValue = again.reads.some(({ exists, value }) => !exists || value !== undefined);
       if (!hasValue && reads.some(({ value }) => value !== undefined)) continue;
       this.#keys.delete(key);

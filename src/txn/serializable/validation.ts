@@ -7,10 +7,10 @@
 //   the lock or the version (`check_ts_conflict_si` in `components/txn_types/src/lock.rs`).
 // - The read raises the store's `max_ts` before it checks memory locks (`prepare_snap_ctx` in
 //   `src/storage/mod.rs`), so a later async or one-phase commit gets a higher timestamp.
-// - After a leader change or a region merge, a store refuses such commits until it has raised `max_ts` to a new
-//   timestamp from PD (`require_updating_max_ts` in `components/raftstore/src/store/peer.rs`, and
+// - After a leader change or a region merge, a store rejects such commits until it has raised `max_ts` to a
+//   new timestamp from PD (`require_updating_max_ts` in `components/raftstore/src/store/peer.rs`, and
 //   `src/storage/txn/commands/prewrite.rs`). API V2 does the same through its causal timestamp provider.
-// - A stale read does not raise `max_ts`, so validation reads from leaders, whatever `replicaRead` says.
+// - A stale read does not raise `max_ts`, so validation reads from leaders, regardless of `replicaRead`.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
@@ -31,11 +31,9 @@ import type { CountRead, KeyRead, RangeRead, Reads } from "./read_set.ts";
 /** Opens an uncached snapshot on the leaders that ignores the transaction's own locks. */
 export type ValidationSource = (ts: Timestamp, limitLockWait: LockWaitLimit) => SnapshotSource;
 
-/** What is validated. */
 export interface Validation extends Reads {
   readonly txn: TxnIdentity;
   readonly sourceAt: ValidationSource;
-  /** The size of the read set. */
   readonly sizeBytes: number;
   /** Ranges whose queue has priority over this transaction. */
   readonly yieldsTo: readonly KeyRange[];
@@ -74,7 +72,7 @@ export async function validate(validation: Validation, ts: Timestamp, operation:
   }
 }
 
-/** Work that runs concurrently with the rest, and may be replaced by smaller tasks. */
+/** A concurrent validation task, which may return subtasks. */
 type Task = (operation: Operation) => Promise<Task[] | undefined>;
 
 /** Rows that a range within one region must contain. */
@@ -134,7 +132,7 @@ class Validator {
     { scan: { range: scanned, isKeysOnly }, range, rows, except }: RangePart,
     operation: Operation,
   ): Promise<undefined> {
-    // One more than expected shows in the same request whether the range has further rows.
+    // One extra row detects a phantom in the same request.
     const limit = rows.length + (except?.size ?? 0) + 1;
     const { routing, settings } = this.#validation.txn.session;
     const scan = {
@@ -186,6 +184,6 @@ class Validator {
   }
 }
 
-/** Readers of the written keys are blocked meanwhile, so a retry is better than a long wait. */
+/** Readers of the written keys are blocked during this wait, so a retry is better than a long one. */
 export const MAX_LOCK_WAIT_MS = 1_000;
 const YIELD_WAIT_MS = 250;

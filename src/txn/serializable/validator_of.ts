@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Decides which reads a commit has to validate.
 
 import { KeyMap } from "../../bytes/key_map.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
