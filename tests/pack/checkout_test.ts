@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a clone needs on macOS, Windows and ARM.
+// Checks that a clone works on macOS, Windows and ARM.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A folder outside the checkout in which somebody uses the package, with the package clients that there are.
+// A user's project outside the checkout, and the package managers that install into it.
 
 import assert from "node:assert/strict";
 import { cp, mkdir, mkdtemp, readFile, realpath, rm, writeFile } from "node:fs/promises";
@@ -17,7 +17,6 @@ const PROGRAMS: string = join(import.meta.dirname ?? ".", "consumer");
 
 const MANIFEST: string = join(import.meta.dirname ?? ".", "..", "..", "deno.json");
 
-/** What the tests use, at pinned versions. */
 const TOOLS = {
   "@arethetypeswrong/cli": "0.18.5",
   "@types/node": "24.10.1",
@@ -28,7 +27,7 @@ const TOOLS = {
   "typescript": "7.0.2",
 } as const;
 
-/** The programs in them. */
+/** The tools' entry scripts. */
 const SCRIPTS = {
   attw: "@arethetypeswrong/cli/dist/index.js",
   npm: "npm/bin/npm-cli.js",
@@ -41,16 +40,16 @@ const SCRIPTS = {
 
 let tools: Promise<string> | undefined;
 
-/** The `node_modules` with the tools. */
+/** Installs the tools and returns their `node_modules`. */
 async function toolFolder(): Promise<string> {
   const folder = join(CACHE_DIR, "package-tools");
   await installPackages(folder, TOOLS);
   return join(folder, "node_modules");
 }
 
-/** Runs a command to its end; resolves to all that it wrote, and rejects with it if the command failed. */
+/** Runs a command and returns its stdout and stderr. Rejects with that output if the command fails. */
 export async function run(program: string, args: readonly string[], cwd: string): Promise<string> {
-  // What a package client starts is the same Node.
+  // Child processes of a package manager must use the pinned Node too.
   const path = [dirname(await runtimeBinary("node")), Deno.env.get("PATH") ?? ""].join(delimiter);
   const command = new Deno.Command(program, {
     args: [...args],
@@ -74,7 +73,7 @@ export async function runTool(
   return await run(await runtimeBinary("node"), [join(await tools, SCRIPTS[name]), ...args], cwd);
 }
 
-/** A folder with the programs of `consumer/` and an empty manifest; it goes with the one who made it. */
+/** A temporary project with the programs of `consumer/` and no dependencies. Disposal deletes it. */
 export class Consumer implements AsyncDisposable {
   readonly folder: string;
 
@@ -85,7 +84,7 @@ export class Consumer implements AsyncDisposable {
   static async create(): Promise<Consumer> {
     const folder = await realpath(await mkdtemp(join(tmpdir(), "tikv-consumer-")));
     await cp(PROGRAMS, folder, { recursive: true });
-    // Entries that no program above uses have good types as well, and can be imported.
+    // Imports every entry point, including those that the programs do not use.
     const { exports } = JSON.parse(await readFile(MANIFEST, "utf8"));
     const lines = Object.keys(exports).map((name, at) =>
       `export * as entry${at} from "@tikv/client${name.slice(1)}";`
@@ -96,13 +95,13 @@ export class Consumer implements AsyncDisposable {
     return new Consumer(folder);
   }
 
-  /** Runs a program of it in a runtime; what it prints in the end tells that it came so far. */
+  /** Runs a program, and asserts that its output matches `end`. */
   async runs(runtime: RuntimeName, program: string = "main.ts", end: RegExp = /^done$/m): Promise<void> {
     const args = [...SCRIPT_ARGUMENTS[runtime], program];
     assert.match(await run(await runtimeBinary(runtime), args, this.folder), end);
   }
 
-  /** Checks the types of its programs, and those of the package's declarations. */
+  /** Type-checks the programs and the package's declarations. */
   async typechecks(options: Readonly<Record<string, unknown>>): Promise<void> {
     tools ??= toolFolder();
     const compilerOptions = {
@@ -125,12 +124,12 @@ export class Consumer implements AsyncDisposable {
   }
 }
 
-/** Makes a git repository of the files of the checkout as they are, committed or not. */
+/** Copies the working tree, including uncommitted changes, into a new Git repository. Returns its URL. */
 export async function cloneOf(checkout: string, folder: string): Promise<string> {
   const list = await run("git", ["ls-files", "-z", "--cached", "--others", "--exclude-standard"], checkout);
   for (const file of list.split("\0").filter((name) => name !== "")) {
     await mkdir(dirname(join(folder, file)), { recursive: true });
-    // A file that was removed is listed until that is committed.
+    // A deleted file is listed until its deletion is staged.
     await cp(join(checkout, file), join(folder, file)).catch((error) => assert.equal(error.code, "ENOENT"));
   }
   const who = ["-c", "user.name=test", "-c", "user.email=test@localhost"];

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The image that serves a KV database: built and run where a container tool has its base, and played step by step
-// elsewhere.
+// Tests the `serve-kv` image: with Podman or Docker if the base image is present, and otherwise by running
+// the Dockerfile's commands on the host.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -14,7 +14,7 @@ import { freePort } from "../../tools/cluster/ports.ts";
 import { runtimeBinary } from "../../tools/runtimes.ts";
 import { until } from "../helpers/until.ts";
 
-test("the image of serve-kv installs the package, is healthy, and stops when it is asked to", async () => {
+test("the serve-kv image installs the package, becomes healthy, and exits cleanly on SIGTERM", async () => {
   const folder = await mkdtemp(join(tmpdir(), "tikv-image-"));
   const file = await readFile(join(import.meta.dirname ?? ".", "../../tools/Dockerfile"), "utf8");
   const port = String(await freePort());
@@ -53,7 +53,7 @@ test("the image of serve-kv installs the package, is healthy, and stops when it 
     assert.equal(await run(build), 0);
     const health = [...inside, ...wordsOf(step("HEALTHCHECK"))];
     assert.notEqual(await run(health), 0);
-    // Others are not to reach the test.
+    // Listen on loopback only.
     const [program = "", ...args] = [...start, "--host=127.0.0.1", `--port=${port}`];
     const server = spawn(program, args, {
       env: { ...Deno.env.toObject(), ...env },
@@ -77,11 +77,11 @@ test("the image of serve-kv installs the package, is healthy, and stops when it 
 interface Steps {
   readonly build: readonly string[];
   readonly start: readonly string[];
-  /** In front of what runs beside the server. */
+  /** The prefix that runs a command inside the container. */
   readonly inside: readonly string[];
 }
 
-/** A container tool that has an image already: no registry is asked. */
+/** Returns a container tool that already has the image, so that nothing is pulled. */
 async function containerToolWith(image: string): Promise<string | undefined> {
   for (const tool of ["podman", "docker"]) {
     try {

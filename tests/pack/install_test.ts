@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The package as users get it: installed by each package client outside the checkout, with its types checked,
-// and run in each runtime.
+// Installs the npm package with each package manager outside the checkout, type-checks it, and runs it in
+// each runtime.
 
 import assert from "node:assert/strict";
 import { copyFile, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -26,12 +26,12 @@ before(async () => {
 });
 after(() => rm(folder, { recursive: true, force: true }));
 
-test("the package is what publint and attw want of one with ES modules", async () => {
+test("publint and attw accept the package as ESM-only", async () => {
   await runTool("publint", ["--strict", tarball], folder);
   await runTool("attw", ["--profile", "esm-only", tarball], folder);
 });
 
-test("npm installs the package: its types are good, and it and the README run in the oldest Node", async () => {
+test("after npm install, the declarations compile, and the programs and the README example run in the oldest Node", async () => {
   await using consumer = await Consumer.create();
   await runTool("npm", ["install", tarball, "@bufbuild/protobuf"], consumer.folder);
   await consumer.typechecks({ module: "nodenext" });
@@ -59,7 +59,7 @@ test("programs bundled from the package are within the same size limits as from 
   }
 });
 
-test("the entry for connect-node says what to install, and runs when that is there; no other entry needs it", async () => {
+test("the connect-node entry point names its missing peer dependency, and works once that is installed", async () => {
   await using consumer = await Consumer.create();
   await runTool("npm", ["install", tarball], consumer.folder);
   await writeFile(join(consumer.folder, "over_connect_node.js"), OVER_CONNECT_NODE);
@@ -90,7 +90,7 @@ try {
 await cluster.close();
 `;
 
-test("npx runs the command line of the package, with the playground and the doctor", async () => {
+test("npx runs the package's CLI against the playground", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using consumer = await Consumer.create();
   await runTool("npm", ["install", tarball], consumer.folder);
@@ -114,7 +114,7 @@ test("Yarn installs the package, and it runs without a node_modules folder", asy
   await runTool("yarn", ["node", "--no-warnings", "main.ts"], consumer.folder);
 });
 
-test("Bun installs the package, and it and its command line run", async () => {
+test("Bun installs the package, and runs it and its CLI", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using consumer = await Consumer.create();
   const bun = await runtimeBinary("bun");
@@ -126,21 +126,21 @@ test("Bun installs the package, and it and its command line run", async () => {
   assert.match(await run(bun, [...tikv, "playground", "--help"], consumer.folder), /--stores N/);
 });
 
-test("npm builds the package from a git URL, with good types, and it runs", async () => {
+test("npm builds the package from a git URL, and it type-checks and runs", async () => {
   await using consumer = await Consumer.create();
   await runTool("npm", ["install", "--allow-git=root", gitUrl, "@bufbuild/protobuf"], consumer.folder);
   await consumer.typechecks({ module: "nodenext" });
   await consumer.runs("node");
 });
 
-test("Bun installs the package from a git URL and runs its sources, which have good types", async () => {
+test("Bun installs the package from a git URL, and its sources type-check and run", async () => {
   await using consumer = await Consumer.create();
   const bun = await runtimeBinary("bun");
   await run(bun, ["add", gitUrl], consumer.folder);
   await consumer.runs("bun");
-  // The types of every entry are checked, and one is made of those of this library.
+  // Every entry point is type-checked, and `./connect-node` refers to this package's types.
   await run(bun, ["add", "@connectrpc/connect-node"], consumer.folder);
-  // As `bun init` writes them.
+  // The compiler options of `bun init`.
   await consumer.typechecks({
     target: "esnext",
     module: "preserve",
@@ -153,7 +153,7 @@ test("Bun installs the package from a git URL and runs its sources, which have g
   });
 });
 
-test("Deno links a clone in place of the package from JSR, and it and its command line run", async () => {
+test("Deno links a clone in place of the JSR package, and runs it and its CLI", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using consumer = await Consumer.create();
   const imports = { "@tikv/client": "jsr:@tikv/client" };

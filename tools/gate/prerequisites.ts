@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What some steps need besides Node and npm.
+// The prerequisites of steps that need more than Node and npm.
 
 import { execute } from "./execute.ts";
 import type { Prerequisite } from "./step.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// How `dist/` is made of the sources: what Node imports, and the declarations. `rolldown -c` reads this in a
-// clone, also when npm installs from a git URL; tools/pack/pack.ts uses it for the package.
+// The Rolldown configuration that builds `dist/`: bundles and declarations. It is used by `deno task pack`,
+// and by `rolldown -c` when npm installs from a git URL.
 
 import { readFile } from "node:fs/promises";
 import { basename, resolve } from "node:path";
@@ -8,7 +8,7 @@ import type { Plugin, RolldownOptions } from "rolldown";
 import { declarationsOf } from "./declarations.ts";
 import type { NpmManifest } from "./manifest.ts";
 
-/** The notice that the licence of the packages in the bundle asks for. */
+/** The attribution that the bundled packages' license requires. */
 const NOTICE =
   `/*! @tikv/client, Apache-2.0. With parts of @bufbuild/protobuf (Copyright Buf Technologies, Inc.)
 and of @connectrpc/connect (Copyright The Connect Authors), both Apache-2.0. */`;
@@ -25,8 +25,8 @@ function declarations(sources: readonly string[]): Plugin {
 }
 
 /**
- * Bundles the entries of package.json with the packages that they need: Node takes longer to find a file than
- * to run it. What two entries need is in a file that they share, so that each class exists once.
+ * Bundles the entry points with their dependencies, because module resolution dominates Node's import time.
+ * Code shared by entry points goes into shared chunks, so that each class exists once.
  */
 async function bundle(): Promise<RolldownOptions & { output: object }> {
   const { exports, bin, peerDependencies }: NpmManifest = JSON.parse(await readFile("package.json", "utf8"));
@@ -37,7 +37,7 @@ async function bundle(): Promise<RolldownOptions & { output: object }> {
   return {
     input: { ...Object.fromEntries(sources), [programName]: "./cli/program.ts" },
     platform: "node",
-    // Only who imports the entry that needs one installs it.
+    // Optional peer dependencies are installed by the user.
     external: Object.keys(peerDependencies ?? {}),
     tsconfig: false,
     treeshake: { moduleSideEffects: false },
@@ -50,7 +50,7 @@ async function bundle(): Promise<RolldownOptions & { output: object }> {
       banner: ({ name }) => name === programName ? `#!/usr/bin/env node\n${NOTICE}` : NOTICE,
       // A user's bundler needs the `@__PURE__` annotations to drop unused protobuf descriptors.
       comments: { annotation: true, jsdoc: false, legal: false },
-      // What mod.ts shares has the name of its folder, which is anything.
+      // The chunk of mod.ts would be named after the checkout's folder, which varies.
       chunkFileNames: ({ name }) => `shared/${name === basename(resolve()) ? "client" : "[name]"}-[hash].js`,
     },
   };

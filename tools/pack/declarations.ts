@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-// Declarations for TypeScript: one file for each source that an entry's types need. Each is made of its
-// source alone, without a type check, because everything exported says its type.
+// Emits a declaration file for each source that the entry points' types refer to. Exports have explicit
+// types, so isolated declarations need no type checker.
 
 import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { isolatedDeclarationSync } from "rolldown/experimental";
 
-/** An import of another source, in a declaration. */
+/** A relative import in a declaration file. */
 const IMPORT = /((?:\bfrom|\bimport)\s*\(?\s*")(\.{1,2}\/[^"]*)\.ts"/g;
 
-/** What is said of a constant whose type is inferred. */
+/** The diagnostic for a variable without a type annotation. */
 const CONSTANT = /^TS9010\b/;
 
 /**
- * Makes the declarations of some sources and of all that they name: path → text. They import `.js` files, as
- * every version of TypeScript understands it.
+ * Returns the declarations of the sources and their transitive imports, by path. Imports are rewritten to
+ * `.js`, which every TypeScript version resolves.
  *
  * @param entries sources, from the current folder
  */
@@ -23,7 +23,7 @@ export async function declarationsOf(
   { stripInternal = false } = {},
 ): Promise<Map<string, string>> {
   const declarations = new Map<string, string>();
-  /** Constants that say no type → where. They are declared as `unknown`. */
+  /** The locations of unannotated constants, by name. They are declared as `unknown`. */
   const untyped = new Map<string, string>();
   const seen = entries.map((path) => join(path));
   const paths = new Set(seen);
@@ -33,7 +33,7 @@ export async function declarationsOf(
     for (const { labels, codeframe, message } of errors) {
       const where = codeframe ?? `${path}: ${message}`;
       const name = CONSTANT.test(message) ? /^\w+/.exec(source.slice(labels[0]?.start))?.[0] : undefined;
-      if (name === undefined) throw new Error(`Cannot declare what is in "${path}"\n${where}`);
+      if (name === undefined) throw new Error(`Cannot emit declarations for "${path}"\n${where}`);
       untyped.set(name, where);
     }
     for (const [, , target] of code.matchAll(IMPORT)) paths.add(join(dirname(path), `${target}.ts`));
@@ -41,10 +41,10 @@ export async function declarationsOf(
   }
   const texts = [...declarations.values()];
   for (const [name, where] of untyped) {
-    // A constant for use inside may be anything, unless a type is made of it or an entry exports it.
+    // `unknown` is harmless unless the constant is used in a `typeof` or exported by an entry point.
     const isUsed = texts.some((text) => new RegExp(`\\btypeof ${name}\\b`).test(text)) ||
       texts.slice(0, seen.length).some((text) => new RegExp(`^export .*\\b${name}\\b`, "m").test(text));
-    if (isUsed) throw new Error(`Cannot declare "${name}": expected it to say its type\n${where}`);
+    if (isUsed) throw new Error(`Cannot declare "${name}": it needs a type annotation\n${where}`);
   }
   return declarations;
 }

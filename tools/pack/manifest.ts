@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-// The package.json of the checkout, and the one of the package that is made of it.
+// Derives the published package.json from the checkout's.
 
-/** What an entry of the checkout is for whom. Bun has no `dist/` after an installation from a git URL. */
+/**
+ * The export conditions of an entry point in the checkout. Bun uses the sources, because it does not build
+ * `dist/` when it installs from a git URL.
+ */
 export interface NpmEntry {
   readonly bun: string;
-  /** The declarations, and what stands for them as long as they are not built. */
+  /** The declarations, with the source as a fallback until they are built. */
   readonly types: readonly [declarations: string, source: string];
   readonly default: string;
 }
@@ -22,7 +25,7 @@ export interface NpmManifest {
 /** Fields that only a checkout needs. */
 const OF_CHECKOUT: ReadonlySet<string> = new Set(["private", "files", "scripts", "devDependencies"]);
 
-/** What package.json has to say of the entries in deno.json. */
+/** Returns the `exports` of package.json for those of deno.json. */
 export function npmExports(entries: Readonly<Record<string, string>>): Record<string, NpmEntry> {
   return Object.fromEntries(
     Object.entries(entries).map(([name, source]) => [name, {
@@ -33,7 +36,7 @@ export function npmExports(entries: Readonly<Record<string, string>>): Record<st
   );
 }
 
-/** The manifest of the package, with the address of the repository that provenance asks for. */
+/** Returns the published manifest. npm provenance requires the `repository` URL. */
 export function publishedManifest(manifest: NpmManifest, repository?: string): Record<string, unknown> {
   const entries = Object.entries(manifest.exports).map(([name, { types: [types], default: code }]) =>
     [name, { types, default: code }] as const

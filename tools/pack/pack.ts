@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task pack`: the package for npm clients, as a file that each of them installs.
+// `deno task pack`: builds the npm tarball.
 //
 //   deno task pack                                  tikv-client-VERSION.tgz in this folder
-//   deno task pack --out FOLDER --repository URL    elsewhere, and with the address that provenance asks for
+//   deno task pack --out FOLDER --repository URL    in FOLDER, with the repository URL for provenance
 
 import { cp, mkdir, mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -14,10 +14,10 @@ import { create } from "tar";
 import options from "./bundle.ts";
 import { type NpmManifest, publishedManifest } from "./manifest.ts";
 
-/** What the package has besides what is built. */
+/** Files that are copied into the package. */
 const DOCUMENTS: readonly string[] = ["README.md", "CHANGELOG.md", "LICENSE"];
 
-/** Writes the package to a folder, from the checkout that is the current one; resolves to the path of the file. */
+/** Packs the checkout in the working directory into the folder `out`. Returns the tarball's path. */
 export async function pack(out: string, repository?: string): Promise<string> {
   const manifest: NpmManifest = JSON.parse(await readFile("package.json", "utf8"));
   const folder = await mkdtemp(join(tmpdir(), "tikv-pack-"));
@@ -29,7 +29,7 @@ export async function pack(out: string, repository?: string): Promise<string> {
     await writeFile(join(content, "package.json"), `${published}\n`);
     await mkdir(out, { recursive: true });
     const file = join(out, `${manifest.name.slice(1).replace("/", "-")}-${manifest.version}.tgz`);
-    // Without times, the same sources make the same file.
+    // A fixed mtime makes the tarball reproducible.
     await create({ file, cwd: folder, gzip: true, portable: true, mtime: new Date(0) }, ["package"]);
     return file;
   } finally {

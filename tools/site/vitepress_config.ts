@@ -3,7 +3,7 @@
 
 import { anchorOf } from "../docs/links.ts";
 
-/** What the build determines. */
+/** The settings that the build passes in. */
 export interface SiteSettings {
   readonly base: string;
   readonly outDir: string;
@@ -18,7 +18,7 @@ export function vitepressConfig({ base, outDir, sidebar }: SiteSettings): object
     base,
     outDir,
     head: [["link", { rel: "icon", href: "data:," }]],
-    // links.ts checks the manual and the API reference together.
+    // build.ts checks the links of the manual and the API reference together.
     ignoreDeadLinks: true,
     // Pages are also read on GitHub: use its anchors, and treat braces and angle brackets as text.
     markdown: {

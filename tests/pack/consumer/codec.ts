@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Codecs alone, in Node: the client and its transport are not loaded.
+// Importing only the codecs must not load the client or its transport in Node.
 
 import assert from "node:assert/strict";
 import { utf8 } from "@tikv/client/codec";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What somebody writes who has installed the package: each entry, and the main job. The tests beside it check
-// the types of this file and run it outside the checkout, in each runtime and from each package client.
+// A user's program that runs transactions through the installed package. The tests type-check and run it
+// outside the checkout, with each runtime and package manager.
 
 import assert from "node:assert/strict";
 import { type Client, codec, connect, TikvError } from "@tikv/client";
@@ -34,7 +34,7 @@ await pd.close();
 await client.close();
 await cluster.close();
 
-/** Entries share what they are made of, and each has what its name promises. */
+/** Entry points share their modules, so their types and values are interchangeable. */
 export type View = RawView<codec.KeyCodec<string>>;
 assert.equal(codecs.utf8, codec.utf8);
 assert.equal(kvrpcpb.Op.Put, 0);

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// Messages of the package, used with the library for them that somebody has installed beside it.
+// Uses the package's messages with the user's own copy of `@bufbuild/protobuf`.
 
 import assert from "node:assert/strict";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import "@tikv/client";
 import * as messages from "@tikv/client/proto";
 
-// Importing the client makes none of the descriptors, which takes long.
+// Importing the client must not build any descriptor, because that is slow.
 const made = Object.values(messages).flatMap((file) =>
   Object.entries(file).filter(([name, one]) => /Schema$|^file_/.test(name) && Object.keys(one).length > 0)
 );
