@@ -3,7 +3,7 @@
 
 import { join } from "node:path";
 import { CACHE_DIR, runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../tools/runtimes.ts";
-import { rustProgram } from "../tools/rust_program.ts";
+import { rustProgram } from "../tools/native_programs.ts";
 import { BenchProcess } from "./bench_process.ts";
 import { bundleLoadGenerator } from "./bundle.ts";
 import { BARE_OPERATIONS, type Result } from "./load.ts";

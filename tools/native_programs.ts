@@ -8,6 +8,7 @@ import { mkdir, readdir, readFile, rename, rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { CACHE_DIR, ROOT } from "./runtimes.ts";
+import process from "node:process";
 
 /** The first build compiles kvproto, which takes minutes on two cores. */
 const BUILD_LIMIT_MS = 15 * 60_000;
@@ -57,4 +58,23 @@ async function build(source: string, path: string, args: readonly string[]): Pro
 async function runGo(args: readonly string[], cwd: string): Promise<string> {
   const { stdout } = await promisify(execFile)("go", [...args], { cwd, timeout: BUILD_LIMIT_MS });
   return stdout.trim();
+}
+
+/** The first build compiles about 200 crates. */
+const CARGO_TIMEOUT_MS = 60 * 60_000;
+
+/** Builds the crate `name` in a project folder. `absent` if Rust is not installed. */
+export async function rustProgram(folder: string, name: string): Promise<GoProgram> {
+  const cwd = join(CACHE_DIR, "..", folder);
+  const target = join(CACHE_DIR, "rust", basename(folder));
+  const run = promisify(execFile);
+  try {
+    await run("cargo", ["--version"], { cwd });
+  } catch {
+    return { state: "absent", reason: "Rust is not installed" };
+  }
+  const args = ["build", "--release", "--locked", "--quiet", "--target-dir", target];
+  await run("cargo", args, { cwd, timeout: CARGO_TIMEOUT_MS });
+  const file = process.platform === "win32" ? `${name}.exe` : name;
+  return { state: "built", path: join(target, "release", file) };
 }

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { type Client, codec, connect } from "../../mod.ts";
 import { goBinaries } from "../../tools/cluster/binaries.ts";
 import { poll } from "../../tools/cluster/poll.ts";
-import { withCluster } from "../../tools/cluster/with_cluster.ts";
+import { withCluster } from "../../tools/cluster/local_cluster.ts";
 import { RUNTIMES } from "../../tools/gate/suite.ts";
 import { actsOn, during } from "./acts.ts";
 import { ACCOUNTS, ACCOUNTS_PREFIX, type CallRecord, EACH, TIMEOUT_MS, TOTAL } from "./report.ts";

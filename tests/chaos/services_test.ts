@@ -11,7 +11,7 @@ import type { Pd } from "../../src/pd/mod.ts";
 import { goBinaries } from "../../tools/cluster/binaries.ts";
 import { poll } from "../../tools/cluster/poll.ts";
 import type { Server } from "../../tools/cluster/server.ts";
-import { withCluster } from "../../tools/cluster/with_cluster.ts";
+import { withCluster } from "../../tools/cluster/local_cluster.ts";
 
 /** Takes timestamps without a break, and checks that they increase. */
 class Taker {

@@ -6,8 +6,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { markdownExamples, needsCluster, promisedOutput } from "../../tools/docs/examples.ts";
-import { runExample } from "../../tools/doc_runner.ts";
+import { markdownExamples, needsCluster, promisedOutput, runExample } from "../../tools/docs/examples.ts";
 import { openRecipe } from "./recipe.ts";
 
 const ROOT = join(import.meta.dirname ?? ".", "..", "..");

@@ -6,7 +6,7 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { syncFolder } from "../../tools/api/sync_folder.ts";
+import { syncFolder } from "../../tools/api/main.ts";
 import { execute } from "../../tools/gate/execute.ts";
 import { FAILED, type Outcome, PASSED, runSteps, selectSteps, type Step } from "../../tools/gate/step.ts";
 import { ALL_STEPS, QUICK_STEPS } from "../../tools/gate/steps.ts";

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { wayBack } from "../../tools/import_graph.ts";
+import { wayBack } from "../../tools/lint/layers.ts";
 import layers, { layerViolation } from "../../tools/lint/layers.ts";
 import style from "../../tools/lint/style.ts";
 

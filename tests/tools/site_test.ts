@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { contentsProblems } from "../../tools/site/contents.ts";
-import { deadLinks } from "../../tools/site/links.ts";
+import { deadLinks } from "../../tools/site/build.ts";
 import { withHomeLinks } from "../../tools/site/manual.ts";
 
 test("contentsProblems() reports unlisted, missing and repeated pages", () => {

@@ -4,12 +4,11 @@
 // instead of writing.
 
 import { execFileSync } from "node:child_process";
-import { cp, readdir, readFile } from "node:fs/promises";
+import { cp, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { changesBetween, generatedChanges } from "./changes.ts";
 import { reportOf } from "./declarations.ts";
-import { syncFolder } from "./sync_folder.ts";
 import { ROOT } from "../runtimes.ts";
 
 const REPORTS = join(ROOT, "tests/api");
@@ -80,3 +79,29 @@ async function main(): Promise<number> {
 }
 
 if (import.meta.main) Deno.exit(await main());
+
+/**
+ * Makes a folder hold exactly the files of a report, and returns the names of those that differed. With `check`
+ * it writes nothing, and rejects if any differ.
+ */
+export async function syncFolder(
+  folder: string,
+  report: ReadonlyMap<string, string>,
+  { check }: { readonly check: boolean },
+): Promise<string[]> {
+  await mkdir(folder, { recursive: true });
+  const existing = await readdir(folder);
+  const changed: string[] = [];
+  for (const name of [...new Set([...report.keys(), ...existing])].sort()) {
+    const [path, text] = [join(folder, name), report.get(name)];
+    if (existing.includes(name) && text === await readFile(path, "utf8")) continue;
+    changed.push(name);
+    if (!check) await (text === undefined ? rm(path) : writeFile(path, text));
+  }
+  if (check && changed.length > 0) {
+    throw new Error(
+      `The API report is out of date (${changed.join(", ")}): run \`deno task api\` and commit it`,
+    );
+  }
+  return changed;
+}

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // PD and stores as processes on loopback, with all their state in one folder. Works in every runtime.
 
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { Pd } from "../../src/pd/mod.ts";
@@ -9,6 +9,8 @@ import { type ClusterSpec, pdConfig, replicasOf, tikvConfig } from "./config.ts"
 import { poll } from "./poll.ts";
 import { freeAddress } from "./ports.ts";
 import { Server } from "./server.ts";
+import { tmpdir } from "node:os";
+import process from "node:process";
 
 /** A cluster of local processes. */
 export class LocalCluster {
@@ -223,4 +225,34 @@ function isListening(address: string): Promise<boolean> {
       resolve(true);
     }).on("error", () => resolve(false));
   });
+}
+
+// Temporary clusters. Their servers are detached processes, so Ctrl-C has to stop them explicitly.
+
+const SIGNALS = ["SIGINT", "SIGTERM"] as const;
+const folders = new Set<string>();
+
+/** Starts a cluster in a temporary folder, and destroys it when the callback ends or on a signal. */
+export async function withCluster<T>(
+  spec: ClusterSpec,
+  use: (cluster: LocalCluster) => Promise<T>,
+): Promise<T> {
+  const folder = mkdtempSync(join(tmpdir(), "tikv-cluster-"));
+  if (folders.size === 0) { for (const signal of SIGNALS) process.on(signal, interrupt); }
+  folders.add(folder);
+  let cluster: LocalCluster | undefined;
+  try {
+    cluster = await LocalCluster.start(folder, spec);
+    return await use(cluster);
+  } finally {
+    await cluster?.destroy();
+    folders.delete(folder);
+    if (folders.size === 0) { for (const signal of SIGNALS) process.off(signal, interrupt); }
+  }
+}
+
+// Synchronous, so that no further server starts before the exit.
+function interrupt(): never {
+  for (const folder of folders) new LocalCluster(folder).kill();
+  process.exit(130);
 }

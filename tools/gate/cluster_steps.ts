@@ -48,7 +48,7 @@ export async function runOnCluster(
   },
 ): Promise<Outcome> {
   // It imports the client, and a syntax error there must not prevent the static checks.
-  const { withCluster } = await import("../cluster/with_cluster.ts");
+  const { withCluster } = await import("../cluster/local_cluster.ts");
   return await withCluster(spec, async (cluster) => {
     const outcomes: Outcome[] = [];
     for (const suite of suites) {
