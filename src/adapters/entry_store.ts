@@ -7,8 +7,8 @@ import { ROOT_CODING, subCoding } from "../codec/coding.ts";
 import { bytes, utf8 } from "../codec/scalars.ts";
 import { structured } from "../codec/structured.ts";
 import { layoutOf } from "../expiry/definition.ts";
-import { ExpiringEntries, ExpiringWrites, readNewest } from "../expiry/entries.ts";
-import type { ExpiringLayout, LastingValue } from "../expiry/layout.ts";
+import { ExpiringEntries, ExpiringWrites, readLatest } from "../expiry/entries.ts";
+import type { ExpiringLayout, ExpiringValue } from "../expiry/layout.ts";
 import { liveKeys } from "../expiry/live_keys.ts";
 import { startSweeper } from "../expiry/sweeper.ts";
 import type { ExpiryOptions, Sweeper } from "../expiry/types.ts";
@@ -72,9 +72,9 @@ export class EntryStore<T> {
   }
 
   /** Like `get()`, with the expiry time. */
-  async getEntry(key: string): Promise<LastingValue<T> | undefined> {
+  async getEntry(key: string): Promise<ExpiringValue<T> | undefined> {
     await this.#settled([key]);
-    return await readNewest(this.#layout, this.client, { key });
+    return await readLatest(this.#layout, this.client, { key });
   }
 
   /** Reads values from one snapshot, in the order of `keys`. */

@@ -57,24 +57,24 @@ export interface StoredSession {
 }
 
 /** A Node-style callback. */
-type Callback<T> = (error: unknown, result?: T) => void;
+type NodeCallback<T> = (error: unknown, result?: T) => void;
 
 /** The store interface of express-session. */
 export interface SessionStore {
   /** Reads a session; null if there is none. */
-  get(sid: string, callback: Callback<StoredSession | null>): void;
+  get(sid: string, callback: NodeCallback<StoredSession | null>): void;
   /** Writes a session. */
-  set(sid: string, session: StoredSession, callback?: Callback<void>): void;
+  set(sid: string, session: StoredSession, callback?: NodeCallback<void>): void;
   /** Updates the cookie and the TTL of an existing session; see `touchAfterMs`. */
-  touch(sid: string, session: StoredSession, callback?: Callback<void>): void;
+  touch(sid: string, session: StoredSession, callback?: NodeCallback<void>): void;
   /** Removes a session. */
-  destroy(sid: string, callback?: Callback<void>): void;
+  destroy(sid: string, callback?: NodeCallback<void>): void;
   /** Reads all sessions. */
-  all(callback: Callback<StoredSession[]>): void;
+  all(callback: NodeCallback<StoredSession[]>): void;
   /** Counts the sessions. */
-  length(callback: Callback<number>): void;
+  length(callback: NodeCallback<number>): void;
   /** Removes all sessions. */
-  clear(callback?: Callback<void>): void;
+  clear(callback?: NodeCallback<void>): void;
   /** Stops background work and waits for queued writes. The client stays open. */
   close(): Promise<void>;
 }
@@ -109,35 +109,35 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
       this.#sessions = new EntryStore(client, { ...own, prefix: own.prefix ?? "session/" });
     }
 
-    get(sid: string, callback: Callback<StoredSession | null>): void {
-      this.#answer(this.#get(sid), callback);
+    get(sid: string, callback: NodeCallback<StoredSession | null>): void {
+      this.#callBack(this.#get(sid), callback);
     }
 
-    set(sid: string, session: StoredSession, callback?: Callback<void>): void {
+    set(sid: string, session: StoredSession, callback?: NodeCallback<void>): void {
       this.#seen.delete(sid);
-      const entry = { key: sid, value: JSON.stringify(session), ...this.#endOf(session) };
-      this.#answer(this.#sessions.set([entry]).then(() => {}), callback);
+      const entry = { key: sid, value: JSON.stringify(session), ...this.#expiryOf(session) };
+      this.#callBack(this.#sessions.set([entry]).then(() => {}), callback);
     }
 
-    touch(sid: string, session: StoredSession, callback?: Callback<void>): void {
-      this.#answer(this.#touch(sid, session), callback);
+    touch(sid: string, session: StoredSession, callback?: NodeCallback<void>): void {
+      this.#callBack(this.#touch(sid, session), callback);
     }
 
-    destroy(sid: string, callback?: Callback<void>): void {
+    destroy(sid: string, callback?: NodeCallback<void>): void {
       this.#seen.delete(sid);
-      this.#answer(this.#sessions.delete([sid]).then(() => {}), callback);
+      this.#callBack(this.#sessions.delete([sid]).then(() => {}), callback);
     }
 
-    all(callback: Callback<StoredSession[]>): void {
-      this.#answer(this.#all(), callback);
+    all(callback: NodeCallback<StoredSession[]>): void {
+      this.#callBack(this.#all(), callback);
     }
 
-    length(callback: Callback<number>): void {
-      this.#answer(this.#sessions.keys("").then((keys) => keys.length), callback);
+    length(callback: NodeCallback<number>): void {
+      this.#callBack(this.#sessions.keys("").then((keys) => keys.length), callback);
     }
 
-    clear(callback?: Callback<void>): void {
-      this.#answer(this.#sessions.clear(""), callback);
+    clear(callback?: NodeCallback<void>): void {
+      this.#callBack(this.#sessions.clear(""), callback);
     }
 
     close(): Promise<void> {
@@ -158,14 +158,14 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
 
     async #touch(sid: string, { cookie }: StoredSession): Promise<void> {
       const update: StoredSession = JSON.parse(JSON.stringify({ cookie }));
-      const end = this.#endOf(update);
+      const end = this.#expiryOf(update);
       const isRedundant = (stored: Lifetime, nowMs: number): boolean => {
-        const wantedMs = "ttlMs" in end ? nowMs + end.ttlMs : end.expiresAtMs;
+        const newExpiryMs = "ttlMs" in end ? nowMs + end.ttlMs : end.expiresAtMs;
         // `nowMs` is an estimate, so a TTL can appear slightly shorter than the stored one.
         const gainMs = "ttlMs" in end
-          ? Math.abs(wantedMs - stored.expiresAtMs)
-          : wantedMs - stored.expiresAtMs;
-        return gainMs >= 0 && gainMs < Math.min(this.#touchAfterMs, (wantedMs - nowMs) / 100) &&
+          ? Math.abs(newExpiryMs - stored.expiresAtMs)
+          : newExpiryMs - stored.expiresAtMs;
+        return gainMs >= 0 && gainMs < Math.min(this.#touchAfterMs, (newExpiryMs - nowMs) / 100) &&
           stored.attributes === attributesOf(update);
       };
       const { atMs = 0, lifetime } = this.#seen.get(sid) ?? {};
@@ -190,7 +190,7 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
       return clusterTimeMs() ?? environment.clock.wallNow();
     }
 
-    #answer<T>(work: Promise<T>, callback: Callback<T> | undefined): void {
+    #callBack<T>(work: Promise<T>, callback: NodeCallback<T> | undefined): void {
       // An exception in the callback is the caller's, and must not become a store error.
       work.then((result) => microtask(() => callback?.(null, result)), (error) => {
         if (typeof callback === "function") microtask(() => callback(error));
@@ -207,7 +207,7 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
       return all;
     }
 
-    #endOf({ cookie }: StoredSession): { readonly expiresAtMs: number } | { readonly ttlMs: number } {
+    #expiryOf({ cookie }: StoredSession): { readonly expiresAtMs: number } | { readonly ttlMs: number } {
       const expiresAtMs = cookie?.expires ? Math.max(new Date(cookie.expires).getTime(), 0) : NaN;
       return Number.isNaN(expiresAtMs) ? { ttlMs: this.#ttlMs } : { expiresAtMs };
     }

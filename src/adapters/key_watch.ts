@@ -8,13 +8,13 @@ import type { ChangeEvent } from "../changes/changes.ts";
 import type { Timestamp } from "../types.ts";
 
 export type KeyEvent = "update" | "remove";
-type Callback = (event: KeyEvent, key: string) => unknown;
+type WatchCallback = (event: KeyEvent, key: string) => unknown;
 
 /** Reports changes under a prefix: local ones immediately, others through the change feed. */
 export class KeyWatch {
   readonly #client: Client;
   readonly #prefix: string;
-  readonly #callback: Callback;
+  readonly #callback: WatchCallback;
   readonly #end = new AbortController();
   /** Commit timestamps of local writes that were reported ahead of the feed, in ascending order. */
   readonly #reported = new Map<string, Timestamp[]>();
@@ -22,7 +22,7 @@ export class KeyWatch {
   #following: Promise<void> = Promise.resolve();
   #delivering: Promise<unknown> = Promise.resolve();
 
-  constructor(client: Client, prefix: string, callback: Callback) {
+  constructor(client: Client, prefix: string, callback: WatchCallback) {
     this.#client = client;
     this.#prefix = prefix;
     this.#callback = callback;

@@ -81,7 +81,7 @@ interface RangeOptions {
   readonly snapshot?: { readonly data: Promise<Snapshot> };
 }
 
-type Operation =
+type BatchOperation =
   | { readonly type: "put"; readonly key: Uint8Array; readonly value: Uint8Array }
   | { readonly type: "del"; readonly key: Uint8Array };
 
@@ -129,7 +129,7 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
       key: Uint8Array,
       { snapshot }: Pick<RangeOptions, "snapshot">,
     ): Promise<Uint8Array | undefined> {
-      const data = snapshot?.data ?? this.#now("latest");
+      const data = snapshot?.data ?? this.#snapshot("latest");
       const own = copyBytes(key);
       return valueOf(await (await data).get(own));
     }
@@ -139,7 +139,7 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
       { snapshot }: Pick<RangeOptions, "snapshot">,
     ): Promise<(Uint8Array | undefined)[]> {
       const own = keys.map((key) => copyBytes(key));
-      const found = await (await (snapshot?.data ?? this.#now())).batchGet(own);
+      const found = await (await (snapshot?.data ?? this.#snapshot())).batchGet(own);
       return own.map((key) => valueOf(found.get(key)));
     }
 
@@ -159,7 +159,7 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
       await this._batch([{ type: "del", key }]);
     }
 
-    async _batch(operations: readonly Operation[]): Promise<void> {
+    async _batch(operations: readonly BatchOperation[]): Promise<void> {
       // Copied before the first await, since the caller may reuse its buffers.
       const writes = operations.map((operation) => ({
         key: copyBytes(operation.key),
@@ -180,7 +180,7 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     async _clear(options: RangeOptions): Promise<void> {
       const bounds = boundsOf(options);
       await writesSettled(this.#client, this.#keyPrefix);
-      const data = await (options.snapshot?.data ?? this.#now());
+      const data = await (options.snapshot?.data ?? this.#snapshot());
       const { reverse, limit } = options;
       const keys = data.scanKeys(bounds, {
         reverse,
@@ -191,22 +191,26 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     }
 
     _iterator(options: RangeOptions): object {
-      return new EntryIterator(this, options, options.snapshot?.data ?? this.#now());
+      return new EntryIterator(this, options, options.snapshot?.data ?? this.#snapshot());
     }
 
     _keys(options: RangeOptions): object {
-      return new KeyIterator(this, { ...options, values: false }, options.snapshot?.data ?? this.#now());
+      return new KeyIterator(this, { ...options, values: false }, options.snapshot?.data ?? this.#snapshot());
     }
 
     _values(options: RangeOptions): object {
-      return new ValueIterator(this, { ...options, values: true }, options.snapshot?.data ?? this.#now());
+      return new ValueIterator(
+        this,
+        { ...options, values: true },
+        options.snapshot?.data ?? this.#snapshot(),
+      );
     }
 
     _snapshot(options: unknown): LevelSnapshot {
-      return new LevelSnapshot(options, this.#now());
+      return new LevelSnapshot(options, this.#snapshot());
     }
 
-    #now(ts?: "latest"): Promise<Snapshot> {
+    #snapshot(ts?: "latest"): Promise<Snapshot> {
       const data = this.#client.snapshot({ ts }).then((snapshot) => snapshot.sub(this.#keyPrefix, BYTES));
       // Avoid an unhandled rejection: the promise may be awaited much later, or never.
       data.catch(() => {});
@@ -226,11 +230,11 @@ function iteratorOn(
   itemOf: (entry: Entry) => unknown,
 ): IteratorClass {
   return class extends Base {
-    readonly #cursor: Cursor;
+    readonly #cursor: LevelCursor;
 
     constructor(db: unknown, options: RangeOptions, data: Promise<Snapshot>) {
       super(db, options);
-      this.#cursor = new Cursor(data, options);
+      this.#cursor = new LevelCursor(data, options);
     }
 
     async _next(): Promise<unknown> {
@@ -252,13 +256,13 @@ function iteratorOn(
 }
 
 /** A seekable cursor over a range. */
-class Cursor {
+class LevelCursor {
   readonly #data: Promise<Snapshot>;
-  readonly #range: Bounds;
+  readonly #range: LevelBounds;
   readonly #isReverse: boolean;
   readonly #limit: number;
   readonly #keysOnly: boolean;
-  #from: Bounds;
+  #from: LevelBounds;
   #entries: AsyncIterator<Entry> | undefined;
 
   constructor(data: Promise<Snapshot>, options: RangeOptions) {
@@ -285,9 +289,9 @@ class Cursor {
   seek(target: Uint8Array): void {
     const { start, end } = this.#range;
     const isBefore = start !== undefined && compareBytes(target, start) < 0;
-    const isBehind = end !== undefined && compareBytes(target, end) >= 0;
+    const isAfter = end !== undefined && compareBytes(target, end) >= 0;
     const here = this.#isReverse ? { start, end: keyAfter(target) } : { start: copyBytes(target), end };
-    this.#from = isBefore || isBehind ? NOTHING : here;
+    this.#from = isBefore || isAfter ? EMPTY_RANGE : here;
     void this.#entries?.return?.();
     this.#entries = undefined;
   }
@@ -303,16 +307,16 @@ class Cursor {
   }
 }
 
-interface Bounds {
+interface LevelBounds {
   readonly start: Uint8Array | undefined;
   readonly end: Uint8Array | undefined;
 }
 
-function boundsOf({ gt, gte, lt, lte }: RangeOptions): Bounds {
+function boundsOf({ gt, gte, lt, lte }: RangeOptions): LevelBounds {
   const start = gte ?? (gt === undefined ? undefined : keyAfter(gt));
   const end = lte === undefined ? lt : keyAfter(lte);
   const isEmpty = end !== undefined && compareBytes(start ?? new Uint8Array(0), end) >= 0;
-  return isEmpty ? NOTHING : { start: start && copyBytes(start), end: end && copyBytes(end) };
+  return isEmpty ? EMPTY_RANGE : { start: start && copyBytes(start), end: end && copyBytes(end) };
 }
 
 function valueOf(stored: Uint8Array | undefined): Uint8Array | undefined {
@@ -322,7 +326,7 @@ function valueOf(stored: Uint8Array | undefined): Uint8Array | undefined {
 const BYTES = { key: bytes, value: bytes };
 const CLEAR_KEYS = 1_000;
 /** An empty range. Two empty bounds would select all keys. */
-const NOTHING: Bounds = { start: Uint8Array.of(0), end: Uint8Array.of(0) };
+const EMPTY_RANGE: LevelBounds = { start: Uint8Array.of(0), end: Uint8Array.of(0) };
 const MANIFEST = {
   encodings: { view: true },
   implicitSnapshots: true,

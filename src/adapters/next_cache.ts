@@ -94,7 +94,7 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
   const statesOf = async (tags: readonly string[]): Promise<TagState[]> => {
     const states = await store.getMany(tags.map((tag) => `t${tag}`));
     const nowMs = systemClock.wallNow();
-    return states.map((state) => settled(state as TagState | undefined, nowMs));
+    return states.map((state) => tagStateAt(state as TagState | undefined, nowMs));
   };
   // Next.js responds to a rejection with an error page, whereas it renders the page after a miss.
   const asMiss = (error: unknown): undefined => {
@@ -105,7 +105,7 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
     const { value, ...entry } = await pending;
     const parts: Uint8Array[] = [];
     for await (const part of value) parts.push(part);
-    const expiresAtMs = Math.min(entry.timestamp + Math.min(entry.expire * 1_000, maxTtlMs), MOST_MS);
+    const expiresAtMs = Math.min(entry.timestamp + Math.min(entry.expire * 1_000, maxTtlMs), MAX_TIME_MS);
     await store.set([{
       key: storedKey(key),
       value: { ...entry, key, bytes: joinBytes(parts) },
@@ -156,7 +156,7 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
         const all = store.in(txn);
         const before = await all.batchGet(keys);
         for (const key of keys) {
-          const { endedAtMs, ...later } = settled(before.get(key) as TagState | undefined, nowMs);
+          const { endedAtMs, ...later } = tagStateAt(before.get(key) as TagState | undefined, nowMs);
           all.put(
             key,
             durations === undefined ? { ...later, endedAtMs: Math.max(endedAtMs, nowMs) } : {
@@ -173,11 +173,11 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
 
 /** Hashes long keys: Next.js keys include function arguments, and TiKV limits keys to 8 KiB. */
 function storedKey(key: string): string {
-  return key.length <= LONGEST_KEY ? `e${key}` : `h${crc64(utf8Encode(key)).toString(16)}`;
+  return key.length <= MAX_KEY_LENGTH ? `e${key}` : `h${crc64(utf8Encode(key)).toString(16)}`;
 }
 
 /** Applies a scheduled expiry that is due at `nowMs`. */
-function settled(state: TagState = NOTHING, nowMs: number): TagState {
+function tagStateAt(state: TagState = NO_INVALIDATION, nowMs: number): TagState {
   const { endedAtMs, endsAtMs } = state;
   if (endsAtMs === 0 || endsAtMs > nowMs) return state;
   return { ...state, endedAtMs: Math.max(endedAtMs, endsAtMs), endsAtMs: 0 };
@@ -191,9 +191,9 @@ function newest(states: readonly TagState[]): TagState {
   };
 }
 
-const NOTHING: TagState = { endedAtMs: 0, staleAtMs: 0, endsAtMs: 0 };
-const LONGEST_KEY = 1_000;
-const MOST_MS = 8e15;
+const NO_INVALIDATION: TagState = { endedAtMs: 0, staleAtMs: 0, endsAtMs: 0 };
+const MAX_KEY_LENGTH = 1_000;
+const MAX_TIME_MS = 8e15;
 const OPTIONS = schema.object<NextCacheOptions, StoreOptions>({
   ...STORE.fields,
   maxTtlMs: schema.number(1).default(30 * 86_400_000),

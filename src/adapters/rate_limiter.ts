@@ -20,7 +20,7 @@
  */
 
 import type { Client } from "../client/client.ts";
-import type { LastingValue } from "../expiry/layout.ts";
+import type { ExpiringValue } from "../expiry/layout.ts";
 import { checkNumber } from "../config/checks.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { EntryStore } from "./entry_store.ts";
@@ -66,7 +66,7 @@ export type RateLimiterClass<P extends RateLimiterPackage> = new (
   close(): Promise<void>;
 };
 
-type Counter = LastingValue<MarkedValue<number>>;
+type Counter = ExpiringValue<MarkedValue<number>>;
 
 interface Count {
   readonly points: number;

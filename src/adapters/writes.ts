@@ -7,14 +7,14 @@ import type { Transaction } from "../txn/transaction/api.ts";
 import { WriteQueue } from "../txn/write_queue.ts";
 
 /** A write of an adapter. `apply` may run several times, and in one transaction with other writes. */
-export interface Write {
+export interface AdapterWrite {
   readonly apply: (txn: Transaction) => unknown;
   readonly sizeBytes: number;
 }
 
 /** Returns the queue of a client. */
-export function writesOf(client: Client): WriteQueue<Write, unknown> {
-  const queue = QUEUES.get(client) ?? new WriteQueue<Write, unknown>(client, {
+export function writesOf(client: Client): WriteQueue<AdapterWrite, unknown> {
+  const queue = QUEUES.get(client) ?? new WriteQueue<AdapterWrite, unknown>(client, {
     apply: applyInOrder,
     draining: internalsOf(client).draining,
     bytesOf: ({ sizeBytes }) => sizeBytes,
@@ -31,10 +31,10 @@ export function writesSettled(client: Client, prefix: string): Promise<void> {
   return queue.settled([...queue.keys()].filter((key) => key.startsWith(prefix)));
 }
 
-async function applyInOrder(txn: Transaction, writes: readonly Write[]): Promise<unknown[]> {
+async function applyInOrder(txn: Transaction, writes: readonly AdapterWrite[]): Promise<unknown[]> {
   const results: unknown[] = [];
   for (const { apply } of writes) results.push(await apply(txn));
   return results;
 }
 
-const QUEUES = new WeakMap<Client, WriteQueue<Write, unknown>>();
+const QUEUES = new WeakMap<Client, WriteQueue<AdapterWrite, unknown>>();

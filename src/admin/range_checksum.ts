@@ -5,8 +5,8 @@ import { withJson } from "../bytes/json_form.ts";
 import { type RangeInput, toRange } from "../bytes/key_range.ts";
 import * as schema from "../config/schema.ts";
 import { runOperation, startOfLongCall } from "../plan/session.ts";
-import { Moment } from "../txn/snapshot/moment.ts";
-import { sumUp } from "../txn/snapshot/snapshot_checksum.ts";
+import { SnapshotContext } from "../txn/snapshot/moment.ts";
+import { computeChecksum } from "../txn/snapshot/snapshot_checksum.ts";
 import { checkReadTs, transactionReads } from "../txn/snapshot/snapshot_options.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { TxnLayers } from "./txn_layers.ts";
@@ -62,9 +62,9 @@ export async function checksumRange(
   const start = startOfLongCall(session, { name: "ranges.checksum", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const ts = given ?? await session.oracle.timestamp(operation);
-    const moment = new Moment(parts, ts, transactionReads(undefined, undefined));
-    moment.assertOneMoment("checksum a range");
-    return withJson({ ...await sumUp(moment, { range, keyPrefix }, operation), ts });
+    const moment = new SnapshotContext(parts, ts, transactionReads(undefined, undefined));
+    moment.assertFixedTs("checksum a range");
+    return withJson({ ...await computeChecksum(moment, { range, keyPrefix }, operation), ts });
   });
 }
 

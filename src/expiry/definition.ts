@@ -9,7 +9,7 @@ import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
 import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Timestamp } from "../types.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { ExpiringEntries, ExpiringWrites, readNewest } from "./entries.ts";
+import { ExpiringEntries, ExpiringWrites, readLatest } from "./entries.ts";
 import type { ExpiringLayout } from "./layout.ts";
 import { sweep } from "./sweep.ts";
 import { startSweeper } from "./sweeper.ts";
@@ -94,7 +94,7 @@ class DefinedExpiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> imp
   async get(
     ...[client, key, options]: Parameters<Expiring<K, V>["get"]>
   ): ReturnType<Expiring<K, V>["get"]> {
-    return (await readNewest(this.#layout, client, { ...options, key }))?.value;
+    return (await readLatest(this.#layout, client, { ...options, key }))?.value;
   }
 
   sweep(...[client, options]: Parameters<Expiring<K, V>["sweep"]>): ReturnType<Expiring<K, V>["sweep"]> {

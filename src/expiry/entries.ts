@@ -15,12 +15,12 @@ import { CORE } from "../txn/transaction/composed_call.ts";
 import type { ViewInternals } from "../txn/transaction/view.ts";
 import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
 import {
-  decodeLasting,
+  decodeExpiring,
   dueMsOf,
-  encodeLasting,
+  encodeExpiring,
   type ExpiringLayout,
+  type ExpiringValue,
   indexKeyOf,
-  type LastingValue,
   MARK,
   shardOf,
 } from "./layout.ts";
@@ -45,10 +45,11 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
   }
 
   /** Reads a value together with its expiry time. */
-  async getEntry(key: KeyIn<K>, options?: CallOptions): Promise<LastingValue<ValueOut<V>> | undefined> {
-    const own = this.#coding.encodeKey(key);
-    const found = await this.read(own, options);
-    return found && { value: this.#coding.decodeValue(found.value, own), expiresAtMs: found.expiresAtMs };
+  async getEntry(key: KeyIn<K>, options?: CallOptions): Promise<ExpiringValue<ValueOut<V>> | undefined> {
+    const entryKey = this.#coding.encodeKey(key);
+    const found = await this.read(entryKey, options);
+    return found &&
+      { value: this.#coding.decodeValue(found.value, entryKey), expiresAtMs: found.expiresAtMs };
   }
 
   async expiresAtMs(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined> {
@@ -61,28 +62,28 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
   }
 
   /** Reads an unexpired entry by its encoded key, without the prefix. */
-  read(own: Uint8Array, options?: CallOptions): Promise<LastingValue | undefined> {
-    return this.#source.get(own, this.#source.names.get, options);
+  read(entryKey: Uint8Array, options?: CallOptions): Promise<ExpiringValue | undefined> {
+    return this.#source.get(entryKey, this.#source.names.get, options);
   }
 }
 
 /** Reads the newest value of one entry. PD's clock decides whether it has expired. */
-export async function readNewest<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
+export async function readLatest<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   layout: ExpiringLayout<K, V>,
   client: NewestClient,
   { key, ...options }: CallOptions & { readonly key: KeyIn<K> },
-): Promise<LastingValue<ValueOut<V>> | undefined> {
+): Promise<ExpiringValue<ValueOut<V>> | undefined> {
   const { prefix } = layout;
   const coding = layout.coding.under(prefix);
-  const own = coding.encodeKey(key);
+  const entryKey = coding.encodeKey(key);
   const newest = (await client.snapshot({ ts: "latest" })).sub(prefix, { key: bytes, value: bytes });
-  const stored = await newest.get(own, options);
+  const stored = await newest.get(entryKey, options);
   if (stored === undefined || stored.length === 0) return undefined;
-  let entry: LastingValue;
+  let entry: ExpiringValue;
   try {
-    entry = decodeLasting(stored);
+    entry = decodeExpiring(stored);
   } catch (error) {
-    throw coding.decodeError(error, { key: own, value: stored });
+    throw coding.decodeError(error, { key: entryKey, value: stored });
   }
   const { value, expiresAtMs } = entry;
   // The wall clock may lag PD's, and the estimate does not advance while the machine is suspended.
@@ -91,11 +92,11 @@ export async function readNewest<K extends KeyCodec<unknown>, V extends Codec<un
     const now = await client.snapshot(options);
     // It may have been replaced between the read and its expiry.
     if (expiresAtMs <= physicalMsOf(now.ts)) {
-      const found = await new ExpiringEntries(now, now.ts, layout).read(own, options);
-      return found && { ...found, value: coding.decodeValue(found.value, own) };
+      const found = await new ExpiringEntries(now, now.ts, layout).read(entryKey, options);
+      return found && { ...found, value: coding.decodeValue(found.value, entryKey) };
     }
   }
-  return { value: coding.decodeValue(value, own), expiresAtMs };
+  return { value: coding.decodeValue(value, entryKey), expiresAtMs };
 }
 
 /** Expiring entries in a transaction. */
@@ -114,49 +115,49 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
   put(key: KeyIn<K>, value: ValueIn<V>, options: ExpiryOptions = {}): void {
     checkNames("the options of the entry", options, EXPIRY_NAMES);
     const { coding } = this.layout;
-    const expiresAtMs = this.#endOf(options);
-    const own = coding.encodeKey(key);
-    this.#write(own, { value: coding.encodeValue(value), expiresAtMs });
-    this.#guardVersion(own);
+    const expiresAtMs = this.#expiryOf(options);
+    const entryKey = coding.encodeKey(key);
+    this.#write(entryKey, { value: coding.encodeValue(value), expiresAtMs });
+    this.#guardVersion(entryKey);
   }
 
   async touch(key: KeyIn<K>, options: ExpiryOptions & CallOptions): Promise<boolean> {
     checkNames("the options of the call", options, TOUCH_NAMES);
     const { ttlMs, expiresAtMs: atMs, ...call } = options;
-    const expiresAtMs = this.#endOf({ ttlMs, expiresAtMs: atMs });
-    const own = this.layout.coding.encodeKey(key);
-    const found = await this.read(own, call);
+    const expiresAtMs = this.#expiryOf({ ttlMs, expiresAtMs: atMs });
+    const entryKey = this.layout.coding.encodeKey(key);
+    const found = await this.read(entryKey, call);
     if (found === undefined) return false;
-    if (found.expiresAtMs !== Infinity) this.#index.delete(indexKeyOf(own, found.expiresAtMs));
-    this.#write(own, { value: found.value, expiresAtMs });
+    if (found.expiresAtMs !== Infinity) this.#index.delete(indexKeyOf(entryKey, found.expiresAtMs));
+    this.#write(entryKey, { value: found.value, expiresAtMs });
     return true;
   }
 
   /** Like `put()`, but reads the entry and writes the index only if it changes. Calls must not overlap. */
   async replace(key: KeyIn<K>, value: ValueIn<V>, options: ExpiryOptions): Promise<void> {
     const { coding } = this.layout;
-    const own = coding.encodeKey(key);
-    const entry = { value: coding.encodeValue(value), expiresAtMs: this.#endOf(options) };
-    this.#write(own, entry, (await this.read(own))?.expiresAtMs);
-    this.#guardVersion(own);
+    const entryKey = coding.encodeKey(key);
+    const entry = { value: coding.encodeValue(value), expiresAtMs: this.#expiryOf(options) };
+    this.#write(entryKey, entry, (await this.read(entryKey))?.expiresAtMs);
+    this.#guardVersion(entryKey);
   }
 
   delete(key: KeyIn<K>): void {
     // Leave the index key to the sweeper: finding it would cost a read.
-    const own = this.layout.coding.encodeKey(key);
-    this.#entries.delete(own);
-    this.#guardVersion(own);
+    const entryKey = this.layout.coding.encodeKey(key);
+    this.#entries.delete(entryKey);
+    this.#guardVersion(entryKey);
   }
 
   /** With a schema codec, a blind write must not replace a live entry of a later version. */
-  #guardVersion(own: Uint8Array): void {
+  #guardVersion(entryKey: Uint8Array): void {
     const { layout: { coding }, nowMs } = this;
     if (versioningOf(coding.values) === undefined) return;
     const { core, prefix } = (this.#entries as Transaction & { [CORE](): ViewInternals })[CORE]();
-    core.guard(concatBytes(prefix, own), (stored, key) => {
-      let entry: LastingValue;
+    core.guard(concatBytes(prefix, entryKey), (stored, key) => {
+      let entry: ExpiringValue;
       try {
-        entry = decodeLasting(stored);
+        entry = decodeExpiring(stored);
       } catch {
         // The value is not an expiring entry.
         return;
@@ -166,30 +167,30 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
   }
 
   /** `previousMs` is the expiry time of the live entry that is replaced, if it is known. */
-  #write(own: Uint8Array, entry: LastingValue, previousMs: number = Infinity): void {
+  #write(entryKey: Uint8Array, entry: ExpiringValue, previousMs: number = Infinity): void {
     const dueMs = dueMsOf(entry.expiresAtMs);
     const isMoved = dueMs !== dueMsOf(previousMs);
     // Either put may exceed a limit. A spare index key is harmless, but an entry without one is never swept.
-    if (isMoved && dueMs !== Infinity) this.#index.put(indexKeyOf(own, dueMs), MARK);
-    this.#entries.put(own, encodeLasting(entry));
+    if (isMoved && dueMs !== Infinity) this.#index.put(indexKeyOf(entryKey, dueMs), MARK);
+    this.#entries.put(entryKey, encodeExpiring(entry));
     if (!isMoved) return;
-    if (previousMs !== Infinity) this.#index.delete(indexKeyOf(own, previousMs));
-    if (dueMs < this.nowMs) this.layout.backdatedAtMs.set(shardOf(own), this.nowMs);
+    if (previousMs !== Infinity) this.#index.delete(indexKeyOf(entryKey, previousMs));
+    if (dueMs < this.nowMs) this.layout.backdatedAtMs.set(shardOf(entryKey), this.nowMs);
   }
 
-  #endOf({ ttlMs, expiresAtMs }: ExpiryOptions): number {
+  #expiryOf({ ttlMs, expiresAtMs }: ExpiryOptions): number {
     if (ttlMs !== undefined && expiresAtMs !== undefined) {
       throw new TypeError('Cannot use "ttlMs" together with "expiresAtMs": expected one of them');
     }
     if (ttlMs !== undefined) {
-      return Math.ceil(this.nowMs + checkNumber("ttlMs", ttlMs, { min: 0, max: MOST_MS }));
+      return Math.ceil(this.nowMs + checkNumber("ttlMs", ttlMs, { min: 0, max: MAX_TIME_MS }));
     }
     if (expiresAtMs === undefined || expiresAtMs === Infinity) return Infinity;
-    return Math.ceil(checkNumber("expiresAtMs", expiresAtMs, { min: 0, max: MOST_MS }));
+    return Math.ceil(checkNumber("expiresAtMs", expiresAtMs, { min: 0, max: MAX_TIME_MS }));
   }
 }
 
 /** The maximum `Date` value. */
-const MOST_MS = 8.64e15;
+const MAX_TIME_MS = 8.64e15;
 const EXPIRY_NAMES: ReadonlySet<string> = namesOf<ExpiryOptions>({ ttlMs: true, expiresAtMs: true });
 const TOUCH_NAMES: ReadonlySet<string> = new Set([...EXPIRY_NAMES, ...CALL_NAMES]);

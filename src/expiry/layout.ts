@@ -18,21 +18,21 @@ export interface ExpiringLayout<K extends KeyCodec<unknown>, V extends Codec<unk
 }
 
 /** A value with its expiry time. */
-export interface LastingValue<T = Uint8Array> {
+export interface ExpiringValue<T = Uint8Array> {
   readonly value: T;
   /** In Unix milliseconds; `Infinity` without a TTL. */
   readonly expiresAtMs: number;
 }
 
 /** Prepends the expiry header to a value. */
-export function encodeLasting({ value, expiresAtMs }: LastingValue): Uint8Array {
-  if (expiresAtMs === Infinity) return concatBytes(Uint8Array.of(STAYS), value);
+export function encodeExpiring({ value, expiresAtMs }: ExpiringValue): Uint8Array {
+  if (expiresAtMs === Infinity) return concatBytes(Uint8Array.of(NO_EXPIRY), value);
   return concatBytes(Uint8Array.of(EXPIRES), timeBytes(expiresAtMs), value);
 }
 
-/** Reads what {@linkcode encodeLasting} wrote, without copying the value. */
-export function decodeLasting(stored: Uint8Array): LastingValue {
-  if (stored[0] === STAYS) return { value: stored.subarray(1), expiresAtMs: Infinity };
+/** Reads what {@linkcode encodeExpiring} wrote, without copying the value. */
+export function decodeExpiring(stored: Uint8Array): ExpiringValue {
+  if (stored[0] === NO_EXPIRY) return { value: stored.subarray(1), expiresAtMs: Infinity };
   if (stored[0] === EXPIRES && stored.length > TIME_BYTES) {
     const view = new DataView(stored.buffer, stored.byteOffset + 1, TIME_BYTES);
     return { value: stored.subarray(1 + TIME_BYTES), expiresAtMs: Number(view.getBigUint64(0)) };
@@ -45,20 +45,20 @@ export function decodeLasting(stored: Uint8Array): LastingValue {
 }
 
 /** Returns an entry's index key, without the index prefix. */
-export function indexKeyOf(own: Uint8Array, expiresAtMs: number): Uint8Array {
-  return concatBytes(Uint8Array.of(shardOf(own)), timeBytes(dueMsOf(expiresAtMs)), own);
+export function indexKeyOf(entryKey: Uint8Array, expiresAtMs: number): Uint8Array {
+  return concatBytes(Uint8Array.of(shardOf(entryKey)), timeBytes(dueMsOf(expiresAtMs)), entryKey);
 }
 
 /** The index shard of an entry. */
-export function shardOf(own: Uint8Array): number {
+export function shardOf(entryKey: Uint8Array): number {
   let sum = 0;
-  for (const byte of own) sum += byte;
+  for (const byte of entryKey) sum += byte;
   return sum % SHARDS;
 }
 
 /** Rounds an expiry time up to the index granularity. */
 export function dueMsOf(expiresAtMs: number): number {
-  return Math.ceil(expiresAtMs / GRAIN_MS) * GRAIN_MS;
+  return Math.ceil(expiresAtMs / GRANULARITY_MS) * GRANULARITY_MS;
 }
 
 /** Returns the exclusive end of a shard's index keys that are due at `nowMs`. */
@@ -67,7 +67,7 @@ export function endOfDue(shard: number, nowMs: number): Uint8Array {
 }
 
 /** Extracts the entry's key from an index key. */
-export function ownKeyOf(indexKey: Uint8Array): Uint8Array {
+export function entryKeyOf(indexKey: Uint8Array): Uint8Array {
   return indexKey.subarray(1 + TIME_BYTES);
 }
 
@@ -83,7 +83,7 @@ export const SHARDS = 16;
 export const MARK: Uint8Array = Uint8Array.of(1);
 
 // An entry whose TTL is extended repeatedly gets at most one index key per interval.
-const GRAIN_MS = 30_000;
+const GRANULARITY_MS = 30_000;
 const TIME_BYTES = 8;
-const STAYS = 0;
+const NO_EXPIRY = 0;
 const EXPIRES = 1;

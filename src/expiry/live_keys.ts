@@ -8,7 +8,7 @@ import { ALL_KEYS, contains, keyAfter, type KeyRange } from "../bytes/key_range.
 import type { KeyInput } from "../bytes/utf8.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
-import { decodeLasting, dueMsOf, endOfDue, ownKeyOf, SHARDS } from "./layout.ts";
+import { decodeExpiring, dueMsOf, endOfDue, entryKeyOf, SHARDS } from "./layout.ts";
 import type { AnyLayout } from "./sweep.ts";
 import type { ExpiringViews } from "./types.ts";
 
@@ -54,7 +54,7 @@ async function expiredAmong(
   const expired = new KeySet();
   for (let at = 0; at < keys.length; at += PAGE_KEYS) {
     for (const [key, value] of await entries.batchGet(keys.slice(at, at + PAGE_KEYS), options)) {
-      if (decodeLasting(value).expiresAtMs <= nowMs) expired.add(key);
+      if (decodeExpiring(value).expiresAtMs <= nowMs) expired.add(key);
     }
   }
   return expired;
@@ -68,7 +68,7 @@ async function dueKeys(index: ReaderLike, { range, nowMs, options }: ExpiryQuery
   const due = new KeySet();
   for (let start: Uint8Array = Uint8Array.of(0); compareBytes(start, end) < 0;) {
     const page = await index.scanKeys({ start, end }, { ...options, limit: PAGE_KEYS }).toArray();
-    for (const key of page) if (isDue(key) && contains(range, ownKeyOf(key))) due.add(ownKeyOf(key));
+    for (const key of page) if (isDue(key) && contains(range, entryKeyOf(key))) due.add(entryKeyOf(key));
     const last = page[PAGE_KEYS - 1];
     if (last === undefined) break;
     start = isDue(last) ? keyAfter(last) : Uint8Array.of((last[0] ?? 0) + 1);

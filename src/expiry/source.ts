@@ -19,7 +19,7 @@ import {
 import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import { MAX_TS } from "../txn/timestamps.ts";
 import { type CallOptions, type Entry, physicalMsOf, type Timestamp } from "../types.ts";
-import { decodeLasting, type LastingValue } from "./layout.ts";
+import { decodeExpiring, type ExpiringValue } from "./layout.ts";
 import { countLive } from "./live_keys.ts";
 import type { AnyLayout } from "./sweep.ts";
 
@@ -50,7 +50,7 @@ export class ExpiringSource implements ByteSource {
     key: Uint8Array,
     _name: string,
     options: CallOptions | undefined,
-  ): Promise<LastingValue | undefined> {
+  ): Promise<ExpiringValue | undefined> {
     const stored = await this.#entries.get(key, options);
     // Some stores return an empty value for a missing key, and no entry is empty.
     if (stored === undefined || stored.length === 0) return undefined;
@@ -62,8 +62,8 @@ export class ExpiringSource implements ByteSource {
     keys: Iterable<T>,
     encode: (key: T) => Uint8Array,
     options: CallOptions | undefined,
-  ): Promise<KeyMap<LastingValue>> {
-    const live = new KeyMap<LastingValue>();
+  ): Promise<KeyMap<ExpiringValue>> {
+    const live = new KeyMap<ExpiringValue>();
     const { nowMs } = this;
     for (const [key, stored] of await this.#entries.batchGet(Array.from(keys, encode), options)) {
       const found = this.#decode(key, stored);
@@ -80,9 +80,9 @@ export class ExpiringSource implements ByteSource {
     return countLive(this.#entries, this.#index(), { range, nowMs: this.nowMs, options });
   }
 
-  #decode(key: Uint8Array, value: Uint8Array): LastingValue {
+  #decode(key: Uint8Array, value: Uint8Array): ExpiringValue {
     try {
-      return decodeLasting(value);
+      return decodeExpiring(value);
     } catch (error) {
       throw this.#coding.under(prefixOfView(this.#entries)).decodeError(error, { key, value });
     }

@@ -12,7 +12,7 @@ import { checkCallEnd } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
-import { decodeLasting, endOfDue, type ExpiringLayout, ownKeyOf, SHARDS } from "./layout.ts";
+import { decodeExpiring, endOfDue, entryKeyOf, type ExpiringLayout, SHARDS } from "./layout.ts";
 import type { SweepClient, SweepOptions, SweepResult } from "./types.ts";
 
 export type AnyLayout = ExpiringLayout<KeyCodec<unknown>, Codec<unknown>>;
@@ -116,7 +116,7 @@ export class IndexSweep {
         // Read again, or sweepers would keep conflicting over keys that one of them has already removed.
         const left = await index.scanKeys({ start, end: keyAfter(last) }).toArray();
         for (const key of left) index.delete(key);
-        return await this.#removeExpired(root.sub(this.#layout.prefix), left.map(ownKeyOf));
+        return await this.#removeExpired(root.sub(this.#layout.prefix), left.map(entryKeyOf));
       }, { ...this.#call, maxAttempts: 1, onLock: "conflict", isolation: "snapshot" });
     } catch (error) {
       if (!TikvError.is(error) || (error.retry !== "transaction" && error.kind !== "undetermined")) {
@@ -140,11 +140,11 @@ export class IndexSweep {
     const nowMs = physicalMsOf(entries.readTs);
     let removed = 0;
     // Values are transferred too, and may be large.
-    for (let at = 0; at < keys.length; at += VALUES_AT_ONCE) {
-      for (const [own, value] of await entries.batchGet(keys.slice(at, at + VALUES_AT_ONCE))) {
+    for (let at = 0; at < keys.length; at += BATCH_GET_KEYS) {
+      for (const [entryKey, value] of await entries.batchGet(keys.slice(at, at + BATCH_GET_KEYS))) {
         // An entry whose TTL was extended has another index key.
         if (this.#expiryOf(value) > nowMs) continue;
-        entries.delete(own);
+        entries.delete(entryKey);
         removed++;
       }
     }
@@ -153,7 +153,7 @@ export class IndexSweep {
 
   #expiryOf(value: Uint8Array): number {
     try {
-      return decodeLasting(value).expiresAtMs;
+      return decodeExpiring(value).expiresAtMs;
     } catch (error) {
       internalsOf(this.#client).warn("The expiry sweep kept a value that has no valid expiry header", error);
       return Infinity;
@@ -168,7 +168,7 @@ export const SWEEP: schema.Of<SweepOptions, schema.Call> = schema.call<SweepOpti
 
 const BYTES = { key: bytes, value: bytes };
 const PAGE_KEYS = 256;
-const VALUES_AT_ONCE = 32;
+const BATCH_GET_KEYS = 32;
 /** A TTL counts from the start of its transaction, so an index key can be committed after it is due. */
 const COMMIT_LAG_MS = 30_000;
 /** Finds keys that appeared below a watermark: imports, long transactions, past expiry times of other processes. */

@@ -29,12 +29,12 @@ export interface QueuedWrite {
 }
 
 /** The stamp of an applied write, the error of an invalid one, or neither if a check failed. */
-export interface WriteOutcome {
+export interface AppliedWrite {
   readonly stamp?: Timestamp | undefined;
   readonly error?: unknown;
 }
 
-interface Change {
+interface RowUpdate {
   /** Undefined for a delete. */
   readonly row?: KvRow | undefined;
   readonly expiry?: ExpiryOptions | undefined;
@@ -45,7 +45,7 @@ export async function applyWrites(
   txn: Transaction,
   batch: readonly QueuedWrite[],
   timestamp: () => Promise<Timestamp>,
-): Promise<WriteOutcome[]> {
+): Promise<AppliedWrite[]> {
   const [first, ...others] = batch;
   if (first === undefined) return [];
   const { store } = first;
@@ -63,8 +63,8 @@ export async function applyWrites(
   ]);
   const stamps = [txn.startTs, ...later.sort((a, b) => a < b ? -1 : 1)];
   const rows = new KeyMap<KvRow | undefined>(found);
-  const changes = new KeyMap<Change>();
-  const outcomes = batch.map(({ write }, i): WriteOutcome => {
+  const changes = new KeyMap<RowUpdate>();
+  const outcomes = batch.map(({ write }, i): AppliedWrite => {
     const stamp = stamps[i] as Timestamp;
     if (!write.checks.every((check) => holds(check, rows.get(check.key)))) return {};
     try {
@@ -106,8 +106,8 @@ function holds({ versionstamp }: Check, row: KvRow | undefined): boolean {
 function changesOf(
   mutations: readonly Mutation[],
   { rows, stamp }: { readonly rows: KeyMap<KvRow | undefined>; readonly stamp: bigint },
-): KeyMap<Change> {
-  const changes = new KeyMap<Change>();
+): KeyMap<RowUpdate> {
+  const changes = new KeyMap<RowUpdate>();
   for (const mutation of mutations) {
     const { key } = mutation;
     if (mutation.type === "delete") changes.set(key, {});

@@ -29,7 +29,7 @@ export class AtomicBatch implements AtomicOperation {
   readonly #mutations: Mutation[] = [];
   readonly #enqueues: Message[] = [];
   readonly #blobReads: Promise<void>[] = [];
-  readonly #calls: Call[] = [];
+  readonly #calls: RecordedCall[] = [];
   readonly #write: (write: AtomicWrite) => Promise<bigint | undefined>;
   #error: unknown;
 
@@ -82,7 +82,7 @@ export class AtomicBatch implements AtomicOperation {
     const ttlMs = expireIn === undefined ? undefined : Math.ceil(expireIn);
     const data = packValue(value, this.#blobReads);
     return this.#add(["set", key, value, ...ttlMs === undefined ? [] : [options]], () => {
-      if ((ttlMs ?? 0) > MOST_EXPIRE_MS) throw new TypeError(`expireIn is too large: received ${ttlMs}`);
+      if ((ttlMs ?? 0) > MAX_EXPIRE_MS) throw new TypeError(`expireIn is too large: received ${ttlMs}`);
       const isStamped = Array.isArray(key) && key.at(-1) === COMMIT_VERSIONSTAMP;
       const packed = packEntryKey(isStamped ? key.slice(0, -1) : key);
       this.#mutations.push({ type: "set", key: packed, value: data, expiry: { ttlMs }, isStamped });
@@ -135,7 +135,7 @@ export class AtomicBatch implements AtomicOperation {
   }
 
   /** As in Deno, an invalid key or versionstamp rejects `commit()` instead of throwing here. */
-  #add(call: Call, add: () => void): this {
+  #add(call: RecordedCall, add: () => void): this {
     this.#calls.push(call);
     try {
       add();
@@ -146,7 +146,7 @@ export class AtomicBatch implements AtomicOperation {
   }
 }
 
-type Call = readonly [method: string, ...values: unknown[]];
+type RecordedCall = readonly [method: string, ...values: unknown[]];
 
 function readStamp(versionstamp: string | null | undefined): Uint8Array | undefined {
   if (versionstamp === null || versionstamp === undefined) return undefined;
@@ -158,4 +158,4 @@ function readStamp(versionstamp: string | null | undefined): Uint8Array | undefi
 
 const MUTATION_TYPES: readonly string[] = ["set", "delete", "sum", "min", "max"];
 /** Roughly the latest time that Deno can represent, the year 262,142. */
-const MOST_EXPIRE_MS = 8.2e15;
+const MAX_EXPIRE_MS = 8.2e15;

@@ -18,9 +18,9 @@ export function calculate(current: KvData | undefined, calculation: Calculation)
   return packU64((type === "min") === (operand < before) ? operand : before);
 }
 
-function sumV8(current: KvData | undefined, { value, least, most, isClamped }: Calculation): KvData {
+function sumV8(current: KvData | undefined, { value, min, max, isClamped }: Calculation): KvData {
   const operand = numeric(value);
-  const bounds = [least, most].map((data) =>
+  const bounds = [min, max].map((data) =>
     data === undefined || data.length === 0 ? undefined : numeric({ encoding: ENCODING.v8, data })
   );
   if (bounds.some((bound) => bound !== undefined && typeof bound !== typeof operand)) {

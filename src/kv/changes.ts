@@ -2,10 +2,10 @@
 // KV watches. Keys are reread after a local write or a change feed event, and polled if there is no feed.
 
 import { internalsOf } from "../client/internals.ts";
-import { decodeLasting } from "../expiry/layout.ts";
+import { decodeExpiring } from "../expiry/layout.ts";
 import { physicalMsOf } from "../types.ts";
 import { Pause } from "../async/pause.ts";
-import { following, retrying } from "./retry.ts";
+import { followFeed, retrying } from "./retry.ts";
 import { type KvRow, ROW } from "./row.ts";
 import type { KvStore } from "./store.ts";
 
@@ -29,7 +29,7 @@ export async function* statesOf(
   const wake = (): void => pause.wake();
   for (const key of keys) store.local.subscribe(store.topicOf(key), wake, signal);
   let hasFeed = false;
-  const feed = following({ client, name: "The change feed of a KV watch", signal }, async () => {
+  const feed = followFeed({ client, name: "The change feed of a KV watch", signal }, async () => {
     try {
       for await (const _ of client.watch(keys.map((key) => store.storedKey(key)), { signal })) {
         hasFeed = true;
@@ -76,7 +76,7 @@ async function readState(
   const state = keys.map((key) => {
     const stored = found.get(store.storedKey(key));
     if (stored === undefined) return undefined;
-    const { value, expiresAtMs } = decodeLasting(stored);
+    const { value, expiresAtMs } = decodeExpiring(stored);
     if (expiresAtMs <= nowMs) return undefined;
     ttlMs = Math.min(ttlMs, expiresAtMs - nowMs);
     return ROW.decode(value);

@@ -95,15 +95,15 @@ class Database implements Kv {
     value: unknown,
     options?: { expireIn?: number | undefined },
   ): Promise<KvCommitResult> {
-    return await done(this.atomic().set(key, value, options));
+    return await commitUnchecked(this.atomic().set(key, value, options));
   }
 
   async delete(key: KvKey): Promise<void> {
-    await done(this.atomic().delete(key));
+    await commitUnchecked(this.atomic().delete(key));
   }
 
   async enqueue(value: unknown, options?: KvEnqueueOptions): Promise<KvCommitResult> {
-    return await done(this.atomic().enqueue(value, options));
+    return await commitUnchecked(this.atomic().enqueue(value, options));
   }
 
   list<T = unknown>(selector: KvListSelector, options: KvListOptions = {}): KvListIterator<T> {
@@ -140,9 +140,9 @@ class Database implements Kv {
       pull: async (controller) => {
         internalsOf(this.#store.client).assertInScope?.();
         try {
-          const { done, value } = await states.next();
+          const { done: commitUnchecked, value } = await states.next();
           if (end.signal.aborted) return;
-          if (done === true) controller.close();
+          if (commitUnchecked === true) controller.close();
           else controller.enqueue(this.#entriesOf<T>(packed, value));
         } catch (error) {
           end.abort();
@@ -206,7 +206,7 @@ function entryOf<T>(key: KvKey, row: KvRow | undefined): KvEntryMaybe<T> {
 }
 
 /** Commits an operation that has no checks. */
-async function done(operation: AtomicOperation): Promise<KvCommitResult> {
+async function commitUnchecked(operation: AtomicOperation): Promise<KvCommitResult> {
   const result = await operation.commit();
   if (!result.ok) throw new Error("A write without checks reported a failed check");
   return result;

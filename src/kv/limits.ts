@@ -5,7 +5,7 @@ import type { AtomicWrite, ReadRange } from "./request.ts";
 
 /** Rejects a read that is too large. */
 export function checkRead(ranges: readonly ReadRange[]): void {
-  atMost(ranges.length, MOST_RANGES, "Too many ranges");
+  atMost(ranges.length, MAX_RANGES, "Too many ranges");
   let entries = 0;
   for (const { start, end, limit } of ranges) {
     if (!(Number.isInteger(limit) && limit > 0)) {
@@ -15,13 +15,13 @@ export function checkRead(ranges: readonly ReadRange[]): void {
     checkReadKey(end);
     entries += limit;
   }
-  atMost(entries, MOST_ENTRIES, "Too many entries");
+  atMost(entries, MAX_ENTRIES, "Too many entries");
 }
 
 /** Rejects a write that is too large for a KV Connect server, and returns its size in bytes. */
 export function checkWrite({ checks, mutations, enqueues }: AtomicWrite): number {
-  atMost(checks.length, MOST_CHECKS, "Too many checks");
-  atMost(mutations.length + enqueues.length, MOST_MUTATIONS, "Too many mutations");
+  atMost(checks.length, MAX_CHECKS, "Too many checks");
+  atMost(mutations.length + enqueues.length, MAX_MUTATIONS, "Too many mutations");
   let total = 0;
   for (const { key } of checks) total += checkWriteKey(key.length);
   for (const mutation of mutations) {
@@ -34,58 +34,58 @@ export function checkWrite({ checks, mutations, enqueues }: AtomicWrite): number
     total += checkValueSize(payload.length) + 4 * backoffMs.length;
     for (const key of keysIfUndelivered) total += checkWriteKey(key.length);
   }
-  return atMost(total, MOST_WRITE_BYTES, "Total mutation size too large", " bytes");
+  return atMost(total, MAX_WRITE_BYTES, "Total mutation size too large", " bytes");
 }
 
 /** Rejects a value that is too large. */
 export function checkValueSize(bytes: number): number {
-  return atMost(bytes, MOST_VALUE_BYTES, "Value too large", " bytes");
+  return atMost(bytes, MAX_VALUE_BYTES, "Value too large", " bytes");
 }
 
 /** Rejects a watch of too many keys. */
 export function checkWatch(keys: readonly Uint8Array[]): void {
-  atMost(keys.length, MOST_WATCHED_KEYS, "Too many keys");
+  atMost(keys.length, MAX_WATCHED_KEYS, "Too many keys");
   keys.forEach(checkReadKey);
 }
 
 /** Rejects a delay or backoff schedule that is out of range. */
 export function checkSchedule(delayMs: number, backoffMs: readonly number[] = []): void {
-  const isWithin = (ms: number, most: number): boolean => typeof ms === "number" && ms >= 0 && ms <= most;
-  if (!isWithin(delayMs, MOST_DELAY_MS)) {
+  const isWithin = (ms: number, max: number): boolean => typeof ms === "number" && ms >= 0 && ms <= max;
+  if (!isWithin(delayMs, MAX_DELAY_MS)) {
     throw new TypeError(`Delay must be between 0 ms and 30 days: received ${delayMs}`);
   }
-  if (backoffMs.length > MOST_BACKOFFS || !backoffMs.every((ms) => isWithin(ms, MOST_BACKOFF_MS))) {
+  if (backoffMs.length > MAX_BACKOFFS || !backoffMs.every((ms) => isWithin(ms, MAX_BACKOFF_MS))) {
     throw new TypeError(
-      `Invalid backoffSchedule: expected at most ${MOST_BACKOFFS} intervals, each between 0 ms and 1 hour`,
+      `Invalid backoffSchedule: expected at most ${MAX_BACKOFFS} intervals, each between 0 ms and 1 hour`,
     );
   }
 }
 
 function checkReadKey(key: Uint8Array): void {
-  atMost(key.length, MOST_KEY_BYTES + 1, "Key too large for read", " bytes");
+  atMost(key.length, MAX_KEY_BYTES + 1, "Key too large for read", " bytes");
 }
 
 function checkWriteKey(bytes: number): number {
-  return atMost(bytes, MOST_KEY_BYTES, "Key too large for write", " bytes");
+  return atMost(bytes, MAX_KEY_BYTES, "Key too large for write", " bytes");
 }
 
-function atMost(seen: number, most: number, condition: string, unit: string = ""): number {
-  if (seen <= most) return seen;
-  throw new TypeError(`${condition} (max ${most}${unit}): received ${seen}`);
+function atMost(actual: number, max: number, condition: string, unit: string = ""): number {
+  if (actual <= max) return actual;
+  throw new TypeError(`${condition} (max ${max}${unit}): received ${actual}`);
 }
 
-const MOST_ENTRIES = 1_000;
-const MOST_DELAY_MS = 30 * 86_400_000;
-const MOST_KEY_BYTES = 2_048;
+const MAX_ENTRIES = 1_000;
+const MAX_DELAY_MS = 30 * 86_400_000;
+const MAX_KEY_BYTES = 2_048;
 /** 20 hex digits, a type code and a terminator. */
 const STAMP_BYTES = 22;
-const MOST_VALUE_BYTES = 65_536;
-const MOST_RANGES = 10;
+const MAX_VALUE_BYTES = 65_536;
+const MAX_RANGES = 10;
 // The limit of Deno's built-in database; the reference KV Connect server allows 10.
-const MOST_CHECKS = 100;
-const MOST_MUTATIONS = 1_000;
-const MOST_WRITE_BYTES = 819_200;
-const MOST_WATCHED_KEYS = 10;
+const MAX_CHECKS = 100;
+const MAX_MUTATIONS = 1_000;
+const MAX_WRITE_BYTES = 819_200;
+const MAX_WATCHED_KEYS = 10;
 // Deno allows 5.
-const MOST_BACKOFFS = 10;
-const MOST_BACKOFF_MS = 3_600_000;
+const MAX_BACKOFFS = 10;
+const MAX_BACKOFF_MS = 3_600_000;

@@ -37,7 +37,10 @@ export class EntryList<T> implements KvListIterator<T> {
   constructor(store: KvStore, selector: KvListSelector, options: KvListOptions, assertOpen: () => void) {
     const { limit, cursor, reverse, consistency, batchSize } = options;
     this.#left = limit === undefined || limit === Infinity ? Infinity : checkCount("Limit", limit);
-    this.#batchSize = checkCount("batchSize", batchSize ?? Math.min(limit ?? USUAL_BATCH, LARGE_BATCH));
+    this.#batchSize = checkCount(
+      "batchSize",
+      batchSize ?? Math.min(limit ?? DEFAULT_BATCH_SIZE, MAX_DEFAULT_BATCH_SIZE),
+    );
     checkSelector(selector);
     this.#store = store;
     this.#assertOpen = assertOpen;
@@ -125,17 +128,17 @@ export class EntryList<T> implements KvListIterator<T> {
 /** Rejects an unknown consistency level. */
 export function checkConsistency(consistency: unknown): void {
   if ((consistency ?? "strong") === "strong" || consistency === "eventual") return;
-  throw new TypeError(`Consistency must be "strong" or "eventual": received ${shown(consistency)}`);
+  throw new TypeError(`Consistency must be "strong" or "eventual": received ${describe(consistency)}`);
 }
 
 function checkCount(name: string, value: number): number {
   if (Number.isInteger(value) && value > 0) return value;
-  throw new TypeError(`${name} must be a positive integer: received ${shown(value)}`);
+  throw new TypeError(`${name} must be a positive integer: received ${describe(value)}`);
 }
 
-function shown(value: unknown): string {
+function describe(value: unknown): string {
   return typeof value === "string" ? `"${value}"` : typeof value === "number" ? String(value) : nameOf(value);
 }
 
-const USUAL_BATCH = 100;
-const LARGE_BATCH = 500;
+const DEFAULT_BATCH_SIZE = 100;
+const MAX_DEFAULT_BATCH_SIZE = 500;

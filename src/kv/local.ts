@@ -7,11 +7,11 @@ import { kindOf } from "../errors.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
 import { WriteQueue } from "../txn/write_queue.ts";
 import type { Timestamp } from "../types.ts";
-import { applyWrites, type QueuedWrite, type WriteOutcome } from "./apply.ts";
+import { type AppliedWrite, applyWrites, type QueuedWrite } from "./apply.ts";
 
 /** The write queue, the listeners for local writes and the last snapshot of a client. */
 export class LocalState {
-  readonly writes: WriteQueue<QueuedWrite, WriteOutcome>;
+  readonly writes: WriteQueue<QueuedWrite, AppliedWrite>;
   readonly #client: Client;
   readonly #listeners = new Map<string, Set<(stamp: Timestamp) => void>>();
   #recent: { readonly ts: Timestamp; readonly atMs: number; readonly generation: number } | undefined;

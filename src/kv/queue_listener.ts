@@ -10,7 +10,7 @@ import { type ClientInternals, internalsOf } from "../client/internals.ts";
 import { physicalMsOf } from "../types.ts";
 import { Pause } from "../async/pause.ts";
 import { type Lease, LEASE_MS, type LeaseAction, type Poll } from "./queue.ts";
-import { following, retrying, type Task } from "./retry.ts";
+import { followFeed, retrying, type Task } from "./retry.ts";
 import type { KvStore } from "./store.ts";
 
 /** Delivers the messages of a database to a handler, at least once each. */
@@ -46,7 +46,7 @@ export class QueueListener {
   async run(): Promise<void> {
     const { local, queueTopic } = this.#store;
     local.subscribe(queueTopic, (stamp) => this.#pollFrom(physicalMsOf(stamp)), this.#signal);
-    const feed = following(this.#task("The change feed of a KV queue"), () => this.#follow());
+    const feed = followFeed(this.#task("The change feed of a KV queue"), () => this.#follow());
     try {
       while (!this.#signal.aborted) await this.#step();
     } finally {

@@ -21,8 +21,8 @@ export interface Calculation {
   readonly type: "sum" | "min" | "max";
   readonly value: KvData;
   /** V8-serialized bounds of a number or bigint sum; empty if unbounded. */
-  readonly least?: Uint8Array | undefined;
-  readonly most?: Uint8Array | undefined;
+  readonly min?: Uint8Array | undefined;
+  readonly max?: Uint8Array | undefined;
   /** Clamps an out-of-bounds sum instead of failing. */
   readonly isClamped?: boolean | undefined;
 }

@@ -7,7 +7,7 @@ import { kindOf } from "../errors.ts";
 export { retrying, type Task };
 
 /** Keeps a change feed open until the signal aborts. Ends early if there is no feed: the caller then polls. */
-export async function following(task: Task, follow: () => Promise<void>): Promise<void> {
+export async function followFeed(task: Task, follow: () => Promise<void>): Promise<void> {
   try {
     await retrying(task, follow);
   } catch (error) {

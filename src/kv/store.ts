@@ -69,7 +69,7 @@ export class KvStore {
 
   /** A view of the data that may miss other clients' writes of the last `maxAgeMs`. */
   async view(maxAgeMs: number = 0): Promise<KvView> {
-    return new SnapshotView(this.entries.in(await this.local.snapshot(maxAgeMs)));
+    return new KvSnapshotView(this.entries.in(await this.local.snapshot(maxAgeMs)));
   }
 
   /** Reads ranges from one snapshot. */
@@ -111,7 +111,7 @@ export class KvStore {
   }
 }
 
-class SnapshotView implements KvView {
+class KvSnapshotView implements KvView {
   readonly #entries: ExpiringReader<PrefixKeyCodec<Uint8Array>, Codec<KvRow>>;
 
   constructor(entries: ExpiringReader<PrefixKeyCodec<Uint8Array>, Codec<KvRow>>) {

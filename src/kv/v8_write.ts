@@ -35,7 +35,7 @@ class V8Writer {
     this.#write(value);
     const bytes = this.#out.finish();
     for (const [{ byteLength }, { blob, at }] of this.#blobs) {
-      if (blobReads === undefined) refuse(blob);
+      if (blobReads === undefined) throwUnserializable(blob);
       const read = blob.arrayBuffer().then((contents) => {
         if (contents.byteLength !== byteLength) {
           throw new TypeError("The blob changed size while it was read");
@@ -64,7 +64,7 @@ class V8Writer {
       case "object":
         return value === null ? this.#tag(TAG.null) : this.#object(value);
       default:
-        refuse(value);
+        throwUnserializable(value);
     }
   }
 
@@ -148,7 +148,7 @@ class V8Writer {
     else if (is(value, String, "String")) {
       this.#tag(TAG.stringObject);
       this.#string(value.valueOf());
-    } else if (isOpaque(value)) refuse(value);
+    } else if (isOpaque(value)) throwUnserializable(value);
     else this.#record(value);
   }
 
@@ -200,7 +200,8 @@ class V8Writer {
   }
 
   #view(value: ArrayBufferView): void {
-    const [letter] = [...VIEW_KINDS].find(([, { make }]) => is(value, make, make.name)) ?? refuse(value);
+    const [letter] = [...VIEW_KINDS].find(([, { make }]) => is(value, make, make.name)) ??
+      throwUnserializable(value);
     // A Buffer is a slice of a pool that holds unrelated data.
     const { buffer, byteOffset, byteLength } = "readUInt8" in value
       ? new Uint8Array(new Uint8Array(value.buffer, value.byteOffset, value.byteLength))
@@ -246,7 +247,7 @@ function is<T>(value: unknown, { prototype }: { readonly prototype: T }, tag: st
     Object.prototype.toString.call(value) === `[object ${tag}]`;
 }
 
-function refuse(value: unknown): never {
+function throwUnserializable(value: unknown): never {
   throw new TypeError(`Value is not serializable: it contains ${nameOf(value)}`);
 }
 

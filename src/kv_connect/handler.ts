@@ -44,21 +44,21 @@ export function createKvHandler(
   checkNames("the options of the handler", options, HANDLER_NAMES);
   checkMethods("client", client, ["transaction", "snapshot"]);
   const { prefix = DEFAULT_PREFIX } = options;
-  const plan: Plan = {
+  const context: HandlerContext = {
     store: new KvStore(client, prefix),
     tokens: tokensOf(options.accessToken),
     databaseId: databaseIdOf(client.clusterId, toBytes(prefix)),
   };
   return async (request) => {
     try {
-      return await answer(plan, request);
+      return await handle(context, request);
     } catch (error) {
-      if (error instanceof Refusal) return error.response();
+      if (error instanceof HttpError) return error.response();
       if (error instanceof TypeError || error instanceof RangeError) return textResponse(400, error.message);
       internalsOf(client).warn("A KV Connect request failed", error);
       if (!TikvError.is(error)) throw error;
       // Clients retry a 503, so an undetermined write must get a 400.
-      return textResponse(FINAL.has(error.kind) ? 400 : 503, error.message);
+      return textResponse(NOT_RETRYABLE.has(error.kind) ? 400 : 503, error.message);
     }
   };
 }
@@ -73,20 +73,20 @@ export function createKvGuard(
       authorize(tokens, head);
       return undefined;
     } catch (error) {
-      if (error instanceof Refusal) return error.response();
+      if (error instanceof HttpError) return error.response();
       throw error;
     }
   };
 }
 
-interface Plan {
+interface HandlerContext {
   readonly store: KvStore;
   readonly tokens: readonly Uint8Array[];
   readonly databaseId: string;
 }
 
 /** An error that becomes an HTTP error response. */
-class Refusal extends Error {
+class HttpError extends Error {
   readonly status: number;
 
   constructor(status: number, message: string) {
@@ -99,35 +99,35 @@ class Refusal extends Error {
   }
 }
 
-async function answer(plan: Plan, request: Request): Promise<Response> {
+async function handle(context: HandlerContext, request: Request): Promise<Response> {
   const { pathname } = new URL(request.url);
   const method = new RegExp(`${DATA_PATH}/(\\w+)$`).exec(pathname)?.[1];
-  const token = authorize(plan.tokens, request);
-  if (method === undefined) return await metadata(plan, { request, pathname, token });
+  const token = authorize(context.tokens, request);
+  if (method === undefined) return await metadata(context, { request, pathname, token });
   const version = request.headers.get("x-denokv-version");
   if (version !== "2" && version !== "3") {
-    throw new Refusal(400, `Unsupported protocol version "${version}": expected 2 or 3`);
+    throw new HttpError(400, `Unsupported protocol version "${version}": expected 2 or 3`);
   }
   const databaseId = request.headers.get("x-denokv-database-id");
-  if (databaseId !== plan.databaseId) {
-    throw new Refusal(400, `Unknown database "${databaseId}": this server has "${plan.databaseId}"`);
+  if (databaseId !== context.databaseId) {
+    throw new HttpError(400, `Unknown database "${databaseId}": this server has "${context.databaseId}"`);
   }
   const body = await bodyOf(request);
   switch (method) {
     case "snapshot_read": {
-      return protobufResponse(writeSnapshotReadOutput(await plan.store.read(readSnapshotRead(body))));
+      return protobufResponse(writeSnapshotReadOutput(await context.store.read(readSnapshotRead(body))));
     }
     case "atomic_write": {
       const { messages, ...write } = readAtomicWrite(body);
       if (messages > 0) {
-        throw new Refusal(400, "Queues are not supported over KV Connect: the protocol cannot dequeue");
+        throw new HttpError(400, "Queues are not supported over KV Connect: the protocol cannot dequeue");
       }
-      return protobufResponse(writeAtomicWriteOutput(await plan.store.write(write)));
+      return protobufResponse(writeAtomicWriteOutput(await context.store.write(write)));
     }
     case "watch":
-      return watch(plan, readWatch(body), request.signal);
+      return watch(context, readWatch(body), request.signal);
     default:
-      throw new Refusal(404, `Unknown method "${method}"`);
+      throw new HttpError(404, `Unknown method "${method}"`);
   }
 }
 
@@ -137,21 +137,21 @@ function authorize(
   { method, headers }: Pick<Request, "method" | "headers">,
 ): string {
   if (method !== "POST") {
-    throw new Refusal(404, "Not found: KV Connect uses POST only");
+    throw new HttpError(404, "Not found: KV Connect uses POST only");
   }
-  const shown = /^bearer (.+)$/i.exec(headers.get("authorization") ?? "")?.[1];
-  if (shown === undefined) {
-    throw new Refusal(401, 'Missing access token: expected "authorization: Bearer" and a token');
+  const presented = /^bearer (.+)$/i.exec(headers.get("authorization") ?? "")?.[1];
+  if (presented === undefined) {
+    throw new HttpError(401, 'Missing access token: expected "authorization: Bearer" and a token');
   }
-  const bytes = utf8Encode(shown.toWellFormed());
+  const bytes = utf8Encode(presented.toWellFormed());
   // Compare every token in constant time, to avoid a timing side channel.
-  if (tokens.map((token) => isSame(token, bytes)).includes(true)) return shown;
-  throw new Refusal(401, "Invalid access token");
+  if (tokens.map((token) => constantTimeEqual(token, bytes)).includes(true)) return presented;
+  throw new HttpError(401, "Invalid access token");
 }
 
-function isSame(token: Uint8Array, shown: Uint8Array): boolean {
-  let difference = token.length ^ shown.length;
-  for (const [i, byte] of token.entries()) difference |= byte ^ (shown[i] ?? 0);
+function constantTimeEqual(token: Uint8Array, presented: Uint8Array): boolean {
+  let difference = token.length ^ presented.length;
+  for (const [i, byte] of token.entries()) difference |= byte ^ (presented[i] ?? 0);
   return difference === 0;
 }
 
@@ -162,8 +162,8 @@ async function bodyOf(request: Request): Promise<Uint8Array> {
   // Leaving the loop early cancels the stream.
   for await (const part of request.body ?? []) {
     length += part.length;
-    if (length > MOST_BODY_BYTES) {
-      throw new Refusal(413, `Request body too large: expected at most ${MOST_BODY_BYTES} bytes`);
+    if (length > MAX_BODY_BYTES) {
+      throw new HttpError(413, `Request body too large: expected at most ${MAX_BODY_BYTES} bytes`);
     }
     parts.push(part);
   }
@@ -172,7 +172,7 @@ async function bodyOf(request: Request): Promise<Uint8Array> {
 
 /** Handles the metadata exchange, which returns the data endpoint and its expiry time. */
 async function metadata(
-  { databaseId }: Plan,
+  { databaseId }: HandlerContext,
   { request, pathname, token }: {
     readonly request: Request;
     readonly pathname: string;
@@ -180,13 +180,13 @@ async function metadata(
   },
 ): Promise<Response> {
   const type = request.headers.get("content-type") ?? "";
-  if (!type.startsWith("application/json")) throw new Refusal(404, `Not found: "${pathname}"`);
-  const wanted = supportedVersions(utf8Decode(await bodyOf(request)));
-  const version = [3, 2].find((one) => wanted.includes(one));
+  if (!type.startsWith("application/json")) throw new HttpError(404, `Not found: "${pathname}"`);
+  const supported = supportedVersions(utf8Decode(await bodyOf(request)));
+  const version = [3, 2].find((one) => supported.includes(one));
   if (version === undefined) {
-    throw new Refusal(
+    throw new HttpError(
       400,
-      `No common protocol version: the client supports ${wanted.join() || "none"}, expected 2 or 3`,
+      `No common protocol version: the client supports ${supported.join() || "none"}, expected 2 or 3`,
     );
   }
   const body = JSON.stringify({
@@ -213,7 +213,7 @@ function supportedVersions(text: string): readonly unknown[] {
 }
 
 /** Streams the states of the keys, with empty keepalive frames while idle. */
-function watch({ store }: Plan, keys: readonly Uint8Array[], signal: AbortSignal): Response {
+function watch({ store }: HandlerContext, keys: readonly Uint8Array[], signal: AbortSignal): Response {
   checkWatch(keys);
   const end = new AbortController();
   const states = statesOf(store, keys, AbortSignal.any([signal, end.signal]));
@@ -223,7 +223,7 @@ function watch({ store }: Plan, keys: readonly Uint8Array[], signal: AbortSignal
     pull: async (controller) => {
       next ??= states.next();
       const quiet = Promise.withResolvers<undefined>();
-      const timer = alive.timer(ALIVE_MS, () => quiet.resolve(undefined));
+      const timer = alive.timer(KEEPALIVE_MS, () => quiet.resolve(undefined));
       const state = await Promise.race([next, quiet.promise]).finally(() => timer.cancel());
       if (state === undefined) return controller.enqueue(frame(new Uint8Array(0)));
       next = undefined;
@@ -275,12 +275,12 @@ function databaseIdOf(clusterId: bigint, prefix: Uint8Array): string {
 }
 
 /** The largest write is 800 KiB plus protobuf overhead. */
-export const MOST_BODY_BYTES: number = 2 * 1024 * 1024;
+export const MAX_BODY_BYTES: number = 2 * 1024 * 1024;
 const DATA_PATH = "/v2";
 const METADATA_MS = 86_400_000;
-const ALIVE_MS = 5_000;
+const KEEPALIVE_MS = 5_000;
 /** Errors after which the same request would fail again, or must not be sent again. */
-const FINAL: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
+const NOT_RETRYABLE: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "undetermined",
   "misuse",
   "unsupported",

@@ -97,7 +97,7 @@ function mutationOf(mutation: wire.Mutation): Mutation {
   if (name === undefined || value === undefined) {
     throw new RangeError(`Invalid mutation of type ${type}${value === undefined ? " without a value" : ""}`);
   }
-  if (name !== "set") return { type: name, key, value, least: sumMin, most: sumMax, isClamped: sumClamp };
+  if (name !== "set") return { type: name, key, value, min: sumMin, max: sumMax, isClamped: sumClamp };
   if (expireAtMs < -1n) throw new RangeError(`Invalid expiry time ${expireAtMs}`);
   const expiry = expireAtMs > 0n ? { expiresAtMs: Number(expireAtMs) } : undefined;
   return { type: name, key, value, expiry, isStamped: type !== wire.MutationType.M_SET };

@@ -9,7 +9,7 @@ import { KvStore } from "../kv/store.ts";
 import * as schema from "../config/schema.ts";
 import type { ListenTlsOptions } from "../server/server.ts";
 import { listenWeb } from "../server/web_server.ts";
-import { createKvGuard, createKvHandler, type KvHandlerOptions, MOST_BODY_BYTES } from "./handler.ts";
+import { createKvGuard, createKvHandler, type KvHandlerOptions, MAX_BODY_BYTES } from "./handler.ts";
 
 /** Options of {@linkcode serveKv}. */
 export interface ServeKvOptions extends KvHandlerOptions {
@@ -65,11 +65,13 @@ export async function serveKv(client: Client, options: ServeKvOptions): Promise<
     host,
     port,
     tls,
-    maxBodyBytes: MOST_BODY_BYTES,
+    maxBodyBytes: MAX_BODY_BYTES,
     refuse: (head) => {
-      const refusal = guard(head);
-      if (refusal?.status === 401) warn("Refused a KV Connect request: its access token is missing or wrong");
-      return refusal;
+      const rejection = guard(head);
+      if (rejection?.status === 401) {
+        warn("Refused a KV Connect request: its access token is missing or wrong");
+      }
+      return rejection;
     },
   });
   const { entries } = new KvStore(client, handling.prefix ?? DEFAULT_PREFIX);

@@ -12,8 +12,8 @@ import type { Entry } from "../types.ts";
 export class Dependencies {
   readonly reads: Reads;
   readonly #ts: bigint;
-  readonly #keys = new KeyMap<Check[]>();
-  readonly #ranges = new RangeIndex<KeyRange & { readonly isChangedBy: Check }>();
+  readonly #keys = new KeyMap<RowCheck[]>();
+  readonly #ranges = new RangeIndex<KeyRange & { readonly isChangedBy: RowCheck }>();
 
   constructor(reads: Reads, ts: bigint) {
     this.reads = reads;
@@ -23,7 +23,7 @@ export class Dependencies {
     }
     for (const { range, rows, scan: { isKeysOnly } } of reads.ranges) {
       let entries: Entry[] | undefined;
-      const isChangedBy: Check = (row) => {
+      const isChangedBy: RowCheck = (row) => {
         entries ??= rows.unpack();
         const next = entries[countBefore(entries, row.key)];
         const exists = next !== undefined && equalBytes(next.key, row.key);
@@ -32,7 +32,7 @@ export class Dependencies {
       this.#ranges.add({ ...range, isChangedBy });
     }
     // A row without an old value may have had an empty one, so every delete counts.
-    const changesCount: Check = ({ value, oldValue }) => value === undefined || oldValue === undefined;
+    const changesCount: RowCheck = ({ value, oldValue }) => value === undefined || oldValue === undefined;
     for (const { range } of reads.counts) this.#ranges.add({ ...range, isChangedBy: changesCount });
   }
 
@@ -44,7 +44,7 @@ export class Dependencies {
   }
 }
 
-type Check = (row: RowChange) => boolean;
+type RowCheck = (row: RowChange) => boolean;
 
 /** A read without a value has observed only whether the key exists. */
 function differs(

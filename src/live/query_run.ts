@@ -131,17 +131,17 @@ class GuardedSource implements ByteSource {
 
   #checkKey(key: Uint8Array): Uint8Array {
     if (this.#ranges.some((range) => contains(range, key))) return key;
-    return this.#refuse(`key ${shortKey(key, this.#revealKeys)}`);
+    return this.#reject(`key ${shortKey(key, this.#revealKeys)}`);
   }
 
   #checkRange(inner: KeyRange): void {
     if (this.#ranges.some((range) => covers(range, inner))) return;
-    this.#refuse(
+    this.#reject(
       `from ${shortKey(inner.start, this.#revealKeys)} to ${shortKey(inner.end, this.#revealKeys)}`,
     );
   }
 
-  #refuse(what: string): never {
+  #reject(what: string): never {
     return this.#fail(
       new RangeError(
         `Cannot read ${what}: it is outside the range of the live query. ` +

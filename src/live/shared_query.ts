@@ -71,7 +71,7 @@ export class SharedQuery<T> {
   subscribe(signal: AbortSignal | undefined): Source<LiveResult<T>> {
     const pause = new Pause(this.#clock);
     this.#subscribers.add(pause);
-    let given: LiveResult<T> | undefined;
+    let delivered: LiveResult<T> | undefined;
     const close = async (): Promise<void> => {
       stopListening?.();
       this.#subscribers.delete(pause);
@@ -86,7 +86,7 @@ export class SharedQuery<T> {
         signal?.throwIfAborted();
         if (this.#failure !== undefined) throw this.#failure.error;
         if (!this.#subscribers.has(pause)) throw closedError();
-        if (this.#result !== undefined && this.#result !== given) return given = this.#result;
+        if (this.#result !== undefined && this.#result !== delivered) return delivered = this.#result;
         await pause.wait(Infinity);
       }
     };
@@ -100,7 +100,7 @@ export class SharedQuery<T> {
   async #follow(): Promise<void> {
     const { signal } = this.#ended;
     const { startReader } = await this.#options.feeds();
-    const onCommit = (row: RowChange): void => this.#take(row);
+    const onCommit = (row: RowChange): void => this.#onRow(row);
     const reader = await startReader(this.ranges, { signal, canPoll: true, onCommit }, signal);
     try {
       if (reader.startTs > this.#newestTs) this.#newestTs = reader.startTs;
@@ -112,7 +112,7 @@ export class SharedQuery<T> {
     }
   }
 
-  #take(row: RowChange): void {
+  #onRow(row: RowChange): void {
     if (row.commitTs > this.#newestTs) this.#newestTs = row.commitTs;
     const pending = this.#pending;
     if (pending !== undefined) {
@@ -163,7 +163,7 @@ export class SharedQuery<T> {
     this.#dependencies = new Dependencies(reads, ts);
     this.#result = withJson({ value, ts });
     for (const subscriber of this.#subscribers) subscriber.wake();
-    for (const row of rows) this.#take(row);
+    for (const row of rows) this.#onRow(row);
     // A store can choose a commit timestamp that PD has yet to allocate.
     if (ts < newestTs) this.#requestValidation();
   }

@@ -34,7 +34,7 @@ export interface StoredLog<V extends Codec<unknown>> {
   readonly prefix: Uint8Array;
 }
 
-export interface PageRequest extends CallOptions {
+export interface LogPageRequest extends CallOptions {
   readonly after: string | undefined;
   readonly limit: number;
 }
@@ -42,10 +42,10 @@ export interface PageRequest extends CallOptions {
 /** Returns the next entries. */
 export async function readLog<V extends Codec<unknown>>(
   log: StoredLog<V>,
-  request: PageRequest,
+  request: LogPageRequest,
 ): Promise<LogEntry<ValueOut<V>>[]> {
   const { rows, trimmed } = await readPage(log, request);
-  assertKept(request.after, trimmed);
+  assertNotTrimmed(request.after, trimmed);
   return rows.map((row) => entryOf(log, row));
 }
 
@@ -72,7 +72,7 @@ export function followLog<V extends Codec<unknown>>(
           () => readPage(log, { after, limit: PAGE_ENTRIES, signal }),
         );
         if (page === undefined) continue;
-        assertKept(after, page.trimmed);
+        assertNotTrimmed(after, page.trimmed);
         isAtEnd = page.rows.length < PAGE_ENTRIES;
         rest = page.rows.reverse();
         after = rest[0] === undefined ? after ?? page.trimmed : positionOf(rest[0].key);
@@ -105,7 +105,7 @@ export async function trimLog<V extends Codec<unknown>>(
 
 async function readPage<V extends Codec<unknown>>(
   { client, prefix }: StoredLog<V>,
-  { after, limit, signal, timeoutMs }: PageRequest,
+  { after, limit, signal, timeoutMs }: LogPageRequest,
 ): Promise<{ readonly rows: Entry[]; readonly trimmed: string }> {
   const view = (await client.snapshot({ signal, timeoutMs })).sub(prefix);
   const trimmed = await readTrimmed(view);
@@ -120,7 +120,7 @@ export async function readTrimmed(view: Reader): Promise<string> {
   return stored === undefined ? FIRST_POSITION : hex(stored);
 }
 
-function assertKept(after: string | undefined, trimmed: string): void {
+function assertNotTrimmed(after: string | undefined, trimmed: string): void {
   if (after === undefined || after >= trimmed) return;
   throw new SnapshotTooOldError(`Cannot read the log after ${after}: it was trimmed through ${trimmed}`, {
     ts: timestampAt(after),

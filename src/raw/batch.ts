@@ -30,7 +30,7 @@ export async function getValues(
   await sendItems(routing, {
     ...YOUNG,
     items: keys,
-    keyOf: same,
+    keyOf: identity,
     admits: (key) => found.add(key, undefined),
     most: KEYS_PER_REQUEST,
     request: (items) => {
@@ -86,7 +86,7 @@ export async function deleteKeys(
   const sent = new KeySet().reserve(keys.length);
   await sendItems(routing, {
     items: keys,
-    keyOf: same,
+    keyOf: identity,
     admits: (key) => sent.tryAdd(key),
     most: KEYS_PER_REQUEST,
     request: (items) =>
@@ -99,7 +99,7 @@ export async function deleteKeys(
   }, operation);
 }
 
-function same<T>(value: T): T {
+function identity<T>(value: T): T {
   return value;
 }
 

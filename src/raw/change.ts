@@ -34,7 +34,7 @@ export async function changeValue(
     const { isSwapped, previous } = await swapValue(scope, { key, expect: current, value, ttl }, operation);
     if (isSwapped) return value;
     current = previous;
-    await giveWay(scope, failures, operation);
+    await backOff(scope, failures, operation);
   }
 }
 
@@ -46,31 +46,31 @@ export async function touchValue(
 ): Promise<boolean> {
   let current = await getValue(scope, key, operation);
   for (let failures = 0; current !== undefined; failures++) {
-    const swap = { key, expect: current, value: current, ttl, command: REPEATABLE };
+    const swap = { key, expect: current, value: current, ttl, command: IDEMPOTENT_SWAP };
     const { isSwapped, previous } = await swapValue(scope, swap, operation);
     if (isSwapped) return true;
     current = previous;
-    await giveWay(scope, failures, operation);
+    await backOff(scope, failures, operation);
   }
   return false;
 }
 
 /** The first retries skip backoff: a failed swap means that another writer made progress. */
-async function giveWay(
+async function backOff(
   { session }: RawScope,
   failures: number,
   { deadline, environment }: Operation,
 ): Promise<void> {
-  if (failures < EAGER_TRIES) return;
-  const mostMs = Math.min(MOST_PAUSE_MS, 2 ** (failures - EAGER_TRIES + 1));
-  const pauseMs = environment.random.next() * mostMs;
+  if (failures < RETRIES_WITHOUT_BACKOFF) return;
+  const maxMs = Math.min(MAX_BACKOFF_MS, 2 ** (failures - RETRIES_WITHOUT_BACKOFF + 1));
+  const backoffMs = environment.random.next() * maxMs;
   await deadline.withSignal(session.closing).sleep(
-    pauseMs,
+    backoffMs,
     "update the value: every attempt conflicted with a concurrent write",
   );
 }
 
 // Swapping a value for itself is idempotent.
-const REPEATABLE = { ...COMMANDS.RawCompareAndSwap, isIdempotent: true };
-const EAGER_TRIES = 3;
-const MOST_PAUSE_MS = 64;
+const IDEMPOTENT_SWAP = { ...COMMANDS.RawCompareAndSwap, isIdempotent: true };
+const RETRIES_WITHOUT_BACKOFF = 3;
+const MAX_BACKOFF_MS = 64;

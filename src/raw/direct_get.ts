@@ -28,28 +28,28 @@ export function canGetDirectly(session: Session): boolean {
 export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   scope: RawScope,
   coding: Coding<K, V>,
-  given: KeyIn<K>,
+  inputKey: KeyIn<K>,
   options: CallOptions | undefined,
 ): Promise<ValueOut<V> | undefined> {
   const { session, session: { routing }, defaults } = scope;
   const sender = routing.sender as RegionSender;
-  const key = coding.encodeKeyBriefly(given);
+  const key = coding.encodeKeyBriefly(inputKey);
   checkCallOptions(options);
   assertKeySize(session.settings, key);
   let value: Uint8Array | undefined;
-  const turn = admit(session, NAME);
+  const permit = admit(session, NAME);
   try {
-    if (turn !== undefined) await turn;
+    if (permit !== undefined) await permit;
     const operation = begin(session, { name: NAME, options, defaults });
     try {
       const request = getRequestOf(scope, key);
       const region = routing.regions.peek(key);
-      const answer = region && sender.askLeader(region, request, operation);
+      const response = region && sender.askLeader(region, request, operation);
       let reply: RawGetReply | Stale = STALE;
-      if (region !== undefined && answer !== undefined) {
+      if (region !== undefined && response !== undefined) {
         let first: RawGetReply | undefined;
         try {
-          first = await answer;
+          first = await response;
         } catch (error) {
           reply = await sender.retry({ region, request, operation }, { error });
         }
@@ -65,5 +65,5 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
   } finally {
     session.running?.leave();
   }
-  return value === undefined ? undefined : coding.decodeValueOf(value, given);
+  return value === undefined ? undefined : coding.decodeValueOf(value, inputKey);
 }

@@ -49,24 +49,24 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return entry;
   }
 
-  entries(entries: Iterable<PutEntry<K, V>>, ttlOfAll: bigint): Encoded<BatchEntry> {
-    return encodeAll(iterable(entries, "entries"), (entry) => this.putEntry(entry, ttlOfAll), this.#clock);
+  entries(entries: Iterable<PutEntry<K, V>>, defaultTtl: bigint): Encoded<BatchEntry> {
+    return encodeAll(iterable(entries, "entries"), (entry) => this.putEntry(entry, defaultTtl), this.#clock);
   }
 
   get #clock(): Clock {
     return this.#scope.session.settings.environment.clock;
   }
 
-  putEntry(entry: PutEntry<K, V>, ttlOfAll: bigint): BatchEntry {
+  putEntry(entry: PutEntry<K, V>, defaultTtl: bigint): BatchEntry {
     if (isPair(entry)) {
       if (entry.length !== 2) {
         throw new TypeError(`Cannot write an entry of ${entry.length} items: expected [key, value]`);
       }
-      return this.#batchEntry(entry[0], entry[1], ttlOfAll);
+      return this.#batchEntry(entry[0], entry[1], defaultTtl);
     }
     checkNames("the entry", entry, ENTRY_NAMES);
     const { key, value, ttlSeconds } = entry;
-    return this.#batchEntry(key, value, checkTtl(ttlSeconds, ttlOfAll));
+    return this.#batchEntry(key, value, checkTtl(ttlSeconds, defaultTtl));
   }
 
   #batchEntry(key: KeyIn<K>, value: ValueIn<V>, ttl: bigint): BatchEntry {

@@ -53,7 +53,7 @@ class Loader<T, E extends Sized> {
   readonly #source: AsyncIterator<T> | Iterator<T>;
   readonly #failed: Promise<never>;
   #fail: (error: unknown) => void = () => {};
-  #isOver = false;
+  #isFinished = false;
   /** Whether the source's `next()` is pending. */
   #isWaiting = false;
   #entries: E[] = [];
@@ -78,14 +78,14 @@ class Loader<T, E extends Sized> {
       if (signal?.aborted) throw signal.reason;
       return await Promise.race([this.#failed, this.#pump()]);
     } catch (error) {
-      this.#isOver = true;
+      this.#isFinished = true;
       // Not awaited: the source may never settle.
-      void leave(this.#source);
+      void closeSource(this.#source);
       // Wait for the in-flight write, so that it is ordered before the caller's next write.
       await this.#writing?.catch(() => {});
       throw error;
     } finally {
-      this.#isOver = true;
+      this.#isFinished = true;
       signal?.removeEventListener("abort", onAbort);
     }
   }
@@ -93,12 +93,12 @@ class Loader<T, E extends Sized> {
   async #pump(): Promise<LoadProgress> {
     for (;;) {
       const step = this.#source.next();
-      const { done, value } = isPromise(step) ? await this.#answerOf(step) : step;
-      if (done === true || this.#isOver) break;
+      const { done, value } = isPromise(step) ? await this.#awaitNext(step) : step;
+      if (done === true || this.#isFinished) break;
       const entry = this.#load.encode(value);
       this.#entries.push(entry);
       this.#bytes += entry.key.length + entry.value.length;
-      while (this.#isFull && !this.#isOver) {
+      while (this.#isFull && !this.#isFinished) {
         this.#flush();
         // Backpressure: stop reading until the previous batch is written.
         if (this.#isFull) await this.#writing;
@@ -107,7 +107,7 @@ class Loader<T, E extends Sized> {
     while (this.#writing !== undefined || this.#entries.length > 0) {
       this.#flush();
       await this.#writing;
-      if (this.#isOver) break;
+      if (this.#isFinished) break;
     }
     return this.#written;
   }
@@ -117,7 +117,7 @@ class Loader<T, E extends Sized> {
   }
 
   /** Flushes a partial batch instead of waiting for a slow source to fill it. */
-  async #answerOf(step: Promise<IteratorResult<T>>): Promise<IteratorResult<T>> {
+  async #awaitNext(step: Promise<IteratorResult<T>>): Promise<IteratorResult<T>> {
     this.#isWaiting = true;
     this.#flush();
     try {
@@ -129,7 +129,7 @@ class Loader<T, E extends Sized> {
 
   /** Starts writing the buffered entries, unless a write is in flight. */
   #flush(): void {
-    if (this.#writing !== undefined || this.#entries.length === 0 || this.#isOver) return;
+    if (this.#writing !== undefined || this.#entries.length === 0 || this.#isFinished) return;
     const [entries, bytes] = [this.#entries, this.#bytes];
     this.#entries = [];
     this.#bytes = 0;
@@ -153,7 +153,7 @@ function iteratorOf<T>(source: AsyncIterable<T> | Iterable<T>): AsyncIterator<T>
   return Symbol.asyncIterator in source ? source[Symbol.asyncIterator]() : source[Symbol.iterator]();
 }
 
-async function leave(source: AsyncIterator<unknown> | Iterator<unknown>): Promise<void> {
+async function closeSource(source: AsyncIterator<unknown> | Iterator<unknown>): Promise<void> {
   try {
     await source.return?.();
   } catch {

@@ -29,17 +29,17 @@ export interface BatchScanOptions extends CallOptions {
 }
 
 /** Validates a TTL and returns its wire value (0 for no expiry), or the view's default. */
-export function checkTtl(ttlSeconds: number | undefined, ofView: bigint): bigint {
-  if (ttlSeconds === undefined) return ofView;
+export function checkTtl(ttlSeconds: number | undefined, defaultTtl: bigint): bigint {
+  if (ttlSeconds === undefined) return defaultTtl;
   if (ttlSeconds === Infinity) return 0n;
   return BigInt(checkNumber("ttlSeconds", ttlSeconds, TTL_RULE));
 }
 
 /** Validates the options and returns the TTL. */
-export function checkPutOptions(options: PutOptions | undefined, ofView: bigint): bigint {
-  if (options === undefined) return ofView;
+export function checkPutOptions(options: PutOptions | undefined, defaultTtl: bigint): bigint {
+  if (options === undefined) return defaultTtl;
   checkCallOptions(options, PUT_NAMES);
-  return checkTtl(options.ttlSeconds, ofView);
+  return checkTtl(options.ttlSeconds, defaultTtl);
 }
 
 export function checkBatchScanOptions(options: BatchScanOptions): CheckedScan {

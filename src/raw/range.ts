@@ -83,7 +83,7 @@ export interface PluginReply {
 }
 
 /** Sends one RawCoprocessor request per region. */
-export async function askPlugin(
+export async function callPlugin(
   scope: RawScope,
   { plugin, version, ranges, dataOf }: PluginRequest,
   operation: Operation,
@@ -91,17 +91,17 @@ export async function askPlugin(
   const { routing } = scope.session;
   const { sender, concurrency } = routing;
   const replies: PluginReply[] = [];
-  const all: RangesPart = { region: undefined, ranges };
-  await runParts([all], async (part, ofPart) => {
-    if (part.region === undefined) return await groupByRegion(part.ranges, routing, ofPart);
+  const all: RangeBatch = { region: undefined, ranges };
+  await runParts([all], async (part, batchOperation) => {
+    if (part.region === undefined) return await groupByRegion(part.ranges, routing, batchOperation);
     const request = sender.request(COMMANDS.RawCoprocessor, {
       coprName: plugin,
       coprVersionReq: version,
       ranges: part.ranges.map(({ start, end }) => ({ startKey: start, endKey: end })),
       data: dataOf(part.ranges),
     });
-    const reply = await sender.send(part.region, request, ofPart);
-    if (reply === STALE) return await groupByRegion(part.ranges, routing, ofPart);
+    const reply = await sender.send(part.region, request, batchOperation);
+    if (reply === STALE) return await groupByRegion(part.ranges, routing, batchOperation);
     assertNoError("RawCoprocessor", reply.error);
     replies.push(copyTree({ ranges: part.ranges, data: reply.data }));
     return undefined;
@@ -109,7 +109,7 @@ export async function askPlugin(
   return replies.sort((a, b) => compareBytes(startOf(a), startOf(b)));
 }
 
-interface RangesPart {
+interface RangeBatch {
   /** Undefined until the ranges are grouped by region. */
   readonly region: Region | undefined;
   readonly ranges: readonly KeyRange[];
@@ -119,7 +119,7 @@ async function groupByRegion(
   ranges: readonly KeyRange[],
   { regions }: Routing,
   operation: Operation,
-): Promise<RangesPart[]> {
+): Promise<RangeBatch[]> {
   const groups = new Map<Region | undefined, KeyRange[]>();
   for (const range of ranges) {
     for (const part of await shardRange(range, regions, operation)) {

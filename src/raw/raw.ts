@@ -25,7 +25,7 @@ import { changeValue, touchValue } from "./change.ts";
 import { ViewEncoder } from "./encode.ts";
 import { checkPutOptions, checkTtl, type PutOptions } from "./options.ts";
 import { swapValue } from "./point.ts";
-import { askPlugin } from "./range.ts";
+import { callPlugin } from "./range.ts";
 import { narrowScope, type RawScope, rootScope, runCall, type ViewOptions } from "./scope.ts";
 import { BaseView } from "./view.ts";
 
@@ -85,7 +85,7 @@ class PlainView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends B
       typeof fixed === "function" ? copyTree(fixed(copyTree(of))) : fixed;
     return await runCall(this.#scope, "raw.coprocessor", {
       options,
-      work: (operation) => askPlugin(this.#scope, { plugin, version, ranges, dataOf }, operation),
+      work: (operation) => callPlugin(this.#scope, { plugin, version, ranges, dataOf }, operation),
     });
   }
 }

@@ -87,8 +87,8 @@ export async function scanRanges(
   operation: Operation,
 ): Promise<Entry[][]> {
   const parts = scans.map((scan) => ({ scan, entries: [] as Entry[] }));
-  await runParts(parts, async ({ scan, entries }, ofPart) => {
-    const calls = pageCallsWithin(scope.session, ofPart);
+  await runParts(parts, async ({ scan, entries }, rangeOperation) => {
+    const calls = pageCallsWithin(scope.session, rangeOperation);
     for await (const page of scanPages(scan, loaderOf(scope, scan), calls)) entries.push(...page);
     return undefined;
   }, { operation, concurrency: scope.session.routing.concurrency });

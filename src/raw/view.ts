@@ -113,7 +113,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   async deleteRange(range: ViewRange<K>, options?: CallOptions): Promise<void> {
     checkCallOptions(options);
-    refuseUndefinedBounds(range);
+    rejectUndefinedBounds(range);
     const encoded = this.#coding.encodeRange(range);
     await runCall(this.#scope, "raw.deleteRange", {
       options,
@@ -187,7 +187,7 @@ function sourceOf<T>(entries: AsyncIterable<T> | Iterable<T>): AsyncIterable<T> 
 
 // An explicitly undefined bound is probably an unset variable. Treating it as unbounded would delete more
 // than intended.
-function refuseUndefinedBounds(range: object): void {
+function rejectUndefinedBounds(range: object): void {
   for (const [name, bound] of Object.entries(range)) {
     if (bound === undefined) {
       throw new TypeError(`Cannot delete a range whose "${name}" is undefined: leave it out for no bound`);

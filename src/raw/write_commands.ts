@@ -15,7 +15,7 @@ export type WriteCommands = Pick<
  * a concurrent compare-and-swap, so the write is undetermined instead.
  */
 export function writeCommandsOf(scope: RawScope): WriteCommands {
-  return scope.isAtomic ? ONCE : RETRIED;
+  return scope.isAtomic ? NOT_RETRIED : RETRIED;
 }
 
 const RETRIED: WriteCommands = {
@@ -26,6 +26,6 @@ const RETRIED: WriteCommands = {
   RawDeleteRange: COMMANDS.RawDeleteRange,
 };
 
-const ONCE = Object.fromEntries(
+const NOT_RETRIED = Object.fromEntries(
   Object.entries(RETRIED).map(([name, command]) => [name, { ...command, isIdempotent: false }]),
 ) as WriteCommands;

@@ -24,10 +24,10 @@ import { runTransaction } from "./retry.ts";
 import { transactionReads } from "./snapshot/snapshot_options.ts";
 import { fateOf } from "./locks/txn_status.ts";
 import { type SnapshotParts, SnapshotReads } from "./snapshot/snapshot_reads.ts";
-import { faceOf } from "./transaction/view.ts";
+import { createTransactionView } from "./transaction/view.ts";
 import type { Transaction } from "./transaction/api.ts";
 import { TransactionCore } from "./transaction/core.ts";
-import { whyUnfinished } from "./transaction/unfinished.ts";
+import { describeUnfinished } from "./transaction/unfinished.ts";
 import type { TxnSession } from "./session.ts";
 
 export type { TransactionOptions };
@@ -67,7 +67,7 @@ export class Transactions {
     );
     const handle = {};
     core.endAfter(handle);
-    return faceOf(core, handle);
+    return createTransactionView(core, handle);
   }
 
   /** Runs a body until its transaction is committed. */
@@ -121,10 +121,10 @@ export class Transactions {
             );
             return {
               ...YOUNG,
-              handle: faceOf(core),
+              handle: createTransactionView(core),
               isUndone: () => core.isUndone,
               whyUnfinished: () =>
-                whyUnfinished({
+                describeUnfinished({
                   startTs: core.txn.startTs,
                   waits: this.#parts.locks.waits.list(),
                   calls: core.callNames,

@@ -155,7 +155,7 @@ export const OWN: readonly KnownBug[] = [
     from: "38872f0",
     changes: [{
       file: "src/txn/transaction/reads.ts",
-      text: "return moment === undefined || lock.forUpdateTs > moment;",
+      text: "return readTs === undefined || lock.forUpdateTs > readTs;",
       by: "return false;",
     }],
     caughtBy: {

@@ -88,7 +88,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "room for one more",
     file: "src/txn/buffer/entry_store.ts",
-    code: "const numbers = new Int32Array(old.count + 1);",
+    code: "const ids = new Int32Array(old.count + 1);",
     change: "1 → 2",
   },
   {
@@ -172,7 +172,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "an estimate of memory, by one byte",
     file: "src/txn/buffer/entry_store.ts",
-    code: "#wasteBytes = 0;",
+    code: "#garbageBytes = 0;",
     change: "0 → 1",
   },
   {
@@ -293,8 +293,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "when is tidied up",
     file: "src/txn/buffer/entry_store.ts",
-    code: "return this.#wasteBytes > WASTE_BYTES && this.#wasteBytes * 2 > this.capacityBytes;",
+    code: "return this.#garbageBytes > MIN_GARBAGE_BYTES && this.#garbageBytes * 2 > this.capacityBytes;",
     change:
-      "this.#wasteBytes > WASTE_BYTES && this.# …  * 2 > this.capacityBytes → this.#wasteBytes > WASTE_BYTES || this.# …  * 2 > this.capacityBytes",
+      "this.#garbageBytes > MIN_GARBAGE_BYTES && this.# …  * 2 > this.capacityBytes → this.#garbageBytes > MIN_GARBAGE_BYTES || this.# …  * 2 > this.capacityBytes",
   },
 ];

@@ -6,7 +6,7 @@ import { TikvError } from "../../errors.ts";
 import { assertFits, type BufferLimits, toBufferLimits } from "./buffer_limits.ts";
 import { BufferSnapshot } from "./buffer_snapshot.ts";
 import { type EntryStates, NO_VALUE } from "./entry_states.ts";
-import { EntryStore } from "./entry_store.ts";
+import { BufferStore } from "./entry_store.ts";
 import {
   applyFlagChanges,
   type FlagChange,
@@ -19,7 +19,7 @@ import {
   type BufferEntry,
   type BufferView,
   type BufferWalkOptions,
-  copyOf,
+  copyWrite,
   type PendingWrite,
   pendingWriteOf,
 } from "./pending_write.ts";
@@ -51,7 +51,7 @@ export class WriteBuffer implements BufferView {
   readonly #limits: Readonly<Record<keyof BufferLimits, number>>;
   readonly #advice: string | undefined;
   readonly #onMemoryChange: ((memoryBytes: number) => void) | undefined;
-  #store: EntryStore = new EntryStore();
+  #store: BufferStore = new BufferStore();
   #log: UndoLog = this.#newLog();
   #keyCount = 0;
   #lockOnlyCount = 0;
@@ -109,15 +109,15 @@ export class WriteBuffer implements BufferView {
   /** Returns a copy of a key's pending write, or undefined if the key is not buffered. */
   get(key: Uint8Array): PendingWrite | undefined {
     this.#assertValues("read a value");
-    const number = this.#store.find(key);
-    if (number === 0 || !this.#store.states.isPresent(number)) return undefined;
-    return copyOf(pendingWriteOf(this.#store, this.#store.states, number));
+    const id = this.#store.find(key);
+    if (id === 0 || !this.#store.states.isPresent(id)) return undefined;
+    return copyWrite(pendingWriteOf(this.#store, this.#store.states, id));
   }
 
   flags(key: Uint8Array): KeyFlags | undefined {
     const { states } = this.#store;
-    const number = this.#store.find(key);
-    return number === 0 || !states.isPresent(number) ? undefined : states.flags(number);
+    const id = this.#store.find(key);
+    return id === 0 || !states.isPresent(id) ? undefined : states.flags(id);
   }
 
   /**
@@ -140,7 +140,7 @@ export class WriteBuffer implements BufferView {
 
   /** Adds a stamped write, without copying its bytes. */
   putStamped(write: StampedWrite): void {
-    this.#assertFree("write");
+    this.#assertNotHeld("write");
     this.#assertValues("write a value");
     const keyBytes = write.prefix.length + STAMP_BYTES;
     this.#assertFits({ length: keyBytes }, undefined, write.value.length);
@@ -158,29 +158,29 @@ export class WriteBuffer implements BufferView {
    * request to check that the key fits the limits.
    */
   updateFlags(key: Uint8Array, changes: readonly FlagChange[]): void {
-    this.#assertFree("change flags");
+    this.#assertNotHeld("change flags");
     const { states } = this.#store;
-    let number = this.#store.find(key);
-    const isKnown = number !== 0 && states.isPresent(number);
-    if (!isKnown) this.#assertFits(key, undefined, 0);
-    const flags = applyFlagChanges(isKnown ? states.flags(number) : 0, changes);
-    if (!isKnown && flags === 0) return;
-    if (number === 0) number = this.#store.add(key);
-    this.#log.note(number);
-    this.#discount(number);
-    this.#count(number, flags);
+    let id = this.#store.find(key);
+    const isPresent = id !== 0 && states.isPresent(id);
+    if (!isPresent) this.#assertFits(key, undefined, 0);
+    const flags = applyFlagChanges(isPresent ? states.flags(id) : 0, changes);
+    if (!isPresent && flags === 0) return;
+    if (id === 0) id = this.#store.add(key);
+    this.#log.save(id);
+    this.#subtractEntry(id);
+    this.#addEntry(id, flags);
     this.#afterChange(flags);
   }
 
   /** Opens a stage, whose writes can be undone together, and returns its handle. */
   stage(): number {
-    this.#assertFree("open a stage");
+    this.#assertNotHeld("open a stage");
     return this.#log.stage();
   }
 
   /** Closes a stage and keeps its writes. Throws `misuse` unless it is the innermost stage. */
   release(handle: number): void {
-    this.#assertFree("release a stage");
+    this.#assertNotHeld("release a stage");
     const hasChanges = this.#log.release(handle);
     if (hasChanges && this.depth === 0) this.#isDirty = true;
   }
@@ -193,14 +193,14 @@ export class WriteBuffer implements BufferView {
    * stage is open.
    */
   cleanup(handle: number): void {
-    this.#assertFree("clean up a stage");
+    this.#assertNotHeld("clean up a stage");
     this.#log.cleanup(handle);
-    this.#reclaim();
+    this.#compact();
   }
 
   /** Creates a checkpoint for {@linkcode WriteBuffer.revert}. */
   checkpoint(): BufferCheckpoint {
-    this.#assertFree("make a checkpoint");
+    this.#assertNotHeld("make a checkpoint");
     return this.#log.checkpoint();
   }
 
@@ -210,9 +210,9 @@ export class WriteBuffer implements BufferView {
    * stage is still open.
    */
   revert(checkpoint: BufferCheckpoint): void {
-    this.#assertFree("revert to the checkpoint");
+    this.#assertNotHeld("revert to the checkpoint");
     this.#log.revert(checkpoint);
-    this.#reclaim();
+    this.#compact();
   }
 
   /**
@@ -226,11 +226,11 @@ export class WriteBuffer implements BufferView {
     const store = this.#store;
     const { states } = store;
     const hasLockOnly = options.lockOnly === true;
-    for (const number of store.walk(range, options.reverse === true)) {
+    for (const id of store.walk(range, options.reverse === true)) {
       this.#assertValues("read a value");
-      if (states.length(number) === NO_VALUE && !(hasLockOnly && states.isPresent(number))) continue;
-      const write = pendingWriteOf(store, states, number);
-      yield { key: store.key(number), flags: states.flags(number), write };
+      if (states.length(id) === NO_VALUE && !(hasLockOnly && states.isPresent(id))) continue;
+      const write = pendingWriteOf(store, states, id);
+      yield { key: store.key(id), flags: states.flags(id), write };
     }
   }
 
@@ -249,10 +249,10 @@ export class WriteBuffer implements BufferView {
       throw new TikvError("misuse", `Cannot list the changes of stage ${handle}: it is not open`);
     }
     const store = this.#store;
-    for (const number of this.#log.changedSince(position)) {
-      if (store.states.length(number) === NO_VALUE) continue;
-      const write = pendingWriteOf(store, store.states, number);
-      yield { key: store.key(number), flags: store.states.flags(number), write };
+    for (const id of this.#log.changedSince(position)) {
+      if (store.states.length(id) === NO_VALUE) continue;
+      const write = pendingWriteOf(store, store.states, id);
+      yield { key: store.key(id), flags: store.states.flags(id), write };
     }
   }
 
@@ -261,8 +261,8 @@ export class WriteBuffer implements BufferView {
     this.#assertValues("read a value");
     const found = this.#store.find(key);
     if (found === 0) return;
-    for (const { states, number } of this.#log.history(found)) {
-      if (states.length(number) !== NO_VALUE) yield pendingWriteOf(this.#store, states, number);
+    for (const { states, id } of this.#log.history(found)) {
+      if (states.length(id) !== NO_VALUE) yield pendingWriteOf(this.#store, states, id);
     }
   }
 
@@ -282,7 +282,7 @@ export class WriteBuffer implements BufferView {
    * to a later write. The dirty flag stays set. Throws `misuse` if a stage is open.
    */
   take(): WriteBuffer {
-    this.#assertFree("flush the writes");
+    this.#assertNotHeld("flush the writes");
     if (this.depth > 0) {
       throw new TikvError("misuse", "Cannot flush the writes: an open statement could still roll them back");
     }
@@ -293,10 +293,10 @@ export class WriteBuffer implements BufferView {
     taken.#lockOnlyCount = this.#lockOnlyCount;
     taken.#sizeBytes = this.#sizeBytes;
     taken.#isDirty = this.#isDirty;
-    this.#store = new EntryStore();
+    this.#store = new BufferStore();
     this.#log = this.#newLog();
     this.#keyCount = this.#lockOnlyCount = this.#sizeBytes = 0;
-    if (taken.#lockOnlyCount > 0) this.#takeBack(taken);
+    if (taken.#lockOnlyCount > 0) this.#retainLockOnly(taken);
     return taken;
   }
 
@@ -306,19 +306,19 @@ export class WriteBuffer implements BufferView {
     this.#store.discardValues();
     const { stamped } = this.#log;
     stamped.forEach((write, index) => stamped[index] = { ...write, value: EMPTY });
-    this.#tellMemory();
+    this.#reportMemory();
   }
 
   get #stampedBytes(): number {
     return this.#log.stamped.at(-1)?.totalBytes ?? 0;
   }
 
-  #takeBack(taken: WriteBuffer): void {
+  #retainLockOnly(taken: WriteBuffer): void {
     for (const { key, flags, write } of taken.entries(ALL_KEYS, { lockOnly: true })) {
       if (write.kind !== "lock-only") continue;
-      taken.#discount(taken.#store.find(key));
+      taken.#subtractEntry(taken.#store.find(key));
       this.#store.find(key);
-      this.#count(this.#store.add(key), flags);
+      this.#addEntry(this.#store.add(key), flags);
     }
   }
 
@@ -327,71 +327,71 @@ export class WriteBuffer implements BufferView {
   }
 
   #write(key: Uint8Array, value: Uint8Array | undefined, changes: readonly FlagChange[]): void {
-    this.#assertFree("write");
+    this.#assertNotHeld("write");
     this.#assertValues("write a value");
     const store = this.#store;
     const { states } = store;
-    let number = store.find(key);
-    const isKnown = number !== 0 && states.isPresent(number);
+    let id = store.find(key);
+    const isPresent = id !== 0 && states.isPresent(id);
     const valueBytes = value === undefined ? 0 : value.length;
-    this.#assertFits(key, isKnown ? number : undefined, valueBytes);
-    if (number === 0) number = store.add(key);
-    this.#log.note(number);
-    const now = states.flags(number);
+    this.#assertFits(key, isPresent ? id : undefined, valueBytes);
+    if (id === 0) id = store.add(key);
+    this.#log.save(id);
+    const current = states.flags(id);
     // A new value clears the deferred constraint check, unless `changes` sets it again.
-    const flags = applyFlagChanges(now & ~CONSTRAINT_CHECK, changes);
-    if (!isKnown) {
+    const flags = applyFlagChanges(current & ~CONSTRAINT_CHECK, changes);
+    if (!isPresent) {
       this.#keyCount++;
       this.#sizeBytes += key.length + valueBytes;
     } else {
-      if (states.length(number) === NO_VALUE) this.#lockOnlyCount--;
-      this.#sizeBytes += valueBytes - states.valueBytes(number);
+      if (states.length(id) === NO_VALUE) this.#lockOnlyCount--;
+      this.#sizeBytes += valueBytes - states.valueBytes(id);
     }
-    store.setValue(number, value);
-    if (flags !== now) states.setFlags(number, flags);
+    store.setValue(id, value);
+    if (flags !== current) states.setFlags(id, flags);
     this.#afterChange(flags);
   }
 
   /** Subtracts an entry from the counters. Call it before modifying the entry. */
-  #discount(number: number): void {
+  #subtractEntry(id: number): void {
     const { states } = this.#store;
-    if (!states.isPresent(number)) return;
+    if (!states.isPresent(id)) return;
     this.#keyCount--;
-    if (states.length(number) === NO_VALUE) this.#lockOnlyCount--;
-    this.#sizeBytes -= this.#store.keyBytes(number) + states.valueBytes(number);
+    if (states.length(id) === NO_VALUE) this.#lockOnlyCount--;
+    this.#sizeBytes -= this.#store.keyBytes(id) + states.valueBytes(id);
   }
 
   /** Sets an entry's flags and adds it to the counters. */
-  #count(number: number, flags: KeyFlags): void {
+  #addEntry(id: number, flags: KeyFlags): void {
     const { states } = this.#store;
-    states.setFlags(number, flags);
-    if (!states.isPresent(number)) return this.#store.abandon(number);
+    states.setFlags(id, flags);
+    if (!states.isPresent(id)) return this.#store.remove(id);
     this.#keyCount++;
-    if (states.length(number) === NO_VALUE) this.#lockOnlyCount++;
-    this.#sizeBytes += this.#store.keyBytes(number) + states.valueBytes(number);
+    if (states.length(id) === NO_VALUE) this.#lockOnlyCount++;
+    this.#sizeBytes += this.#store.keyBytes(id) + states.valueBytes(id);
   }
 
-  #undo(number: number, from: EntryStates, source: number): boolean {
-    const then = from.flags(source);
+  #undo(id: number, from: EntryStates, source: number): boolean {
+    const previous = from.flags(source);
     const hadValue = from.length(source) !== NO_VALUE;
-    const flags = flagsAfterUndo(this.#store.states.flags(number), then, hadValue);
-    this.#discount(number);
-    this.#store.restore(number, from, source);
-    this.#count(number, flags);
-    return flags === then;
+    const flags = flagsAfterUndo(this.#store.states.flags(id), previous, hadValue);
+    this.#subtractEntry(id);
+    this.#store.restore(id, from, source);
+    this.#addEntry(id, flags);
+    return flags === previous;
   }
 
   #afterChange(flags: KeyFlags): void {
     if (this.depth === 0 || (flags & PERSISTENT_FLAGS) !== 0) this.#isDirty = true;
-    this.#reclaim();
+    this.#compact();
   }
 
-  #reclaim(): void {
-    if (this.#hasValues && this.#store.isWasteful) this.#store.reclaim(this.#log);
-    this.#tellMemory();
+  #compact(): void {
+    if (this.#hasValues && this.#store.canCompact) this.#store.compact(this.#log);
+    this.#reportMemory();
   }
 
-  #tellMemory(): void {
+  #reportMemory(): void {
     if (this.#onMemoryChange === undefined) return;
     const { memoryBytes } = this;
     if (memoryBytes === this.#memoryBytes) return;
@@ -399,18 +399,18 @@ export class WriteBuffer implements BufferView {
     this.#onMemoryChange(memoryBytes);
   }
 
-  #assertFits(key: Pick<Uint8Array, "length">, known: number | undefined, valueBytes: number): void {
+  #assertFits(key: Pick<Uint8Array, "length">, existingId: number | undefined, valueBytes: number): void {
     assertFits(this.#limits, {
       keyCount: this.keyCount,
       sizeBytes: this.sizeBytes,
       keyBytes: key.length,
       valueBytes,
-      replacedBytes: known === undefined ? undefined : this.#store.states.valueBytes(known),
+      replacedBytes: existingId === undefined ? undefined : this.#store.states.valueBytes(existingId),
       advice: this.#advice,
     });
   }
 
-  #assertFree(verb: string): void {
+  #assertNotHeld(verb: string): void {
     if (this.#holds === 0) return;
     throw new TikvError("misuse", `Cannot ${verb}: the writes of the transaction are being committed`);
   }

@@ -14,7 +14,7 @@ export interface BufferLimits {
 }
 
 /** The sizes of a write, and of the buffer before it. */
-export interface PlannedWrite {
+export interface WriteSizes {
   readonly keyCount: number;
   readonly sizeBytes: number;
   readonly keyBytes: number;
@@ -42,7 +42,7 @@ export function toBufferLimits(limits: BufferLimits): Readonly<Record<keyof Buff
  */
 export function assertFits(
   { maxEntryBytes, maxTotalBytes, maxKeys }: Readonly<Record<keyof BufferLimits, number>>,
-  { keyCount, sizeBytes, keyBytes, valueBytes, replacedBytes, advice }: PlannedWrite,
+  { keyCount, sizeBytes, keyBytes, valueBytes, replacedBytes, advice }: WriteSizes,
 ): void {
   if (keyBytes > MAX_KEY_BYTES) throw tooLarge("the key", keyBytes, `${MAX_KEY_BYTES} bytes`);
   const entryBytes = keyBytes + valueBytes;
@@ -62,10 +62,10 @@ export function assertFits(
   }
 }
 
-function tooLarge(what: string, seen: number, limit: string, advice?: string): TikvError<"too-large"> {
+function tooLarge(what: string, actual: number, limit: string, advice?: string): TikvError<"too-large"> {
   return new TikvError(
     "too-large",
-    `Cannot buffer the write: ${what} would have ${seen} of at most ${limit}${
+    `Cannot buffer the write: ${what} would have ${actual} of at most ${limit}${
       advice === undefined ? "" : `; ${advice}`
     }`,
   );

@@ -3,12 +3,12 @@
 import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
 import { NO_VALUE } from "./entry_states.ts";
-import type { EntryStore } from "./entry_store.ts";
+import type { BufferStore } from "./entry_store.ts";
 import {
   type BufferEntry,
   type BufferView,
   type BufferWalkOptions,
-  copyOf,
+  copyWrite,
   type PendingWrite,
   pendingWriteOf,
 } from "./pending_write.ts";
@@ -16,12 +16,12 @@ import type { UndoLog } from "./undo_log.ts";
 
 /** A write buffer as of the start of an open stage. Later writes do not affect it, even during iteration. */
 export class BufferSnapshot implements BufferView {
-  readonly #store: EntryStore;
+  readonly #store: BufferStore;
   readonly #log: UndoLog;
   readonly #handle: number;
   readonly #position: number;
 
-  constructor(store: EntryStore, log: UndoLog, handle: number) {
+  constructor(store: BufferStore, log: UndoLog, handle: number) {
     this.#store = store;
     this.#log = log;
     this.#handle = handle;
@@ -34,9 +34,9 @@ export class BufferSnapshot implements BufferView {
     this.#assertOpen();
     const found = this.#store.find(key);
     if (found === 0) return undefined;
-    const { states, number } = this.#log.asOf(found, this.#position);
-    if (states.length(number) === NO_VALUE) return undefined;
-    return copyOf(pendingWriteOf(this.#store, states, number));
+    const { states, id } = this.#log.asOf(found, this.#position);
+    if (states.length(id) === NO_VALUE) return undefined;
+    return copyWrite(pendingWriteOf(this.#store, states, id));
   }
 
   *entries(
@@ -47,10 +47,10 @@ export class BufferSnapshot implements BufferView {
     this.#assertOpen();
     for (const found of this.#store.walk(range, options.reverse === true)) {
       this.#assertOpen();
-      const { states, number } = this.#log.asOf(found, this.#position);
-      if (states.length(number) === NO_VALUE && !(hasLockOnly && states.isPresent(number))) continue;
-      const write = pendingWriteOf(this.#store, states, number);
-      yield { key: this.#store.key(found), flags: states.flags(number), write };
+      const { states, id } = this.#log.asOf(found, this.#position);
+      if (states.length(id) === NO_VALUE && !(hasLockOnly && states.isPresent(id))) continue;
+      const write = pendingWriteOf(this.#store, states, id);
+      yield { key: this.#store.key(found), flags: states.flags(id), write };
     }
   }
 

@@ -23,7 +23,7 @@ export class ByteArena {
   add(bytes: Uint8Array): number {
     const length = bytes.length;
     if (length > this.#end - this.#at || this.#open < 0) {
-      if (length >= OWN_BLOCK_BYTES) return this.#addBlock(new Uint8Array(bytes)) * BLOCK_SPAN;
+      if (length >= DEDICATED_BLOCK_BYTES) return this.#addBlock(new Uint8Array(bytes)) * BLOCK_SPAN;
       this.#openBlock(length);
     }
     const at = this.#at;
@@ -109,4 +109,4 @@ const SMALL_BLOCK_BYTES = 512;
  */
 const FIRST_BLOCK_BYTES = 64;
 // Strings of this size get a dedicated block, to limit fragmentation.
-const OWN_BLOCK_BYTES = BLOCK_SPAN >> 2;
+const DEDICATED_BLOCK_BYTES = BLOCK_SPAN >> 2;

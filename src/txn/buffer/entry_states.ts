@@ -9,7 +9,7 @@ export const NO_VALUE = 0;
 /** Sentinel value length: a tombstone. */
 export const DELETED = -1;
 /** Sentinel value length: an empty value. */
-export const EMPTY = -2;
+export const EMPTY_VALUE = -2;
 
 /**
  * The value address, value length and flags of each entry ID. Shares its rows with `KeyList` for cache
@@ -27,51 +27,51 @@ export class EntryStates {
   }
 
   /** Allocates the row of an ID. A new row has no value and no flags. */
-  reserve(number: number): void {
-    this.#rows.reserve((number + 1) * ROW_LENGTH);
+  reserve(id: number): void {
+    this.#rows.reserve((id + 1) * ROW_LENGTH);
   }
 
   /** The arena address of the value; meaningless without a value. */
-  address(number: number): number {
-    const at = number * ROW_LENGTH;
+  address(id: number): number {
+    const at = id * ROW_LENGTH;
     return this.#rows.get(at + ADDRESS_HIGH) * ADDRESS_PART + (this.#rows.get(at + ADDRESS_LOW) >>> 0);
   }
 
-  /** The value length, {@linkcode NO_VALUE}, {@linkcode EMPTY} or {@linkcode DELETED}. */
-  length(number: number): number {
-    return this.#rows.get(number * ROW_LENGTH + VALUE_LENGTH);
+  /** The value length, {@linkcode NO_VALUE}, {@linkcode EMPTY_VALUE} or {@linkcode DELETED}. */
+  length(id: number): number {
+    return this.#rows.get(id * ROW_LENGTH + VALUE_LENGTH);
   }
 
-  valueBytes(number: number): number {
-    const length = this.length(number);
+  valueBytes(id: number): number {
+    const length = this.length(id);
     return length > 0 ? length : 0;
   }
 
-  flags(number: number): KeyFlags {
-    return this.#rows.get(number * ROW_LENGTH + KEY_LENGTH) >>> FLAGS_SHIFT;
+  flags(id: number): KeyFlags {
+    return this.#rows.get(id * ROW_LENGTH + KEY_LENGTH) >>> FLAGS_SHIFT;
   }
 
   /** Whether the entry has a value, a tombstone or a flag. */
-  isPresent(number: number): boolean {
-    return this.length(number) !== NO_VALUE || this.flags(number) !== 0;
+  isPresent(id: number): boolean {
+    return this.length(id) !== NO_VALUE || this.flags(id) !== 0;
   }
 
-  setValue(number: number, address: number, length: number): void {
-    const at = number * ROW_LENGTH;
+  setValue(id: number, address: number, length: number): void {
+    const at = id * ROW_LENGTH;
     // `Int32Array` keeps the low 32 bits.
     this.#rows.set(at + ADDRESS_LOW, address);
     this.#rows.set(at + ADDRESS_HIGH, Math.floor(address / ADDRESS_PART));
     this.#rows.set(at + VALUE_LENGTH, length);
   }
 
-  setFlags(number: number, flags: KeyFlags): void {
-    const at = number * ROW_LENGTH + KEY_LENGTH;
+  setFlags(id: number, flags: KeyFlags): void {
+    const at = id * ROW_LENGTH + KEY_LENGTH;
     this.#rows.set(at, (this.#rows.get(at) & KEY_LENGTH_MASK) | (flags << FLAGS_SHIFT));
   }
 
-  copy(number: number, from: EntryStates, source: number): void {
-    this.setValue(number, from.address(source), from.length(source));
-    this.setFlags(number, from.flags(source));
+  copy(id: number, from: EntryStates, source: number): void {
+    this.setValue(id, from.address(source), from.length(source));
+    this.setFlags(id, from.flags(source));
   }
 
   /** Adopts the rows of `from`, which must not be used afterwards. */

@@ -3,7 +3,7 @@
 import { compareBytes } from "../../bytes/compare.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { ByteArena } from "./byte_arena.ts";
-import { DELETED, EMPTY, EntryStates } from "./entry_states.ts";
+import { DELETED, EMPTY_VALUE, EntryStates } from "./entry_states.ts";
 import { IntList } from "./int_list.ts";
 import { type IndexPosition, KeyIndex } from "./key_index.ts";
 import type { UndoLog } from "./undo_log.ts";
@@ -14,11 +14,11 @@ import type { UndoLog } from "./undo_log.ts";
  * Returned bytes are never overwritten. Replaced values and removed keys remain as garbage until they exceed
  * half the capacity; compaction then copies the live data to new blocks and reassigns all IDs.
  */
-export class EntryStore {
+export class BufferStore {
   readonly states: EntryStates;
   #index: KeyIndex;
   #values: ByteArena = new ByteArena();
-  #wasteBytes = 0;
+  #garbageBytes = 0;
 
   constructor() {
     const rows = new IntList();
@@ -35,41 +35,41 @@ export class EntryStore {
     return this.#index.find(key);
   }
 
-  /** Assigns an ID to a key. Must directly follow a failed {@linkcode EntryStore.find} of that key. */
+  /** Assigns an ID to a key. Must directly follow a failed {@linkcode BufferStore.find} of that key. */
   add(key: Uint8Array): number {
     return this.#index.insert(key);
   }
 
-  key(number: number): Uint8Array {
-    return this.#index.key(number);
+  key(id: number): Uint8Array {
+    return this.#index.key(id);
   }
 
-  keyBytes(number: number): number {
-    return this.#index.keyLength(number);
+  keyBytes(id: number): number {
+    return this.#index.keyLength(id);
   }
 
-  value(states: EntryStates, number: number): Uint8Array {
-    const length = states.length(number);
-    return length === EMPTY ? new Uint8Array(0) : this.#values.view(states.address(number), length);
+  value(states: EntryStates, id: number): Uint8Array {
+    const length = states.length(id);
+    return length === EMPTY_VALUE ? new Uint8Array(0) : this.#values.view(states.address(id), length);
   }
 
   /** Copies a value in, or writes a tombstone for undefined. */
-  setValue(number: number, value: Uint8Array | undefined): void {
-    this.#wasteBytes += this.states.valueBytes(number);
-    if (value === undefined) this.states.setValue(number, 0, DELETED);
-    else if (value.length === 0) this.states.setValue(number, 0, EMPTY);
-    else this.states.setValue(number, this.#values.add(value), value.length);
+  setValue(id: number, value: Uint8Array | undefined): void {
+    this.#garbageBytes += this.states.valueBytes(id);
+    if (value === undefined) this.states.setValue(id, 0, DELETED);
+    else if (value.length === 0) this.states.setValue(id, 0, EMPTY_VALUE);
+    else this.states.setValue(id, this.#values.add(value), value.length);
   }
 
   /** Restores a value from an undo record. */
-  restore(number: number, from: EntryStates, source: number): void {
-    this.#wasteBytes += this.states.valueBytes(number);
-    this.states.setValue(number, from.address(source), from.length(source));
+  restore(id: number, from: EntryStates, source: number): void {
+    this.#garbageBytes += this.states.valueBytes(id);
+    this.states.setValue(id, from.address(source), from.length(source));
   }
 
   /** Counts a removed key as garbage. */
-  abandon(number: number): void {
-    this.#wasteBytes += this.keyBytes(number) + NUMBER_BYTES;
+  remove(id: number): void {
+    this.#garbageBytes += this.keyBytes(id) + KEY_OVERHEAD_BYTES;
   }
 
   discardValues(): void {
@@ -85,28 +85,28 @@ export class EntryStore {
     let revision = index.count;
     let position = isReverse ? lastBefore(index, range.end) : index.seek(range.start);
     while (position !== 0) {
-      const number = index.at(position);
+      const id = index.at(position);
       if (isReverse) {
-        if (index.compare(number, 0, range.start) < 0) return;
-      } else if (range.end.length > 0 && index.compare(number, 0, range.end) >= 0) return;
-      yield number;
+        if (index.compare(id, 0, range.start) < 0) return;
+      } else if (range.end.length > 0 && index.compare(id, 0, range.end) >= 0) return;
+      yield id;
       if (index === this.#index && revision === index.count) {
         position = isReverse ? index.before(position) : index.after(position);
         continue;
       }
-      const key = index.key(number);
+      const key = index.key(id);
       index = this.#index;
       revision = index.count;
       position = isReverse ? index.seekBefore(key) : firstAfter(index, key);
     }
   }
 
-  get isWasteful(): boolean {
-    return this.#wasteBytes > WASTE_BYTES && this.#wasteBytes * 2 > this.capacityBytes;
+  get canCompact(): boolean {
+    return this.#garbageBytes > MIN_GARBAGE_BYTES && this.#garbageBytes * 2 > this.capacityBytes;
   }
 
   /** Drops the garbage and reassigns all IDs, keeping everything that the undo log references. */
-  reclaim(log: UndoLog): void {
+  compact(log: UndoLog): void {
     const [old, oldValues, rows] = [this.#index, this.#values, new IntList()];
     const states = new EntryStates(rows);
     const values = new ByteArena();
@@ -116,24 +116,24 @@ export class EntryStore {
       to.setValue(target, address, length);
     };
     const index = new KeyIndex(rows);
-    const numbers = new Int32Array(old.count + 1);
+    const ids = new Int32Array(old.count + 1);
     const isRecorded = new Uint8Array(old.count + 1);
-    for (const number of log.recorded()) isRecorded[number] = 1;
+    for (const id of log.recorded()) isRecorded[id] = 1;
     for (let at = old.first(); at !== 0; at = old.after(at)) {
-      const number = old.at(at);
-      if (isRecorded[number] === 0 && !this.states.isPresent(number)) continue;
-      const key = old.key(number);
+      const id = old.at(at);
+      if (isRecorded[id] === 0 && !this.states.isPresent(id)) continue;
+      const key = old.key(id);
       index.find(key);
-      const renamed = index.insert(key);
-      numbers[number] = renamed;
-      states.setFlags(renamed, this.states.flags(number));
-      move(this.states, number, states, renamed);
+      const newId = index.insert(key);
+      ids[id] = newId;
+      states.setFlags(newId, this.states.flags(id));
+      move(this.states, id, states, newId);
     }
-    log.renumber(numbers, (records, record) => move(records, record, records, record));
+    log.remapIds(ids, (records, record) => move(records, record, records, record));
     this.states.take(states);
     this.#index = index;
     this.#values = values;
-    this.#wasteBytes = 0;
+    this.#garbageBytes = 0;
   }
 }
 
@@ -149,6 +149,6 @@ function firstAfter(index: KeyIndex, key: Uint8Array): IndexPosition {
 }
 
 /** Less garbage than this is not worth compacting. */
-const WASTE_BYTES = 64 * 1024;
+const MIN_GARBAGE_BYTES = 64 * 1024;
 /** The approximate per-key overhead of the rows and the index. */
-const NUMBER_BYTES = 32;
+const KEY_OVERHEAD_BYTES = 32;

@@ -26,9 +26,9 @@ export class IntList {
 
   #grow(): void {
     const first = this.#blocks[0];
-    const isWhole = this.#length >= BLOCK_LENGTH;
-    const block = new Int32Array(isWhole ? BLOCK_LENGTH : Math.max(FIRST_LENGTH, this.#length * 4));
-    if (isWhole) this.#blocks.push(block);
+    const isFullSize = this.#length >= BLOCK_LENGTH;
+    const block = new Int32Array(isFullSize ? BLOCK_LENGTH : Math.max(FIRST_LENGTH, this.#length * 4));
+    if (isFullSize) this.#blocks.push(block);
     else {
       if (first !== undefined) block.set(first);
       this.#blocks[0] = block;

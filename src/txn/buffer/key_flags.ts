@@ -57,11 +57,11 @@ export function applyFlagChanges(flags: KeyFlags, changes: readonly FlagChange[]
  * Returns a key's flags after an undo: persistent flags from `now`, the others from `then`. client-go never
  * restores flags, so it loses a delete when a later insert, which set `newlyInserted`, is undone.
  */
-export function flagsAfterUndo(now: KeyFlags, then: KeyFlags, hadValue: boolean): KeyFlags {
-  const kept = (now & PERSISTENT_FLAGS) | (then & ~PERSISTENT_FLAGS);
+export function flagsAfterUndo(current: KeyFlags, previous: KeyFlags, hadValue: boolean): KeyFlags {
+  const kept = (current & PERSISTENT_FLAGS) | (previous & ~PERSISTENT_FLAGS);
   // Restore the old value's deferred constraint check, unless a lock has performed it since.
-  if (!hadValue || hasFlag(now, KEY_FLAG.locked)) return kept;
-  return kept | (then & KEY_FLAG.needConstraintCheckInPrewrite);
+  if (!hadValue || hasFlag(current, KEY_FLAG.locked)) return kept;
+  return kept | (previous & KEY_FLAG.needConstraintCheckInPrewrite);
 }
 
 export function hasFlag(flags: KeyFlags, flag: KeyFlags): boolean {

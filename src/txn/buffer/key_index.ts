@@ -3,7 +3,7 @@
 import { IntList } from "./int_list.ts";
 import { KeyList } from "./key_list.ts";
 import { type IndexPosition, KeyOrder } from "./key_order.ts";
-import { KeyTable } from "./key_table.ts";
+import { KeyHashTable } from "./key_table.ts";
 
 export type { IndexPosition } from "./key_order.ts";
 
@@ -13,13 +13,13 @@ export type { IndexPosition } from "./key_order.ts";
  */
 export class KeyIndex {
   readonly #keys: KeyList;
-  readonly #table: KeyTable;
+  readonly #table: KeyHashTable;
   readonly #order: KeyOrder;
 
   /** `rows` may be shared with `EntryStates`. */
   constructor(rows: IntList = new IntList()) {
     this.#keys = new KeyList(rows);
-    this.#table = new KeyTable(this.#keys);
+    this.#table = new KeyHashTable(this.#keys);
     this.#order = new KeyOrder(this.#keys, this.#table);
   }
 
@@ -39,23 +39,23 @@ export class KeyIndex {
 
   /** Adds a key and returns its ID. Must directly follow a failed {@linkcode KeyIndex.find} of that key. */
   insert(key: Uint8Array): number {
-    const number = this.#keys.add(key);
-    this.#table.add(number);
-    return number;
+    const id = this.#keys.add(key);
+    this.#table.add(id);
+    return id;
   }
 
   /** Returns a view that must not be modified. */
-  key(number: number): Uint8Array {
-    return this.#keys.key(number);
+  key(id: number): Uint8Array {
+    return this.#keys.key(id);
   }
 
-  keyLength(number: number): number {
-    return this.#keys.keyLength(number);
+  keyLength(id: number): number {
+    return this.#keys.keyLength(id);
   }
 
   /** Compares a key with `other`, starting at offset `from`. */
-  compare(number: number, from: number, other: Uint8Array): number {
-    return this.#keys.compare(number, from, other);
+  compare(id: number, from: number, other: Uint8Array): number {
+    return this.#keys.compare(id, from, other);
   }
 
   /** Returns the ID at a position. */

@@ -27,30 +27,30 @@ export class KeyList {
 
   /** Copies a key in and returns its ID. */
   add(key: Uint8Array): number {
-    const number = ++this.#count;
-    const at = number * ROW_LENGTH;
+    const id = ++this.#count;
+    const at = id * ROW_LENGTH;
     this.#rows.reserve(at + ROW_LENGTH);
     this.#rows.set(at, this.#bytes.add(key));
     this.#rows.set(at + KEY_LENGTH, key.length);
-    return number;
+    return id;
   }
 
   /** Returns a view that must not be modified. */
-  key(number: number): Uint8Array {
-    return this.#bytes.view(this.#address(number), this.keyLength(number));
+  key(id: number): Uint8Array {
+    return this.#bytes.view(this.#address(id), this.keyLength(id));
   }
 
-  keyLength(number: number): number {
-    return this.#rows.get(number * ROW_LENGTH + KEY_LENGTH) & KEY_LENGTH_MASK;
+  keyLength(id: number): number {
+    return this.#rows.get(id * ROW_LENGTH + KEY_LENGTH) & KEY_LENGTH_MASK;
   }
 
   /** Compares a key with `other`, starting at offset `from`. */
-  compare(number: number, from: number, other: Uint8Array): number {
-    return this.#bytes.compare(this.#address(number), this.keyLength(number), from, other);
+  compare(id: number, from: number, other: Uint8Array): number {
+    return this.#bytes.compare(this.#address(id), this.keyLength(id), from, other);
   }
 
-  equals(number: number, other: Uint8Array): boolean {
-    return this.keyLength(number) === other.length && this.#bytes.equals(this.#address(number), other);
+  equals(id: number, other: Uint8Array): boolean {
+    return this.keyLength(id) === other.length && this.#bytes.equals(this.#address(id), other);
   }
 
   /**
@@ -58,20 +58,20 @@ export class KeyList {
    * to match.
    */
   sharedPrefix(
-    number: number,
+    id: number,
     { from, limit, other }: { readonly from: number; readonly limit: number; readonly other: Uint8Array },
   ): number {
-    const length = Math.min(limit, this.keyLength(number));
-    return this.#bytes.sharedPrefix(this.#address(number), from, length, other);
+    const length = Math.min(limit, this.keyLength(id));
+    return this.#bytes.sharedPrefix(this.#address(id), from, length, other);
   }
 
   /** Returns an order-preserving 32-bit sort key of the three bytes at offset `from`. */
-  digest(number: number, from: number): number {
-    return this.#bytes.digest(this.#address(number) + from, this.keyLength(number) - from);
+  digest(id: number, from: number): number {
+    return this.#bytes.digest(this.#address(id) + from, this.keyLength(id) - from);
   }
 
-  #address(number: number): number {
-    return this.#rows.get(number * ROW_LENGTH) >>> 0;
+  #address(id: number): number {
+    return this.#rows.get(id * ROW_LENGTH) >>> 0;
   }
 }
 

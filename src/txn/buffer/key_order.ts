@@ -2,7 +2,7 @@
 
 import type { KeyList } from "./key_list.ts";
 import { sortKeys } from "./key_sort.ts";
-import type { KeyTable } from "./key_table.ts";
+import type { KeyHashTable } from "./key_table.ts";
 
 /** An iterator position, or 0 for none. Valid until the next insert. */
 export type IndexPosition = number;
@@ -10,13 +10,13 @@ export type IndexPosition = number;
 /** Key IDs in key order, updated lazily on each seek. Chunks keep an insert between two iterations cheap. */
 export class KeyOrder {
   readonly #keys: KeyList;
-  readonly #table: KeyTable;
+  readonly #table: KeyHashTable;
   #chunks: Int32Array[] = [];
   // The used length of each chunk.
   #sizes: number[] = [];
   #count = 0;
 
-  constructor(keys: KeyList, table: KeyTable) {
+  constructor(keys: KeyList, table: KeyHashTable) {
     this.#keys = keys;
     this.#table = table;
   }
@@ -90,12 +90,12 @@ export class KeyOrder {
 
   /** Returns the first slot whose key is >= `key`, or the chunk's size. */
   #slotOf(chunk: number, key: Uint8Array): number {
-    const numbers = this.#chunks[chunk] as Int32Array;
+    const ids = this.#chunks[chunk] as Int32Array;
     let low = 0;
     let high = this.#sizes[chunk] as number;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.#keys.compare(numbers[middle] as number, 0, key) < 0) low = middle + 1;
+      if (this.#keys.compare(ids[middle] as number, 0, key) < 0) low = middle + 1;
       else high = middle;
     }
     return low;
@@ -110,23 +110,23 @@ export class KeyOrder {
 
   #sort(): void {
     this.#count = this.#keys.count;
-    const numbers = new Int32Array(this.#count);
-    for (let i = 0; i < numbers.length; i++) numbers[i] = i + 1;
+    const ids = new Int32Array(this.#count);
+    for (let i = 0; i < ids.length; i++) ids[i] = i + 1;
     const { order } = this.#table;
-    if (order === undefined) sortKeys(this.#keys, numbers);
-    else if (order === "falling") numbers.reverse();
+    if (order === undefined) sortKeys(this.#keys, ids);
+    else if (order === "falling") ids.reverse();
     // Chunks are numbered from 1.
-    this.#chunks = [NO_NUMBERS];
+    this.#chunks = [NO_IDS];
     this.#sizes = [0];
-    for (let start = 0; start < numbers.length; start += CHUNK_SLOTS) {
-      const chunk = numbers.subarray(start, start + CHUNK_SLOTS);
+    for (let start = 0; start < ids.length; start += CHUNK_SLOTS) {
+      const chunk = ids.subarray(start, start + CHUNK_SLOTS);
       this.#chunks.push(chunk);
       this.#sizes.push(chunk.length);
     }
   }
 
-  #insert(number: number): void {
-    const key = this.#keys.key(number);
+  #insert(id: number): void {
+    const key = this.#keys.key(id);
     let chunk = this.#chunkOf(key);
     let slot = this.#slotOf(chunk, key);
     const size = this.#sizes[chunk] as number;
@@ -137,23 +137,23 @@ export class KeyOrder {
         slot -= kept;
       }
     }
-    const numbers = this.#chunks[chunk] as Int32Array;
-    numbers.copyWithin(slot + 1, slot, this.#sizes[chunk]);
-    numbers[slot] = number;
+    const ids = this.#chunks[chunk] as Int32Array;
+    ids.copyWithin(slot + 1, slot, this.#sizes[chunk]);
+    ids[slot] = id;
     this.#sizes[chunk] = (this.#sizes[chunk] as number) + 1;
   }
 
   /** Grows or splits a full chunk, and returns how many IDs remain in it. */
   #makeRoom(chunk: number, slot: number): number {
-    const numbers = this.#chunks[chunk] as Int32Array;
-    const size = numbers.length;
+    const ids = this.#chunks[chunk] as Int32Array;
+    const size = ids.length;
     if (size < CHUNK_SLOTS) {
-      this.#chunks[chunk] = copyOf(numbers, Math.min(CHUNK_SLOTS, size * 2));
+      this.#chunks[chunk] = resized(ids, Math.min(CHUNK_SLOTS, size * 2));
       return size;
     }
     // When appending, split at the end so that sequential inserts fill their chunks.
     const kept = slot === size ? size - 1 : size >>> 1;
-    this.#chunks.splice(chunk + 1, 0, copyOf(numbers.subarray(kept), CHUNK_SLOTS));
+    this.#chunks.splice(chunk + 1, 0, resized(ids.subarray(kept), CHUNK_SLOTS));
     this.#sizes.splice(chunk + 1, 0, size - kept);
     this.#sizes[chunk] = kept;
     return kept;
@@ -164,13 +164,13 @@ function positionOf(chunk: number, slot: number): IndexPosition {
   return chunk << CHUNK_BITS | slot;
 }
 
-function copyOf(numbers: Int32Array, length: number): Int32Array {
+function resized(ids: Int32Array, length: number): Int32Array {
   const copy = new Int32Array(length);
-  copy.set(numbers);
+  copy.set(ids);
   return copy;
 }
 
 const CHUNK_BITS = 9;
 const CHUNK_SLOTS = 2 ** CHUNK_BITS;
 const CHUNK_MASK = CHUNK_SLOTS - 1;
-const NO_NUMBERS: Int32Array = new Int32Array(0);
+const NO_IDS: Int32Array = new Int32Array(0);

@@ -9,7 +9,7 @@ import type { KeyList } from "./key_list.ts";
  * Keys inserted in sorted order are not hashed until the first out-of-order insert or lookup. They are then
  * hashed incrementally to avoid a long pause, and the remainder is binary-searched.
  */
-export class KeyTable {
+export class KeyHashTable {
   readonly #keys: KeyList;
   // Each slot is a (hash, ID) pair, with ID 0 if free. Collisions use linear probing. The slot index is the
   // hash's high bits, so rehashing into a larger table writes sequentially.
@@ -18,12 +18,12 @@ export class KeyTable {
   #shift = 32 - FIRST_BITS;
   // The first `#ordered` keys were inserted in ascending or descending order; `#filled` of them are hashed.
   #ordered = 0;
-  #isRising = true;
+  #isAscending = true;
   #filled = 0;
-  #newestFound = 0;
+  #lastFoundId = 0;
   // Replaces the slots after hash flooding.
   #flooded: Map<string, number> | undefined;
-  #isCrowded = false;
+  #hasLongProbe = false;
   // Saved by a failed `find()` for `add()`: whether the key extends the sorted run, or else its hash and free
   // slot.
   #isNext = true;
@@ -41,7 +41,7 @@ export class KeyTable {
   /** The insertion order, if all keys were inserted sorted. */
   get order(): "rising" | "falling" | undefined {
     if (this.#ordered < this.#keys.count) return undefined;
-    return this.#isRising ? "rising" : "falling";
+    return this.#isAscending ? "rising" : "falling";
   }
 
   /** Returns a key's ID, or 0. */
@@ -49,35 +49,35 @@ export class KeyTable {
     const keys = this.#keys;
     const { count } = keys;
     // Fast path: keys are usually revisited in insertion order.
-    const next = this.#newestFound + 1;
-    if (next <= count && keys.equals(next, key)) return this.#newestFound = next;
-    this.#isNext = this.#ordered === count && this.#isBehind(key);
+    const next = this.#lastFoundId + 1;
+    if (next <= count && keys.equals(next, key)) return this.#lastFoundId = next;
+    this.#isNext = this.#ordered === count && this.#extendsRun(key);
     if (this.#isNext) return 0;
-    const number = count < FEW_KEYS ? this.#amongFew(key) : this.#lookUp(key);
-    if (number !== 0) this.#newestFound = number;
-    return number;
+    const id = count < MAX_LINEAR_KEYS ? this.#linearSearch(key) : this.#lookUp(key);
+    if (id !== 0) this.#lastFoundId = id;
+    return id;
   }
 
-  /** Indexes the newest key. Must directly follow a failed {@linkcode KeyTable.find} of that key. */
-  add(number: number): void {
-    if (this.#flooded !== undefined) this.#flooded.set(contentOf(this.#keys.key(number)), number);
-    if (this.#isNext) this.#ordered = number;
-    else if (this.#flooded === undefined && number > FEW_KEYS) this.#put(this.#free, this.#hash, number);
+  /** Indexes the newest key. Must directly follow a failed {@linkcode KeyHashTable.find} of that key. */
+  add(id: number): void {
+    if (this.#flooded !== undefined) this.#flooded.set(contentOf(this.#keys.key(id)), id);
+    if (this.#isNext) this.#ordered = id;
+    else if (this.#flooded === undefined && id > MAX_LINEAR_KEYS) this.#put(this.#free, this.#hash, id);
   }
 
   /** Whether a key extends the sorted run. */
-  #isBehind(key: Uint8Array): boolean {
+  #extendsRun(key: Uint8Array): boolean {
     const { count } = this.#keys;
     if (count === 0) return true;
     const order = this.#keys.compare(count, 0, key);
-    if (count === 1) this.#isRising = order < 0;
-    return order !== 0 && (order < 0) === this.#isRising;
+    if (count === 1) this.#isAscending = order < 0;
+    return order !== 0 && (order < 0) === this.#isAscending;
   }
 
-  #amongFew(key: Uint8Array): number {
-    let number = this.#keys.count;
-    while (number > 0 && !this.#keys.equals(number, key)) number--;
-    return number;
+  #linearSearch(key: Uint8Array): number {
+    let id = this.#keys.count;
+    while (id > 0 && !this.#keys.equals(id, key)) id--;
+    return id;
   }
 
   #lookUp(key: Uint8Array): number {
@@ -87,18 +87,18 @@ export class KeyTable {
     while ((keys.count + 1) * 4 > this.#slots.length / 2 * 3) this.#grow();
     this.#fill();
     if (this.#filled < this.#ordered) {
-      const number = this.#amongOrdered(key);
-      if (number !== 0) return number;
+      const id = this.#binarySearch(key);
+      if (id !== 0) return id;
     }
-    if (this.#isCrowded) return this.#lookUpFlooded(key);
+    if (this.#hasLongProbe) return this.#lookUpFlooded(key);
     const slots = this.#slots;
     const last = slots.length - 2;
     const hash = hashOf(key);
     let at = (hash >>> this.#shift) * 2;
-    for (let steps = 0; slots[at + 1] !== 0; at = at === last ? 0 : at + 2) {
-      const number = slots[at + 1] as number;
-      if (slots[at] === hash && keys.equals(number, key)) return number;
-      if (++steps === MAX_STEPS) return this.#lookUpFlooded(key);
+    for (let probes = 0; slots[at + 1] !== 0; at = at === last ? 0 : at + 2) {
+      const id = slots[at + 1] as number;
+      if (slots[at] === hash && keys.equals(id, key)) return id;
+      if (++probes === MAX_PROBES) return this.#lookUpFlooded(key);
     }
     this.#hash = hash;
     this.#free = at;
@@ -107,23 +107,23 @@ export class KeyTable {
 
   /** Hashes the next batch of unhashed keys, including at least the first `FEW_KEYS`. */
   #fill(): void {
-    const end = Math.max(FEW_KEYS, Math.min(this.#ordered, this.#filled + FILLED_AT_ONCE));
+    const end = Math.max(MAX_LINEAR_KEYS, Math.min(this.#ordered, this.#filled + FILL_BATCH_KEYS));
     while (this.#filled < end) {
-      const number = ++this.#filled;
-      const hash = hashOf(this.#keys.key(number));
-      this.#put(this.#freeSlot(hash), hash, number);
+      const id = ++this.#filled;
+      const hash = hashOf(this.#keys.key(id));
+      this.#put(this.#freeSlot(hash), hash, id);
     }
   }
 
   /** Binary-searches the sorted keys that are not hashed yet. */
-  #amongOrdered(key: Uint8Array): number {
+  #binarySearch(key: Uint8Array): number {
     let low = this.#filled + 1;
     let high = this.#ordered;
     while (low <= high) {
       const middle = (low + high) >>> 1;
       const order = this.#keys.compare(middle, 0, key);
       if (order === 0) return middle;
-      if ((order < 0) === this.#isRising) low = middle + 1;
+      if ((order < 0) === this.#isAscending) low = middle + 1;
       else high = middle - 1;
     }
     return 0;
@@ -133,8 +133,8 @@ export class KeyTable {
     const slots = this.#slots;
     const last = slots.length - 2;
     let at = (hash >>> this.#shift) * 2;
-    for (let steps = 0; slots[at + 1] !== 0; at = at === last ? 0 : at + 2) {
-      if (++steps === MAX_STEPS) this.#isCrowded = true;
+    for (let probes = 0; slots[at + 1] !== 0; at = at === last ? 0 : at + 2) {
+      if (++probes === MAX_PROBES) this.#hasLongProbe = true;
     }
     return at;
   }
@@ -143,17 +143,17 @@ export class KeyTable {
   #lookUpFlooded(key: Uint8Array): number {
     if (this.#flooded === undefined) {
       this.#flooded = new Map<string, number>();
-      for (let number = 1; number <= this.#keys.count; number++) {
-        this.#flooded.set(contentOf(this.#keys.key(number)), number);
+      for (let id = 1; id <= this.#keys.count; id++) {
+        this.#flooded.set(contentOf(this.#keys.key(id)), id);
       }
       this.#slots = NO_SLOTS;
     }
     return this.#flooded.get(contentOf(key)) ?? 0;
   }
 
-  #put(at: number, hash: number, number: number): void {
+  #put(at: number, hash: number, id: number): void {
     this.#slots[at] = hash;
-    this.#slots[at + 1] = number;
+    this.#slots[at + 1] = id;
   }
 
   #grow(): void {
@@ -186,13 +186,13 @@ function hashOf(key: Uint8Array): number {
 }
 
 /** Up to this many keys, linear search is faster than hashing. */
-const FEW_KEYS = 16;
-const FILLED_AT_ONCE = 32;
+const MAX_LINEAR_KEYS = 16;
+const FILL_BATCH_KEYS = 32;
 /**
  * The probe length that indicates flooding: far above any random cluster at load factor 3/4, even with 10^8
  * keys.
  */
-const MAX_STEPS = 4_096;
+const MAX_PROBES = 4_096;
 const FIRST_BITS = 6;
 /** 2 ** 32 divided by the golden ratio, as in Fibonacci hashing. */
 const FACTOR = 0x9e3779b1;

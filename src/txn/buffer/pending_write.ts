@@ -3,7 +3,7 @@
 import { copyBytes } from "../../bytes/concat.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { DELETED, type EntryStates, NO_VALUE } from "./entry_states.ts";
-import type { EntryStore } from "./entry_store.ts";
+import type { BufferStore } from "./entry_store.ts";
 import type { KeyFlags } from "./key_flags.ts";
 
 /** The buffered mutation of a key. */
@@ -32,14 +32,14 @@ export interface BufferView {
   entries(range?: KeyRange, options?: BufferWalkOptions): Iterable<BufferEntry>;
 }
 
-export function pendingWriteOf(store: EntryStore, states: EntryStates, number: number): PendingWrite {
-  const length = states.length(number);
+export function pendingWriteOf(store: BufferStore, states: EntryStates, id: number): PendingWrite {
+  const length = states.length(id);
   if (length === NO_VALUE) return LOCK_ONLY;
-  return length === DELETED ? TOMBSTONE : { kind: "value", value: store.value(states, number) };
+  return length === DELETED ? TOMBSTONE : { kind: "value", value: store.value(states, id) };
 }
 
 /** Returns a copy that the caller may modify. */
-export function copyOf(write: PendingWrite): PendingWrite {
+export function copyWrite(write: PendingWrite): PendingWrite {
   return write.kind === "value" ? { kind: "value", value: copyBytes(write.value) } : write;
 }
 

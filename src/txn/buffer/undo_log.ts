@@ -13,7 +13,7 @@ export interface BufferCheckpoint {
 /**
  * Restores an entry from an undo record. Returns false if persistent flags keep it from matching the record.
  */
-export type UndoOne = (entry: number, states: EntryStates, record: number) => boolean;
+export type RestoreEntry = (entry: number, states: EntryStates, record: number) => boolean;
 
 /**
  * Undo records for stages and checkpoints, together called marks.
@@ -25,7 +25,7 @@ export class UndoLog {
   /** Append-only, so an undo truncates it. `totalBytes` includes the earlier writes. */
   readonly stamped: (StampedWrite & { readonly totalBytes: number })[] = [];
   readonly #states: EntryStates;
-  readonly #undoOne: UndoOne;
+  readonly #restore: RestoreEntry;
   // A record holds an entry's previous state, its ID, and the position of its previous record.
   #records: EntryStates = new EntryStates();
   #entries: number[] = [];
@@ -37,9 +37,9 @@ export class UndoLog {
   #marks: Mark[] = [];
   #depth = 0;
 
-  constructor(states: EntryStates, undoOne: UndoOne) {
+  constructor(states: EntryStates, restore: RestoreEntry) {
     this.#states = states;
-    this.#undoOne = undoOne;
+    this.#restore = restore;
   }
 
   /** The number of open stages. */
@@ -53,7 +53,7 @@ export class UndoLog {
   }
 
   /** Must be called before an entry is created or modified. */
-  note(entry: number): void {
+  save(entry: number): void {
     const mark = this.#marks.at(-1);
     if (mark === undefined) return;
     const newest = this.#newest[entry] ?? -1;
@@ -145,37 +145,37 @@ export class UndoLog {
   }
 
   /** Yields an entry's versions, from the current one back to the one at the oldest mark. */
-  *history(entry: number): Generator<{ readonly states: EntryStates; readonly number: number }> {
-    yield { states: this.#states, number: entry };
+  *history(entry: number): Generator<{ readonly states: EntryStates; readonly id: number }> {
+    yield { states: this.#states, id: entry };
     const oldest = this.#marks[0]?.position ?? Infinity;
     for (let at = this.#newest[entry] ?? -1; at >= oldest; at = this.#older[at - this.#base] as number) {
-      yield { states: this.#records, number: at - this.#base };
+      yield { states: this.#records, id: at - this.#base };
     }
   }
 
   /** Locates an entry's version at a position. */
-  asOf(entry: number, position: number): { readonly states: EntryStates; readonly number: number } {
+  asOf(entry: number, position: number): { readonly states: EntryStates; readonly id: number } {
     let states = this.#states;
-    let number = entry;
+    let id = entry;
     for (let at = this.#newest[entry] ?? -1; at >= position;) {
       states = this.#records;
-      number = at - this.#base;
-      at = this.#older[number] as number;
+      id = at - this.#base;
+      at = this.#older[id] as number;
     }
-    return { states, number };
+    return { states, id };
   }
 
   /**
    * Remaps entry IDs after compaction; marks are unaffected. `ids` maps old IDs to new ones, and `move`
    * relocates a record's value.
    *
-   * @param numbers the new number by the old one
+   * @param ids the new number by the old one
    * @param move gives a value that a record has a new address
    */
-  renumber(numbers: Int32Array, move: (states: EntryStates, number: number) => void): void {
+  remapIds(ids: Int32Array, move: (states: EntryStates, id: number) => void): void {
     const newest: number[] = [];
     for (let record = 0; record < this.#entries.length; record++) {
-      const entry = numbers[this.#entries[record] as number] as number;
+      const entry = ids[this.#entries[record] as number] as number;
       this.#entries[record] = entry;
       while (newest.length < entry) newest.push(-1);
       newest[entry] = this.#base + record;
@@ -198,7 +198,7 @@ export class UndoLog {
       this.#newest[entry] = older;
       // An older record holds the entry's state at the position.
       if (older >= position) continue;
-      if (!this.#undoOne(entry, this.#records, record)) kept.push(record);
+      if (!this.#restore(entry, this.#records, record)) kept.push(record);
     }
     // Keep the records of entries with surviving persistent flags: they still differ from the remaining
     // marks.
@@ -236,6 +236,6 @@ interface Mark extends BufferCheckpoint {
 }
 
 function wrongStage(verb: string, handle: number, depth: number): TikvError<"misuse"> {
-  const wanted = depth === 0 ? "no stage is open" : `expected the newest stage, ${depth}`;
-  return new TikvError("misuse", `Cannot ${verb} stage ${handle}: ${wanted}`);
+  const expected = depth === 0 ? "no stage is open" : `expected the newest stage, ${depth}`;
+  return new TikvError("misuse", `Cannot ${verb} stage ${handle}: ${expected}`);
 }

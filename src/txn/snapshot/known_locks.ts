@@ -6,7 +6,7 @@ import type { ContextFields } from "../../rpc/commands/context.ts";
  * The transactions whose locks a read may ignore (`resolved_locks`) or read through (`committed_locks`).
  * Valid for one read timestamp only.
  */
-export class KnownLocks {
+export class ResolvedLocks {
   readonly #fields: ContextFields | undefined;
   // Allocated lazily: most reads encounter no lock.
   #ignored: Set<bigint> | undefined;
@@ -47,10 +47,10 @@ function addTo(known: Set<bigint>, startTs: Iterable<bigint>): void {
   for (const one of startTs) known.add(one);
   // An evicted transaction is rediscovered from the lock resolver's status cache.
   for (const oldest of known) {
-    if (known.size <= MAX_KNOWN) break;
+    if (known.size <= MAX_RESOLVED_LOCKS) break;
     known.delete(oldest);
   }
 }
 
 /** Every request carries the whole list, about 9 KiB at this size. client-go has no limit. */
-const MAX_KNOWN = 1_024;
+const MAX_RESOLVED_LOCKS = 1_024;

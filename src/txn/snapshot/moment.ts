@@ -12,7 +12,7 @@ import { MAX_TS } from "../timestamps.ts";
 import type { LockClock } from "../locks/lock_clock.ts";
 import type { LockResolver } from "../locks/lock_resolver.ts";
 import type { LockWaitLimit } from "../locks/lock_settlement.ts";
-import { KnownLocks } from "./known_locks.ts";
+import { ResolvedLocks } from "./known_locks.ts";
 import type { ReadDetails } from "./read_details.ts";
 import type { RoutedRequest } from "./read_route.ts";
 import type { SafePoint } from "./safe_point.ts";
@@ -20,7 +20,7 @@ import type { SnapshotSettings } from "./snapshot_options.ts";
 import type { StaleTime } from "./stale_time.ts";
 
 /** The client-wide dependencies of snapshots. */
-export interface SnapshotParts {
+export interface SnapshotDependencies {
   readonly session: Session;
   readonly locks: LockResolver;
   readonly safePoint: SafePoint;
@@ -30,33 +30,33 @@ export interface SnapshotParts {
   readonly limitLockWait?: LockWaitLimit | undefined;
 }
 
-export interface ReadFacts {
+export interface ReadHints {
   /** Requests the commit timestamp of each value. */
   readonly needsCommitTs?: boolean | undefined;
   /** An earlier request found these keys locked. */
   readonly hasMetLock?: boolean | undefined;
 }
 
-export interface RequestTurn extends RoutedRequest {
+export interface ReadAttempt extends RoutedRequest {
   /** Whether this is the read's first request. */
   readonly isFirst: boolean;
   /** Defaults to the snapshot's resolved locks. */
-  readonly known?: KnownLocks | undefined;
+  readonly known?: ResolvedLocks | undefined;
 }
 
 /** The state shared by all reads at one timestamp: settings, resolved locks and request options. */
-export class Moment {
+export class SnapshotContext {
   readonly ts: Timestamp;
-  readonly parts: SnapshotParts;
+  readonly parts: SnapshotDependencies;
   readonly settings: SnapshotSettings;
-  readonly #known: KnownLocks;
+  readonly #known: ResolvedLocks;
   #isPast = false;
 
-  constructor(parts: SnapshotParts, ts: Timestamp, settings: SnapshotSettings) {
+  constructor(parts: SnapshotDependencies, ts: Timestamp, settings: SnapshotSettings) {
     this.ts = ts;
     this.parts = parts;
     this.settings = settings;
-    this.#known = new KnownLocks(settings.context);
+    this.#known = new ResolvedLocks(settings.context);
   }
 
   /** Whether each read returns the latest committed version. */
@@ -81,15 +81,15 @@ export class Moment {
    * The resolved locks for a new read. At `"latest"` each read starts with none, because a transaction that
    * one read ignored may commit before the next.
    */
-  get known(): KnownLocks {
-    return this.isLatest ? new KnownLocks(this.settings.context) : this.#known;
+  get known(): ResolvedLocks {
+    return this.isLatest ? new ResolvedLocks(this.settings.context) : this.#known;
   }
 
-  requestOptions(turn: RequestTurn): RequestOptions {
+  requestOptions(attempt: ReadAttempt): RequestOptions {
     const { routes } = this.settings;
-    const { context } = turn.known ?? this.#known;
-    const firstAttemptTimeoutMs = turn.isFirst ? this.settings.firstAttemptTimeoutMs : undefined;
-    const route = routes?.of(turn);
+    const { context } = attempt.known ?? this.#known;
+    const firstAttemptTimeoutMs = attempt.isFirst ? this.settings.firstAttemptTimeoutMs : undefined;
+    const route = routes?.of(attempt);
     if (firstAttemptTimeoutMs === undefined && route === undefined) {
       return context === undefined ? NO_OPTIONS : { context };
     }
@@ -97,17 +97,17 @@ export class Moment {
   }
 
   /** Sends a request and records it in `details`, if set. */
-  counted<R>(
+  record<R>(
     request: RegionRequest<unknown, unknown>,
     operation: Operation,
     send: () => Promise<R>,
   ): Promise<R> {
     const { details } = this.settings;
-    return details === undefined ? send() : count(details, { request, operation, send });
+    return details === undefined ? send() : sendRecorded(details, { request, operation, send });
   }
 
   /** Rejects multi-key reads at `"latest"`, which would not be consistent. */
-  assertOneMoment(what: string): void {
+  assertFixedTs(what: string): void {
     if (!this.isLatest) return;
     throw new TikvError("misuse", `Cannot ${what} at "latest": a consistent result needs a fixed timestamp`);
   }
@@ -119,7 +119,7 @@ export class Moment {
   }
 }
 
-async function count<R>(
+async function sendRecorded<R>(
   details: ReadDetails,
   { request, operation, send }: {
     readonly request: RegionRequest<unknown, unknown>;

@@ -4,7 +4,7 @@ import { briefArray } from "../../bytes/brief_bytes.ts";
 import { copyInto } from "../../bytes/concat.ts";
 
 /** A cached read; `value` is undefined if the key does not exist. */
-export interface KnownRead {
+export interface CachedRead {
   readonly value: Uint8Array | undefined;
   readonly commitTs: bigint;
 }
@@ -21,7 +21,7 @@ export class PackedReads {
     this.#bytes = briefArray(sizeBytes);
   }
 
-  add(key: Uint8Array, read: KnownRead | undefined): void {
+  add(key: Uint8Array, read: CachedRead | undefined): void {
     this.#ends.push({
       key: this.#append(key),
       value: read?.value === undefined ? undefined : this.#append(read.value),
@@ -30,11 +30,11 @@ export class PackedReads {
   }
 
   /** Visits the reads in insertion order, as views of the buffer. */
-  forEach(take: (key: Uint8Array, read: KnownRead) => void): void {
+  forEach(visit: (key: Uint8Array, read: CachedRead) => void): void {
     const bytes = this.#bytes;
     let at = 0;
     for (const { key, value, commitTs } of this.#ends) {
-      take(bytes.subarray(at, key), {
+      visit(bytes.subarray(at, key), {
         value: value === undefined ? undefined : bytes.subarray(key, value),
         commitTs,
       });

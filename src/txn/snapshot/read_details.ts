@@ -207,20 +207,20 @@ export class ReadDetails {
   /** One line for logs. */
   toString(): string {
     const requests = [...this.#requests].map(([name, { count, totalMs }]) =>
-      `${count} ${name} in ${shown(totalMs)}`
+      `${count} ${name} in ${formatMs(totalMs)}`
     );
     const waits = [...this.#waits.values()].map(({ reason, count, waitedMs }) =>
-      `${count} ${reason} of ${shown(waitedMs)}`
+      `${count} ${reason} of ${formatMs(waitedMs)}`
     );
     const { processedVersions, totalVersions } = this.#scan;
     const { processMs, waitMs } = this.#time;
     return [
-      `requests: ${listed(requests)}`,
-      `waits: ${listed(waits)}`,
-      `locks: ${this.#locks} in ${shown(this.#lockMs)}`,
+      `requests: ${formatList(requests)}`,
+      `waits: ${formatList(waits)}`,
+      `locks: ${this.#locks} in ${formatMs(this.#lockMs)}`,
       `cache hits: ${this.#cacheHits}`,
       `versions: ${processedVersions} of ${totalVersions}`,
-      `stores: ${shown(processMs)} after ${shown(waitMs)}`,
+      `stores: ${formatMs(processMs)} after ${formatMs(waitMs)}`,
     ].join("; ");
   }
 
@@ -258,7 +258,7 @@ export class ReadDetails {
   }
 
   /** @internal */
-  readonly addAnswer: (answer: ReadAnswer) => void = ({ isLeader, isStale, isFirst }) => {
+  readonly addAnswer: (response: ReadAnswer) => void = ({ isLeader, isStale, isFirst }) => {
     this.#replicas = sumOf(this.#replicas, {
       leaders: isLeader ? 1 : 0,
       followers: isLeader ? 0 : 1,
@@ -306,17 +306,17 @@ export class ReadDetails {
   }
 }
 
-function scanOf({ scanDetailV2: one }: ExecDetailsV2): ScanStats {
-  if (one === undefined) return NO_SCAN;
+function scanOf({ scanDetailV2: detail }: ExecDetailsV2): ScanStats {
+  if (detail === undefined) return NO_SCAN;
   return {
-    processedVersions: one.processedVersions,
-    processedBytes: one.processedVersionsSize,
-    totalVersions: one.totalVersions,
-    blockReads: one.rocksdbBlockReadCount,
-    blockReadBytes: one.rocksdbBlockReadByte,
-    blockCacheHits: one.rocksdbBlockCacheHitCount,
-    skippedKeys: one.rocksdbKeySkippedCount,
-    skippedDeletes: one.rocksdbDeleteSkippedCount,
+    processedVersions: detail.processedVersions,
+    processedBytes: detail.processedVersionsSize,
+    totalVersions: detail.totalVersions,
+    blockReads: detail.rocksdbBlockReadCount,
+    blockReadBytes: detail.rocksdbBlockReadByte,
+    blockCacheHits: detail.rocksdbBlockCacheHitCount,
+    skippedKeys: detail.rocksdbKeySkippedCount,
+    skippedDeletes: detail.rocksdbDeleteSkippedCount,
   };
 }
 
@@ -347,14 +347,14 @@ function timeOf({ timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan }: ExecDe
   };
 }
 
-function poolOf({ readPoolTaskDetails: one }: ExecDetailsV2): PoolStats {
-  if (one === undefined) return NO_POOL;
+function poolOf({ readPoolTaskDetails: detail }: ExecDetailsV2): PoolStats {
+  if (detail === undefined) return NO_POOL;
   return {
-    polls: Number(one.pollCount),
-    wallMs: Number(one.totalWallNanos) / NS_PER_MS,
-    queueMs: Number(one.totalQueueWaitNanos) / NS_PER_MS,
-    maxQueueMs: Number(one.maxQueueWaitNanos) / NS_PER_MS,
-    cpuMs: Number(one.pollCpuNanos) / NS_PER_MS,
+    polls: Number(detail.pollCount),
+    wallMs: Number(detail.totalWallNanos) / NS_PER_MS,
+    queueMs: Number(detail.totalQueueWaitNanos) / NS_PER_MS,
+    maxQueueMs: Number(detail.maxQueueWaitNanos) / NS_PER_MS,
+    cpuMs: Number(detail.pollCpuNanos) / NS_PER_MS,
   };
 }
 
@@ -362,11 +362,11 @@ function poolSum(a: PoolStats, b: PoolStats): PoolStats {
   return { ...sumOf(a, b), maxQueueMs: Math.max(a.maxQueueMs, b.maxQueueMs) };
 }
 
-function listed(texts: readonly string[]): string {
+function formatList(texts: readonly string[]): string {
   return texts.length === 0 ? "none" : texts.join(", ");
 }
 
-function shown(ms: number): string {
+function formatMs(ms: number): string {
   return `${Math.round(ms * 10) / 10} ms`;
 }
 

@@ -81,34 +81,38 @@ export function routesOf(
   options: CheckedRoute,
   { isStale, labels }: { readonly isStale: boolean; readonly labels: ReadonlyMap<string, string> },
 ): Routes | undefined {
-  const own = options.matchLabels;
-  const near = own.size === 0 ? labels : new Map([...labels, ...own]);
+  const matchLabels = options.matchLabels;
+  const preferredLabels = matchLabels.size === 0 ? labels : new Map([...labels, ...matchLabels]);
   const shared = { storeIds: options.matchStores, busyThresholdMs: options.busyThresholdMs };
-  const { replicaRead = !isStale ? "leader" : near.size > 0 ? "closest" : "mixed" } = options;
+  const { replicaRead = !isStale ? "leader" : preferredLabels.size > 0 ? "closest" : "mixed" } = options;
   const routeTo = (replicas: ReplicaRead): ReadRoute | undefined => {
     const mode = checkReplicas(replicas);
-    if (mode === "closest" && near.size === 0) {
+    if (mode === "closest" && preferredLabels.size === 0) {
       throw new TypeError('Cannot use "closest": expected the client to have "labels", or "matchLabels"');
     }
     if (mode === "leader" && shared.busyThresholdMs === 0) return undefined;
     return mode === "closest"
-      ? { ...shared, mode: "mixed", isStale, labels: near }
-      : { ...shared, mode, isStale: isStale && mode !== "leader", labels: own };
+      ? { ...shared, mode: "mixed", isStale, labels: preferredLabels }
+      : { ...shared, mode, isStale: isStale && mode !== "leader", labels: matchLabels };
   };
   if (typeof replicaRead === "function") {
-    return { isStale, labels: near, of: (request) => pastLock(routeTo(replicaRead(request.keys)), request) };
+    return {
+      isStale,
+      labels: preferredLabels,
+      of: (request) => routeAfterLock(routeTo(replicaRead(request.keys)), request),
+    };
   }
   const route = routeTo(replicaRead);
   if (route !== undefined) {
-    return { isStale: route.isStale, labels: route.labels, of: (request) => pastLock(route, request) };
+    return { isStale: route.isStale, labels: route.labels, of: (request) => routeAfterLock(route, request) };
   }
-  if (own.size + shared.storeIds.size === 0) return undefined;
+  if (matchLabels.size + shared.storeIds.size === 0) return undefined;
   throw new TypeError('Cannot use "matchLabels" or "matchStores" with "leader": expected "replicaRead"');
 }
 
 // A stale read that encountered a lock is retried on the leader: a follower may not have applied its
 // resolution yet.
-function pastLock(route: ReadRoute | undefined, { hasMetLock }: RoutedRequest): ReadRoute | undefined {
+function routeAfterLock(route: ReadRoute | undefined, { hasMetLock }: RoutedRequest): ReadRoute | undefined {
   return hasMetLock && route?.isStale === true ? undefined : route;
 }
 
@@ -118,8 +122,8 @@ function checkReplicas(value: unknown): ReplicaRead {
   }
   const found = REPLICAS.find((one) => one === value);
   if (found !== undefined) return found;
-  const wanted = REPLICAS.map((one) => `"${one}"`).join(", ");
-  throw new RangeError(`Cannot use "${value}" as "replicaRead": expected one of ${wanted}`);
+  const expected = REPLICAS.map((one) => `"${one}"`).join(", ");
+  throw new RangeError(`Cannot use "${value}" as "replicaRead": expected one of ${expected}`);
 }
 
 function checkStores(name: string, ids: readonly bigint[]): ReadonlySet<bigint> {

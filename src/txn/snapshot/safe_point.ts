@@ -31,10 +31,10 @@ export interface SafePointOptions {
  */
 export class SafePoint {
   readonly #options: SafePointOptions;
-  #known: (SnapshotBound & { readonly at: Instant }) | undefined;
+  #cached: (SnapshotBound & { readonly at: Instant }) | undefined;
   #loading: Promise<void> | undefined;
   /** The earliest time to retry after a failed load. */
-  #restUntil = -Infinity;
+  #retryAt = -Infinity;
 
   constructor(options: SafePointOptions) {
     this.#options = options;
@@ -61,7 +61,7 @@ export class SafePoint {
    * as it is for reads.
    */
   checkCommit(ts: Timestamp, ageMs: number, operation: Operation): void | Promise<void> {
-    const isShort = ageMs < SHORT_MS;
+    const isShort = ageMs < SHORT_TXN_MS;
     // GC does not reach such a recent timestamp.
     if (isShort && !this.#isValid) return;
     const maxAgeMs = isShort ? Infinity : ageMs / 2;
@@ -77,70 +77,70 @@ export class SafePoint {
     { startTs, ageMs }: { readonly startTs: bigint; readonly ageMs: number },
     operation: Operation,
   ): Promise<boolean> {
-    const isNew = ageMs < NEW_MS;
+    const isNew = ageMs < RECENT_TXN_MS;
     // An in-flight load may predate the store's response, so wait for it and load again.
     if (this.#loading !== undefined) await this.#reload(operation, isNew);
     await this.#reload(operation, isNew);
-    return this.#known !== undefined && startTs < this.#known.ts;
+    return this.#cached !== undefined && startTs < this.#cached.ts;
   }
 
   /**
    * Waits for a load, but only briefly if it is optional or the cached value is valid. A load is shared and has
    * its own timeout, so it is repeated until the caller's deadline.
    */
-  async #reload({ deadline, backoffs }: Operation, isSpare = false): Promise<void> {
+  async #reload({ deadline, backoffs }: Operation, isOptional = false): Promise<void> {
     for (;;) {
-      this.#restUntil = -Infinity;
+      this.#retryAt = -Infinity;
       try {
-        const until = isSpare || this.#isValid ? deadline.within(PATIENCE_MS) : deadline;
+        const until = isOptional || this.#isValid ? deadline.within(FALLBACK_TIMEOUT_MS) : deadline;
         return await until.race(this.#refresh(), WHAT);
       } catch (error) {
         deadline.throwIfExpired(WHAT);
-        if (isSpare || this.#isValid) return;
+        if (isOptional || this.#isValid) return;
         if (!TikvError.is(error) || !TRANSIENT.includes(error.kind)) throw error;
         await backoffs.wait("pdRPC", error, { maxMs: RETRY_MS });
       }
     }
   }
 
-  #check(use: Use, operation: Operation): void | Promise<void> {
-    const known = this.#known;
+  #check(check: SafePointCheck, operation: Operation): void | Promise<void> {
+    const cached = this.#cached;
     const age = this.#age;
-    if (known === undefined || age >= Math.min(this.#times.validMs, use.maxAgeMs)) {
-      return this.#checkLater(use, operation);
+    if (cached === undefined || age >= Math.min(this.#intervals.validMs, check.maxAgeMs)) {
+      return this.#loadAndCheck(check, operation);
     }
-    if (age >= this.#times.refreshMs) outside(() => this.#refresh());
-    assertUncollected(use, known.ts);
+    if (age >= this.#intervals.refreshMs) outside(() => this.#refresh());
+    assertUncollected(check, cached.ts);
   }
 
-  async #checkLater(use: Use, operation: Operation): Promise<void> {
+  async #loadAndCheck(check: SafePointCheck, operation: Operation): Promise<void> {
     const isJoined = this.#loading !== undefined;
     await this.#reload(operation);
     // A load that was already in flight can return a value that has since expired.
     if (isJoined && !this.#isValid) await this.#reload(operation);
-    if (this.#known !== undefined) assertUncollected(use, this.#known.ts);
+    if (this.#cached !== undefined) assertUncollected(check, this.#cached.ts);
   }
 
   get #age(): number {
-    return this.#known === undefined ? Infinity : this.#known.at.ageMs;
+    return this.#cached === undefined ? Infinity : this.#cached.at.ageMs;
   }
 
-  get #times(): typeof STANDING {
-    return this.#known?.isCollecting === true ? COLLECTING : STANDING;
+  get #intervals(): typeof DEFAULT_INTERVALS {
+    return this.#cached?.isCollecting === true ? ACTIVE_GC_INTERVALS : DEFAULT_INTERVALS;
   }
 
   get #isValid(): boolean {
-    return this.#age < this.#times.validMs;
+    return this.#age < this.#intervals.validMs;
   }
 
   /** Starts a load, or joins the one in flight. Callers may ignore the promise. */
   #refresh(): Promise<void> {
     if (this.#loading !== undefined) return this.#loading;
-    if (this.#now() < this.#restUntil) return Promise.resolve();
+    if (this.#now() < this.#retryAt) return Promise.resolve();
     const loading = this.#load().finally(() => this.#loading = undefined);
     this.#loading = loading;
     loading.catch((error) => {
-      this.#restUntil = this.#now() + REST_MS;
+      this.#retryAt = this.#now() + RETRY_DELAY_MS;
       if (this.#options.background.signal.aborted) return;
       const message = "Failed to read the GC safe point; retrying";
       this.#options.observe({ type: "warning", message, cause: error });
@@ -154,12 +154,12 @@ export class SafePoint {
       const isStarted = background.start(NAME, async (signal) => {
         // Taken before the request, so that the age is never underestimated.
         const at = new Instant(environment.clock);
-        const deadline = Deadline.after(environment.clock, LOAD_MS, signal);
+        const deadline = Deadline.after(environment.clock, LOAD_TIMEOUT_MS, signal);
         try {
           const bound = await load(new Operation(NAME, { deadline, environment, observer: observe }));
           // Keep it monotonic: a new PD leader may return an older value.
-          const known = this.#known?.ts ?? bound.ts;
-          this.#known = { ...bound, ts: known > bound.ts ? known : bound.ts, at };
+          const cached = this.#cached?.ts ?? bound.ts;
+          this.#cached = { ...bound, ts: cached > bound.ts ? cached : bound.ts, at };
           resolve();
         } catch (error) {
           reject(error);
@@ -175,25 +175,25 @@ export class SafePoint {
 }
 
 /** A timestamp to check against the safe point. */
-interface Use {
+interface SafePointCheck {
   readonly ts: Timestamp;
   /** The maximum age of the cached value, if shorter than its normal validity. */
   readonly maxAgeMs: number;
-  readonly errorOf: (ts: Timestamp, seen: string) => string;
+  readonly errorOf: (ts: Timestamp, detail: string) => string;
 }
 
-function assertUncollected({ ts, errorOf }: Use, safePoint: Timestamp): void {
+function assertUncollected({ ts, errorOf }: SafePointCheck, safePoint: Timestamp): void {
   if (ts >= safePoint) return;
-  const seen = `the GC safe point is ${safePoint}`;
-  throw new SnapshotTooOldError(errorOf(ts, seen), { ts, safePoint });
+  const detail = `the GC safe point is ${safePoint}`;
+  throw new SnapshotTooOldError(errorOf(ts, detail), { ts, safePoint });
 }
 
-function readError(ts: Timestamp, seen: string): string {
-  return `Snapshot at ${ts} is too old: ${seen}`;
+function readError(ts: Timestamp, detail: string): string {
+  return `Snapshot at ${ts} is too old: ${detail}`;
 }
 
-function commitError(ts: Timestamp, seen: string): string {
-  return `Transaction reading at ${ts} is too old to commit: ${seen}, so conflicts may go undetected`;
+function commitError(ts: Timestamp, detail: string): string {
+  return `Transaction reading at ${ts} is too old to commit: ${detail}, so conflicts may go undetected`;
 }
 
 const NAME = "txn.safePoint";
@@ -202,18 +202,18 @@ const WHAT = "read the GC safe point";
  * Matches client-go: `pollTxnSafePointInterval`, and `gcSafePointCacheInterval` minus one poll. GC waits at
  * least that long after publishing a safe point.
  */
-const STANDING = { refreshMs: 10_000, validMs: 90_000 };
+const DEFAULT_INTERVALS = { refreshMs: 10_000, validMs: 90_000 };
 /** TiKV starts GC within 10 s of a new safe point (`POLL_SAFE_POINT_INTERVAL_SECS`), possibly immediately. */
-const COLLECTING = { refreshMs: 2_000, validMs: 5_000 };
+const ACTIVE_GC_INTERVALS = { refreshMs: 2_000, validMs: 5_000 };
 /** client-go's `pollTxnSafePointQuickRepeatInterval`. */
-const REST_MS = 1_000;
-const LOAD_MS = 10_000;
+const RETRY_DELAY_MS = 1_000;
+const LOAD_TIMEOUT_MS = 10_000;
 const RETRY_MS = 100;
 /** The error kinds of a load during which PD was unavailable. */
 const TRANSIENT: readonly string[] = ["timeout", "connection"];
 /** The timeout for PD when a fallback exists. */
-const PATIENCE_MS = 1_000;
+const FALLBACK_TIMEOUT_MS = 1_000;
 /** A younger transaction never triggers a safe point load at commit. */
-const SHORT_MS = 1_000;
+const SHORT_TXN_MS = 1_000;
 /** Far below any practical GC life time; TiDB's minimum is 10 minutes. */
-const NEW_MS = 60_000;
+const RECENT_TXN_MS = 60_000;

@@ -54,10 +54,10 @@ export class SafeTs {
     if (age >= REFRESH_MS) {
       const reading = this.#refresh();
       // An old safe timestamp is still correct, but makes the read needlessly stale.
-      if (age >= OLD_MS) await operation.deadline.race(reading, "get safe timestamps from the stores");
+      if (age >= MAX_AGE_MS) await operation.deadline.race(reading, "get safe timestamps from the stores");
     }
-    const wanted = this.#readings.filter((one) => matches(one.labels, labels));
-    const known = (wanted.length > 0 ? wanted : this.#readings).map(({ ts }) => ts);
+    const required = this.#readings.filter((one) => matches(one.labels, labels));
+    const known = (required.length > 0 ? required : this.#readings).map(({ ts }) => ts);
     return known.reduce((least, ts) => least === 0n || ts < least ? ts : least, 0n);
   }
 
@@ -66,10 +66,10 @@ export class SafeTs {
     if (this.#reading !== undefined) return this.#reading;
     const { background, environment, observe } = this.#options;
     const reading = new Promise<void>((resolve) => {
-      const isStarted = background.start(NAME, async (signal) => {
-        const deadline = Deadline.after(environment.clock, ROUND_MS, signal);
+      const isStarted = background.start(SAFE_TS_TASK, async (signal) => {
+        const deadline = Deadline.after(environment.clock, REFRESH_TIMEOUT_MS, signal);
         try {
-          await this.#read(new Operation(NAME, { deadline, environment, observer: observe }));
+          await this.#read(new Operation(SAFE_TS_TASK, { deadline, environment, observer: observe }));
         } catch (error) {
           if (signal.aborted) return;
           const message = "Failed to get safe timestamps from the stores; using cached values";
@@ -89,11 +89,11 @@ export class SafeTs {
   async #read(operation: Operation): Promise<void> {
     const { stores, ask, environment } = this.#options;
     const at = environment.clock.now();
-    const asked = await stores(operation);
-    const readings = await Promise.all(asked.map(async (store): Promise<StoreReading[]> => {
+    const targets = await stores(operation);
+    const readings = await Promise.all(targets.map(async (store): Promise<StoreReading[]> => {
       try {
         const ts = await ask(store, operation.fork());
-        this.#tell(store, ts);
+        this.#emit(store, ts);
         // 0 means that no replica has a safe timestamp. A reserved timestamp is invalid.
         return ts > 0n && ts < FIRST_RESERVED_TS
           ? [{ labels: store.labels, ts: this.#raise(store.id, ts) }]
@@ -113,7 +113,7 @@ export class SafeTs {
     this.#readAt = at;
   }
 
-  #tell({ id: storeId, address }: SafeTsStore, ts: bigint): void {
+  #emit({ id: storeId, address }: SafeTsStore, ts: bigint): void {
     const { environment: { clock }, observe } = this.#options;
     if (ts === 0n || ts >= FIRST_RESERVED_TS) {
       return observe({ type: "safe-ts", storeId, address, result: "none" });
@@ -132,14 +132,14 @@ export class SafeTs {
   }
 }
 
-function matches(labels: ReadonlyMap<string, string>, wanted: ReadonlyMap<string, string>): boolean {
-  for (const [key, value] of wanted) if (labels.get(key) !== value) return false;
+function matches(labels: ReadonlyMap<string, string>, required: ReadonlyMap<string, string>): boolean {
+  for (const [key, value] of required) if (labels.get(key) !== value) return false;
   return true;
 }
 
-const NAME = "txn.safeTs";
+const SAFE_TS_TASK = "txn.safeTs";
 // client-go's `safeTSUpdateInterval`; client-go also polls while idle.
 const REFRESH_MS = 2_000;
-const OLD_MS = 10_000;
+const MAX_AGE_MS = 10_000;
 /** The timeout of a refresh. Stores that miss it are excluded. */
-const ROUND_MS = 2_000;
+const REFRESH_TIMEOUT_MS = 2_000;

@@ -10,30 +10,30 @@ import { STALE } from "../../region/stale.ts";
 import type { BatchGetReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { locksInError } from "../locks/key_error.ts";
-import type { Moment, ReadFacts } from "./moment.ts";
+import type { ReadHints, SnapshotContext } from "./moment.ts";
 import type { Versioned } from "./snapshot_cache.ts";
 import { versionedOf } from "./snapshot_get.ts";
 import { LockedRead } from "./snapshot_locks.ts";
 
 /** The keys of one BatchGet request. */
-interface ReadPart extends ItemsPart<Uint8Array> {
+interface KeyBatch extends ItemsPart<Uint8Array> {
   /** Set when the batch is resent after a region error or an oversized response. */
   readonly isRetry?: boolean | undefined;
 }
 
-interface BatchRead extends ReadFacts {
+interface BatchRead extends ReadHints {
   /** Receives the values of existing keys. */
   readonly found: { set(key: Uint8Array, value: Versioned): unknown };
 }
 
 /** Reads keys with concurrent BatchGet requests, grouped by region. */
 export function batchGetFromStores(
-  moment: Moment,
+  snapshot: SnapshotContext,
   keys: readonly Uint8Array[],
   read: BatchRead,
   operation: Operation,
 ): Promise<void> {
-  const { regions, concurrency } = moment.parts.session.routing;
+  const { regions, concurrency } = snapshot.parts.session.routing;
   const isRetry = operation.attempts > 0;
   const region = keys[0] && regions.peek(keys[0]);
   const isOneRequest = region !== undefined && keys.length <= KEYS_PER_REQUEST &&
@@ -41,20 +41,21 @@ export function batchGetFromStores(
   const parts = isOneRequest
     ? [{ region, items: keys }]
     : new ItemsSource({ regions, items: keys, keyOf, most: KEYS_PER_REQUEST, sizeOf });
-  return runParts<ReadPart>(
+  return runParts<KeyBatch>(
     parts,
-    (part, ofPart) => readPart(moment, isRetry ? { ...part, isRetry } : part, { read, operation: ofPart }),
+    (part, batchOperation) =>
+      readBatch(snapshot, isRetry ? { ...part, isRetry } : part, { read, operation: batchOperation }),
     { operation, concurrency },
   );
 }
 
 /** Regroups keys by region after a region error. */
-async function partsAgain(
-  moment: Moment,
+async function regroup(
+  snapshot: SnapshotContext,
   keys: readonly Uint8Array[],
   operation: Operation,
-): Promise<ReadPart[]> {
-  const { regions } = moment.parts.session.routing;
+): Promise<KeyBatch[]> {
+  const { regions } = snapshot.parts.session.routing;
   const parts = await shardItems(keys, { regions, operation, keyOf, cut: (items) => [items] });
   return parts.map((part) => ({ ...part, isRetry: true }));
 }
@@ -68,45 +69,49 @@ function sizeOf(): number {
 }
 
 /** Reads one batch, resolving locks and retrying the locked keys. */
-async function readPart(
-  moment: Moment,
-  { region, items, isRetry = false }: ReadPart,
+async function readBatch(
+  snapshot: SnapshotContext,
+  { region, items, isRetry = false }: KeyBatch,
   { read, operation }: { readonly read: BatchRead; readonly operation: Operation },
-): Promise<ReadPart[] | undefined> {
-  const { sender } = moment.parts.session.routing;
+): Promise<KeyBatch[] | undefined> {
+  const { sender } = snapshot.parts.session.routing;
   const { needsCommitTs = false, hasMetLock = false } = read;
   let pending: readonly Uint8Array[] = items;
   let locked: LockedRead | undefined;
   try {
     for (;;) {
-      const turn = {
+      const attempt = {
         isFirst: !isRetry && locked === undefined,
         keys: pending.length,
         hasMetLock: hasMetLock || locked !== undefined,
       };
       const request = sender.request(COMMANDS.KvBatchGet, {
         keys: pending,
-        version: moment.ts,
+        version: snapshot.ts,
         needCommitTs: needsCommitTs,
-      }, moment.requestOptions(turn));
+      }, snapshot.requestOptions(attempt));
       const send = () => sender.send(region, request, operation);
       let reply: BatchGetReply | typeof STALE;
       try {
-        reply = await moment.counted(request, operation, send);
+        reply = await snapshot.record(request, operation, send);
       } catch (error) {
         // If the response was too large, split the batch in half. Other errors are rethrown.
         return halvesOf({ region, items: pending }, error).map((half) => ({ ...half, isRetry: true }));
       }
-      if (reply === STALE) return await partsAgain(moment, pending, operation);
-      const { locks, lockedKeys } = takeReply(moment, reply, read);
+      if (reply === STALE) return await regroup(snapshot, pending, operation);
+      const { locks, lockedKeys } = collectResponse(snapshot, reply, read);
       if (locks.length === 0) return undefined;
       // After a response-level error the pairs are incomplete, so all keys are retried.
       if (reply.error === undefined) {
         const stillLocked = new KeySet(lockedKeys);
         pending = pending.filter((key) => stillLocked.has(key));
       }
-      locked ??= new LockedRead(moment, { known: moment.known, isLite: false, needsCleanUp: needsCommitTs });
-      await locked.settle(locks, operation);
+      locked ??= new LockedRead(snapshot, {
+        known: snapshot.known,
+        isLite: false,
+        needsCleanUp: needsCommitTs,
+      });
+      await locked.resolve(locks, operation);
     }
   } finally {
     locked?.done();
@@ -114,15 +119,15 @@ async function readPart(
 }
 
 /** Stores the values of a response and returns the locks that blocked the other keys. */
-function takeReply(
-  moment: Moment,
+function collectResponse(
+  snapshot: SnapshotContext,
   { error, pairs }: BatchGetReply,
   { found, needsCommitTs = false }: BatchRead,
 ): { readonly locks: readonly LockInfo[]; readonly lockedKeys: readonly Uint8Array[] } {
   const lockedKeys: Uint8Array[] = [];
   if (error !== undefined) {
     const locks = locksInError(error);
-    if (locks.length === 0) throw moment.errorOf("KvBatchGet", error);
+    if (locks.length === 0) throw snapshot.errorOf("KvBatchGet", error);
     return { locks, lockedKeys };
   }
   const locks: LockInfo[] = [];
@@ -133,7 +138,7 @@ function takeReply(
     }
     const ofPair = locksInError(pair.error);
     const { locked } = pair.error;
-    if (locked === undefined || ofPair.length === 0) throw moment.errorOf("KvBatchGet", pair.error);
+    if (locked === undefined || ofPair.length === 0) throw snapshot.errorOf("KvBatchGet", pair.error);
     lockedKeys.push(locked.key);
     locks.push(...ofPair);
   }

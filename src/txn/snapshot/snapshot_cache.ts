@@ -3,7 +3,7 @@
 import type { Pace } from "../../async/pace.ts";
 import { copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "../../bytes/concat.ts";
 import { KeyMap, type ReadonlyKeyMap, setNew } from "../../bytes/key_map.ts";
-import { type KnownRead, PackedReads } from "./packed_reads.ts";
+import { type CachedRead, PackedReads } from "./packed_reads.ts";
 
 /** A value with its commit timestamp. */
 export interface Versioned {
@@ -12,7 +12,7 @@ export interface Versioned {
   readonly commitTs: bigint;
 }
 
-interface CachedEntry extends KnownRead {
+interface CachedEntry extends CachedRead {
   readonly size: number;
 }
 
@@ -40,7 +40,7 @@ export class SnapshotCache {
   }
 
   /** With `needsCommitTs`, a value cached without its commit timestamp is a miss. */
-  get(key: Uint8Array, needsCommitTs: boolean): KnownRead | undefined {
+  get(key: Uint8Array, needsCommitTs: boolean): CachedRead | undefined {
     this.#unpack();
     const found = this.#entries.get(key);
     if (found === undefined || found.value === undefined) return found;
@@ -103,21 +103,21 @@ export class SnapshotCache {
     this.#packed = undefined;
   }
 
-  /** `comingBytes`, the size of this entry and the rest of its batch, sizes the next block. */
-  #set(key: Uint8Array, read: Versioned | undefined, comingBytes: number): void {
+  /** `pendingBytes`, the size of this entry and the rest of its batch, sizes the next block. */
+  #set(key: Uint8Array, read: Versioned | undefined, pendingBytes: number): void {
     const size = sizeOfRead(key, read?.value);
     // One large entry must not evict all the others.
     if (size > this.#limitBytes / 4) return;
     this.#unpack();
     this.#remove(key);
-    if (this.#sizeBytes + size > this.#limitBytes) this.#makeRoom(size);
-    const value = read === undefined ? undefined : this.#copy(read.value, comingBytes);
-    setNew(this.#entries, this.#copy(key, comingBytes), { value, commitTs: read?.commitTs ?? 0n, size });
+    if (this.#sizeBytes + size > this.#limitBytes) this.#evict(size);
+    const value = read === undefined ? undefined : this.#copy(read.value, pendingBytes);
+    setNew(this.#entries, this.#copy(key, pendingBytes), { value, commitTs: read?.commitTs ?? 0n, size });
     this.#sizeBytes += size;
   }
 
   /** Evicts in bulk, because finding the oldest entry costs more than removing it. */
-  #makeRoom(size: number): void {
+  #evict(size: number): void {
     const roomBytes = Math.max(size, this.#limitBytes / 8);
     for (const oldest of this.#entries.keys()) {
       if (this.#sizeBytes + roomBytes <= this.#limitBytes) break;
@@ -133,11 +133,11 @@ export class SnapshotCache {
   }
 
   /** Small copies share a block, because one allocation each would dominate the cost of caching. */
-  #copy(bytes: Uint8Array, comingBytes: number): Uint8Array {
+  #copy(bytes: Uint8Array, pendingBytes: number): Uint8Array {
     const { length } = bytes;
     if (length > MAX_SHARED_BYTES || HAS_CHEAP_ARRAYS) return copyBytes(bytes);
     if (length > this.#block.length - this.#blockAt) {
-      this.#block = new Uint8Array(Math.max(length, Math.min(comingBytes, BLOCK_BYTES)));
+      this.#block = new Uint8Array(Math.max(length, Math.min(pendingBytes, BLOCK_BYTES)));
       this.#blockAt = 0;
     }
     const block = this.#block;

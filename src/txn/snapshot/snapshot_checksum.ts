@@ -14,7 +14,7 @@ import type { Region } from "../../region/cache/region.ts";
 import { STALE, type Stale } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { Timestamp } from "../../types.ts";
-import type { Moment } from "./moment.ts";
+import type { SnapshotContext } from "./moment.ts";
 import { LockedRead } from "./snapshot_locks.ts";
 
 export interface RangeTotals {
@@ -30,19 +30,23 @@ export interface ChecksumRange {
 }
 
 /** Computes a range's checksum and totals on the stores, without transferring entries. */
-export async function sumUp(
-  moment: Moment,
+export async function computeChecksum(
+  snapshot: SnapshotContext,
   { range, keyPrefix }: ChecksumRange,
   operation: Operation,
 ): Promise<RangeTotals> {
-  const { routing: { regions, concurrency }, settings } = moment.parts.session;
-  const rule = ruleWithout(keyPrefix);
+  const { routing: { regions, concurrency }, settings } = snapshot.parts.session;
+  const rule = encodeRequest(keyPrefix);
   let [checksum, keys, bytes] = [0n, 0, 0];
-  const preparing = moment.prepare(operation);
+  const preparing = snapshot.prepare(operation);
   if (preparing !== undefined) await preparing;
-  const work = async (region: Region, part: KeyRange, ofPart: Operation): Promise<Stale | undefined> => {
-    if (await checkFlashback(moment, region, ofPart) === STALE) return STALE;
-    const data = await askRegion(moment, { region, range: part, rule }, ofPart);
+  const work = async (
+    region: Region,
+    part: KeyRange,
+    batchOperation: Operation,
+  ): Promise<Stale | undefined> => {
+    if (await checkFlashback(snapshot, region, batchOperation) === STALE) return STALE;
+    const data = await checksumRegion(snapshot, { region, range: part, rule }, batchOperation);
     if (data === STALE) return STALE;
     const found = readTotals(data);
     checksum ^= found.checksum;
@@ -58,7 +62,7 @@ export async function sumUp(
     lookUpMs: settings.timeoutMs,
     work: ({ range: share }, ofShare) => runByRegion(regions, { range: share, work }, ofShare),
   }, operation);
-  const checking = moment.parts.safePoint.check(moment.ts, operation);
+  const checking = snapshot.parts.safePoint.check(snapshot.ts, operation);
   if (checking !== undefined) await checking;
   return { checksum, keys, bytes };
 }
@@ -74,10 +78,10 @@ export async function hasLock(
 ): Promise<boolean | typeof STALE> {
   const { startKey: end } = requestBounds(range, true, settings);
   const ranges = [{ start: range.start, end }];
-  const body = { tp: CHECKSUM, data: ruleWithout(keyPrefix), startTs: ts, ranges };
+  const body = { tp: CHECKSUM, data: encodeRequest(keyPrefix), startTs: ts, ranges };
   const reply = await sender.send(region, sender.request(COMMANDS.Coprocessor, body), operation);
   if (reply === STALE) return STALE;
-  if (reply.otherError !== "") throw refusal(reply.otherError);
+  if (reply.otherError !== "") throw checksumError(reply.otherError);
   return reply.locked !== undefined;
 }
 
@@ -87,63 +91,63 @@ export async function hasLock(
  * is already restored, or any flashback of it commits after this timestamp.
  */
 async function checkFlashback(
-  moment: Moment,
+  snapshot: SnapshotContext,
   region: Region,
   operation: Operation,
 ): Promise<Stale | undefined> {
-  const { sender } = moment.parts.session.routing;
-  const options = moment.requestOptions({ isFirst: true, keys: 1, hasMetLock: false });
-  const request = sender.request(COMMANDS.KvBatchGet, { keys: [], version: moment.ts }, options);
-  const reply = await moment.counted(request, operation, () => sender.send(region, request, operation));
+  const { sender } = snapshot.parts.session.routing;
+  const options = snapshot.requestOptions({ isFirst: true, keys: 1, hasMetLock: false });
+  const request = sender.request(COMMANDS.KvBatchGet, { keys: [], version: snapshot.ts }, options);
+  const reply = await snapshot.record(request, operation, () => sender.send(region, request, operation));
   if (reply === STALE) return STALE;
-  if (reply.error !== undefined) throw moment.errorOf("KvBatchGet", reply.error);
+  if (reply.error !== undefined) throw snapshot.errorOf("KvBatchGet", reply.error);
   return undefined;
 }
 
 /** Sends the checksum request for one region, resolving locks and retrying. */
-async function askRegion(
-  moment: Moment,
+async function checksumRegion(
+  snapshot: SnapshotContext,
   { region, range, rule }: { readonly region: Region; readonly range: KeyRange; readonly rule: Uint8Array },
   operation: Operation,
 ): Promise<Uint8Array | typeof STALE> {
-  const { routing: { sender }, settings } = moment.parts.session;
+  const { routing: { sender }, settings } = snapshot.parts.session;
   // The coprocessor treats an empty end as the smallest key, as a reverse scan does.
   const { startKey: end } = requestBounds(range, true, settings);
-  const body = { tp: CHECKSUM, data: rule, startTs: moment.ts, ranges: [{ start: range.start, end }] };
+  const body = { tp: CHECKSUM, data: rule, startTs: snapshot.ts, ranges: [{ start: range.start, end }] };
   let locked: LockedRead | undefined;
   try {
     for (;;) {
       const hasMetLock = locked !== undefined;
-      const options = moment.requestOptions({ isFirst: !hasMetLock, keys: 1, hasMetLock });
+      const options = snapshot.requestOptions({ isFirst: !hasMetLock, keys: 1, hasMetLock });
       const request = sender.request(COMMANDS.Coprocessor, body, options);
-      const reply = await moment.counted<WithDetails<Response> | Stale>(
+      const reply = await snapshot.record<WithDetails<Response> | Stale>(
         request,
         operation,
         () => sender.send(region, request, operation),
       );
       if (reply === STALE) return STALE;
       if (reply.locked !== undefined) {
-        locked ??= new LockedRead(moment, { known: moment.known, isLite: false, needsCleanUp: false });
-        await locked.settle([reply.locked], operation);
+        locked ??= new LockedRead(snapshot, { known: snapshot.known, isLite: false, needsCleanUp: false });
+        await locked.resolve([reply.locked], operation);
         continue;
       }
       if (reply.otherError === "") return reply.data;
-      throw refusal(reply.otherError);
+      throw checksumError(reply.otherError);
     }
   } finally {
     locked?.done();
-    moment.settings.details?.addWaits(operation);
+    snapshot.settings.details?.addWaits(operation);
   }
 }
 
-function refusal(text: string): TikvError {
+function checksumError(text: string): TikvError {
   return new TikvError("server", `Checksum failed: the store returned "${text}"`, {
     context: { method: "Coprocessor" },
   });
 }
 
 /** Encodes a `tipb.ChecksumRequest` with a rewrite rule that strips the keyspace prefix. */
-function ruleWithout(keyPrefix: Uint8Array): Uint8Array {
+function encodeRequest(keyPrefix: Uint8Array): Uint8Array {
   const writer = new Writer(32);
   if (keyPrefix.length === 0) return writer.finish();
   writer.tag(4, 2);

@@ -9,33 +9,37 @@ import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf, ReplyOf } from "../../rpc/commands/table.ts";
 import { locksInError } from "../locks/key_error.ts";
-import type { Moment } from "./moment.ts";
+import type { SnapshotContext } from "./moment.ts";
 import type { Versioned } from "./snapshot_cache.ts";
 import { LockedRead } from "./snapshot_locks.ts";
 
 export async function getFromStore(
-  moment: Moment,
+  snapshot: SnapshotContext,
   key: Uint8Array,
   { operation, needsCommitTs }: { readonly operation: Operation; readonly needsCommitTs: boolean },
 ): Promise<Versioned | undefined> {
-  const { sender } = moment.parts.session.routing;
-  const body = { key, version: moment.ts, needCommitTs: needsCommitTs };
-  const { known } = moment;
+  const { sender } = snapshot.parts.session.routing;
+  const body = { key, version: snapshot.ts, needCommitTs: needsCommitTs };
+  const { known } = snapshot;
   let locked: LockedRead | undefined;
   try {
     for (;;) {
       const hasMetLock = locked !== undefined;
-      const turn = { isFirst: !hasMetLock, known, keys: 1, hasMetLock };
-      const request = sender.request(COMMANDS.KvGet, body, moment.requestOptions(turn));
-      const reply = await moment.counted(request, operation, () => send(moment, key, { request, operation }));
+      const attempt = { isFirst: !hasMetLock, known, keys: 1, hasMetLock };
+      const request = sender.request(COMMANDS.KvGet, body, snapshot.requestOptions(attempt));
+      const reply = await snapshot.record(
+        request,
+        operation,
+        () => send(snapshot, key, { request, operation }),
+      );
       if (reply.error === undefined) {
         // An empty value counts as existing: other clients may write one.
         return reply.notFound ? undefined : versionedOf(reply, needsCommitTs);
       }
       const locks = locksInError(reply.error);
-      if (locks.length === 0) throw moment.errorOf("KvGet", reply.error);
-      locked ??= new LockedRead(moment, { known, isLite: true, needsCleanUp: needsCommitTs });
-      await locked.settle(locks, operation);
+      if (locks.length === 0) throw snapshot.errorOf("KvGet", reply.error);
+      locked ??= new LockedRead(snapshot, { known, isLite: true, needsCleanUp: needsCommitTs });
+      await locked.resolve(locks, operation);
     }
   } finally {
     locked?.done();
@@ -53,7 +57,7 @@ export function versionedOf(
 }
 
 async function send(
-  { parts }: Moment,
+  { parts }: SnapshotContext,
   key: Uint8Array,
   { request, operation }: {
     readonly request: RegionRequest<BodyOf<"KvGet">, ReplyOf<"KvGet">>;

@@ -4,14 +4,14 @@ import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { TikvError } from "../../errors.ts";
-import type { KnownLocks } from "./known_locks.ts";
+import type { ResolvedLocks } from "./known_locks.ts";
 import { ownerText } from "../locks/lock.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";
-import type { Moment } from "./moment.ts";
+import type { SnapshotContext } from "./moment.ts";
 
 export interface LockedReadOptions {
   /** The resolved locks that the read's requests carry. */
-  readonly known: KnownLocks;
+  readonly known: ResolvedLocks;
   /** Resolves only the encountered keys, not all of the transaction's locks in the region. */
   readonly isLite: boolean;
   /**
@@ -23,42 +23,42 @@ export interface LockedReadOptions {
 
 /** The lock resolution state of one read across its retries. */
 export class LockedRead {
-  readonly #moment: Moment;
+  readonly #snapshot: SnapshotContext;
   readonly #options: LockedReadOptions;
   readonly #watch: LockWatch;
   #firstLockTs: bigint | undefined;
-  #hastyRounds = 0;
+  #retriesWithoutBackoff = 0;
 
-  constructor(moment: Moment, options: LockedReadOptions) {
-    this.#moment = moment;
+  constructor(snapshot: SnapshotContext, options: LockedReadOptions) {
+    this.#snapshot = snapshot;
     this.#options = options;
-    this.#watch = moment.parts.locks.waits.watch(moment.ts);
+    this.#watch = snapshot.parts.locks.waits.watch(snapshot.ts);
   }
 
   /** Resolves locks, backing off if any is still alive. The caller then retries the read. */
-  async settle(locks: readonly LockInfo[], operation: Operation): Promise<void> {
-    const moment = this.#moment;
+  async resolve(locks: readonly LockInfo[], operation: Operation): Promise<void> {
+    const snapshot = this.#snapshot;
     const { known, isLite, needsCleanUp } = this.#options;
-    if (this.#isOverridden(locks)) return known.ignore(locks.map(({ lockVersion }) => lockVersion));
+    if (this.#canIgnore(locks)) return known.ignore(locks.map(({ lockVersion }) => lockVersion));
     this.#watch.update(locks);
     const { clock } = operation.environment;
-    const metAt = clock.now();
-    const { waitMs, ignored, readThrough } = await moment.parts.locks.resolve(locks, {
-      callerTs: moment.ts,
+    const startedAt = clock.now();
+    const { waitMs, ignored, readThrough } = await snapshot.parts.locks.resolve(locks, {
+      callerTs: snapshot.ts,
       mode: "read",
       isRepeated: true,
-      context: moment.settings.context,
+      context: snapshot.settings.context,
       isLite,
       needsCleanUp,
-      limitWait: moment.parts.limitLockWait,
+      limitWait: snapshot.parts.limitLockWait,
     }, operation);
-    moment.settings.details?.addLocks(locks.length, clock.now() - metAt);
+    snapshot.settings.details?.addLocks(locks.length, clock.now() - startedAt);
     if (ignored.length > 0) known.ignore(ignored);
     if (readThrough.length > 0) known.readThrough(readThrough);
     if (waitMs > 0) {
-      this.#hastyRounds = 0;
+      this.#retriesWithoutBackoff = 0;
       await operation.backoffs.wait("txnLockFast", this.#error(locks), { maxMs: waitMs });
-    } else if (++this.#hastyRounds > MAX_HASTY_ROUNDS) {
+    } else if (++this.#retriesWithoutBackoff > MAX_RETRIES_WITHOUT_BACKOFF) {
       // Avoid a busy loop if the store keeps returning locks that were resolved.
       await operation.backoffs.wait("txnLockFast", this.#error(locks));
     }
@@ -73,13 +73,13 @@ export class LockedRead {
    * A read at `"latest"` waits only for the first transaction it encounters. It can be ordered before later
    * ones, and waiting for those could starve it on a hot key.
    */
-  #isOverridden(locks: readonly LockInfo[]): boolean {
+  #canIgnore(locks: readonly LockInfo[]): boolean {
     const first = this.#firstLockTs ??= locks[0]?.lockVersion;
-    return this.#moment.isLatest && locks.every(({ lockVersion }) => lockVersion !== first);
+    return this.#snapshot.isLatest && locks.every(({ lockVersion }) => lockVersion !== first);
   }
 
   #error(locks: readonly LockInfo[]): TikvError {
-    const { revealKeys } = this.#moment.parts.session.settings;
+    const { revealKeys } = this.#snapshot.parts.session.settings;
     const [first] = locks;
     if (first === undefined) return new TikvError("timeout", "The requested keys are locked");
     const key = shortKey(first.key, revealKeys);
@@ -90,4 +90,4 @@ export class LockedRead {
   }
 }
 
-const MAX_HASTY_ROUNDS = 3;
+const MAX_RETRIES_WITHOUT_BACKOFF = 3;

@@ -108,7 +108,7 @@ export interface SnapshotSettings {
 }
 
 /** Selects the read timestamp. If no field is set, it is fetched from the TSO. */
-export interface Moment {
+export interface ReadTsOptions {
   readonly ts?: Timestamp | undefined;
   readonly staleMs?: number | undefined;
   readonly maxStaleMs?: number | undefined;
@@ -118,7 +118,7 @@ export interface Moment {
 export function checkSnapshotOptions(
   options: SnapshotOptions,
   labels: ReadonlyMap<string, string>,
-): SnapshotSettings & Moment {
+): SnapshotSettings & ReadTsOptions {
   const checked = SNAPSHOT.read("the options of the snapshot", options);
   const {
     ts,
@@ -196,7 +196,7 @@ export const SNAPSHOT_SCAN: schema.Of<SnapshotScanOptions<unknown>, ScanDefaults
   sampleStep: schema.integer(0, MAX_PAGE_LIMIT).default(0),
 });
 
-interface Converted extends schema.Call, CheckedRoute, CheckedContext {
+interface ConvertedSnapshotOptions extends schema.Call, CheckedRoute, CheckedContext {
   ts: Timestamp | undefined;
   staleMs: number | undefined;
   maxStaleMs: number | undefined;
@@ -205,7 +205,7 @@ interface Converted extends schema.Call, CheckedRoute, CheckedContext {
   firstAttemptTimeoutMs: number | undefined;
 }
 
-const SNAPSHOT = schema.object<SnapshotOptions, Converted>({
+const SNAPSHOT = schema.object<SnapshotOptions, ConvertedSnapshotOptions>({
   ...schema.CALL,
   ...ROUTE,
   ...CONTEXT,

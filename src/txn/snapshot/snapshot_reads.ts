@@ -9,23 +9,23 @@ import type { KeyRange } from "../../bytes/key_range.ts";
 import type { PageCalls } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
-import { Moment, type ReadFacts, type SnapshotParts } from "./moment.ts";
+import { type ReadHints, SnapshotContext, type SnapshotDependencies } from "./moment.ts";
 import { batchGetFromStores } from "./snapshot_batch.ts";
 import { SnapshotCache, type Versioned } from "./snapshot_cache.ts";
-import { sumUp } from "./snapshot_checksum.ts";
+import { computeChecksum } from "./snapshot_checksum.ts";
 import { getFromStore } from "./snapshot_get.ts";
 import type { SnapshotSettings } from "./snapshot_options.ts";
 import { scanSnapshot, type SnapshotScan } from "./snapshot_scan.ts";
 
-export type { ReadFacts, SnapshotParts } from "./moment.ts";
+export type { ReadHints as ReadFacts, SnapshotDependencies as SnapshotParts } from "./moment.ts";
 export type { Versioned } from "./snapshot_cache.ts";
 
 /** The byte-level reads of one snapshot, with its cache. */
-export class SnapshotReads extends Moment {
+export class SnapshotReads extends SnapshotContext {
   /** Undefined if disabled, and at `"latest"`, where results can change. */
   readonly cache: SnapshotCache | undefined;
 
-  constructor(parts: SnapshotParts, ts: Timestamp, settings: SnapshotSettings) {
+  constructor(parts: SnapshotDependencies, ts: Timestamp, settings: SnapshotSettings) {
     super(parts, ts, settings);
     this.cache = this.isLatest || settings.cacheBytes === 0
       ? undefined
@@ -40,9 +40,9 @@ export class SnapshotReads extends Moment {
   async batchGet(
     keys: readonly Uint8Array[],
     operation: Operation,
-    facts?: ReadFacts,
+    hints?: ReadHints,
   ): Promise<KeyMap<Uint8Array>> {
-    return (await this.batchGetVersioned(keys, operation, facts)).mapDefined((found) => found?.value);
+    return (await this.batchGetVersioned(keys, operation, hints)).mapDefined((found) => found?.value);
   }
 
   /** Scans a range, prefetching one page. */
@@ -56,14 +56,14 @@ export class SnapshotReads extends Moment {
   }
 
   async count(range: KeyRange, operation: Operation): Promise<number> {
-    this.assertOneMoment("count");
-    return (await sumUp(this, { range, keyPrefix: EMPTY }, operation)).keys;
+    this.assertFixedTs("count");
+    return (await computeChecksum(this, { range, keyPrefix: EMPTY }, operation)).keys;
   }
 
   async getVersioned(
     key: Uint8Array,
     operation: Operation,
-    { needsCommitTs = false }: ReadFacts = {},
+    { needsCommitTs = false }: ReadHints = {},
   ): Promise<Versioned | undefined> {
     const known = this.cache?.get(key, needsCommitTs);
     if (known !== undefined) {
@@ -88,10 +88,10 @@ export class SnapshotReads extends Moment {
   async batchGetVersioned(
     encoded: readonly Uint8Array[] | Promise<readonly Uint8Array[]>,
     operation: Operation,
-    { needsCommitTs = false, hasMetLock }: ReadFacts = {},
+    { needsCommitTs = false, hasMetLock }: ReadHints = {},
   ): Promise<KeyMap<Versioned | undefined>> {
     const keys = isPromise(encoded) ? await encoded : encoded;
-    this.assertOneMoment("read several keys");
+    this.assertFixedTs("read several keys");
     const cache = this.cache?.sizeBytes === 0 ? undefined : this.cache;
     // Insert every key up front to keep request order, since responses arrive in any order.
     const found = new KeyMap<Versioned | undefined>().reserve(keys.length);

@@ -18,7 +18,7 @@ import { STALE } from "../../region/stale.ts";
 import { type EntriesReply, SCAN_ENTRIES, type ScannedEntry } from "../../rpc/commands/entry_scans.ts";
 import type { Entry } from "../../types.ts";
 import { locksInError } from "../locks/key_error.ts";
-import type { Moment } from "./moment.ts";
+import type { SnapshotContext } from "./moment.ts";
 import { batchGetFromStores } from "./snapshot_batch.ts";
 import type { Versioned } from "./snapshot_cache.ts";
 import { LockedRead } from "./snapshot_locks.ts";
@@ -26,52 +26,52 @@ import type { SnapshotScanOptions } from "./snapshot_options.ts";
 
 export type SnapshotScan = ScanRequest & Pick<SnapshotScanOptions, "sampleStep">;
 
-export function scanSnapshot(moment: Moment, scan: SnapshotScan, calls: PageCalls): Pages {
-  moment.assertOneMoment("scan");
-  return scanPages(scan, (page, operation) => loadPage(moment, { page, scan }, operation), calls);
+export function scanSnapshot(snapshot: SnapshotContext, scan: SnapshotScan, calls: PageCalls): Pages {
+  snapshot.assertFixedTs("scan");
+  return scanPages(scan, (page, operation) => loadPage(snapshot, { page, scan }, operation), calls);
 }
 
-interface PageOf {
+interface ScanPageRequest {
   readonly page: PageRequest;
   readonly scan: SnapshotScan;
 }
 
 async function loadPage(
-  moment: Moment,
-  of: PageOf,
+  snapshot: SnapshotContext,
+  of: ScanPageRequest,
   operation: Operation,
 ): Promise<readonly Entry[] | PartialPage<Entry> | typeof STALE> {
-  const { safePoint } = moment.parts;
+  const { safePoint } = snapshot.parts;
   try {
-    const preparing = moment.prepare(operation);
+    const preparing = snapshot.prepare(operation);
     if (preparing !== undefined) await preparing;
-    const reply = await sendUntilWhole(moment, of, operation);
+    const reply = await sendScan(snapshot, of, operation);
     if (reply === STALE) return STALE;
     const { pairs } = reply;
     const page = pairs.some(({ error }) => error !== undefined)
-      ? await unlockedPage(moment, { ...of, pairs }, operation)
-      : entriesOf(pairs, moment.parts.session.settings);
-    const checking = safePoint.check(moment.ts, operation);
+      ? await completePage(snapshot, { ...of, pairs }, operation)
+      : entriesOf(pairs, snapshot.parts.session.settings);
+    const checking = safePoint.check(snapshot.ts, operation);
     if (checking !== undefined) await checking;
     return page;
   } finally {
-    moment.settings.details?.addWaits(operation);
+    snapshot.settings.details?.addWaits(operation);
   }
 }
 
 /**
  * Sends a Scan request, retrying after response-level lock errors. Per-key lock errors remain in the result.
  */
-async function sendUntilWhole(
-  moment: Moment,
-  { page, scan }: PageOf,
+async function sendScan(
+  snapshot: SnapshotContext,
+  { page, scan }: ScanPageRequest,
   operation: Operation,
 ): Promise<EntriesReply | typeof STALE> {
-  const { routing, settings } = moment.parts.session;
+  const { routing, settings } = snapshot.parts.session;
   const body = {
     ...requestBounds(page.range, scan.reverse, settings),
     limit: page.limit,
-    version: moment.ts,
+    version: snapshot.ts,
     keyOnly: scan.isKeysOnly,
     reverse: scan.reverse,
     sampleStep: scan.sampleStep,
@@ -82,22 +82,22 @@ async function sendUntilWhole(
       const request = routing.sender.request(
         SCAN_ENTRIES,
         body,
-        moment.requestOptions({
+        snapshot.requestOptions({
           isFirst: operation.attempts === 0,
           keys: page.limit,
           hasMetLock: locked !== undefined,
         }),
       );
-      const reply = await moment.counted(
+      const reply = await snapshot.record(
         request,
         operation,
         () => routing.sender.send(page.region, request, operation),
       );
       if (reply === STALE || reply.error === undefined) return reply;
       const locks = locksInError(reply.error);
-      if (locks.length === 0) throw moment.errorOf("KvScan", reply.error);
-      locked ??= new LockedRead(moment, { known: moment.known, isLite: false, needsCleanUp: false });
-      await locked.settle(locks, operation);
+      if (locks.length === 0) throw snapshot.errorOf("KvScan", reply.error);
+      locked ??= new LockedRead(snapshot, { known: snapshot.known, isLite: false, needsCleanUp: false });
+      await locked.resolve(locks, operation);
     }
   } finally {
     locked?.done();
@@ -105,20 +105,20 @@ async function sendUntilWhole(
 }
 
 /** Completes a page by rereading its locked keys with BatchGet. */
-async function unlockedPage(
-  moment: Moment,
-  { page, scan, pairs }: PageOf & { readonly pairs: readonly ScannedEntry[] },
+async function completePage(
+  snapshot: SnapshotContext,
+  { page, scan, pairs }: ScanPageRequest & { readonly pairs: readonly ScannedEntry[] },
   operation: Operation,
 ): Promise<PartialPage<Entry>> {
   const locks: LockInfo[] = [];
   const lockedKeys: Uint8Array[] = [];
   for (const { error } of pairs) {
     if (error === undefined) continue;
-    if (error.locked === undefined) throw moment.errorOf("KvScan", error);
+    if (error.locked === undefined) throw snapshot.errorOf("KvScan", error);
     lockedKeys.push(error.locked.key);
     locks.push(...locksInError(error));
   }
-  const values = await readLocked(moment, { locks, lockedKeys }, operation);
+  const values = await readLocked(snapshot, { locks, lockedKeys }, operation);
   const entries = pairs.flatMap((pair): readonly Entry[] => {
     if (pair.error === undefined) return [pair];
     const key = keyOf(pair);
@@ -129,22 +129,22 @@ async function unlockedPage(
   const last = pairs.at(-1);
   // Locked keys count toward the store's limit, even if they turn out not to exist.
   const lastKey = last === undefined || pairs.length < page.limit ? undefined : keyOf(last);
-  return { entries: entriesOf(entries, moment.parts.session.settings), lastKey };
+  return { entries: entriesOf(entries, snapshot.parts.session.settings), lastKey };
 }
 
 async function readLocked(
-  moment: Moment,
+  snapshot: SnapshotContext,
   { locks, lockedKeys }: { readonly locks: readonly LockInfo[]; readonly lockedKeys: readonly Uint8Array[] },
   operation: Operation,
 ): Promise<KeyMap<Versioned>> {
-  const locked = new LockedRead(moment, { known: moment.known, isLite: false, needsCleanUp: false });
+  const locked = new LockedRead(snapshot, { known: snapshot.known, isLite: false, needsCleanUp: false });
   try {
-    await locked.settle(locks, operation);
+    await locked.resolve(locks, operation);
   } finally {
     locked.done();
   }
   const found = new KeyMap<Versioned>();
-  await batchGetFromStores(moment, lockedKeys, { found, hasMetLock: true }, operation);
+  await batchGetFromStores(snapshot, lockedKeys, { found, hasMetLock: true }, operation);
   return found;
 }
 

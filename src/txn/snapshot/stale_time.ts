@@ -23,7 +23,7 @@ export interface StaleTimeOptions {
  */
 export class StaleTime {
   readonly #options: StaleTimeOptions;
-  #isAsking = false;
+  #isPrefetching = false;
 
   constructor(options: StaleTimeOptions) {
     this.#options = options;
@@ -34,7 +34,7 @@ export class StaleTime {
     const { clock } = this.#options;
     const age = this.#age();
     if (age > ms) await clock.timestamp(operation);
-    else if (age > ms / 2) this.#askSoon();
+    else if (age > ms / 2) this.#prefetch();
     const { last } = clock;
     if (last === undefined) throw new RangeError("Cluster time is unknown: no timestamp has been received");
     const physicalMs = physicalMsOf(last.ts) + Math.floor(Math.max(0, this.#age())) - ms;
@@ -65,11 +65,11 @@ export class StaleTime {
     return clock.last === undefined ? Infinity : environment.clock.now() - clock.last.at;
   }
 
-  #askSoon(): void {
-    if (this.#isAsking) return;
+  #prefetch(): void {
+    if (this.#isPrefetching) return;
     const { clock, background, environment, observe } = this.#options;
-    this.#isAsking = background.start(NAME, async (signal) => {
-      const deadline = Deadline.after(environment.clock, ASK_MS, signal);
+    this.#isPrefetching = background.start(NAME, async (signal) => {
+      const deadline = Deadline.after(environment.clock, PREFETCH_TIMEOUT_MS, signal);
       try {
         await clock.timestamp(new Operation(NAME, { deadline, environment, observer: observe }));
       } catch (error) {
@@ -77,11 +77,11 @@ export class StaleTime {
         const message = "Failed to prefetch a timestamp; the next stale read may wait for one";
         observe({ type: "warning", message, cause: error });
       } finally {
-        this.#isAsking = false;
+        this.#isPrefetching = false;
       }
     });
   }
 }
 
 const NAME = "txn.staleTime";
-const ASK_MS = 10_000;
+const PREFETCH_TIMEOUT_MS = 10_000;

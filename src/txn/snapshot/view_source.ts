@@ -34,25 +34,25 @@ export class SnapshotViewSource implements ByteSource {
     key: Uint8Array,
     name: string,
     options: CallOptions | undefined,
-    facts?: ReadFacts,
+    hints?: ReadFacts,
   ): Promise<Versioned | undefined> {
-    return this.#run(name, options, (operation) => this.reads.getVersioned(key, operation, facts));
+    return this.#run(name, options, (operation) => this.reads.getVersioned(key, operation, hints));
   }
 
   batchGet<T>(
     keys: Iterable<T>,
     encode: (key: T) => Uint8Array,
     options: CallOptions | undefined,
-    facts?: ReadFacts,
+    hints?: ReadFacts,
   ): Promise<KeyMap<Versioned | undefined>> {
-    const name = facts?.needsCommitTs === true ? "snapshot.batchGetVersioned" : NAMES.batchGet;
+    const name = hints?.needsCommitTs === true ? "snapshot.batchGetVersioned" : NAMES.batchGet;
     const encoded = encodeAll(keys, encode, this.clock);
-    return this.#run(name, options, (operation) => this.reads.batchGetVersioned(encoded, operation, facts));
+    return this.#run(name, options, (operation) => this.reads.batchGetVersioned(encoded, operation, hints));
   }
 
   scan(scan: SnapshotScan): ScanPass {
     const { reads, defaults } = this;
-    reads.assertOneMoment("scan");
+    reads.assertFixedTs("scan");
     const start = { name: scan.name, options: scan, defaults };
     return (limit, timing) =>
       reads.scanPages({ ...scan, limit }, pageCallsOf(reads.parts.session, start, timing));

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-export interface NotedCall {
+export interface TrackedCall {
   /** The name used in errors, such as `"txn.get"`. */
   readonly name: string;
   /** Whether it runs a user callback, which cannot be cancelled. */
@@ -9,7 +9,7 @@ export interface NotedCall {
   readonly parts?: readonly string[] | undefined;
 }
 
-interface RunningCall extends NotedCall {
+interface RunningCall extends TrackedCall {
   promise: Promise<unknown> | undefined;
 }
 
@@ -31,7 +31,7 @@ export class TransactionCalls {
     return [...names];
   }
 
-  begin<T>(call: NotedCall, work: () => Promise<T>): Promise<T> {
+  begin<T>(call: TrackedCall, work: () => Promise<T>): Promise<T> {
     const running: RunningCall = { ...call, promise: undefined };
     this.#running.add(running);
     const promise = this.#finish(running, work);
@@ -43,7 +43,7 @@ export class TransactionCalls {
    * Suppresses unhandled rejections of the in-flight calls, because another error reports the failure.
    * Awaiting them still throws.
    */
-  forget(): void {
+  detach(): void {
     for (const { promise } of this.#running) promise?.catch(() => {});
   }
 

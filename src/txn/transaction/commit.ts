@@ -17,7 +17,7 @@ import { tellCaller } from "../tell_caller.ts";
 import type { CommitResult, TransactionData } from "./data.ts";
 import { commitLatched } from "./latched.ts";
 import type { CommitInfo } from "./options.ts";
-import { type CommitPlan, planOf } from "./plan.ts";
+import { planOf, type TxnCommitPlan } from "./plan.ts";
 import type { SnapshotSource } from "./source.ts";
 
 export interface CommitSource {
@@ -56,11 +56,11 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
     try {
       const { commitTs, path } = await commitTransaction(run, operation);
       locks.releaseDoubtful("committed");
-      tellCommit(run, operation, { ...size, error: undefined });
+      emitCommit(run, operation, { ...size, error: undefined });
       tellCaller(txn, onCommit, commitInfoOf(run, { commitTs, error: undefined }));
       return withJson({ commitTs, path });
     } catch (error) {
-      tellCommit(run, operation, { ...size, error });
+      emitCommit(run, operation, { ...size, error });
       tellCaller(txn, onCommit, commitInfoOf(run, { commitTs: undefined, error }));
       throw error;
     }
@@ -70,7 +70,7 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
 /** Reads the values that the buffered writes replace. */
 function storedOf({ reads }: TransactionData): Pick<SnapshotSource, "batchGet"> {
   const writes = { get: () => undefined, entries: () => [] };
-  return { batchGet: (keys, operation) => reads.many(keys, { operation, writes, validates: "nothing" }) };
+  return { batchGet: (keys, operation) => reads.batchGet(keys, { operation, writes, validates: "nothing" }) };
 }
 
 /** Commits a pipelined transaction: flushes the remaining writes, then commits the primary. */
@@ -98,19 +98,19 @@ async function commitFlushed(
     run.raiseMinCommitTs(reads.newestTs + 1n);
     settings.details?.addMutations(pipeline.keyCount, pipeline.sizeBytes);
     const commitTs = await commitPipelined(run, pipeline, operation);
-    tellCommit(run, operation, { ...sizeOf(pipeline), error: undefined });
+    emitCommit(run, operation, { ...sizeOf(pipeline), error: undefined });
     tellCaller(txn, onCommit, commitInfoOf(run, { commitTs, error: undefined }));
     return withJson({ commitTs, path: "2pc" });
   } catch (error) {
     const failed = { commitTs: undefined, error };
-    if (run !== undefined) tellCommit(run, operation, { ...sizeOf(pipeline), error });
+    if (run !== undefined) emitCommit(run, operation, { ...sizeOf(pipeline), error });
     tellCaller(txn, onCommit, run === undefined ? flushInfoOf(txn, failed) : commitInfoOf(run, failed));
     throw error;
   }
 }
 
-function countOf(mutations: readonly CommitMutation[], wanted: CommitMutation["assertion"]): number {
-  return mutations.reduce((count, { assertion }) => assertion === wanted ? count + 1 : count, 0);
+function countOf(mutations: readonly CommitMutation[], expected: CommitMutation["assertion"]): number {
+  return mutations.reduce((count, { assertion }) => assertion === expected ? count + 1 : count, 0);
 }
 
 function sizeOf({ keyCount, sizeBytes }: Pipeline): { readonly keys: number; readonly sizeBytes: number } {
@@ -118,7 +118,7 @@ function sizeOf({ keyCount, sizeBytes }: Pipeline): { readonly keys: number; rea
 }
 
 /** Emits the `commit` event. */
-function tellCommit(
+function emitCommit(
   run: CommitRun,
   operation: Operation,
   { error, keys, sizeBytes }: {
@@ -164,7 +164,7 @@ function flushInfoOf(
 
 function committerOptionsOf(
   { data, commitWait, keepAlive }: CommitSource,
-  plan: CommitPlan,
+  plan: TxnCommitPlan,
   isContended?: boolean,
 ): CommitterOptions {
   const { txn, settings, locks, reads, commitsLocked } = data;

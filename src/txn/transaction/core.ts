@@ -25,8 +25,8 @@ import { PessimisticLocks } from "../pessimistic/pessimistic.ts";
 import { ReadSet } from "../serializable/read_set.ts";
 import type { ValidationSource } from "../serializable/validation.ts";
 import * as states from "./state.ts";
-import { overError, type TransactionState } from "./state.ts";
-import { type NotedCall, TransactionCalls } from "./calls.ts";
+import { notActiveError, type TransactionState } from "./state.ts";
+import { type TrackedCall, TransactionCalls } from "./calls.ts";
 import { type CommitSource, commitWrites } from "./commit.ts";
 import type { AttemptHooks, CommitResult, TransactionData } from "./data.ts";
 import type { TransactionStep } from "./details.ts";
@@ -35,7 +35,7 @@ import { TransactionReads } from "./reads.ts";
 import type { SnapshotSource } from "./source.ts";
 import { type WriteGuard, WriteGuards } from "./write_guards.ts";
 
-export interface TransactionParts {
+export interface TransactionCoreOptions {
   readonly txn: TxnIdentity;
   readonly settings: TxnSettings;
   /** The start timestamp, or an earlier one from the `startTs` option. */
@@ -60,7 +60,7 @@ export class TransactionCore implements TransactionData {
   readonly #heartbeat: Heartbeat;
   readonly #defaults: CallOptions;
   /** Aborted when the transaction ends. Created lazily by the first async call. */
-  #over: AbortController | undefined;
+  #ended: AbortController | undefined;
   readonly #calls = new TransactionCalls();
   #state: TransactionState = states.active();
   #run: CommitRun | undefined;
@@ -69,13 +69,14 @@ export class TransactionCore implements TransactionData {
   #stopWatching: (() => void) | undefined;
   /** Keeps the client from becoming idle until the transaction ends. */
   #idleness: Idleness | undefined;
-  #afterLife: Timer | undefined;
+  #finalizer: Timer | undefined;
   #commitWait: CommitWait | undefined;
-  #ending: Promise<CommitResult> | undefined;
+  #commitResult: Promise<CommitResult> | undefined;
   #rollback: Promise<void> | undefined;
 
   constructor(
-    { txn, settings, readTs, defaults, snapshotAt, validationSource, pipelining, hooks }: TransactionParts,
+    { txn, settings, readTs, defaults, snapshotAt, validationSource, pipelining, hooks }:
+      TransactionCoreOptions,
   ) {
     this.txn = txn;
     this.settings = settings;
@@ -147,20 +148,20 @@ export class TransactionCore implements TransactionData {
   }
 
   assertActive(what: string): void {
-    if (this.#state.name !== "active") throw overError(what, this.#state);
+    if (this.#state.name !== "active") throw notActiveError(what, this.#state);
     this.pipeline?.assertAlive();
   }
 
   /** Call defaults, with a signal that aborts when the transaction or the current statement ends. */
   get defaults(): CallOptions {
     const { signal, timeoutMs } = this.#defaults;
-    const { signal: end } = this.#over ??= new AbortController();
-    const over = eitherOf(end, this.reads.statement?.over);
-    return { timeoutMs, signal: eitherOf(signal, over) };
+    const { signal: end } = this.#ended ??= new AbortController();
+    const ended = eitherOf(end, this.reads.statement?.ended);
+    return { timeoutMs, signal: eitherOf(signal, ended) };
   }
 
   /** Tracks an async call. Commit is rejected while it is in flight. */
-  call<T>(call: NotedCall, work: () => Promise<T>): Promise<T> {
+  call<T>(call: TrackedCall, work: () => Promise<T>): Promise<T> {
     return this.#calls.begin(call, work);
   }
 
@@ -175,7 +176,7 @@ export class TransactionCore implements TransactionData {
     const { pipeline, txn: { startTs, session } } = this;
     if (pipeline === undefined) return;
     const { environment: { clock }, observe } = session.settings;
-    this.#afterLife = clock.onCollected?.(handle, async () => {
+    this.#finalizer = clock.onCollected?.(handle, async () => {
       // A caller may still be awaiting a read.
       await this.#calls.settled();
       if (this.#state.name !== "active" || !pipeline.hasFlushed) return;
@@ -230,8 +231,8 @@ export class TransactionCore implements TransactionData {
 
   /** Idempotent: later calls return the same promise. */
   commit(options?: CallOptions): Promise<CommitResult> {
-    return this.#ending ??
-      this.#begin((work) =>
+    return this.#commitResult ??
+      this.#startCommit((work) =>
         runOperation(this.txn.session, { name: "txn.commit", options, defaults: this.#defaults }, work)
       );
   }
@@ -241,10 +242,10 @@ export class TransactionCore implements TransactionData {
    * or rolled back.
    */
   async finish(operation: Operation): Promise<void> {
-    this.#calls.forget();
-    if (this.#ending === undefined && this.#rollback !== undefined) return await this.#rollback;
-    await (this.#ending ??
-      this.#begin((work) => {
+    this.#calls.detach();
+    if (this.#commitResult === undefined && this.#rollback !== undefined) return await this.#rollback;
+    await (this.#commitResult ??
+      this.#startCommit((work) => {
         const commit = () => work(operation);
         const inSpan = spanFor(this.txn.session, "txn.commit");
         return told(this.txn.session, "txn.commit", inSpan === undefined ? commit : () => inSpan(commit));
@@ -256,9 +257,9 @@ export class TransactionCore implements TransactionData {
     if (this.#rollback !== undefined) return this.#rollback;
     // A failed commit has already rolled back.
     if (this.#state.name === "rolled-back") return Promise.resolve();
-    if (this.#state.name !== "active") return Promise.reject(overError("roll back", this.#state));
+    if (this.#state.name !== "active") return Promise.reject(notActiveError("roll back", this.#state));
     this.txn.session.running?.assertInScope();
-    this.#move(states.rollingBack());
+    this.#transition(states.rollingBack());
     const start = { name: "txn.rollback", options, defaults: this.#defaults };
     return this.#rollback = this.#release(
       (work) => runOperation(this.txn.session, start, work),
@@ -268,11 +269,11 @@ export class TransactionCore implements TransactionData {
 
   /** Rolls back after a failure, in the background if the operation has expired or the client is closing. */
   async abandon(reason: unknown, operation: Operation): Promise<void> {
-    this.#calls.forget();
-    if (this.#state.name === "committing") await this.#ending?.catch(() => {});
+    this.#calls.detach();
+    if (this.#state.name === "committing") await this.#commitResult?.catch(() => {});
     if (this.#state.name !== "active") return await this.#rollback;
     if (operation.deadline.isExpired() || this.txn.session.closing.aborted) return this.fail(reason);
-    this.#move(states.rollingBack(reason));
+    this.#transition(states.rollingBack(reason));
     this.#rollback = this.#release((work) => work(operation.fork({ isolatesUndetermined: true })), reason);
     await this.#rollback;
   }
@@ -280,39 +281,41 @@ export class TransactionCore implements TransactionData {
   /** Marks the transaction rolled back immediately, and releases its locks in the background. */
   fail(reason: unknown): void {
     if (this.#state.name !== "active") return;
-    this.#move(states.rollingBack(reason));
+    this.#transition(states.rollingBack(reason));
     this.#end();
     this.pipeline?.undo();
-    if (this.#hasLoose) {
-      startInBackground(this.txn, { kind: "release", budgetMs: ROLLBACK_MS }, async (operation) => {
+    if (this.#needsCleanup) {
+      startInBackground(this.txn, { kind: "release", budgetMs: ROLLBACK_TIMEOUT_MS }, async (operation) => {
         await this.#calls.settled();
         await this.locks.release(operation);
       });
     }
-    this.#move(states.rolledBack(reason));
+    this.#transition(states.rolledBack(reason));
   }
 
   /** Implements `await using`: rolls back unless a commit has started, and ignores a commit's error. */
   async dispose(): Promise<void> {
-    if (this.#state.name === "committing") await this.#ending?.catch(() => {});
+    if (this.#state.name === "committing") await this.#commitResult?.catch(() => {});
     else if (this.#state.name === "active" || this.#state.name === "rolling-back") {
       await this.rollback();
     }
   }
 
-  #begin(run: (work: (operation: Operation) => Promise<CommitResult>) => Promise<CommitResult>): Promise<
+  #startCommit(
+    run: (work: (operation: Operation) => Promise<CommitResult>) => Promise<CommitResult>,
+  ): Promise<
     CommitResult
   > {
-    if (this.#state.name !== "active") return Promise.reject(overError("commit", this.#state));
+    if (this.#state.name !== "active") return Promise.reject(notActiveError("commit", this.#state));
     const { names } = this.#calls;
     if (names.length > 0) {
-      const left = names.map((name) => `"${name}"`).join(", ");
+      const pending = names.map((name) => `"${name}"`).join(", ");
       return Promise.reject(
-        new TikvError("misuse", `Cannot commit: ${left} is still running; await every call first`),
+        new TikvError("misuse", `Cannot commit: ${pending} is still running; await every call first`),
       );
     }
-    this.#move(states.committing());
-    return this.#ending = this.#commit(run);
+    this.#transition(states.committing());
+    return this.#commitResult = this.#commit(run);
   }
 
   async #commit(
@@ -329,23 +332,23 @@ export class TransactionCore implements TransactionData {
       const result = await run((operation) =>
         this.measured("commit", operation, () => commitWrites(source, operation))
       );
-      this.#move(states.committed(result.commitTs));
+      this.#transition(states.committed(result.commitTs));
       return result;
     } catch (error) {
       if (this.#run?.doubt !== undefined && error === this.#run.doubt) {
-        this.#move(states.undetermined(error));
+        this.#transition(states.undetermined(error));
         // Prewritten locks are unaffected. Release the remaining pessimistic locks, which would block others
         // until their TTL expires. An in-flight prewrite still succeeds without its lock if there is no newer
         // write.
         this.locks.releaseInBackground("committed");
-        this.#settle(this.#run.options.primary);
+        this.#resolveUndetermined(this.#run.options.primary);
       } else {
-        this.#move(states.rollingBack(error));
+        this.#transition(states.rollingBack(error));
         this.pipeline?.undo();
         // Once started, the committer rolls back its own mutations.
         if (this.#run === undefined) this.locks.releaseInBackground("undone");
         else this.locks.releaseDoubtful("undone");
-        this.#move(states.rolledBack(error));
+        this.#transition(states.rolledBack(error));
       }
       throw error;
     } finally {
@@ -357,15 +360,19 @@ export class TransactionCore implements TransactionData {
    * Resolves an undetermined transaction in the background, so that its locks do not block others until their
    * TTL expires. The delay lets in-flight requests arrive first.
    */
-  #settle(primary: Uint8Array): void {
+  #resolveUndetermined(primary: Uint8Array): void {
     const { settings: { environment: { clock } }, closing } = this.txn.session;
     if (closing.aborted) return;
     const stopListening = onAborted(closing, () => timer.cancel());
-    const timer = clock.timer(LATE_MS, () => {
+    const timer = clock.timer(RESOLVE_DELAY_MS, () => {
       stopListening();
-      void startInBackground(this.txn, { kind: "clean-up", budgetMs: ROLLBACK_MS }, async (operation) => {
-        await this.txn.settle(primary, operation);
-      });
+      void startInBackground(
+        this.txn,
+        { kind: "clean-up", budgetMs: ROLLBACK_TIMEOUT_MS },
+        async (operation) => {
+          await this.txn.settle(primary, operation);
+        },
+      );
     }, { background: true });
   }
 
@@ -375,7 +382,7 @@ export class TransactionCore implements TransactionData {
   ): Promise<void> {
     this.#end();
     this.pipeline?.undo();
-    if (this.#hasLoose) {
+    if (this.#needsCleanup) {
       try {
         // Wait for in-flight lock requests, so that their locks are released too.
         await run(async (operation) => {
@@ -389,11 +396,11 @@ export class TransactionCore implements TransactionData {
         this.txn.session.settings.observe({ type: "warning", message, cause: error });
       }
     }
-    this.#move(states.rolledBack(reason));
+    this.#transition(states.rolledBack(reason));
   }
 
   /** Whether the transaction may hold locks or has calls in flight. */
-  get #hasLoose(): boolean {
+  get #needsCleanup(): boolean {
     return this.locks.mayHold || this.#calls.names.length > 0;
   }
 
@@ -405,12 +412,12 @@ export class TransactionCore implements TransactionData {
     }
     this.#idleness?.release();
     this.#idleness = undefined;
-    this.#afterLife?.cancel();
+    this.#finalizer?.cancel();
     this.#heartbeat.close();
     this.pipeline?.stop();
-    this.#calls.forget();
+    this.#calls.detach();
     // Creating an error would dominate the cost of ending, so share one if no call is in flight.
-    this.#over?.abort(this.#calls.isIdle ? OVER : overError("go on", this.#state));
+    this.#ended?.abort(this.#calls.isIdle ? ENDED : notActiveError("go on", this.#state));
     // A retained handle of a finished transaction must not retain its values.
     this.buffer.discardValues();
     this.#guards = undefined;
@@ -443,8 +450,8 @@ export class TransactionCore implements TransactionData {
     this.#stopWatching = onAborted(closing, () => this.fail(closing.reason));
   }
 
-  #move(state: TransactionState): void {
-    this.#state = states.moveTransaction(this.#state, state);
+  #transition(state: TransactionState): void {
+    this.#state = states.transition(this.#state, state);
   }
 }
 
@@ -461,9 +468,9 @@ function flagsOf({ exists, isShared }: HeldLock): FlagChange[] {
 }
 
 /** Requests of an abandoned commit rarely arrive later than this. */
-const LATE_MS = 5_000;
+const RESOLVE_DELAY_MS = 5_000;
 /** client-go's `PessimisticRollback` budget. */
-const ROLLBACK_MS = 20_000;
+const ROLLBACK_TIMEOUT_MS = 20_000;
 
 /** The abort reason for prefetches, which the caller never sees. */
-const OVER = new DOMException("The transaction has ended", "AbortError");
+const ENDED = new DOMException("The transaction has ended", "AbortError");

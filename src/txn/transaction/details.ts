@@ -90,7 +90,7 @@ export type TransactionStep = "begin" | "lock" | "latch" | "commit" | "validate"
 export class TransactionDetails {
   /** Read statistics. */
   readonly reads: ReadDetails = new ReadDetails();
-  readonly #requests = new Map<string, Tally>();
+  readonly #requests = new Map<string, RequestCounters>();
   readonly #steps = new Map<TransactionStep, StepStats>();
   /** Reused for the backoffs, locks and server timings of writes. */
   readonly #writes = new ReadDetails();
@@ -171,13 +171,13 @@ export class TransactionDetails {
   merge(other: TransactionDetails): void {
     this.reads.merge(other.reads);
     this.#writes.merge(other.#writes);
-    for (const [name, tally] of other.#requests) {
-      const own = this.#tallyOf(name);
-      own.count += tally.count;
-      own.totalMs += tally.totalMs;
-      own.busyMs += tally.busyMs;
-      for (const id of tally.ids) own.ids.add(id);
-      if (tally.slowest.ms >= own.slowest.ms) own.slowest = tally.slowest;
+    for (const [name, counters] of other.#requests) {
+      const own = this.#countersOf(name);
+      own.count += counters.count;
+      own.totalMs += counters.totalMs;
+      own.busyMs += counters.busyMs;
+      for (const id of counters.ids) own.ids.add(id);
+      if (counters.slowest.ms >= own.slowest.ms) own.slowest = counters.slowest;
     }
     for (const [step, { count, totalMs }] of other.#steps) this.#addStep(step, count, totalMs);
     this.#writeTime = writeSum(this.#writeTime, other.#writeTime);
@@ -199,21 +199,21 @@ export class TransactionDetails {
   /** One line for logs. */
   toString(): string {
     const requests = [...this.#requests].map(([name, { count, busyMs, ids, slowest }]) =>
-      `${count} ${name} to ${ids.size} regions in ${shown(busyMs)} (slowest ${shown(slowest.ms)})`
+      `${count} ${name} to ${ids.size} regions in ${formatMs(busyMs)} (slowest ${formatMs(slowest.ms)})`
     );
     const steps = [...this.#steps].map(([step, { count, totalMs }]) =>
-      `${count} ${step} in ${shown(totalMs)}`
+      `${count} ${step} in ${formatMs(totalMs)}`
     );
     const waits = [...this.waits.values()].map(({ reason, count, waitedMs }) =>
-      `${count} ${reason} of ${shown(waitedMs)}`
+      `${count} ${reason} of ${formatMs(waitedMs)}`
     );
     return [
       `attempts: ${this.#attempts}`,
       `written: ${this.#writtenKeys} keys, ${this.#writtenBytes} bytes`,
-      `steps: ${listed(steps)}`,
-      `requests: ${listed(requests)}`,
-      `waits: ${listed(waits)}`,
-      `locks: ${this.locks} in ${shown(this.resolveMs)}`,
+      `steps: ${formatList(steps)}`,
+      `requests: ${formatList(requests)}`,
+      `waits: ${formatList(waits)}`,
+      `locks: ${this.locks} in ${formatMs(this.resolveMs)}`,
       `reads: (${this.reads})`,
     ].join("; ");
   }
@@ -267,17 +267,17 @@ export class TransactionDetails {
       readonly now: () => number;
     },
   ): (reply: (Partial<DetailedReply> & MeasuredReply) | undefined) => void {
-    const tally = this.#tallyOf(name);
+    const counters = this.#countersOf(name);
     const sentAt = now();
-    if (tally.inFlight++ === 0) tally.busySince = sentAt;
+    if (counters.inFlight++ === 0) counters.busySince = sentAt;
     return (reply) => {
       const endedAt = now();
       const ms = endedAt - sentAt;
-      if (--tally.inFlight === 0) tally.busyMs += endedAt - tally.busySince;
-      tally.count++;
-      tally.totalMs += ms;
-      tally.ids.add(regionId);
-      if (ms >= tally.slowest.ms) tally.slowest = { ms, regionId, storeId };
+      if (--counters.inFlight === 0) counters.busyMs += endedAt - counters.busySince;
+      counters.count++;
+      counters.totalMs += ms;
+      counters.ids.add(regionId);
+      if (ms >= counters.slowest.ms) counters.slowest = { ms, regionId, storeId };
       const details = reply && execDetailsOf(reply);
       if (details === undefined) return;
       this.#writes.addReply(name, { attempts: 1, durationMs: ms, reply });
@@ -285,11 +285,11 @@ export class TransactionDetails {
     };
   }
 
-  #tallyOf(name: string): Tally {
+  #countersOf(name: string): RequestCounters {
     const found = this.#requests.get(name);
     if (found !== undefined) return found;
     const slowest = { ms: 0, regionId: 0n, storeId: 0n };
-    const made = {
+    const created = {
       count: 0,
       totalMs: 0,
       busyMs: 0,
@@ -298,8 +298,8 @@ export class TransactionDetails {
       inFlight: 0,
       busySince: 0,
     };
-    this.#requests.set(name, made);
-    return made;
+    this.#requests.set(name, created);
+    return created;
   }
 
   #addStep(step: TransactionStep, count: number, ms: number): void {
@@ -308,7 +308,7 @@ export class TransactionDetails {
   }
 }
 
-interface Tally {
+interface RequestCounters {
   count: number;
   totalMs: number;
   busyMs: number;
@@ -319,21 +319,21 @@ interface Tally {
   busySince: number;
 }
 
-function writeTimeOf({ writeDetail: one }: ExecDetailsV2): WriteTime {
-  if (one === undefined) return NO_WRITE_TIME;
+function writeTimeOf({ writeDetail: detail }: ExecDetailsV2): WriteTime {
+  if (detail === undefined) return NO_WRITE_TIME;
   // Local persistence and replication run in parallel, so the slower one counts.
-  const logNs = [one.persistLogNanos, one.commitLogNanos].reduce((a, b) => (a > b ? a : b));
+  const logNs = [detail.persistLogNanos, detail.commitLogNanos].reduce((a, b) => (a > b ? a : b));
   return {
-    latchMs: Number(one.latchWaitNanos) / NS_PER_MS,
-    lockWaitMs: Number(one.pessimisticLockWaitNanos) / NS_PER_MS,
-    processMs: Number(one.processNanos) / NS_PER_MS,
-    throttleMs: Number(one.throttleNanos) / NS_PER_MS,
-    logMs: Number(one.storeBatchWaitNanos + one.proposeSendWaitNanos + logNs) / NS_PER_MS,
-    applyMs: Number(one.applyBatchWaitNanos + one.applyLogNanos) / NS_PER_MS,
-    logWaitMs: Number(one.raftDbWriteLeaderWaitNanos) / NS_PER_MS,
-    logSyncMs: Number(one.raftDbSyncLogNanos) / NS_PER_MS,
-    applyWaitMs: Number(one.applyMutexLockNanos + one.applyWriteLeaderWaitNanos) / NS_PER_MS,
-    applyWriteMs: Number(one.applyWriteWalNanos + one.applyWriteMemtableNanos) / NS_PER_MS,
+    latchMs: Number(detail.latchWaitNanos) / NS_PER_MS,
+    lockWaitMs: Number(detail.pessimisticLockWaitNanos) / NS_PER_MS,
+    processMs: Number(detail.processNanos) / NS_PER_MS,
+    throttleMs: Number(detail.throttleNanos) / NS_PER_MS,
+    logMs: Number(detail.storeBatchWaitNanos + detail.proposeSendWaitNanos + logNs) / NS_PER_MS,
+    applyMs: Number(detail.applyBatchWaitNanos + detail.applyLogNanos) / NS_PER_MS,
+    logWaitMs: Number(detail.raftDbWriteLeaderWaitNanos) / NS_PER_MS,
+    logSyncMs: Number(detail.raftDbSyncLogNanos) / NS_PER_MS,
+    applyWaitMs: Number(detail.applyMutexLockNanos + detail.applyWriteLeaderWaitNanos) / NS_PER_MS,
+    applyWriteMs: Number(detail.applyWriteWalNanos + detail.applyWriteMemtableNanos) / NS_PER_MS,
   };
 }
 
@@ -352,11 +352,11 @@ function writeSum(a: WriteTime, b: WriteTime): WriteTime {
   };
 }
 
-function listed(texts: readonly string[]): string {
+function formatList(texts: readonly string[]): string {
   return texts.length === 0 ? "none" : texts.join(", ");
 }
 
-function shown(ms: number): string {
+function formatMs(ms: number): string {
   return `${Math.round(ms * 10) / 10} ms`;
 }
 

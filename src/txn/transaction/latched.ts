@@ -23,7 +23,7 @@ export async function commitLatched(
   if (latches === undefined || data.commitsLocked) return await commit();
   const { details } = data.settings;
   const { observe, environment: { clock } } = settings;
-  const askedAt = clock.now();
+  const startedAt = clock.now();
   const hold = await measured(
     { details, session },
     { step: "latch" },
@@ -34,7 +34,7 @@ export async function commitLatched(
         revealKeys: settings.revealKeys,
       }),
   );
-  observe({ type: "latch", waitMs: clock.now() - askedAt });
+  observe({ type: "latch", waitMs: clock.now() - startedAt });
   try {
     const result = await commit();
     const checked = mutations.filter(({ op }) => op === "check-not-exists").map(({ key }) => key);

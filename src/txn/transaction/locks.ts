@@ -38,11 +38,11 @@ export async function lockKeys(
   // Copies: the locks outlive the call, and scanForUpdate() hands these keys out.
   const keys = Array.from(new KeySet(request.keys), copyBytes).sort(compareBytes);
   return data.settings.isPessimistic
-    ? await lockNow(data, { ...request, keys }, operation)
-    : await lockLater(data, { ...request, keys }, operation);
+    ? await lockPessimistic(data, { ...request, keys }, operation)
+    : await lockOptimistic(data, { ...request, keys }, operation);
 }
 
-async function lockLater(
+async function lockOptimistic(
   data: TransactionData,
   request: LockRequest,
   operation: Operation,
@@ -50,7 +50,7 @@ async function lockLater(
   const { keys, wants, onlyIfExists } = request;
   const found = wants === "nothing" && !onlyIfExists
     ? new KeyMap<Uint8Array>()
-    : await data.reads.many(keys, { operation, writes: data.buffer, validates: validatedOf(request) });
+    : await data.reads.batchGet(keys, { operation, writes: data.buffer, validates: validatedOf(request) });
   data.assertActive("lock keys");
   const locked = new KeyMap<LockedValue>();
   for (const key of keys) {
@@ -61,7 +61,7 @@ async function lockLater(
   return locked;
 }
 
-async function lockNow(
+async function lockPessimistic(
   data: TransactionData,
   request: LockRequest,
   operation: Operation,
@@ -83,7 +83,7 @@ async function lockNow(
   const values = wants === "values" || onlyIfExists;
   // Missing keys stay unlocked, so fix the statement's read timestamp before observing their absence.
   if (onlyIfExists) await statement?.source(operation);
-  const wishes = {
+  const options = {
     forUpdateTs: statement?.readTs,
     waitMs,
     isShared,
@@ -95,7 +95,7 @@ async function lockNow(
   };
   let locked: readonly LockedKey[];
   try {
-    locked = await locks.lock(targets, wishes, operation);
+    locked = await locks.lock(targets, options, operation);
   } catch (error) {
     if (!operation.deadline.isAbortReason(error)) statement?.onLockFailure(error, targets);
     // The caller may catch the error and depend on the key's existence.
@@ -114,10 +114,10 @@ async function lockNow(
     log.addKey({ key, exists, value: validates === "values" ? value : undefined, ts });
   }
   // Read the keys that were already locked; no other transaction can have written them since.
-  const known = wants === "nothing" ? [] : keys.filter((key) => !result.has(key));
-  if (known.length > 0) {
-    const found = await data.reads.many(known, { operation, writes: data.buffer, validates });
-    for (const key of known) {
+  const alreadyLocked = wants === "nothing" ? [] : keys.filter((key) => !result.has(key));
+  if (alreadyLocked.length > 0) {
+    const found = await data.reads.batchGet(alreadyLocked, { operation, writes: data.buffer, validates });
+    for (const key of alreadyLocked) {
       const value = found.get(key);
       result.set(key, { exists: value !== undefined, value });
     }

@@ -37,11 +37,11 @@ export function measuredLocks(
   return {
     waits: locks.waits,
     breakLocks: async (found, caller, operation) => {
-      const metAt = clock.now();
+      const startedAt = clock.now();
       try {
         return await locks.breakLocks(found, caller, operation);
       } finally {
-        details.addLocks(found.length, clock.now() - metAt);
+        details.addLocks(found.length, clock.now() - startedAt);
       }
     },
   };
@@ -64,11 +64,11 @@ export async function measured<T>(
 ): Promise<T> {
   if (details === undefined) return await work();
   const { clock } = session.settings.environment;
-  const beganAt = clock.now();
+  const startedAt = clock.now();
   try {
     return await work();
   } finally {
-    details.addStep(step, clock.now() - beganAt);
+    details.addStep(step, clock.now() - startedAt);
     if (operation !== undefined) details.addWaits(operation);
   }
 }

@@ -238,7 +238,7 @@ export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
 }
 
 /** The options whose checked type differs from what {@linkcode schema.Checked} derives. */
-interface Converted extends schema.Call, CheckedRoute, CheckedContext {
+interface ConvertedBeginOptions extends schema.Call, CheckedRoute, CheckedContext {
   mode: BeginOptions["mode"];
   isolation: BeginOptions["isolation"];
   /** Undefined unless the transaction is pipelined. */
@@ -250,7 +250,7 @@ interface Converted extends schema.Call, CheckedRoute, CheckedContext {
   maxEntryBytes: number | undefined;
 }
 
-type CheckedBegin = schema.Checked<BeginOptions, Converted>;
+type CheckedBegin = schema.Checked<BeginOptions, ConvertedBeginOptions>;
 
 /** Validated {@linkcode BeginOptions}, with defaults and derived settings. */
 export interface TxnSettings extends CheckedBegin {
@@ -271,17 +271,17 @@ export interface TxnSettings extends CheckedBegin {
   readonly limits: BufferLimits;
 }
 
-type OfClient = Pick<Settings, "maxEntryBytes" | "labels" | "isolation">;
+type ClientDefaults = Pick<Settings, "maxEntryBytes" | "labels" | "isolation">;
 
 /** Validates the options of `client.begin()`. */
-export function checkBeginOptions(options: BeginOptions, client: OfClient): TxnSettings {
+export function checkBeginOptions(options: BeginOptions, client: ClientDefaults): TxnSettings {
   return withDerived(BEGIN.read(WHAT, options), client);
 }
 
 /** Validates the options of `client.transaction()`. */
 export function checkTransactionOptions(
   options: TransactionOptions,
-  client: OfClient,
+  client: ClientDefaults,
 ): TxnSettings & { readonly maxAttempts: number; readonly pessimisticAfter: number | undefined } {
   return withDerived(RUN.read(WHAT, options), client);
 }
@@ -292,7 +292,7 @@ export function checkCommitWait(wait: CommitWaitOptions): CommitWait {
 
 function withDerived<T extends Omit<CheckedBegin, "startTs"> & Pick<BeginOptions, "startTs">>(
   checked: T,
-  client: OfClient,
+  client: ClientDefaults,
 ): T & TxnSettings {
   const { startTs, pipelined, maxEntryBytes = client.maxEntryBytes, maxTotalBytes, maxKeys } = checked;
   const isSerializable = (checked.isolation ?? client.isolation) === "serializable";
@@ -325,7 +325,7 @@ function withDerived<T extends Omit<CheckedBegin, "startTs"> & Pick<BeginOptions
 function assertPipelined(
   { mode, startTs, filter, commit }: Pick<BeginOptions, "mode" | "startTs" | "filter" | "commit">,
 ): void {
-  const seen = mode === "pessimistic"
+  const conflict = mode === "pessimistic"
     ? ['mode: "pessimistic"', "it takes no pessimistic locks"]
     : startTs !== undefined
     ? ["startTs", "it detects only conflicts after its own start timestamp"]
@@ -334,8 +334,8 @@ function assertPipelined(
     : commit === "1pc" || commit === "async"
     ? [`commit: "${commit}"`, "a large transaction is committed in two phases"]
     : undefined;
-  if (seen === undefined) return;
-  throw new TypeError(`Cannot use "pipelined" together with "${seen[0]}": ${seen[1]}`);
+  if (conflict === undefined) return;
+  throw new TypeError(`Cannot use "pipelined" together with "${conflict[0]}": ${conflict[1]}`);
 }
 
 /** client-go's `PipelinedRequestSource`, by which dashboards identify pipelined transactions. */
@@ -390,9 +390,12 @@ const SHARED: schema.Fields<Omit<BeginOptions, "startTs">, CheckedBegin> = {
   onBackground: schema.callback(),
 };
 
-const BEGIN = schema.object<BeginOptions, Converted>({ ...SHARED, startTs: schema.timestamp });
+const BEGIN = schema.object<BeginOptions, ConvertedBeginOptions>({ ...SHARED, startTs: schema.timestamp });
 
-const RUN = schema.object<TransactionOptions, Converted & { pessimisticAfter: number | undefined }>({
+const RUN = schema.object<
+  TransactionOptions,
+  ConvertedBeginOptions & { pessimisticAfter: number | undefined }
+>({
   ...SHARED,
   maxAttempts: schema.number(1).default(10),
   pessimisticAfter: schema.number(1),

@@ -32,7 +32,7 @@ import { validatorOf } from "../serializable/validator_of.ts";
 import type { TransactionData } from "./data.ts";
 import { stampWrites } from "./stamp.ts";
 
-export interface CommitPlan {
+export interface TxnCommitPlan {
   /** Sorted by key; never empty. */
   readonly mutations: readonly CommitMutation[];
   readonly primary: Uint8Array;
@@ -40,7 +40,7 @@ export interface CommitPlan {
   readonly canUseOnePc: boolean;
   /** An assertion failure detected from the results of pessimistic locks. */
   readonly stashedError: TikvError | undefined;
-  /** Locks the keys of lazy inserts whose prewrite encountered a lock; see {@linkcode lockUnlocked}. */
+  /** Locks the keys of lazy inserts whose prewrite encountered a lock; see {@linkcode lockLazyInserts}. */
   readonly lockInserts: CommitterOptions["lockInserts"];
   readonly validate: CommitterOptions["validate"];
   readonly stamp?: CommitterOptions["stamp"];
@@ -59,7 +59,7 @@ export async function planOf(
   data: TransactionData,
   operation: Operation,
   { isContended }: Pick<CommitterOptions, "isContended"> = {},
-): Promise<CommitPlan | undefined> {
+): Promise<TxnCommitPlan | undefined> {
   const { isPessimistic } = data.settings;
   if (isPessimistic && !hasWrites(data)) {
     // Without a prewrite to detect lost locks, only the local check remains.
@@ -79,7 +79,7 @@ export async function planOf(
     if (mutation === undefined) continue;
     assertAllowed(data, mutation);
     mutations.push(mutation);
-    stashedError ??= contradictionOf(data, mutation);
+    stashedError ??= assertionErrorOf(data, mutation);
   }
   const stamped = data.buffer.stamped.length === 0 ? undefined : await stampWrites(data, operation);
   if (stamped !== undefined) {
@@ -92,7 +92,7 @@ export async function planOf(
   // A commit that may still be rejected after prewrite needs 2PC: 1PC and async commit are decided by the
   // prewrite.
   const validate = validatorOf(data, mutations);
-  const isDecidable = !isShared && acceptsCommitTs === undefined && stashedError === undefined &&
+  const canCommitInPrewrite = !isShared && acceptsCommitTs === undefined && stashedError === undefined &&
     validate === undefined;
   // A failed CheckNotExists writes nothing, so async commit recovery would find all locks and commit.
   const isRecoverable = mutations.every(({ op }) => op !== "check-not-exists");
@@ -105,14 +105,14 @@ export async function planOf(
     ...YOUNG,
     mutations,
     primary,
-    canUseAsyncCommit: isDecidable && isRecoverable && isSmall(data, mutations) &&
+    canUseAsyncCommit: canCommitInPrewrite && isRecoverable && fitsAsyncCommit(data, mutations) &&
       (commit === "auto" || commit === "async"),
-    canUseOnePc: isDecidable && (commit === "auto" || commit === "1pc"),
+    canUseOnePc: canCommitInPrewrite && (commit === "auto" || commit === "1pc"),
     stashedError,
     validate,
     stamp: stamped?.stamp,
     lockInserts: data.commitsLocked
-      ? (keys, ofPart) => lockUnlocked(data, { keys, waitMs }, ofPart)
+      ? (keys, batchOperation) => lockLazyInserts(data, { keys, waitMs }, batchOperation)
       : undefined,
   };
 }
@@ -143,14 +143,18 @@ function filteredKeys(data: TransactionData): KeySet | undefined {
  * queued and deadlocks are detected. For such keys TiKV tells a pessimistic prewrite to resolve the lock even
  * if its owner is alive, which is meant for keys that are never locked directly.
  */
-async function lockUnlocked(
+async function lockLazyInserts(
   { buffer, locks, reads, txn }: TransactionData,
   { keys, waitMs }: { readonly keys: readonly Uint8Array[]; readonly waitMs: number },
   operation: Operation,
 ): Promise<void> {
   const targets = keys.map((key) => ({ key, shouldNotExist: isInsert(buffer.flags(key) ?? 0) }));
   try {
-    await locks.lock(targets, { ...AS_OF_READS, forUpdateTs: reads.ts, isInCommit: true, waitMs }, operation);
+    await locks.lock(
+      targets,
+      { ...COMMIT_LOCK_OPTIONS, forUpdateTs: reads.ts, isInCommit: true, waitMs },
+      operation,
+    );
   } catch (error) {
     if (!(error instanceof LockWaitTimeoutError)) throw error;
     throw conflictWithLock(txn, { key: error.key, lockVersion: error.lockTs });
@@ -178,10 +182,10 @@ async function lockMissing(
     const shouldNotExist = isInsert(flags);
     // Keys without a mutation need no lock, nor do lazy inserts, which prewrite checks. An insert that was
     // later deleted still needs its existence check.
-    const isOwed = opOf(facts) !== undefined || (shouldNotExist && !facts.isFiltered);
+    const needsLock = opOf(facts) !== undefined || (shouldNotExist && !facts.isFiltered);
     const isLazy = !reads.isPast && hasFlag(flags, KEY_FLAG.needConstraintCheckInPrewrite);
     const held = locks.heldLock(key);
-    if (held === undefined && isOwed && !isLazy) targets.push({ key, shouldNotExist });
+    if (held === undefined && needsLock && !isLazy) targets.push({ key, shouldNotExist });
     // An optimistic insert is checked at commit, also if its key was locked ahead.
     if (!settings.isPessimistic && shouldNotExist && !facts.isFiltered && held?.exists === true) {
       const value = entry.write.kind === "value" ? entry.write.value : undefined;
@@ -189,12 +193,12 @@ async function lockMissing(
     }
   }
   const failsOnLock = isContended === true || (!settings.isPessimistic && settings.failsOnLock);
-  const wishes = { ...AS_OF_READS, forUpdateTs: data.reads.ts, waitMs: failsOnLock ? 0 : Infinity };
+  const options = { ...COMMIT_LOCK_OPTIONS, forUpdateTs: data.reads.ts, waitMs: failsOnLock ? 0 : Infinity };
   try {
     let from = 0;
     do {
-      await locks.lock(targets.slice(from, from + LOCKS_AT_ONCE), wishes, operation);
-      from += LOCKS_AT_ONCE;
+      await locks.lock(targets.slice(from, from + LOCK_BATCH_KEYS), options, operation);
+      from += LOCK_BATCH_KEYS;
     } while (from < targets.length);
   } catch (error) {
     if (!failsOnLock || !(error instanceof LockWaitTimeoutError)) throw error;
@@ -204,13 +208,13 @@ async function lockMissing(
 }
 
 /** No more keys are in flight concurrently anyway, and preparing more would block the event loop. */
-const LOCKS_AT_ONCE = 16_384;
+const LOCK_BATCH_KEYS = 16_384;
 
 function isInsert(flags: number): boolean {
   return hasFlag(flags, KEY_FLAG.presumeNotExists);
 }
 
-const AS_OF_READS = {
+const COMMIT_LOCK_OPTIONS = {
   waitMs: Infinity,
   returnsValues: false,
   checksExistence: true,
@@ -271,7 +275,7 @@ function assertAllowed({ locks, txn }: TransactionData, { op, key }: CommitMutat
 }
 
 /** Returns an error if the existence reported by a key's lock contradicts its assertion. */
-function contradictionOf(
+function assertionErrorOf(
   { locks, txn }: TransactionData,
   { key, assertion }: CommitMutation,
 ): TikvError | undefined {
@@ -303,14 +307,14 @@ function primaryOf({ locks }: TransactionData, mutations: readonly CommitMutatio
   const [first] = mutations;
   const hasShared = mutations.some(({ op }) => op === "shared-lock");
   if (primary === undefined && first !== undefined && !hasShared) return first.key;
-  const seen = chosen !== undefined || primary === undefined
+  const reason = chosen !== undefined || primary === undefined
     ? "a key that is locked in share mode cannot be its primary"
     : "its primary is not among its keys";
-  throw new TikvError("misuse", `Cannot commit the transaction: ${seen}`);
+  throw new TikvError("misuse", `Cannot commit the transaction: ${reason}`);
 }
 
 /** Whether all secondary keys fit in the primary lock, as async commit requires. */
-function isSmall({ txn }: TransactionData, mutations: readonly CommitMutation[]): boolean {
+function fitsAsyncCommit({ txn }: TransactionData, mutations: readonly CommitMutation[]): boolean {
   const { asyncMaxKeys, asyncMaxKeyBytes } = { ...COMMIT_LIMITS, ...txn.session.limits };
   if (mutations.length > asyncMaxKeys) return false;
   let keyBytes = 0;

@@ -20,16 +20,16 @@ import type { CallOptions } from "../../types.ts";
 import type { Reader } from "../snapshot/reader.ts";
 import type { TransactionCore } from "./core.ts";
 import { countKeys } from "./count.ts";
-import type { ReadView } from "./reads.ts";
+import type { TransactionReadView } from "./reads.ts";
 import { scanTransaction } from "./scan.ts";
 
 /** The byte-level reads of a transaction view, over the current buffer or a statement's snapshot of it. */
 export class TransactionSource implements ByteSource {
   readonly names: ReadNames = NAMES;
   readonly #core: TransactionCore;
-  readonly #view: ReadView;
+  readonly #view: TransactionReadView;
 
-  constructor(core: TransactionCore, view: ReadView) {
+  constructor(core: TransactionCore, view: TransactionReadView) {
     this.#core = core;
     this.#view = view;
   }
@@ -44,7 +44,7 @@ export class TransactionSource implements ByteSource {
     assertKeySize(core.txn.session.settings, key);
     const { writes, isUnvalidated } = this.#view;
     const validates = isUnvalidated ? "nothing" : name === NAMES.has ? "existence" : "values";
-    return core.run(name, options, (operation) => core.reads.one(key, { operation, writes, validates }));
+    return core.run(name, options, (operation) => core.reads.get(key, { operation, writes, validates }));
   }
 
   batchGet<T>(
@@ -61,7 +61,7 @@ export class TransactionSource implements ByteSource {
     return core.run(
       NAMES.batchGet,
       options,
-      (operation) => core.reads.many(encoded, { operation, writes, validates }),
+      (operation) => core.reads.batchGet(encoded, { operation, writes, validates }),
     );
   }
 

@@ -12,7 +12,7 @@ import type { KeyRead, ReadLog, ReadSet } from "../serializable/read_set.ts";
 import type { SnapshotSource } from "./source.ts";
 import type { StatementRun } from "./statement_run.ts";
 
-export interface TransactionReadsParts {
+export interface TransactionReadsOptions {
   readonly txn: Pick<TxnIdentity, "startTs">;
   readonly locks: Pick<PessimisticLocks, "size" | "forUpdateTs" | "heldLock">;
   /** The start timestamp, or an earlier one from the `startTs` option. */
@@ -28,7 +28,7 @@ export interface TransactionRead {
   readonly validates: Validated;
 }
 
-export interface ReadView extends Pick<TransactionRead, "writes"> {
+export interface TransactionReadView extends Pick<TransactionRead, "writes"> {
   /** Excludes the view's reads from the read set. */
   readonly isUnvalidated: boolean;
 }
@@ -40,13 +40,13 @@ export type Validated = "values" | "existence" | "nothing";
 export class TransactionReads {
   /** The running attempt of a `current` statement, if any. */
   statement: StatementRun | undefined;
-  readonly #parts: TransactionReadsParts;
+  readonly #options: TransactionReadsOptions;
   #snapshot: SnapshotSource;
   #ts: Timestamp;
   #newestTs: Timestamp;
 
-  constructor(parts: TransactionReadsParts) {
-    this.#parts = parts;
+  constructor(parts: TransactionReadsOptions) {
+    this.#options = parts;
     this.#ts = this.#newestTs = parts.readTs;
     this.#snapshot = parts.snapshotAt(parts.readTs);
   }
@@ -63,7 +63,7 @@ export class TransactionReads {
 
   /** Whether the read timestamp precedes startTs, so that prewrite alone would miss conflicts. */
   get isPast(): boolean {
-    return this.#ts < this.#parts.txn.startTs;
+    return this.#ts < this.#options.txn.startTs;
   }
 
   get snapshot(): SnapshotSource {
@@ -73,17 +73,17 @@ export class TransactionReads {
   /** Opens a snapshot at another timestamp. */
   at(ts: Timestamp): SnapshotSource {
     if (ts > this.#newestTs) this.#newestTs = ts;
-    return this.#parts.snapshotAt(ts);
+    return this.#options.snapshotAt(ts);
   }
 
   /** Undefined under snapshot isolation. */
   get readSet(): ReadSet | undefined {
-    return this.#parts.readSet;
+    return this.#options.readSet;
   }
 
   /** The log for a read that starts now. */
   get log(): ReadLog | undefined {
-    return this.statement?.log ?? this.#parts.readSet?.main;
+    return this.statement?.log ?? this.#options.readSet?.main;
   }
 
   /** Changes the read timestamp. */
@@ -97,7 +97,7 @@ export class TransactionReads {
     return this.statement === undefined ? this.#snapshot : await this.statement.source(operation);
   }
 
-  async one(
+  async get(
     key: Uint8Array,
     { operation, writes, validates }: TransactionRead,
   ): Promise<Uint8Array | undefined> {
@@ -116,23 +116,23 @@ export class TransactionReads {
   }
 
   /** Omits missing keys. */
-  async many(
+  async batchGet(
     keys: readonly Uint8Array[],
     { operation, writes, validates }: TransactionRead,
   ): Promise<KeyMap<Uint8Array>> {
     const log = validates === "nothing" ? undefined : this.log;
-    const own = new KeyMap<Uint8Array>();
+    const buffered = new KeyMap<Uint8Array>();
     const rest: Uint8Array[] = [];
     const locked: Uint8Array[] = [];
     for (const key of keys) {
       const pending = writes.get(key);
-      if (pending?.kind === "value") own.set(key, pending.value);
+      if (pending?.kind === "value") buffered.set(key, pending.value);
       else if (pending?.kind !== "tombstone") (this.isNewerByLock(key) ? locked : rest).push(key);
     }
-    const parts: BatchPart[] = [];
+    const parts: SourceBatch[] = [];
     if (locked.length > 0) parts.push({ source: this.atLocks(), keys: locked });
     if (rest.length > 0) parts.push({ source: await this.source(operation), keys: rest });
-    const found: KeyMap<Uint8Array>[] = [own];
+    const found: KeyMap<Uint8Array>[] = [buffered];
     await runParts(parts, async (part, ofPart) => {
       const values = await part.source.batchGet(part.keys, ofPart);
       found.push(values);
@@ -142,7 +142,7 @@ export class TransactionReads {
       return undefined;
     }, { operation, concurrency: parts.length });
     const some = found.filter(({ size }) => size > 0);
-    if (some.length <= 1) return some[0] ?? own;
+    if (some.length <= 1) return some[0] ?? buffered;
     const all = new KeyMap<Uint8Array>();
     for (const key of keys) {
       const value = some.find((map) => map.has(key))?.get(key);
@@ -156,12 +156,12 @@ export class TransactionReads {
    * value, which is the one a write will replace.
    */
   isNewerByLock(key: Uint8Array): boolean {
-    const { locks } = this.#parts;
+    const { locks } = this.#options;
     if (locks.size === 0) return false;
     const lock = locks.heldLock(key);
     if (lock === undefined) return false;
-    const moment = this.statement === undefined ? this.#ts : this.statement.readTs;
-    return moment === undefined || lock.forUpdateTs > moment;
+    const readTs = this.statement === undefined ? this.#ts : this.statement.readTs;
+    return readTs === undefined || lock.forUpdateTs > readTs;
   }
 
   /**
@@ -169,7 +169,7 @@ export class TransactionReads {
    * them.
    */
   atLocks(): SnapshotSource {
-    return this.at(this.#parts.locks.forUpdateTs as Timestamp);
+    return this.at(this.#options.locks.forUpdateTs as Timestamp);
   }
 }
 
@@ -180,7 +180,7 @@ function keyReadOf(
   return { key, exists: value !== undefined, value: validates === "values" ? value : undefined, ts };
 }
 
-interface BatchPart {
+interface SourceBatch {
   readonly source: SnapshotSource;
   readonly keys: readonly Uint8Array[];
 }

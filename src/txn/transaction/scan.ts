@@ -14,11 +14,15 @@ import type { Entry } from "../../types.ts";
 import type { BufferEntry, BufferView } from "../buffer/pending_write.ts";
 import type { ScannedPage } from "../serializable/read_set.ts";
 import type { TransactionCore } from "./core.ts";
-import type { ReadView } from "./reads.ts";
+import type { TransactionReadView } from "./reads.ts";
 import type { SnapshotSource } from "./source.ts";
 
 /** Prepares a scan that merges `writes` over the transaction's snapshot. */
-export function scanTransaction(core: TransactionCore, scan: ScanRequest, view: ReadView): ScanPass {
+export function scanTransaction(
+  core: TransactionCore,
+  scan: ScanRequest,
+  view: TransactionReadView,
+): ScanPass {
   // A scan stays bound to the statement in which it was created.
   const { statement } = core.reads;
   const { session } = core.txn;
@@ -28,7 +32,7 @@ export function scanTransaction(core: TransactionCore, scan: ScanRequest, view: 
       const start = { name: scan.name, options: scan, defaults: core.defaults };
       const calls = pageCallsOf(session, start, timing);
       if (statement === undefined) return core.reads.snapshot.scanPages(part, calls);
-      return pagesOfLater(
+      return lazyPages(
         () => runOperation(session, start, (operation) => statement.source(operation)),
         (source) => source.scanPages(part, calls),
       );
@@ -40,7 +44,7 @@ export function scanTransaction(core: TransactionCore, scan: ScanRequest, view: 
   };
 }
 
-async function* pagesOfLater(
+async function* lazyPages(
   source: () => Promise<SnapshotSource>,
   pagesOf: (source: SnapshotSource) => Pages,
 ): Pages {
@@ -65,10 +69,10 @@ async function* unionPages(
   { writes, read, record }: Layers,
 ): Pages {
   let rest: KeyRange | undefined = scan.range;
-  let wanted = scan.limit;
+  let fetchLimit = scan.limit;
   let remaining = scan.limit;
   while (rest !== undefined && remaining > 0) {
-    const pages = read({ ...scan, range: rest, limit: wanted });
+    const pages = read({ ...scan, range: rest, limit: fetchLimit });
     let seen = 0;
     try {
       for (;;) {
@@ -78,12 +82,12 @@ async function* unionPages(
         // A page covers the range up to its last key. The end of the scan covers the rest, unless the limit
         // was reached.
         const last: Uint8Array | undefined = done === true ? undefined : lastKeyOf(page);
-        if (done === true && seen >= wanted) break;
+        if (done === true && seen >= fetchLimit) break;
         const range: KeyRange = last === undefined ? rest : upTo(last, rest, scan.reverse);
         const part = { ...scan, range, limit: remaining };
-        const there = await withLocked(core, part, { page: done === true ? [] : page, writes, record });
+        const stored = await withLocked(core, part, { page: done === true ? [] : page, writes, record });
         core.assertActive(scan.name);
-        for (const merged of mergedPages(part, { page: there, writes })) {
+        for (const merged of mergedPages(part, { page: stored, writes })) {
           remaining -= merged.length;
           yield merged;
           core.assertActive(scan.name);
@@ -98,7 +102,7 @@ async function* unionPages(
     }
     // Buffered deletes left the result short of the limit. Double the fetch size to bound the number of
     // rounds.
-    wanted *= 2;
+    fetchLimit *= 2;
   }
 }
 
@@ -123,12 +127,13 @@ async function withLocked(
   const validates = record === undefined ? "nothing" : scan.isKeysOnly ? "existence" : "values";
   const found = await core.call(
     { name },
-    () => core.run(name, scan, (operation) => core.reads.many([...locked], { operation, writes, validates })),
+    () =>
+      core.run(name, scan, (operation) => core.reads.batchGet([...locked], { operation, writes, validates })),
   );
-  const there = page.filter(({ key }) => !locked.has(key));
-  record?.({ range, rows: there, except: locked });
-  for (const [key, value] of found) there.push({ key: copyBytes(key), value });
-  return there.sort((a, b) => reverse ? compareBytes(b.key, a.key) : compareBytes(a.key, b.key));
+  const stored = page.filter(({ key }) => !locked.has(key));
+  record?.({ range, rows: stored, except: locked });
+  for (const [key, value] of found) stored.push({ key: copyBytes(key), value });
+  return stored.sort((a, b) => reverse ? compareBytes(b.key, a.key) : compareBytes(a.key, b.key));
 }
 
 function newerByLock({ locks, reads, buffer }: TransactionCore, range: KeyRange): KeySet | undefined {
@@ -152,21 +157,21 @@ function* mergedPages(
     const merged: Entry[] = [];
     const room = Math.min(batchSize, remaining);
     const pending = writes.entries(rest, { reverse })[Symbol.iterator]();
-    let own = pending.next();
+    let buffered = pending.next();
     while (merged.length < room) {
-      const there = page[from];
-      const order = orderOf(own.done === true ? undefined : own.value, there, reverse);
+      const stored = page[from];
+      const order = orderOf(buffered.done === true ? undefined : buffered.value, stored, reverse);
       if (order === undefined) break;
       if (order >= 0) from++;
       if (order > 0) {
-        if (there !== undefined) merged.push(there);
+        if (stored !== undefined) merged.push(stored);
         continue;
       }
-      const { key, write } = own.value as BufferEntry;
+      const { key, write } = buffered.value as BufferEntry;
       if (write.kind === "value") {
         merged.push({ key: key.slice(), value: isKeysOnly ? EMPTY : write.value.slice() });
       }
-      own = pending.next();
+      buffered = pending.next();
     }
     pending.return?.(undefined);
     const last: Uint8Array | undefined = lastKeyOf(merged);
@@ -179,13 +184,13 @@ function* mergedPages(
 
 /** Negative if the buffered entry comes first, positive if the stored one does, 0 for the same key. */
 function orderOf(
-  own: BufferEntry | undefined,
-  there: Entry | undefined,
+  buffered: BufferEntry | undefined,
+  stored: Entry | undefined,
   isReverse: boolean,
 ): number | undefined {
-  if (own === undefined) return there === undefined ? undefined : 1;
-  if (there === undefined) return -1;
-  const order = compareBytes(own.key, there.key);
+  if (buffered === undefined) return stored === undefined ? undefined : 1;
+  if (stored === undefined) return -1;
+  const order = compareBytes(buffered.key, stored.key);
   return isReverse ? -order : order;
 }
 

@@ -69,7 +69,7 @@ export type TransactionState =
 export type TransactionStateName = TransactionState["name"];
 
 /** The allowed state transitions. */
-export const TRANSACTION_MOVES = {
+export const TRANSACTION_TRANSITIONS = {
   "active": ["committing", "rolling-back"],
   "committing": ["committed", "undetermined", "rolling-back"],
   "committed": [],
@@ -102,9 +102,9 @@ export function rolledBack(cause?: unknown): RolledBackState {
   return { name: "rolled-back", cause };
 }
 
-/** Returns `to`, or throws `misuse` if {@linkcode TRANSACTION_MOVES} does not allow the transition. */
-export function moveTransaction<S extends TransactionState>(from: TransactionState, to: S): S {
-  const allowed: readonly TransactionStateName[] = TRANSACTION_MOVES[from.name];
+/** Returns `to`, or throws `misuse` if {@linkcode TRANSACTION_TRANSITIONS} does not allow the transition. */
+export function transition<S extends TransactionState>(from: TransactionState, to: S): S {
+  const allowed: readonly TransactionStateName[] = TRANSACTION_TRANSITIONS[from.name];
   if (allowed.includes(to.name)) return to;
   const expected = allowed.length === 0
     ? "which is a final state"
@@ -117,14 +117,16 @@ export function moveTransaction<S extends TransactionState>(from: TransactionSta
 }
 
 /** The error for a call made after commit or rollback has started. */
-export function overError(what: string, state: TransactionState): TikvError<"misuse"> {
+export function notActiveError(what: string, state: TransactionState): TikvError<"misuse"> {
   const cause = "cause" in state ? state.cause : undefined;
   // A verb phrase, or the name of a call such as `txn.get` or `assertExists`.
   const action = /^[a-z]+[.A-Z]/.test(what) ? `run ${what}` : what;
-  return new TikvError("misuse", `Cannot ${action}: the transaction ${WHERE[state.name]}`, { cause });
+  return new TikvError("misuse", `Cannot ${action}: the transaction ${STATE_DESCRIPTIONS[state.name]}`, {
+    cause,
+  });
 }
 
-const WHERE: Readonly<Record<TransactionStateName, string>> = {
+const STATE_DESCRIPTIONS: Readonly<Record<TransactionStateName, string>> = {
   "active": "is active",
   "committing": "is being committed",
   "committed": "was committed",

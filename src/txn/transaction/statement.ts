@@ -78,7 +78,7 @@ async function runCurrent<T>(
           throw outcome.error;
         }
         core.assertActive("end a statement");
-        makeFinal(core, stage);
+        finishStatement(core, stage);
         return outcome.value;
       }
       // Discard the outcome: the callback read stale data.
@@ -99,9 +99,9 @@ async function runCurrent<T>(
 async function lockWrites(core: TransactionCore, stage: number, waitMs: number): Promise<void> {
   const keys: Uint8Array[] = [];
   for (const { key, flags, write } of core.buffer.changes(stage)) {
-    const isGone = write.kind === "tombstone" && hasFlag(flags, KEY_FLAG.newlyInserted);
+    const isCancelledInsert = write.kind === "tombstone" && hasFlag(flags, KEY_FLAG.newlyInserted);
     const isLazy = hasFlag(flags, KEY_FLAG.needConstraintCheckInPrewrite);
-    if (!isGone && !isLazy && core.locks.heldLock(key) === undefined) keys.push(key);
+    if (!isCancelledInsert && !isLazy && core.locks.heldLock(key) === undefined) keys.push(key);
   }
   if (keys.length === 0) return;
   await core.run(
@@ -133,9 +133,9 @@ async function waitForNextRun(
   );
 }
 
-type Outcome<T> = { readonly value: T } | { readonly error: unknown };
+type StatementResult<T> = { readonly value: T } | { readonly error: unknown };
 
-async function settle<T>(work: () => Promise<T>): Promise<Outcome<T>> {
+async function settle<T>(work: () => Promise<T>): Promise<StatementResult<T>> {
   try {
     return { value: await work() };
   } catch (error) {
@@ -143,7 +143,7 @@ async function settle<T>(work: () => Promise<T>): Promise<Outcome<T>> {
   }
 }
 
-function makeFinal(core: TransactionCore, stage: number): void {
+function finishStatement(core: TransactionCore, stage: number): void {
   try {
     core.locks.doneFair();
   } catch (error) {

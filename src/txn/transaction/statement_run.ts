@@ -10,7 +10,7 @@ import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.t
 import type { ReadLog } from "../serializable/read_set.ts";
 import type { SnapshotSource } from "./source.ts";
 
-export interface StatementRunParts {
+export interface StatementRunOptions {
   readonly txn: TxnIdentity;
   readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
   readonly log: ReadLog | undefined;
@@ -32,20 +32,20 @@ export class StatementRun {
   readonly log: ReadLog | undefined;
   readonly #txn: TxnIdentity;
   readonly #snapshotAt: (ts: Timestamp) => SnapshotSource;
-  readonly #over = new AbortController();
+  readonly #ended = new AbortController();
   #readTs: Timestamp | undefined;
   #source: SnapshotSource | undefined;
   #conflict: StatementConflict | undefined;
 
-  constructor({ txn, snapshotAt, log }: StatementRunParts) {
+  constructor({ txn, snapshotAt, log }: StatementRunOptions) {
     this.log = log;
     this.#txn = txn;
     this.#snapshotAt = snapshotAt;
   }
 
   /** Aborts the attempt's remaining calls when it ends. */
-  get over(): AbortSignal {
-    return this.#over.signal;
+  get ended(): AbortSignal {
+    return this.#ended.signal;
   }
 
   /** Undefined before the first read. */
@@ -88,18 +88,18 @@ export class StatementRun {
 
   /** Records a lock failure that retrying the statement can fix. */
   onLockFailure(error: unknown, targets: readonly LockTarget[]): void {
-    const isLate = TikvError.is(error) && error.kind === "write-conflict";
-    if (isLate || this.#isBrokenDeadlock(error, targets)) {
+    const isConflict = TikvError.is(error) && error.kind === "write-conflict";
+    if (isConflict || this.#isRetryableDeadlock(error, targets)) {
       this.#conflict ??= { error: error as TikvError, isLocked: false };
     }
   }
 
   end(): void {
-    this.#over.abort(new TikvError("misuse", "Cannot continue: the statement has ended"));
+    this.#ended.abort(new TikvError("misuse", "Cannot continue: the statement has ended"));
   }
 
   /** Whether the deadlock cycle runs through a key of the failed call, whose locks have been released. */
-  #isBrokenDeadlock(error: unknown, targets: readonly LockTarget[]): boolean {
+  #isRetryableDeadlock(error: unknown, targets: readonly LockTarget[]): boolean {
     if (!(error instanceof DeadlockError)) return false;
     const keys = new KeySet(targets.map(({ key }) => key));
     return error.waitChain.some(({ waitsForTs, key }) => waitsForTs === this.#txn.startTs && keys.has(key));

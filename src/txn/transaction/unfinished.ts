@@ -6,7 +6,7 @@ import { ownerText } from "../locks/lock.ts";
 import type { ResolvingLock } from "../locks/lock_registry.ts";
 
 /** A transaction whose callback is still running. */
-export interface UnfinishedFacts {
+export interface UnfinishedTransaction {
   readonly startTs: Timestamp;
   /** The lock waits in this client. */
   readonly waits: readonly ResolvingLock[];
@@ -16,7 +16,7 @@ export interface UnfinishedFacts {
 }
 
 /** Describes what a transaction's callback is blocked on, for the timeout error. */
-export function whyUnfinished({ startTs, waits, calls, revealKeys }: UnfinishedFacts): string {
+export function describeUnfinished({ startTs, waits, calls, revealKeys }: UnfinishedTransaction): string {
   const own = waits.find(({ callerTs }) => callerTs === startTs);
   if (own !== undefined) {
     return `it is waiting for key ${shortKey(own.key, revealKeys)}, locked by ${ownerText(own.lockTs)}`;

@@ -28,31 +28,31 @@ export async function updateKey(
 ): Promise<Uint8Array | undefined> {
   const { buffer, pipeline } = data;
   let generation = pipeline?.generation;
-  let there = await read();
-  for (let rounds = 0; rounds < MOST_ROUNDS; rounds++) {
+  let stored = await read();
+  for (let attempts = 0; attempts < MAX_UPDATE_ATTEMPTS; attempts++) {
     data.assertActive("update a value");
     // A flush may have moved a concurrent write out of the buffer.
     if (pipeline?.generation !== generation) {
       generation = pipeline?.generation;
-      there = await read();
+      stored = await read();
       continue;
     }
-    const own = ownWrite(buffer, key);
-    const current = own === undefined ? there : own.value;
+    const buffered = bufferedWrite(buffer, key);
+    const current = buffered === undefined ? stored : buffered.value;
     // Pass a copy: the callback may mutate it, and a retry needs the original.
     const changing = change(current === undefined ? undefined : copyBytes(current));
     // Only an async callback can interleave with other writes.
     if (!(changing instanceof Uint8Array) && changing !== undefined) {
       const value = await changing;
       data.assertActive("update a value");
-      if (pipeline?.generation !== generation || !isSame(own, ownWrite(buffer, key))) continue;
+      if (pipeline?.generation !== generation || !isSame(buffered, bufferedWrite(buffer, key))) continue;
       return write(data, key, { value, current });
     }
     return write(data, key, { value: changing, current });
   }
   throw new TikvError(
     "misuse",
-    `Cannot update the value: the key was written during each of ${MOST_ROUNDS} runs of the update callback`,
+    `Cannot update the value: the key was written during each of ${MAX_UPDATE_ATTEMPTS} runs of the update callback`,
   );
 }
 
@@ -67,7 +67,7 @@ function write(
 }
 
 /** Returns a key's buffered write, whose value is undefined for a delete. */
-function ownWrite(
+function bufferedWrite(
   buffer: BufferView,
   key: Uint8Array,
 ): { readonly value: Uint8Array | undefined } | undefined {
@@ -76,7 +76,7 @@ function ownWrite(
   return { value: pending.kind === "value" ? copyBytes(pending.value) : undefined };
 }
 
-function isSame(a: ReturnType<typeof ownWrite>, b: ReturnType<typeof ownWrite>): boolean {
+function isSame(a: ReturnType<typeof bufferedWrite>, b: ReturnType<typeof bufferedWrite>): boolean {
   if (a?.value === undefined || b?.value === undefined) {
     return (a === undefined) === (b === undefined) && a?.value === b?.value;
   }
@@ -84,4 +84,4 @@ function isSame(a: ReturnType<typeof ownWrite>, b: ReturnType<typeof ownWrite>):
 }
 
 // Stops a callback that writes its own key from looping forever.
-const MOST_ROUNDS = 1_000;
+const MAX_UPDATE_ATTEMPTS = 1_000;

@@ -59,7 +59,7 @@ import { COMPOSED, type ComposedCall, type Composing, CORE, MAX_KEY_BYTES } from
  *
  * @param handle lives as long as anybody can end the transaction
  */
-export function faceOf(core: TransactionCore, handle: object = {}): Transaction {
+export function createTransactionView(core: TransactionCore, handle: object = {}): Transaction {
   return new TransactionView<ByteKeys, ByteValues>(core, {
     coding: ROOT_CODING,
     handle,
@@ -235,7 +235,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       if (options?.limit === undefined) {
         throw new TypeError('Missing option: scanForUpdate() requires "limit", the most keys to lock');
       }
-      assertWhole(this.#core, "lock keys");
+      assertNotPipelined(this.#core, "lock keys");
       const { after, reverse, signal, timeoutMs, waitMs, skipLocked } = options;
       this.#checkSkipping(skipLocked);
       const limit = checkNumber("limit", options.limit, {
@@ -256,8 +256,8 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
         for (let at = 0; at < page.length && found.length < limit;) {
           const keys = page.slice(at, at + limit - found.length).map(({ key }) => key);
           at += keys.length;
-          const wishes = { ...call, waitMs, skipLocked, onlyIfExists: true };
-          const locked = await this.#lock(name, { keys, wants: "values", options: wishes });
+          const lockOptions = { ...call, waitMs, skipLocked, onlyIfExists: true };
+          const locked = await this.#lock(name, { keys, wants: "values", options: lockOptions });
           for (const key of keys) {
             const value = locked.get(key)?.value;
             if (value === undefined) continue;
@@ -305,7 +305,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const [core, coding, isUnvalidated] = [this.#core, this.#coding, this.#isUnvalidated];
     return core.call(call, async () => {
       if (typeof body !== "function") throw new TypeError("Cannot run the statement: expected a function");
-      assertWhole(core, "run a statement");
+      assertNotPipelined(core, "run a statement");
       return await runStatement(
         core,
         (writes) => body(new StatementReader(new TransactionSource(core, { writes, isUnvalidated }), coding)),
@@ -405,7 +405,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
         return await core.run(
           name,
           call,
-          (operation) => core.reads.one(encoded, { operation, writes: core.buffer, validates }),
+          (operation) => core.reads.get(encoded, { operation, writes: core.buffer, validates }),
         );
       };
       const encode = (value: Changed<V>): Uint8Array | undefined =>
@@ -448,7 +448,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       readonly isShared?: boolean;
     },
   ): ReturnType<typeof lockKeys> {
-    assertWhole(this.#core, "lock keys");
+    assertNotPipelined(this.#core, "lock keys");
     const { onlyIfExists = false, shared: _, skipLocked, waitMs = Infinity, ...call } = options;
     const isSkipping = this.#checkSkipping(skipLocked);
     if (isSkipping && options.waitMs !== undefined) {
@@ -479,7 +479,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   #guardVersion(key: KeyIn<K>): void {
     const coding = this.#coding;
     if (versioningOf(coding.values) === undefined) return;
-    this.#core.guard(coding.encodeKey(key), (stored, whole) => coding.assertNotNewer(stored, whole));
+    this.#core.guard(coding.encodeKey(key), (stored, fullKey) => coding.assertNotNewer(stored, fullKey));
   }
 
   #checkSkipping(skipLocked: boolean | undefined): boolean {
@@ -525,7 +525,7 @@ function optionsError(options: unknown): TypeError {
 /**
  * Rejects features that pipelined transactions lack, because flushed writes cannot be undone individually.
  */
-function assertWhole({ pipeline }: TransactionCore, what: string): void {
+function assertNotPipelined({ pipeline }: TransactionCore, what: string): void {
   if (pipeline === undefined) return;
   throw new TikvError("misuse", `Cannot ${what}: the transaction was begun with "pipelined"`);
 }

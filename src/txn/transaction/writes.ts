@@ -81,11 +81,11 @@ function contradiction(
   { txn }: TransactionData,
   call: string,
   key: Uint8Array,
-  said: string,
+  asserted: string,
 ): TikvError<"misuse"> {
   const shown = shortKey(key, txn.session.settings.revealKeys);
   return new TikvError(
     "misuse",
-    `Cannot ${call} key ${shown}: this transaction has asserted that it ${said}`,
+    `Cannot ${call} key ${shown}: this transaction has asserted that it ${asserted}`,
   );
 }

@@ -8,7 +8,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { Action, ExecDetailsV2Schema } from "../../../gen/kvrpcpb_pb.ts";
 import { TikvError } from "../../../src/errors.ts";
 import { STALE } from "../../../src/region/send.ts";
-import { KnownLocks } from "../../../src/txn/snapshot/known_locks.ts";
+import { ResolvedLocks } from "../../../src/txn/snapshot/known_locks.ts";
 import { ReadDetails } from "../../../src/txn/snapshot/read_details.ts";
 import { type Timestamp, timestampOf } from "../../../src/types.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
@@ -80,7 +80,7 @@ test("[T-48] [T-50] [TXN-149] what one read of the latest data looks past, the n
 });
 
 test("[TXN-149] what is known of locks is bounded: the oldest is forgotten first", () => {
-  const known = new KnownLocks({ priority: 2 });
+  const known = new ResolvedLocks({ priority: 2 });
   assert.deepEqual({ ...known.context }, { priority: 2 });
   known.ignore(Array.from({ length: 1_030 }, (_, index) => BigInt(index)));
   known.readThrough([5n]);

@@ -7,12 +7,12 @@ import {
   active,
   committed,
   committing,
-  moveTransaction,
   rolledBack,
   rollingBack,
-  TRANSACTION_MOVES,
+  TRANSACTION_TRANSITIONS,
   type TransactionState,
   type TransactionStateName,
+  transition,
   undetermined,
 } from "../../../../src/txn/transaction/state.ts";
 import { timestampOf } from "../../../../src/types.ts";
@@ -48,7 +48,7 @@ test("every constructor makes the state it is named after, with what is known th
 });
 
 test("the table of moves lists exactly the allowed ones", () => {
-  const listed = Object.entries(TRANSACTION_MOVES).flatMap(([from, moves]) =>
+  const listed = Object.entries(TRANSACTION_TRANSITIONS).flatMap(([from, moves]) =>
     moves.map((to) => `${from} > ${to}`)
   );
   assert.deepEqual(new Set(listed), ALLOWED);
@@ -59,12 +59,12 @@ for (const from of Object.values(STATES)) {
   for (const to of Object.values(STATES)) {
     const move = `${from.name} > ${to.name}`;
     if (ALLOWED.has(move)) {
-      test(`moveTransaction() goes ${move}`, () => {
-        assert.equal(moveTransaction(from, to), to);
+      test(`transition() goes ${move}`, () => {
+        assert.equal(transition(from, to), to);
       });
     } else {
-      test(`moveTransaction() refuses ${move} as a misuse that names both states`, () => {
-        assert.throws(() => moveTransaction(from, to), (error: unknown) => {
+      test(`transition() refuses ${move} as a misuse that names both states`, () => {
+        assert.throws(() => transition(from, to), (error: unknown) => {
           assert.ok(TikvError.is(error));
           assert.equal(error.kind, "misuse");
           assert.ok(error.message.includes(`"${from.name}"`) && error.message.includes(`"${to.name}"`));
@@ -78,14 +78,14 @@ for (const from of Object.values(STATES)) {
 
 test("a transaction that ended in any way never moves again", () => {
   for (const name of ["committed", "undetermined", "rolled-back"] as const) {
-    assert.deepEqual(TRANSACTION_MOVES[name], []);
+    assert.deepEqual(TRANSACTION_TRANSITIONS[name], []);
   }
 });
 
 test("what may be committed can be reached by the commit only, and is never rolled back", () => {
-  const into = Object.entries(TRANSACTION_MOVES).filter(([, moves]) =>
+  const into = Object.entries(TRANSACTION_TRANSITIONS).filter(([, moves]) =>
     (moves as readonly string[]).includes("undetermined")
   );
   assert.deepEqual(into.map(([from]) => from), ["committing"]);
-  assert.throws(() => moveTransaction(STATES.undetermined, rollingBack()), { kind: "misuse" });
+  assert.throws(() => transition(STATES.undetermined, rollingBack()), { kind: "misuse" });
 });
