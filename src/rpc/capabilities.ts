@@ -19,7 +19,7 @@ export const REGION_ROLLBACK: Capability = {
   server: "TiKV",
   name: "pessimistic rollbacks of a whole region",
   since: ["7.6"],
-  // Before, it is a write without latches, which panics in `TaskContext::new`.
+  // Older stores run it as a write without latches, which panics in `TaskContext::new`.
   scope: "verified",
 };
 

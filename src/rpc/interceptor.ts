@@ -4,7 +4,7 @@ import type { InterceptedCall, Interceptor } from "../observe/interceptor.ts";
 
 export type { InterceptedCall, Interceptor } from "../observe/interceptor.ts";
 
-/** Makes one function of a list of interceptors around `send`. */
+/** Chains interceptors around `send`, the first one outermost. */
 export function intercept(
   interceptors: readonly Interceptor[],
   send: (call: InterceptedCall) => Promise<unknown>,

@@ -13,26 +13,25 @@ import { BatchWait, type BatchWaitSettings } from "./wait.ts";
 import type { BatchAnswers } from "./wire.ts";
 import { messageSize } from "./wire.ts";
 
-/** Bounds of the lanes to one store. */
+/** Limits of the batch streams to one store. */
 export interface LaneLimits {
-  /** Streams to the store, each on a connection of its own. */
+  /** Number of streams, each on a separate connection. */
   readonly lanes: number;
-  /** Commands in one message. */
+  /** Maximum commands per message. */
   readonly maxBatchSize: number;
-  /** Commands that the store has not answered; more wait. */
+  /** Maximum commands in flight; further ones are queued. */
   readonly maxInFlight: number;
-  /** Bytes of the commands that wait; more are refused. */
+  /** Maximum queue size; further commands are rejected with `overloaded`. */
   readonly maxQueuedBytes: number;
-  /** The largest answer taken from the store. */
+  /** Maximum size of one response. */
   readonly maxMessageBytes: number;
-  /** When a small batch waits for more commands; absent: never. */
+  /** If absent, a small batch never waits for more commands. */
   readonly wait?: BatchWaitSettings | undefined;
 }
 
-/** Who has lanes. */
 export interface LanesOwner {
   onAnswers(answers: BatchAnswers): void;
-  /** Commands were sent together; others wait for room. */
+  /** A batch was sent; `waiting` commands remain queued. */
   onBatch(commands: number, waiting: number): void;
   /** Queued commands cannot be sent now. */
   onBlocked?(waiting: number): void;
@@ -40,39 +39,37 @@ export interface LanesOwner {
   onUnknownId(id: number): void;
   onSettled(entry: Entry, isError: boolean, outcome: unknown): void;
   /**
-   * The store does not know batches, or, if it has answered some before, one of these commands. They
-   * have to go another way.
+   * The store returned UNIMPLEMENTED: for BatchCommands itself or, if `hasResponded`, for one of these
+   * commands. They must be resent as unary calls.
    */
   onUnimplemented(
     entries: Entry[],
     about: { readonly hasAnswered: boolean; readonly forwardedHost: string | undefined },
   ): void;
-  /** A stream on which the store never answered was ended by it, without a reason that can be told. */
+  /** The store ended the stream before its first response, with a status that gives no reason. */
   onUnexplained(entries: Entry[], about: UnexplainedEnd): void;
 }
 
-/** A stream that was ended without a reason. */
 export interface UnexplainedEnd {
   readonly forwardedHost: string | undefined;
-  /** What a command fails with if there is nothing better to say. */
+  /** The error to use if no more specific cause is found. */
   readonly errorFor: (entry: Entry) => RpcError;
 }
 
-/** Where the lanes go. */
 export interface LanesTarget {
   readonly address: string;
   readonly transport: Transport;
   readonly clock: Clock;
-  /** The store that the one at `address` passes the commands on to. */
+  /** The store to which `address` forwards the commands. */
   readonly forwardedHost?: string | undefined;
 }
 
 /**
- * The way of commands to one store. Those that are called for in one turn go out in one message,
- * at the end of it: this costs no time, and a loaded client fills its batches by itself.
+ * The send queue and BatchCommands streams of one store. Commands submitted in the same event loop turn are
+ * sent in one message at its end, so batches grow with load without added latency.
  *
- * Of several connections the first is used until it is full, then the next. Taking turns would cut
- * every batch in as many pieces, and a batch is what makes a command cheap on both sides.
+ * A lane is one connection. Each is filled before the next is used, because round-robin would split every
+ * batch and lose the CPU savings on both sides.
  */
 export class BatchLanes implements EntryOwner, StreamOwner {
   readonly address: string;
@@ -80,19 +77,19 @@ export class BatchLanes implements EntryOwner, StreamOwner {
   readonly #limits: LaneLimits;
   readonly #owner: LanesOwner;
   readonly #streams: (BatchStream | undefined)[] = [];
-  // Streams that were replaced and still carry commands.
+  // Replaced streams that still have commands in flight.
   readonly #outdated = new Set<BatchStream>();
   readonly #queue = new EntryQueue();
   readonly #watch: DeadlineWatch;
   readonly #wait: BatchWait | undefined;
   readonly #writer = new Writer(64 * 1024);
-  // Unique among all streams, so that an answer on the wrong one is noticed.
+  // Unique across streams, so that a response on the wrong stream is detected.
   #lastId = 0;
   #live = 0;
   #isFlushing = false;
-  /** Messages sent. */
+  /** Total messages sent. */
   batches = 0;
-  /** Commands sent. */
+  /** Total commands sent. */
   commands = 0;
 
   constructor(target: LanesTarget, limits: LaneLimits, owner: LanesOwner) {
@@ -104,12 +101,11 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     this.#wait = limits.wait && new BatchWait(limits.wait, target.clock, () => this.#flush());
   }
 
-  /** Commands that were called for and are not settled. */
+  /** Number of unsettled commands. */
   get live(): number {
     return this.#live;
   }
 
-  /** Commands that wait to be sent. */
   get queued(): number {
     return this.#queue.length;
   }
@@ -118,7 +114,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     return this.#queue.bytes;
   }
 
-  /** Commands that the store may work on. */
+  /** Number of commands that the store may be executing. */
   get inFlight(): number {
     this.#expireGivenUp();
     return this.#countInFlight();
@@ -128,7 +124,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     return this.#streams.filter((stream) => stream !== undefined).length + this.#outdated.size;
   }
 
-  /** All that has no answer yet, whether it was sent or not. */
+  /** Returns all unsettled entries, queued or in flight. */
   unanswered(): Entry[] {
     return this.#everything();
   }
@@ -138,7 +134,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     return this.#queue.bytes + bytes + 2 * ENVELOPE_BYTES <= this.#limits.maxQueuedBytes;
   }
 
-  /** Takes a command; `resolve` and `reject` are those of its caller's promise. */
+  /** Queues a command. `resolve` and `reject` settle the caller's promise. */
   submit(request: EntryRequest, resolve: (reply: unknown) => void, reject: (reason: unknown) => void): void {
     const now = this.#target.clock.now();
     const size = messageSize(request.context, request.body) + ENVELOPE_BYTES;
@@ -164,7 +160,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     this.#flushSoon();
   }
 
-  /** Half-closes the streams; call it only when nothing is live. */
+  /** Half-closes the streams. Requires that no command is unsettled. */
   retire(): void {
     for (const stream of this.#streams) stream?.retire();
     for (const stream of this.#outdated) stream.cancel(undefined);
@@ -172,13 +168,13 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     this.#watch.stop();
   }
 
-  /** Ends everything with this error as the cause. */
+  /** Rejects all commands with this cause and ends the streams. */
   close(cause: TikvError): void {
     for (const entry of this.#everything()) {
       entry.reject(entry.error("closed", cause.message, GRPC.CANCELLED, cause));
     }
     for (const stream of [...this.#streams, ...this.#outdated]) {
-      // Servers log a stream that is cancelled as a failure, and so do those who trace this process.
+      // Prefer a half-close: servers and tracers report a cancelled stream as a failure.
       if (stream?.inFlight === 0 && this.#target.transport.waitsForEnds === true) stream.retire();
       else stream?.cancel(cause);
     }
@@ -227,7 +223,8 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     if (lane >= 0) this.#streams[lane] = undefined;
     const failed = brokenBy(status, stream);
     if (status.code === GRPC.UNIMPLEMENTED && status.origin === "peer") {
-      // A single one is the one to blame. Of several, others may have been executed meanwhile.
+      // A sole command caused the error and was not executed. Of several, some may have been, so resend only
+      // idempotent ones.
       const again: Entry[] = [];
       for (const entry of entries) {
         if (isSingle || entry.command.isIdempotent) again.push(entry);
@@ -255,8 +252,8 @@ export class BatchLanes implements EntryOwner, StreamOwner {
   }
 
   /**
-   * Callers that were answered together come back with their next commands some promises apart, if they do different
-   * things. A batch that left with the first of them would fall apart a little more each time round.
+   * Callers woken by the same response submit their next commands a few microtasks apart. Flushing on the
+   * first would fragment the batches further in every round.
    */
   async #gatherAndFlush(): Promise<void> {
     for (let step = 0; step < GATHER_STEPS; step++) await undefined;
@@ -292,7 +289,10 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     return inFlight;
   }
 
-  /** How many more commands the store may have. What waits for room is looked at again when there may be some. */
+  /**
+   * Returns the remaining in-flight capacity. If there is none, schedules a recheck for when an abandoned
+   * command expires.
+   */
   #room(): number {
     const room = this.#limits.maxInFlight - this.#countInFlight();
     if (room > 0) return room;
@@ -308,13 +308,13 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     return next;
   }
 
-  /** The next commands, as many as fit a message and the store's room. */
+  /** Dequeues as many commands as the message limits and `capacity` allow. */
   #takeBatch(first: Entry, room: number): Entry[] {
     const batch: Entry[] = [];
     let bytes = 0;
     for (let next: Entry | undefined = first; next !== undefined; next = this.#queue.peek()) {
       if (batch.length === this.#limits.maxBatchSize) break;
-      // Urgent commands are not held back by what is under way.
+      // Urgent commands bypass the in-flight limit.
       if (batch.length >= room && next.priority < URGENT) break;
       if (batch.length > 0 && bytes + next.size > MAX_BATCH_BYTES) break;
       this.#queue.shift();
@@ -324,7 +324,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     return batch;
   }
 
-  /** The first stream with room, else the one with the least to do; undefined when none takes more. */
+  /** Returns the first stream below `FULL_LANE`, or else the least loaded; undefined if none is ready. */
   #pickStream(): BatchStream | undefined {
     let best: BatchStream | undefined;
     for (let lane = 0; lane < this.#limits.lanes; lane++) {
@@ -369,8 +369,8 @@ export class BatchLanes implements EntryOwner, StreamOwner {
 }
 
 /**
- * What the end of a stream means for what it carried: the connection is lost, whatever status the
- * peer gave, unless it refuses this client altogether.
+ * Returns the error for the commands of a closed stream. Any status counts as a lost connection, except an
+ * authentication or permission error before the first response.
  */
 function brokenBy(
   status: WireStatus,
@@ -384,28 +384,31 @@ function brokenBy(
     code: status.code === GRPC.OK ? GRPC.UNAVAILABLE : status.code,
     message: status.code === GRPC.OK ? "the peer ended the stream" : status.message,
     origin: status.origin === "peer" && !isRefusal ? "transport" : status.origin,
-    // A status that stands for a call that was not taken on says nothing about those beside it.
+    // UNIMPLEMENTED implies "not executed" for one command, but not for the others on the stream.
     isMaybeExecuted: status.isMaybeExecuted || status.code === GRPC.UNIMPLEMENTED,
   };
   return (entry, address) => errorOfStatus(end, entry.command.path || BATCH_COMMANDS_PATH, address);
 }
 
-/** So stores of another cluster end a batch, where they say why to a single command. */
+/**
+ * A store of another cluster ends a batch stream with these codes, and gives the reason only for a unary
+ * call.
+ */
 function isUnexplained({ origin, code }: WireStatus): boolean {
   return origin === "peer" && (code === GRPC.CANCELLED || code === GRPC.INVALID_ARGUMENT);
 }
 
-/** A command of this priority or more is sent although the store has as many as it may have. */
+/** Commands with at least this priority bypass the in-flight limit. */
 export const URGENT = 10;
 
-/** Microtasks for which a batch waits for more commands: about a microsecond, and no turn of the loop. */
+/** Microtasks to wait for more commands: about 1 µs, within the same event loop turn. */
 const GATHER_STEPS = 16;
 
-/** Commands under way above which a lane leaves the next ones to another: eight full batches. */
+/** In-flight commands at which the next lane is used: eight full batches. */
 const FULL_LANE = 1024;
 
-/** One message should not keep the answers to others waiting; a larger command goes alone. */
+/** Bounds head-of-line blocking. A larger command is sent alone. */
 export const MAX_BATCH_BYTES = 1024 * 1024;
 
-/** Tags, lengths and the id around a command. */
+/** Overhead per command: tags, lengths and request ID. */
 const ENVELOPE_BYTES = 24;

@@ -3,18 +3,18 @@
 import { TikvError } from "../../errors.ts";
 import { Writer } from "../../bytes/writer.ts";
 
-/** A message without the answers that were too large for this client. */
+/** A `BatchCommandsResponse` with its oversized responses removed. */
 export interface ReducedBatch {
-  /** The message; what was too large is empty in it. */
+  /** Oversized responses are replaced by empty ones. */
   readonly message: Uint8Array;
-  /** The sizes of the answers that were too large, by their positions. */
+  /** Sizes of the oversized responses, by index. */
   readonly refused: ReadonlyMap<number, number>;
 }
 
 /**
- * Reads a `BatchCommandsResponse` that is larger than a single answer may be, as it comes in. Answers of
- * many callers share a message, so it is not refused as a whole: each answer within the limit is kept, and
- * a larger one is passed over without ever being in memory.
+ * Incrementally parses a `BatchCommandsResponse` that exceeds the limit for one response. Many callers share
+ * the message, so it is not rejected as a whole: responses within the limit are kept, and larger ones are
+ * skipped without being buffered.
  */
 export class LargeBatch {
   readonly #maxAnswerBytes: number;
@@ -22,11 +22,11 @@ export class LargeBatch {
   readonly #kept = new Writer(64 * 1024);
   readonly #refused = new Map<number, number>();
   #answers = 0;
-  /** Bytes of the message that are still to come. */
+  /** Remaining bytes of the message. */
   #left: number;
-  /** The beginning of a field: its tag, and its length or value. */
+  /** The current field's tag and its length or varint value. */
   #head: number[] = [];
-  /** Bytes of the field that follow, and whether they are kept. */
+  /** Remaining payload bytes of the current field. */
   #fieldLeft = 0;
   #isKept = true;
 
@@ -36,7 +36,7 @@ export class LargeBatch {
     this.#onEnd = onEnd;
   }
 
-  /** Takes the next bytes. Throws a `protocol` error when they cannot be read. */
+  /** Consumes a chunk. Throws a `protocol` error if it is malformed. */
   take(chunk: Uint8Array): void {
     let pos = 0;
     while (pos < chunk.length) {
@@ -56,7 +56,7 @@ export class LargeBatch {
     this.#onEnd({ message: this.#kept.finish(), refused: this.#refused });
   }
 
-  /** Begins a field as soon as enough of it is there. */
+  /** Starts a field once its head is complete. */
   #readHead(): void {
     const head = this.#head;
     const last = head[head.length - 1] as number;

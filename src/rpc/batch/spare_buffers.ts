@@ -4,7 +4,7 @@
 const MAX_SPARES = 2;
 const MAX_SPARE_BYTES = 4 * 1024 * 1024;
 
-/** The largest first. */
+/** Sorted by size, descending. */
 const spares: ArrayBufferLike[] = [];
 
 /** Returns `size` bytes with arbitrary content. */
@@ -14,7 +14,7 @@ export function takeBuffer(size: number): Uint8Array {
   return spare === undefined ? new Uint8Array(size) : new Uint8Array(spare, 0, size);
 }
 
-/** Takes back a result of `takeBuffer()`, which nothing may read afterwards. */
+/** Returns a buffer from `takeBuffer()` to the pool. It must not be read afterwards. */
 export function returnBuffer({ buffer }: Uint8Array): void {
   if (buffer.byteLength > MAX_SPARE_BYTES) return;
   spares.push(buffer);

@@ -15,49 +15,44 @@ import { LargeBatch } from "./large_batch.ts";
 import { returnBuffer, takeBuffer } from "./spare_buffers.ts";
 import { BatchAnswers, writeBatchRequest } from "./wire.ts";
 
-/** What a stream tells the lanes that it belongs to. */
 export interface StreamOwner {
-  /** Answers were delivered: there may be room for what waits. */
+  /** Responses were delivered, which frees in-flight capacity. */
   onAnswers(answers: BatchAnswers): void;
-  /** An answer to nothing that is known, not even to a command that was given up. */
+  /** A response matches neither a pending nor an abandoned command. */
   onUnknownId(id: number): void;
-  /** The answer to a command that was given up. */
+  /** A response arrived for an abandoned command. */
   onLateAnswer(): void;
-  /** The peer keeps up again. */
+  /** The send buffer has drained. */
   onDrain(): void;
-  /** The stream takes nothing more; what it carries goes on. */
+  /** The stream accepts no new commands; in-flight ones continue. */
   onOutdated(stream: BatchStream): void;
-  /** The stream is gone, with everything that it carried. */
+  /** The stream has closed, and the owner must settle its commands. */
   onBroken(stream: BatchStream, status: WireStatus, carried: Carried): void;
 }
 
-/** What a stream carried when it broke. */
+/** The commands in flight when a stream closed. */
 export interface Carried {
-  /** The commands that wait for their answers. */
   readonly entries: Entry[];
-  /** No more than one command was under way, given up ones included: it is the one to blame. */
+  /** At most one command was in flight, including abandoned ones, so it caused the status. */
   readonly isSingle: boolean;
 }
 
-/** Where a stream goes. */
 export interface StreamTarget {
   readonly transport: Transport;
   readonly clock: Clock;
   readonly endpoint: Endpoint;
   readonly metadata: Metadata;
-  /** The largest answer to a command; a message may have many. */
+  /** The limit for one command's response; a message may contain many. */
   readonly maxMessageBytes: number;
 }
 
-/** `tikvpb.Tikv/BatchCommands` */
 export const BATCH_COMMANDS_PATH = "/tikvpb.Tikv/BatchCommands";
 
 /**
- * One BatchCommands stream: commands go out in batches, answers come back in any order.
+ * One BatchCommands stream. Commands are sent in batches, and responses arrive in any order.
  *
- * It is one failure domain. When it breaks, everything that it carried fails at once, so that
- * nobody waits for an answer that cannot come. (client-go lets all but one of the streams of a
- * connection leave their commands to time out.)
+ * When the stream breaks, all its commands fail immediately. (client-go does that for only one stream of a
+ * connection, and lets the commands of the others time out.)
  */
 export class BatchStream implements EntryHolder {
   readonly #clock: Clock;
@@ -67,14 +62,17 @@ export class BatchStream implements EntryHolder {
   readonly #pending = new EntryTable();
   readonly #givenUp = new GivenUp();
   readonly #answers = new BatchAnswers();
-  /** The memory of the message that the transport is assembling. Only this one may be read after `onMessage`. */
+  /**
+   * The buffer in which the transport is assembling a message. No other message may be read after `onMessage`
+   * returns.
+   */
   #assembled: Uint8Array | undefined;
   #isBlocked = false;
   #isOver = false;
-  // Ends with the last command that it carries.
+  // If set, the stream ends after its last command.
   #isOutdated = false;
   #hasAnswered = false;
-  // Why this side ended the stream: what came could not be read.
+  // Set if the client cancelled the stream because of a malformed message.
   #corruption: TikvError | undefined;
 
   constructor(target: StreamTarget, owner: StreamOwner) {
@@ -104,12 +102,12 @@ export class BatchStream implements EntryHolder {
     });
   }
 
-  /** Commands that the store may work on, given up ones included. */
+  /** Number of commands that the store may be executing, including abandoned ones. */
   get inFlight(): number {
     return this.#pending.size + this.#givenUp.count;
   }
 
-  /** Whether commands can be sent at this moment. */
+  /** Whether the stream accepts commands. */
   get isReady(): boolean {
     return !this.#isBlocked && !this.#isOver && !this.#isOutdated;
   }
@@ -118,12 +116,11 @@ export class BatchStream implements EntryHolder {
     return this.#isOver;
   }
 
-  /** Whether the peer ever answered: only then a status "unimplemented" is about something else. */
+  /** After a response, UNIMPLEMENTED refers to a command and not to BatchCommands itself. */
   get hasAnswered(): boolean {
     return this.#hasAnswered;
   }
 
-  /** The commands that wait for their answers. */
   pending(): readonly Entry[] {
     return this.#pending.values();
   }
@@ -140,7 +137,6 @@ export class BatchStream implements EntryHolder {
     this.#isBlocked = !sendMessage(this.#wire, writeBatchRequest(writer, entries, this.#clock.wallNow()));
   }
 
-  /** Stops waiting for a command that was settled without its answer. */
   abandon(entry: Entry): void {
     if (this.#pending.delete(entry.id)) {
       this.#givenUp.add(entry.id, entry.deadline.at, this.#clock.now());
@@ -148,23 +144,23 @@ export class BatchStream implements EntryHolder {
     this.#endIfDone();
   }
 
-  /** Counts given up commands no longer than the store works on them; returns when to look again. */
+  /** See {@linkcode AbandonedCommands.expire}. */
   expire(now: number): number {
     return this.#givenUp.expire(now);
   }
 
-  /** Half-closes a stream that is not needed any more. */
+  /** Half-closes the stream. */
   retire(): void {
     this.#isOver = true;
     this.#wire.end();
   }
 
-  /** Ends the stream on both sides; what it carried fails with this cause. */
+  /** Cancels the stream; its commands fail with this cause. */
   cancel(cause: unknown): void {
     this.#wire.cancel(cause);
   }
 
-  /** Takes a message that has more than one answer may have. */
+  /** Returns a sink for a message that exceeds the limit for one response. */
   #receiveLarge(size: number): (chunk: Uint8Array) => void {
     const batch = new LargeBatch(size, this.#maxAnswerBytes, ({ message, refused }) => {
       this.#receive(message, refused);
@@ -218,7 +214,7 @@ export class BatchStream implements EntryHolder {
     if (isOwn && sliced === undefined) returnBuffer(message);
   }
 
-  // What was not understood may have held any of the answers: nothing can be trusted here.
+  // A malformed message may have contained any pending response, so the whole stream must fail.
   #giveUp(cause: unknown): void {
     this.#corruption = TikvError.is(cause)
       ? cause
@@ -228,7 +224,7 @@ export class BatchStream implements EntryHolder {
 
   #endIfDone(): void {
     if (!this.#isOutdated || this.#isOver || this.#pending.size > 0) return;
-    // What nobody waits for may still wait for room at the peer, for ever.
+    // An abandoned command may be blocked by flow control forever, and a half-close with it.
     if (this.#givenUp.unanswered > 0) {
       this.#wire.cancel(new TikvError("connection", "The stream was replaced"));
     } else this.retire();
@@ -243,7 +239,7 @@ export class BatchStream implements EntryHolder {
     this.#owner.onBroken(this, this.#reasonOf(status), carried);
   }
 
-  // A stream that was ended over its content looks like one that the caller did not want any more.
+  // Cancelling over a malformed message yields `origin: "caller"`; report it as a transport failure.
   #reasonOf(status: WireStatus): WireStatus {
     const cause = this.#corruption;
     return cause === undefined ? status : { ...status, origin: "transport", message: cause.message, cause };

@@ -3,7 +3,7 @@
 import type { Clock, Timer } from "../../async/clock.ts";
 import type { CustomBatchPolicy } from "../../config/batch_policy.ts";
 
-/** See the client's options of these names. */
+/** See the client options of the same names. */
 export interface BatchWaitSettings {
   readonly batchPolicy: "none" | "overload" | "adaptive" | "always" | CustomBatchPolicy;
   readonly maxBatchWaitMs: number;
@@ -12,9 +12,9 @@ export interface BatchWaitSettings {
   readonly maxBatchSize: number;
 }
 
-/** Decides whether the commands queued for a store wait for more, and ends that wait. */
+/** Decides whether a store's queued commands wait for a larger batch, and flushes when the wait expires. */
 export class BatchWait {
-  /** The store's gRPC threads' CPU usage in percent, from its latest response. */
+  /** CPU usage of the store's gRPC threads in percent, from its latest response. */
   load = 0;
   readonly #settings: BatchWaitSettings;
   readonly #clock: Clock;
@@ -22,7 +22,7 @@ export class BatchWait {
   #timer: Timer | undefined;
   #isDue = false;
   #arrivedAt = -Infinity;
-  /** Absent unless the wait depends on the arrivals. */
+  /** Set only for policies based on arrival intervals. */
   readonly #policy: Policy | undefined;
   /** Moving average of the time between arrivals, in units of `maxBatchWaitMs`. */
   #interval: number;
@@ -42,7 +42,7 @@ export class BatchWait {
     this.#size = settings.batchWaitSize;
   }
 
-  /** Notes the first command of an event loop callback; the others join its batch without a wait. */
+  /** Records the first command of an event loop callback; later ones join its batch without waiting. */
   noteArrival(now: number): void {
     if (this.#policy === undefined) return;
     const { weight, maxInterval } = this.#policy;
@@ -52,7 +52,7 @@ export class BatchWait {
     this.#arrivedAt = now;
   }
 
-  /** Whether the queued commands must not be sent yet. If so, `flush` is called when their time is up. */
+  /** Returns whether to keep waiting. If so, `flush` is called when the wait expires. */
   holds(queued: number, inFlight: number): boolean {
     const { batchWaitSize, maxBatchSize, maxBatchWaitMs } = this.#settings;
     const roundUpAt = this.#policy?.roundSizeUpAt;
@@ -69,7 +69,7 @@ export class BatchWait {
     return true;
   }
 
-  /** Notes the number of commands of a batch that was sent. */
+  /** Records the size of a sent batch. */
   noteBatch(commands: number): void {
     this.#size += WEIGHT * (commands - this.#size);
   }
@@ -83,7 +83,8 @@ export class BatchWait {
   #isWorthwhile(inFlight: number): boolean {
     const { batchPolicy, overloadThreshold } = this.#settings;
     if (batchPolicy === "always" || this.load > overloadThreshold) return true;
-    // With nothing in flight, the arrivals may be those of one caller, who would wait for itself.
+    // With nothing in flight, the arrivals may come from one sequential caller, which a wait would only
+    // delay.
     if (this.#policy === undefined || inFlight === 0) return false;
     const { strategy, threshold } = this.#policy;
     return strategy === "interval" ? this.#interval < threshold : this.#probability > threshold;

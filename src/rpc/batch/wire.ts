@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The envelope of BatchCommands by hand: requests that are encoded already are put one behind the
-// other, answers are found without being decoded. Field numbers are those of tikvpb.proto.
+// A hand-written codec for the BatchCommands envelope. It concatenates encoded requests and locates responses
+// without decoding them. Field numbers are from tikvpb.proto.
 
 import { TikvError } from "../../errors.ts";
 import { Chunks, chunksOf, type Encoding, flatten, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
@@ -8,22 +8,21 @@ import { concatBytes } from "../../bytes/concat.ts";
 import { Reader } from "../../bytes/reader.ts";
 import { varintSize, Writer } from "../../bytes/writer.ts";
 
-/** A request of a batch: what goes in front of its body, and how it is to be found. */
 export interface BatchItem {
   readonly id: number;
-  /** Number of its field in `BatchCommandsRequest.Request`. */
+  /** Its field number in `BatchCommandsRequest.Request`. */
   readonly tag: number;
-  /** The bytes of its `Context`; none when it has no context. */
+  /** The encoded `Context`; empty if the command has none. */
   readonly context: Uint8Array;
   readonly body: Encoding;
 }
 
-/** Bytes of a request's message: its context as field 1, then the body. */
+/** Returns the size of a request message: the context as field 1, then the body. */
 export function messageSize(context: Uint8Array, body: Encoding): number {
   return context.length === 0 ? body.length : 1 + varintSize(context.length) + context.length + body.length;
 }
 
-/** A request's message on its own, for an RPC that carries nothing else. */
+/** Encodes a request message for a unary call. */
 export function wholeMessage(context: Uint8Array, body: Encoding): Uint8Array {
   if (context.length === 0) return flatten(body);
   const head = new Writer(1 + 10 + context.length);
@@ -62,30 +61,30 @@ function copiedBytes({ context, body }: BatchItem): number {
   return ITEM_BYTES + context.length + (isCopied(body) ? body.length : 0);
 }
 
-/** What a store says of its own health along with answers. */
+/** A decoded `HealthFeedback`. */
 export interface HealthReport {
   readonly storeId: bigint;
   readonly sequence: bigint;
-  /** 1 is healthy, 100 is as slow as it gets. */
+  /** From 1 (healthy) to 100 (slowest). */
   readonly slowScore: number;
 }
 
 /**
- * The answers of one message: where each begins and ends, and whose it is. The object is filled
- * anew for each message, so that no arrays are allocated.
+ * The request IDs and byte ranges of the responses in one message. Reused across messages to avoid
+ * allocation.
  */
 export class BatchAnswers {
-  /** Answers in the message; the arrays may be longer. */
+  /** Number of responses; the arrays may be longer. */
   count = 0;
   readonly ids: number[] = [];
   readonly starts: number[] = [];
   readonly ends: number[] = [];
-  /** How busy the store's connections are; 0 when it did not say. */
+  /** CPU usage of the store's gRPC threads in percent; 0 if not reported. */
   transportLayerLoad = 0;
-  /** The bytes of the `HealthFeedback`, if one came; a view on the message. */
+  /** The encoded `HealthFeedback`, if any, as a view into the message. */
   health: Uint8Array | undefined;
 
-  /** Reads a `BatchCommandsResponse`. Throws a `protocol` error when it cannot be used. */
+  /** Parses a `BatchCommandsResponse`. Throws a `protocol` error if it is malformed. */
   read(reader: Reader): void {
     let answers = 0;
     let ids = 0;
@@ -101,7 +100,7 @@ export class BatchAnswers {
         reader.leave(outer);
       } else if (tag === REQUEST_IDS) {
         const outer = reader.enter();
-        // An id above 2^53 was never given out; it is refused, not rounded.
+        // The client never issues IDs above 2^53, so reject them instead of rounding.
         while (reader.pos < reader.end) this.ids[ids++] = reader.varintNumber();
         reader.leave(outer);
       } else if (tag === REQUEST_ID) this.ids[ids++] = reader.varintNumber();
@@ -132,7 +131,7 @@ export function readHealthReport(bytes: Uint8Array): HealthReport {
   return { storeId, sequence, slowScore };
 }
 
-/** Tags, lengths and the id of a request, at most. */
+/** Maximum overhead per request: tags, lengths and ID. */
 const ITEM_BYTES = 48;
 
 const VARINT = 0;

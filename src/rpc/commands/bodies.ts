@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The hot messages as plain objects: named and typed as the generated ones, without their context.
-// In requests a field that is absent has its default.
+// Plain-object types for the hot-path messages. Fields match the generated ones, without the context. An
+// absent request field has its default value.
 
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type {
@@ -14,13 +14,11 @@ import type {
   PrewriteRequest_PessimisticAction,
 } from "../../../gen/kvrpcpb_pb.ts";
 
-/** A pair in a request. */
 export interface KvPairBody {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
 
-/** A pair in a reply. */
 export interface KvPairReply {
   error: KeyError | undefined;
   key: Uint8Array;
@@ -28,25 +26,23 @@ export interface KvPairReply {
   commitTs: bigint;
 }
 
-/** A key with its value, or with the error that there was instead. */
+/** A scanned key with its value or its key error. */
 export interface ScannedEntry {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** Absent when the store sent none. */
   readonly error?: KeyError | undefined;
 }
 
-/** What every reply of a region can carry instead of its response. */
 export interface RegionReply {
   regionError: RegionError | undefined;
 }
 
-/** A raw write's reply. */
+/** The response to a raw write. */
 export interface RawReply extends RegionReply {
   error: string;
 }
 
-/** A reply with measurements; `execDetailsOf()` in `exec_details.ts` decodes them when they are wanted. */
+/** A response with execution details, which `execDetailsOf()` decodes on demand. */
 export interface DetailedReply extends RegionReply {
   execDetailsV2Bytes: Uint8Array | undefined;
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The context that goes with every request to a region, in two parts: what is fixed for a peer of a
-// region is encoded once and kept by the caller, what differs between attempts is put behind it.
+// Encodes `kvrpcpb.Context` in two concatenated parts: the fields that are fixed for a peer, which the caller
+// caches, and those that vary per attempt.
 
 import { EMPTY } from "../../bytes/concat.ts";
 import { Writer } from "../../bytes/writer.ts";
@@ -15,10 +15,9 @@ import {
   writeUint64,
 } from "./wire_fields.ts";
 
-/** What a peer does in its group; the wire's numbers are those of `metapb.PeerRole`. */
+/** The values of `metapb.PeerRole`. */
 export type PeerRoleName = "voter" | "learner" | "incoming-voter" | "demoting-voter";
 
-/** The peer of a region that a request is meant for. */
 export interface ContextPeer {
   readonly id: bigint;
   readonly storeId: bigint;
@@ -26,7 +25,7 @@ export interface ContextPeer {
   readonly isWitness?: boolean | undefined;
 }
 
-/** What is the same for all requests to one peer of one version of a region. */
+/** The context fields shared by all requests to one peer at one region epoch. */
 export interface RegionContext {
   readonly regionId: bigint;
   readonly confVer: bigint;
@@ -34,7 +33,7 @@ export interface RegionContext {
   readonly peer: ContextPeer;
   /** `kvrpcpb.APIVersion`: 0 is V1, 1 is V1 with TTL, 2 is V2. */
   readonly apiVersion: number;
-  /** 0 is a keyspace too, so absent is not the same. */
+  /** 0 is a valid keyspace ID, distinct from absent. */
   readonly keyspaceId?: number | undefined;
   readonly keyspaceName?: string | undefined;
   readonly clusterId?: bigint | undefined;
@@ -54,7 +53,7 @@ export type ResourceTagger = (request: TaggedRequest) => Uint8Array | undefined;
 /** The number of `kvrpcpb.CommandPri.High`. */
 export const HIGH_PRIORITY = 2;
 
-/** What may differ between two requests; a field that is absent has its default. */
+/** The context fields that vary per request. An absent field has its default value. */
 export interface ContextFields {
   /** `kvrpcpb.CommandPri`: 0 normal, 1 low, 2 high. */
   readonly priority?: number | undefined;
@@ -67,32 +66,31 @@ export interface ContextFields {
   readonly maxExecutionDurationMs?: number | undefined;
   readonly taskId?: bigint | undefined;
   readonly staleRead?: boolean | undefined;
-  /** A function is asked when the request is made; see `region/send.ts`. */
+  /** A function is called when the request is created; see `RegionSender.request()`. */
   readonly resourceGroupTag?: Uint8Array | ResourceTagger | undefined;
   /** `kvrpcpb.DiskFullOpt`. */
   readonly diskFullOpt?: number | undefined;
-  /** True from the second time that the same request is sent, for whatever reason. */
+  /** Set on every attempt after the first. */
   readonly isRetryRequest?: boolean | undefined;
   readonly committedLocks?: readonly bigint[] | undefined;
   readonly requestSource?: string | undefined;
   readonly txnSource?: bigint | undefined;
   readonly busyThresholdMs?: number | undefined;
-  /** Name of the resource group. */
   readonly resourceGroup?: string | undefined;
-  /** Of the group; stores that know it need not look it up. */
+  /** The group's priority, which saves the store a lookup. */
   readonly resourceGroupPriority?: number | undefined;
-  /** What the group has used at other stores: a `resource_manager.Consumption`. */
+  /** The group's consumption on other stores, as an encoded `resource_manager.Consumption`. */
   readonly resourceGroupPenalty?: Uint8Array | undefined;
   /** `kvrpcpb.RequestOrigin`. */
   readonly requestOrigin?: number | undefined;
   readonly bucketsVersion?: bigint | undefined;
-  /** Of the trace that it belongs to, in the logs of stores. */
+  /** Identifies the request's trace in TiKV's logs. */
   readonly traceId?: Uint8Array | undefined;
-  /** What stores log about it; see `request_trace.ts` in `region/`. */
+  /** Selects the trace events that TiKV logs for the request. */
   readonly traceControlFlags?: bigint | undefined;
 }
 
-/** Encodes the part that is worth keeping for as long as the region and its peer are current. */
+/** Encodes the fixed part, which stays valid until the region's epoch or peer changes. */
 export function encodeRegionContext(region: RegionContext): Uint8Array {
   const writer = new Writer(128);
   writeUint64(writer, 1 << 3 | VARINT, region.regionId);
@@ -113,7 +111,7 @@ export function encodeRegionContext(region: RegionContext): Uint8Array {
   return writer.finish();
 }
 
-/** Encodes the fields that differ between requests; equal fields give equal bytes. */
+/** Encodes the per-request part, deterministically. */
 export function encodeFields(fields: ContextFields): Uint8Array {
   const writer = ADDED;
   writer.reset();
@@ -152,7 +150,7 @@ function putResourceGroup(writer: Writer, fields: ContextFields): void {
   writer.join(mark);
 }
 
-// Memory that the added parts are cut from; nothing is read back from it.
+// Write-only scratch space, so clients can share it.
 const ADDED = new Writer(4 * 1024);
 
 const PEER_ROLES: Readonly<Record<PeerRoleName, number>> = {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the client must know about a store RPC. `descriptors.ts` has one descriptor per RPC.
+// The descriptor type for store RPCs. `descriptors.ts` has one per RPC.
 
 import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -13,23 +13,23 @@ import type { Capability } from "../server_version.ts";
 
 /** Encodes the request of an RPC and decodes its response. */
 export interface MessageCodec<I, O> {
-  /** The message without its context (field 1), which is put in front when it is sent. */
+  /** Encodes the request without its context (field 1), which is prepended when it is sent. */
   encode(body: I): Uint8Array;
-  /** Copies what it keeps of the bytes. */
+  /** Decodes the response. The result does not share memory with `bytes`. */
   decode(bytes: Uint8Array): O;
-  /** Decodes in place from `reader.pos` to `reader.end`; there for the hot commands only. */
+  /** Decodes in place from `reader.pos` to `reader.end`. Present only for hot-path commands. */
   readonly decodeFrom?: ((reader: Reader) => O) | undefined;
 }
 
 /** The public properties of a store RPC. */
 export interface CommandFacts<I, O> extends MessageCodec<I, O> {
-  /** Where it goes when it is sent alone; empty for what exists in batches only. */
+  /** The gRPC path for a unary call; empty if the command exists only in batches. */
   readonly path: string;
-  /** Number of its field in a batch; undefined when it cannot be batched. */
+  /** Its field number in `BatchCommandsRequest.Request`; undefined if it cannot be batched. */
   readonly batchTag: number | undefined;
-  /** False for requests to a store as a whole, whose messages have no context. */
+  /** False for store-level requests whose message has no context. */
   readonly hasContext: boolean;
-  /** Whose keys it carries: raw data and transactions have regions of their own. */
+  /** The data mode of its keys. Raw and transactional data have separate region caches. */
   readonly keys?: "raw" | "txn" | "any" | undefined;
   /** Whether it modifies data, so that a lost response leaves the outcome undetermined. */
   readonly isWrite: boolean;
@@ -37,13 +37,16 @@ export interface CommandFacts<I, O> extends MessageCodec<I, O> {
   readonly isIdempotent: boolean;
   /** Whether it processes a whole region and therefore has a longer timeout. */
   readonly isLong?: boolean | undefined;
-  /** A read that any replica may answer from its own data. */
+  /** Whether it is a read that a follower may serve. */
   readonly mayReadReplica?: boolean | undefined;
-  /** Why stores of TiKV refuse it, where all of them do. */
+  /** If no supported TiKV version implements the RPC, the reason. */
   readonly gone?: string | undefined;
   /** The minimum TiKV version; absent if all supported versions have it. */
   readonly since?: string | undefined;
-  /** For what is not idempotent: when it was sent again, the answer may be one that its first try has led to. */
+  /**
+   * For a non-idempotent command: whether a retry's response may have been caused by the first attempt's
+   * write.
+   */
   meetsItself?(reply: O): boolean;
 }
 
@@ -53,10 +56,13 @@ export interface Descriptor<I, O> extends CommandFacts<I, O>, Policies<I> {
   readonly name: string;
   /** Adds the keyspace prefix to the keys of a request. Does not modify its argument. */
   encodeKeys(body: I, keys: ApiKeyCodec): I;
-  /** Removes it from the keys of a response, except from those of a region error. */
+  /** Removes the keyspace prefix from the keys of a response, except in a region error. */
   decodeKeys(reply: O, keys: ApiKeyCodec): O;
   readonly quirks: Quirks<I, O>;
-  /** Returns what the RPC or a field of this request needs beyond `TIKV_BASELINE`. Absent if nothing can. */
+  /**
+   * Returns the capability that the RPC or a field of this request needs beyond `TIKV_BASELINE`. Absent if it
+   * never needs one.
+   */
   readonly needs: Callback<[body: I], Capability | undefined> | undefined;
 }
 
@@ -81,7 +87,7 @@ export interface Definition<I, O> extends Policies<I> {
     & Partial<Pick<CommandFacts<I, O>, "path" | "hasContext" | "gone" | "meetsItself">>;
 }
 
-/** What the client checks before it sends a request, and how it accounts for it. */
+/** The checks before a request is sent, and its resource accounting. */
 export interface Policies<I> {
   /** Returns the largest timestamp that PD must have issued already; see `store/timestamps.ts`. */
   readonly timestamp: Callback<[body: I], bigint | undefined> | undefined;
@@ -90,7 +96,10 @@ export interface Policies<I> {
   readonly cost: {
     /** Its keys and values count as written bytes. As in PD's client, small lock records do not. */
     readonly writesData: boolean;
-    /** It releases or renews locks that others may wait for, so its resource group never throttles it. */
+    /**
+     * It releases or renews locks that other transactions may wait for, so its resource group never throttles
+     * it.
+     */
     readonly endsLocks: boolean;
   };
   /**
@@ -128,13 +137,13 @@ export interface Quirks<I, O> {
   keysRead?(reply: O): number;
 }
 
-/** A generated request as its caller writes it, without the context, which is encoded apart. */
+/** The initializer of a generated request, without the separately encoded context. */
 export type Init<D extends DescMessage> = Omit<MessageInitShape<D>, "$typeName" | "$unknown" | "context">;
 
 /** The descriptor of an RPC that uses the generated messages. */
 export type Generated<I extends Message, O extends Message> = Descriptor<Init<GenMessage<I>>, O>;
 
-/** Compared like a method, so that code for any RPC can take a `Descriptor<unknown, unknown>`. */
+/** Bivariant like a method, so that code for any RPC can take a `Descriptor<unknown, unknown>`. */
 type Callback<A extends unknown[], R> = { call(...parameters: A): R }["call"];
 
 /** Creates a descriptor. All have the same shape, which keeps the request path monomorphic. */
@@ -178,7 +187,7 @@ export function schemas<I extends Message, O extends Message>(
 ): MessageCodec<Init<GenMessage<I>>, O> {
   return {
     encode: (body) => toBinary(request, create(request, body as MessageInitShape<GenMessage<I>>)),
-    // The generated code keeps views of what it reads.
+    // The generated decoder returns views into its input.
     decode: (bytes) => fromBinary(reply, copyBytes(bytes)) as O,
   };
 }

@@ -253,7 +253,7 @@ export const KvGC: Generated<pb.GCRequest, pb.GCResponse> = define("KvGC", {
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
-  // A batched one is never answered (`future_gc` in `src/server/service/kv.rs`).
+  // A batched KvGC never gets a response (`future_gc` in `src/server/service/kv.rs`).
   quirks: { gone: OLD, isUnary: true },
 });
 
@@ -459,7 +459,7 @@ export const Coprocessor: Generated<coprocessor.Request, coprocessor.Response> =
   codec: schemas(compact.coprocessor_Request, compact.coprocessor_Response),
   call: { batchTag: 22, effect: "replica-read", isLong: true, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: field.coprocessorRequest, decode: field.coprocessorReply },
-  // Without it, the store takes the one in `data`, which only the coprocessor can read.
+  // If `startTs` is unset, TiKV uses the timestamp inside `data`, which is opaque to this client.
   timestamp: ({ startTs }) => check.largest([startTs]),
   guard: undefined,
   cost: { writesData: false, endsLocks: false },

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Scans whose pairs become the entries of a caller. Each pair is one object of two fields, so that it can be
-// handed on as it is; with the pairs of `descriptors.ts`, a scanned row would be made twice.
+// Scan descriptors that decode each pair directly into the `{ key, value }` entry returned to the caller.
+// Those in `descriptors.ts` would allocate two objects per row.
 
 import { Reader } from "../../bytes/reader.ts";
 import type { RawScanBody, RawScanReply, ScanBody, ScannedEntry, ScanReply } from "./bodies.ts";
@@ -11,10 +11,8 @@ import { readKvs, readPairs } from "./wire_fields.ts";
 
 export type { ScannedEntry };
 
-/** What a `KvScan` of entries brings. */
 export type EntriesReply = ScanReply<ScannedEntry>;
 
-/** Scans raw data. */
 export const SCAN_RAW_ENTRIES: Descriptor<RawScanBody, RawScanReply<ScannedEntry>> = {
   ...COMMANDS.RawScan,
   decode: (bytes) => readKvs(new Reader(bytes), "entry"),
@@ -22,7 +20,6 @@ export const SCAN_RAW_ENTRIES: Descriptor<RawScanBody, RawScanReply<ScannedEntry
   decodeKeys: kvs,
 };
 
-/** Scans at a timestamp. */
 export const SCAN_ENTRIES: Descriptor<ScanBody, EntriesReply> = {
   ...COMMANDS.KvScan,
   decode: (bytes) => readPairs(new Reader(bytes), "entry"),

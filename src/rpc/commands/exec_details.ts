@@ -1,28 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// What stores have measured of a request. Most answers keep it as bytes until somebody asks: to decode it costs more
-// than the rest of them.
+// Most responses keep `ExecDetailsV2` encoded until it is needed, because decoding it costs more than the
+// rest of the response.
 
 import { fromBinary } from "@bufbuild/protobuf";
 import * as compact from "../../../gen/compact.ts";
 import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
 import { Reader } from "../../bytes/reader.ts";
 
-/** Whatever answers have their measurements in. */
+/** A response with execution details, encoded or decoded. */
 export interface MeasuredReply {
   readonly execDetailsV2Bytes?: Uint8Array | undefined;
   readonly execDetailsV2?: ExecDetailsV2 | undefined;
 }
 
-/** The measurements of an answer, if the store sent them. */
+/** Returns a response's execution details, if any. */
 export function execDetailsOf(reply: MeasuredReply): ExecDetailsV2 | undefined {
   const { execDetailsV2Bytes: bytes, execDetailsV2: details } = reply;
   return bytes === undefined ? details : fromBinary(compact.kvrpcpb_ExecDetailsV2, bytes);
 }
 
 /**
- * Milliseconds from the arrival of a request at its store to the answer, if that tells. Read by hand: the whole
- * of the measurements has some sixty numbers.
+ * Returns the RPC's total wall time on the store, if reported. Seeks to that field instead of decoding all
+ * sixty or so.
  */
 export function storeMsOf(reply: unknown): number | undefined {
   if (typeof reply !== "object" || reply === null) return undefined;
@@ -33,7 +33,7 @@ export function storeMsOf(reply: unknown): number | undefined {
   return ns === 0 ? undefined : ns / NS_PER_MS;
 }
 
-/** The time that a store spent reading for a hand-decoded response, and the bytes that it read. */
+/** Returns the store's read time and bytes read, for a hand-decoded response. */
 export function readCostOf(
   { execDetailsV2Bytes: bytes }: MeasuredReply,
 ): { readonly readMs: number; readonly readBytes: number } | undefined {
@@ -42,7 +42,7 @@ export function readCostOf(
   return { readMs, readBytes: numberAt(bytes, READ_BYTES) };
 }
 
-/** The field numbers of a message in `ExecDetailsV2`, and of a number in that message. */
+/** A field number in `ExecDetailsV2`, and one in that nested message. */
 type Path = readonly [message: number, field: number];
 
 function numberAt(bytes: Uint8Array, path: Path): number {

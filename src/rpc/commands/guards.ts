@@ -19,7 +19,10 @@ export function readTs({ version }: { readonly version?: bigint | undefined }): 
   return version === MAX_TS ? undefined : version;
 }
 
-/** The largest of the timestamps that come from PD and those that may come from a store. */
+/**
+ * Returns the largest timestamp to validate. Those that may come from a store get a tolerance of
+ * `STORE_TS_TOLERANCE`.
+ */
 export function largest(
   fromPd: readonly (bigint | undefined)[],
   fromStores: readonly (bigint | undefined)[] = [],
@@ -35,7 +38,7 @@ export function largest(
 export function prewrite(body: PrewriteBody): string | undefined {
   const { mutations, forUpdateTs = 0n, pessimisticActions = [], tryOnePc, useAsyncCommit } = body;
   return startTs(body.startVersion) ?? notMax("forUpdateTs", forUpdateTs) ?? writes(mutations) ??
-    // Mutations without an action are dropped, and a commit in one phase of none of them is asserted away
+    // TiKV drops mutations without an action, and a 1PC with none left fails an assertion
     // (`From<PrewriteRequest>` in `src/storage/txn/commands/mod.rs`).
     (forUpdateTs === 0n || pessimisticActions.length >= mutations.length
       ? undefined
@@ -53,24 +56,24 @@ export function writes(mutations: Mutations = []): string | undefined {
 }
 
 /**
- * A rollback leaves a record at the transaction's start. At 0 nothing can be before it, which readers of
- * the key assert (`TimeStamp::prev` in `components/txn_types/src/timestamp.rs`), for as long as it is there.
+ * A rollback writes a record at the start timestamp. One at 0 makes every later reader of the key fail the
+ * assertion in `TimeStamp::prev` (`components/txn_types/src/timestamp.rs`).
  */
 export function startTs(ts: bigint = 0n): string | undefined {
   return ts === 0n ? "it must have a start timestamp" : notMax("the start timestamp", ts);
 }
 
-/** A write that has nothing to lock panics (`TaskContext::new` in `src/storage/txn/scheduler.rs`). */
+/** A write without keys to latch panics (`TaskContext::new` in `src/storage/txn/scheduler.rs`). */
 export function notEmpty(parts: readonly unknown[] | undefined): string | undefined {
   return parts === undefined || parts.length === 0 ? "it must have at least one key" : undefined;
 }
 
-/** Memory for all that could be found is taken at once (`Scanner::scan` in `src/storage/txn/store.rs`). */
+/** TiKV preallocates `limit` results (`Scanner::scan` in `src/storage/txn/store.rs`). */
 export function boundedLimit(limit: number | undefined): string | undefined {
   return limit !== undefined && limit > MAX_LIMIT ? `its limit must be ${MAX_LIMIT} or less` : undefined;
 }
 
-/** `RawStore::V1` of `raw_get_key_ttl` in `src/storage/raw/store.rs`. */
+/** `raw_get_key_ttl` panics for `RawStore::V1` (`src/storage/raw/store.rs`). */
 export function hasTtl(apiVersion: ApiVersionName | undefined): string | undefined {
   if (apiVersion !== "v1") return undefined;
   return "plain API version 1 does not support TTL; " +
@@ -90,14 +93,14 @@ export function commitTs(
   return needCommitTs === true ? COMMIT_TIMESTAMPS : undefined;
 }
 
-/** Of the largest number there is no next one (`TimeStamp::next`). */
+/** `TimeStamp::next` panics for the maximum timestamp. */
 function notMax(name: string, ts: bigint | undefined): string | undefined {
   return ts === MAX_TS ? `${name} must be issued by PD` : undefined;
 }
 
 /**
- * The command locks each key in memory and then waits for itself, which takes a thread for writes away for
- * good (`components/concurrency_manager/src/lock_table.rs`).
+ * 1PC and async commit take an in-memory lock per key. A duplicate key self-deadlocks and permanently blocks
+ * a scheduler thread (`components/concurrency_manager/src/lock_table.rs`).
  */
 function uniqueKeys(mutations: readonly MutationBody[]): string | undefined {
   const isRising = mutations.every(({ key = EMPTY }, index) =>
@@ -116,16 +119,15 @@ function allowedOps(mutations: Mutations, allowed: ReadonlySet<Op>): string | un
   return `it cannot have a mutation of the kind "${name}"`;
 }
 
-/** Some GiB. */
+/** Amounts to a few GiB of preallocation. */
 const MAX_LIMIT = 2 ** 24;
 
-/** Stands for "the newest" and "the end of time", which every store takes. */
+/** The sentinel for "latest", which TiKV always accepts. */
 const MAX_TS = 0xffff_ffff_ffff_ffffn;
 
 /**
- * Timestamps of commits and of versions that were met come from stores as well, which are ahead of the
- * last one that this client has got, but not of PD: within this, as the difference of two timestamps,
- * nobody is asked about them.
+ * One second. Commit timestamps and versions reported by stores may be ahead of this client's last timestamp,
+ * though never of PD. Within this margin, they are not validated with PD.
  */
 const FROM_STORES = 1_000n << 18n;
 

@@ -5,32 +5,31 @@ import type { ApiKeyCodec, ApiVersionName } from "../../codec/keyspace.ts";
 import { decodeRegionError } from "./keyspace_fields.ts";
 import type { Descriptor } from "./descriptor.ts";
 
-/** What requests say about the API version in their context. */
+/** The API version fields of the request context. */
 export interface ApiContext {
-  /** The number of `kvrpcpb.APIVersion`. */
+  /** `kvrpcpb.APIVersion`. */
   readonly apiVersion: number;
-  /** The null keyspace unless the version has keyspaces. */
+  /** The null keyspace ID except in API V2. */
   readonly keyspaceId: number;
   readonly keyspaceName?: string | undefined;
 }
 
-/** Translates requests and replies between the user's keys and those of the cluster. */
+/** Adds the keyspace prefix to requests and removes it from responses. */
 export interface ApiCodec {
   readonly keys: ApiKeyCodec;
   readonly context: ApiContext;
-  /** The body with the keys of the cluster. The one that was given stays as it is. */
+  /** Returns the body with encoded keys, without modifying the argument. */
   encodeRequest<I>(command: Descriptor<I, unknown>, body: I): I;
   /**
-   * The reply with the user's keys, those of its errors too. A key of another keyspace is a `codec`
-   * error, except where a store tells of all keyspaces, and in regions: those are left out.
+   * Returns the response with decoded keys, including those in errors. A key of another keyspace is a `codec`
+   * error, except in regions and store-wide listings, where the entry is dropped.
    */
   decodeReply<O>(command: Descriptor<unknown, O>, reply: O): O;
 }
 
-/** Selects the codec for a request to a whole store. */
+/** Selects the codec for a store-level request. */
 export type ApiOf = (command: Descriptor<unknown, unknown>) => ApiCodec;
 
-/** Makes the codec for the keys of one API version; `keyspaceName` goes into requests as it is. */
 export function createApiCodec(keys: ApiKeyCodec, keyspaceName?: string): ApiCodec {
   const context: ApiContext = {
     apiVersion: VERSION_NUMBERS[keys.apiVersion],
@@ -49,7 +48,7 @@ function v2Api(keys: ApiKeyCodec, context: ApiContext): ApiCodec {
   };
 }
 
-// Keys of version 1 are the user's own, so only borders of regions can need a translation.
+// API V1 keys have no prefix, so only region boundaries may need decoding.
 function v1Api(keys: ApiKeyCodec, context: ApiContext): ApiCodec {
   return {
     keys,
@@ -61,7 +60,7 @@ function v1Api(keys: ApiKeyCodec, context: ApiContext): ApiCodec {
   };
 }
 
-// A reply with a region error has nothing else in it.
+// A response with a region error has no other fields.
 function withRegionError<O>(reply: O, keys: ApiKeyCodec): O | undefined {
   const { regionError } = reply as { readonly regionError?: RegionError | undefined };
   return regionError === undefined
@@ -69,6 +68,6 @@ function withRegionError<O>(reply: O, keys: ApiKeyCodec): O | undefined {
     : { ...reply, regionError: decodeRegionError(regionError, keys) };
 }
 
-// Stores with a TTL in version 1 take requests of version 1 and refuse their own number
-// (`check_api_version` in `src/storage/mod.rs` of TiKV).
+// V1TTL stores require V1 in the context and reject V1TTL (`check_api_version` in TiKV's
+// `src/storage/mod.rs`).
 const VERSION_NUMBERS = { "v1": 0, "v1ttl": 0, "v2": 2 } as const satisfies Record<ApiVersionName, number>;

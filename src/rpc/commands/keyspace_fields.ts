@@ -63,7 +63,7 @@ export function lockKeys<B extends PessimisticLockBody & { readonly secondaries?
   };
 }
 
-/** An unbounded range ends with the keyspace. */
+/** An unbounded end becomes the end of the keyspace. */
 export function bounds<B extends Bounds>(body: B, keys: ApiKeyCodec): B {
   const { start, end } = keys.encodeRange({ start: body.startKey ?? EMPTY, end: body.endKey ?? EMPTY });
   return { ...body, startKey: start, endKey: end };
@@ -110,13 +110,13 @@ export function mvcc<R extends { info?: MvccInfo | undefined }>(reply: R, keys: 
   return reply.info === undefined ? reply : { ...reply, info: decodeMvcc(reply.info, keys) };
 }
 
-/** A store reports the locks of all keyspaces; those of others are dropped. */
+/** A store reports the locks of all keyspaces; keeps only this keyspace's. */
 export function ownLocks<R extends { locks: LockInfo[] }>(reply: R, keys: ApiKeyCodec): R {
   const own = reply.locks.filter(({ key }) => isOwn(key, keys));
   return { ...reply, locks: own.map((lock) => decodeLock(lock, keys)) };
 }
 
-/** As {@linkcode ownLocks}, for lock waits. */
+/** Like {@linkcode ownLocks}, for lock waits. */
 export function ownWaits<R extends { entries: WaitForEntry[] }>(reply: R, keys: ApiKeyCodec): R {
   const own = reply.entries.filter(({ key }) => isOwn(key, keys));
   return { ...reply, entries: own.map((entry) => withKey(entry, keys)) };
@@ -149,7 +149,7 @@ export function coprocessorReply(reply: coprocessor.Response, keys: ApiKeyCodec)
   });
   return {
     ...optional(optional(reply, "locked", lock), "range", range),
-    // client-go leaves the answers to batched tasks as they are.
+    // client-go does not decode the responses to batched tasks.
     batchResponses: reply.batchResponses.map((one) =>
       optional(optional(one, "locked", lock), "regionError", (error) => decodeRegionError(error, keys))
     ),
@@ -178,12 +178,10 @@ export function splitReply(reply: pb.SplitRegionResponse, keys: ApiKeyCodec): pb
   };
 }
 
-/** Encodes the keys of things with a `key`. */
 export function encodeEach<T extends { readonly key?: Key }>(list: readonly T[], keys: ApiKeyCodec): T[] {
   return list.map((item) => ({ ...item, key: keys.encodeKey(item.key ?? EMPTY) }));
 }
 
-/** Decodes the pairs of a reply and the errors in them. */
 function decodePairs(list: readonly Pair[], keys: ApiKeyCodec): Pair[] {
   return list.map((pair) =>
     pair.error === undefined
@@ -192,7 +190,7 @@ function decodePairs(list: readonly Pair[], keys: ApiKeyCodec): Pair[] {
   );
 }
 
-/** Decodes a lock, and the locks that share its key. */
+/** Decodes a lock, including the shared locks nested in it. */
 export function decodeLock(lock: LockInfo, keys: ApiKeyCodec): LockInfo {
   return {
     ...lock,
@@ -203,7 +201,6 @@ export function decodeLock(lock: LockInfo, keys: ApiKeyCodec): LockInfo {
   };
 }
 
-/** Decodes what a key error tells of keys. */
 function decodeKeyError(error: KeyError, keys: ApiKeyCodec): KeyError {
   const decoded: KeyError = { ...error };
   if (error.locked !== undefined) decoded.locked = decodeLock(error.locked, keys);
@@ -240,14 +237,14 @@ function decodeKeyError(error: KeyError, keys: ApiKeyCodec): KeyError {
   return decoded;
 }
 
-/** Decodes the versions of a key; the lock names other keys. */
+/** In `MvccInfo`, only the lock contains keys. */
 function decodeMvcc(info: MvccInfo, keys: ApiKeyCodec): MvccInfo {
   return info.lock === undefined ? info : { ...info, lock: decodeMvccLock(info.lock, keys) };
 }
 
 /**
- * Decodes an error of a region. Regions outside the keyspace are left out and others end with it:
- * they are cached, and no key of another keyspace may be found in them.
+ * Decodes a region error. Regions are clamped to the keyspace or dropped, because they are cached and must
+ * not cover another keyspace's keys.
  */
 export function decodeRegionError(error: RegionError, keys: ApiKeyCodec): RegionError {
   const decoded: RegionError = { ...error };
@@ -276,12 +273,11 @@ export function decodeRegionError(error: RegionError, keys: ApiKeyCodec): Region
   return decoded;
 }
 
-/** Decodes regions; those outside the keyspace are left out. */
 function decodeRegions(regions: readonly Region[], keys: ApiKeyCodec): Region[] {
   return regions.flatMap((region) => decodeRegion(region, keys) ?? []);
 }
 
-/** Decodes a region; undefined when all of it is outside the keyspace. */
+/** Returns undefined if the region is outside the keyspace. */
 function decodeRegion(region: Region, keys: ApiKeyCodec): Region | undefined {
   const range = keys.decodeRegionRange({ start: region.startKey, end: region.endKey });
   return range === undefined ? undefined : { ...region, startKey: range.start, endKey: range.end };
@@ -309,7 +305,7 @@ function isOwn(key: Uint8Array, keys: ApiKeyCodec): boolean {
   }
 }
 
-/** A reverse scan names its upper bound first. */
+/** In a reverse scan, `startKey` is the upper bound. */
 function reversedBounds<B extends Bounds>(body: B, keys: ApiKeyCodec): B {
   const { start, end } = keys.encodeRange({ start: body.endKey ?? EMPTY, end: body.startKey ?? EMPTY });
   return { ...body, startKey: end, endKey: start };

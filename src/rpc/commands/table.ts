@@ -10,20 +10,20 @@ export { COMMANDS };
 /** The descriptors by name. */
 export type Descriptors = typeof COMMANDS;
 
-/** Name of a request to a store. */
+/** The name of a store RPC. */
 export type CommandName = keyof Descriptors;
 
-/** Body of a request, without its context. */
+/** The request body of an RPC, without its context. */
 export type BodyOf<C extends CommandName> = Parameters<Descriptors[C]["encode"]>[0];
 
-/** The response to a request. */
+/** The response of an RPC. */
 export type ReplyOf<C extends CommandName> = ReturnType<Descriptors[C]["decode"]>;
 
-/** One kind of request to a store. */
+/** A store RPC. */
 export interface Command<I, O> extends CommandFacts<I, O> {
-  /** The RPC's own name, as in errors, events and interceptors: the last part of the path. */
+  /** The RPC's name, as in errors, events and interceptors: the last segment of its path. */
   readonly name: CommandName;
 }
 
-/** All requests by name. */
+/** All store RPCs by name. */
 export type Commands = { readonly [C in CommandName]: Command<BodyOf<C>, ReplyOf<C>> };

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Fields that the hot messages have in common, written as the generated code writes them: a field
-// with its default is left out. Numbers in comments are the field numbers of kvrpcpb.proto.
+// Field readers and writers shared by the hand-written codecs. Like the generated code, they omit default
+// values. Numbers in comments are field numbers of kvrpcpb.proto.
 
 import { fromBinary } from "@bufbuild/protobuf";
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
@@ -28,10 +28,9 @@ interface PairShapes {
   entry: ScannedEntry;
 }
 
-// Memory that bodies are cut from. Nothing is read back from it, so clients can share it.
+// Write-only scratch space, so clients can share it.
 const BODIES = new Writer(64 * 1024);
 
-/** Makes a codec of a function that writes the body and one that reads the reply. */
 /* @__NO_SIDE_EFFECTS__ */
 export function handCodec<I, O>(
   write: (writer: Writer, body: I) => void,
@@ -39,7 +38,7 @@ export function handCodec<I, O>(
 ): MessageCodec<I, O> {
   return {
     encode(body: I): Uint8Array {
-      // Also clears what a body that could not be written left behind.
+      // Also discards the partial output of a body that failed to encode.
       BODIES.reset();
       write(BODIES, body);
       return BODIES.finish();
@@ -77,7 +76,7 @@ export function writeEnum(writer: Writer, tag: number, value: number | undefined
   if (value !== undefined && value !== 0) writer.varint(tag).int32(value);
 }
 
-/** A repeated `bytes` field, in which an empty element counts. */
+/** Writes a repeated `bytes` field, including empty elements. */
 export function writeEach(writer: Writer, tag: number, list: readonly Uint8Array[] | undefined): void {
   if (list === undefined) return;
   for (const bytes of list) writer.varint(tag).bytes(bytes);
@@ -117,8 +116,8 @@ export function writeMutations(writer: Writer, tag: number, mutations: readonly 
 }
 
 /**
- * A `KvPair`: error 1, key 2, value 3, commit_ts 4. After `reader.startSharing()`: the pairs of one
- * reply share blocks of memory. An `"entry"` has only the fields that a scan returns to its caller.
+ * A `KvPair`: error 1, key 2, value 3, commit_ts 4. Call `reader.startSharing()` first: the pairs of one
+ * response share memory blocks. An `"entry"` has only the fields that a scan returns to its caller.
  */
 export function readPair<S extends keyof PairShapes>(reader: Reader, shape: S): PairShapes[S] {
   const outer = reader.enter();
@@ -155,13 +154,13 @@ export function readPairs<S extends keyof PairShapes>(reader: Reader, shape: S):
   return { regionError, pairs, error };
 }
 
-/** As {@linkcode readPairs}, under the field name of `RawScanResponse`. */
+/** Like {@linkcode readPairs}, with the field name of `RawScanResponse`. */
 export function readKvs<S extends keyof PairShapes>(reader: Reader, shape: S): RawScanReply<PairShapes[S]> {
   const { regionError, pairs } = readPairs(reader, shape);
   return { regionError, kvs: pairs };
 }
 
-// Errors are rare: the generated code reads them.
+// Errors are rare, so the generated code decodes them.
 
 export function readRegionError(reader: Reader): RegionError {
   return fromBinary(compact.errorpb_Error, reader.ownBytes());

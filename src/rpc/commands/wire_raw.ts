@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The hot raw requests and their replies, by hand. Tests hold them equal to the generated code.
+// Hand-written codecs for the hot-path raw RPCs, tested against the generated code.
 
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import { Chunks, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
@@ -40,7 +40,7 @@ function writePut(writer: Writer, body: hot.RawPutBody): void {
   writeFlag(writer, 6 << 3 | VARINT, body.forCas);
 }
 
-/** The value comes last, which protobuf allows. */
+/** Puts the value last, as a separate chunk. Protobuf allows any field order. */
 export function encodeLargePut(body: hot.RawPutBody): Chunks | undefined {
   const { value = EMPTY } = body;
   if (value.length < MIN_CHUNK_BYTES) return undefined;
@@ -112,7 +112,7 @@ function readRawGet(reader: Reader): hot.RawGetReply {
   return { regionError, error, value, notFound };
 }
 
-/** region_error 1, error 2: every raw write answers this. */
+/** region_error 1, error 2: the layout of every raw write response. */
 function readRawReply(reader: Reader): hot.RawReply {
   let regionError: RegionError | undefined;
   let error = "";

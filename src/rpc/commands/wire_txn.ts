@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The hot transactional requests and their replies, by hand. Tests hold them equal to the generated
-// code. Execution details stay bytes; see `exec_details.ts`.
+// Hand-written codecs for the hot-path transactional RPCs, tested against the generated code. Execution
+// details stay encoded; see `exec_details.ts`.
 
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type { KeyError } from "../../../gen/kvrpcpb_pb.ts";

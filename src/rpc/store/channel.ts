@@ -21,21 +21,19 @@ import type { Transport } from "../transport.ts";
 import { isRecorded, recordAttempt, type Recorders } from "./ended_request.ts";
 import { HungRequests, type UnansweredRequest } from "./hung_requests.ts";
 
-/** What the channels of a client have in common. */
+/** The dependencies shared by all channels of a client. */
 export interface ChannelShared extends Recorders {
   readonly transport: Transport;
   readonly limits: LaneLimits;
-  /** The largest request that is sent. */
   readonly maxRequestBytes: number;
   readonly onHealthFeedback: ((address: string, report: HealthReport) => void) | undefined;
 }
 
-/** A command with its encoded parts. */
 export interface ChannelRequest {
   readonly command: Descriptor<unknown, unknown>;
   readonly context: Uint8Array;
   readonly body: Encoding;
-  /** What the body was encoded from. */
+  /** The body before serialization. */
   readonly plain?: unknown;
   readonly deadline: Deadline;
   readonly priority: number;
@@ -43,7 +41,7 @@ export interface ChannelRequest {
   readonly purpose?: RequestPurpose | undefined;
 }
 
-/** What goes on with one store. */
+/** Counters for one store's channel. */
 export interface ChannelStats {
   readonly address: string;
   readonly streams: number;
@@ -54,25 +52,25 @@ export interface ChannelStats {
   readonly batchedCommands: number;
   readonly unaryCalls: number;
   readonly unknownIds: number;
-  /** As the store said last; 0 when it did not. */
+  /** The store's last reported value, or 0. */
   readonly transportLayerLoad: number;
-  /** Whether the store can take batches. */
+  /** Whether the store supports BatchCommands. */
   readonly isBatching: boolean;
 }
 
-/** All ways to one address: batches, single calls, and what is known about it. */
+/** The channel to one store address. Routes each command to a batch stream or a unary call. */
 export class StoreChannel implements LanesOwner {
   readonly address: string;
   readonly #shared: ChannelShared;
-  /** By size class and by the store that commands are forwarded to; "" is for small, direct commands. */
+  /** Keyed by size class and forwarded host; "" is for small, direct commands. */
   readonly #lanes = new Map<string, BatchLanes>();
   readonly #direct: BatchLanes;
   #isUnsupported = false;
-  // Commands that never go in a batch: a store that does not know one ends the whole stream.
+  // Commands that the store does not implement. In a batch, one would end the whole stream.
   readonly #unbatched = new Set<string>();
   #unaryCalls = 0;
   #unaryInFlight = 0;
-  // Those that somebody is told about.
+  // In-flight unary calls, tracked only if they are recorded.
   readonly #alone = new Set<UnansweredRequest>();
   readonly #hung = new HungRequests();
   #unknownIds = 0;
@@ -87,7 +85,6 @@ export class StoreChannel implements LanesOwner {
     this.#direct = this.#lanesOf("", undefined);
   }
 
-  /** Sends a command the best way there is. */
   send(request: ChannelRequest): Promise<unknown> {
     const { command, context, body } = request;
     const size = context.length + body.length;
@@ -118,7 +115,7 @@ export class StoreChannel implements LanesOwner {
     };
   }
 
-  /** Whether nothing was sent since the last time this was asked, and nothing is under way. */
+  /** Returns whether the channel has been idle since the previous call. */
   sweep(): boolean {
     const { batches, unaryCalls, inFlight, queued } = this.stats();
     const uses = batches + unaryCalls;
@@ -127,12 +124,12 @@ export class StoreChannel implements LanesOwner {
     return isIdle;
   }
 
-  /** Lets the connections go; call it only when `sweep()` said that nothing is under way. */
+  /** Half-closes the streams. Requires an idle channel. */
   retire(): void {
     for (const lanes of this.#lanes.values()) lanes.retire();
   }
 
-  /** Fails everything that waits or is under way in batches; the transport does it for the rest. */
+  /** Fails all batched commands. Unary calls fail when the transport closes. */
   close(cause: TikvError): void {
     for (const lanes of this.#lanes.values()) lanes.close(cause);
   }
@@ -144,7 +141,7 @@ export class StoreChannel implements LanesOwner {
     try {
       onHealthFeedback(this.address, readHealthReport(answers.health));
     } catch (cause) {
-      // Advice that cannot be read is no reason to lose the answers that came with it.
+      // Malformed feedback must not fail the responses in the same message.
       this.#warn("a store's health feedback was ignored", cause);
     }
   }
@@ -192,7 +189,7 @@ export class StoreChannel implements LanesOwner {
     }, this.#shared);
   }
 
-  /** Tells of requests that have waited for an answer for longer than this. */
+  /** Emits `hung-request` events for requests pending longer than the threshold. */
   tellHung(longerThanMs: number): void {
     const { observer, clock } = this.#shared;
     if (observer === undefined) return;
@@ -223,7 +220,10 @@ export class StoreChannel implements LanesOwner {
     void this.#explain(entries, end);
   }
 
-  /** Asks the store for something alone: to that it says whether it belongs to another cluster. */
+  /**
+   * Sends a unary probe, for which TiKV reports a cluster ID mismatch explicitly, and then rejects the
+   * entries.
+   */
   async #explain(entries: readonly Entry[], { errorFor, forwardedHost }: UnexplainedEnd): Promise<void> {
     const { clock } = this.#shared;
     const context = entries.find((entry) => entry.context.length > 0)?.context ?? NO_BYTES;
@@ -234,7 +234,7 @@ export class StoreChannel implements LanesOwner {
     try {
       await this.#unary(ask);
     } catch (error) {
-      // Whatever else is wrong with it is no news about the batch.
+      // Other errors from the probe do not explain the stream's end.
       if (error instanceof RpcError && error.kind === "cluster-mismatch") reason = error;
     }
     for (const entry of entries) {
@@ -242,7 +242,9 @@ export class StoreChannel implements LanesOwner {
     }
   }
 
-  /** Sends a command of a broken batch alone, which shows whether it is the one that is not known. */
+  /**
+   * Resends a command of a failed batch as a unary call, which reveals whether it is the unimplemented one.
+   */
   async #sendAgain(entry: Entry, forwardedHost: string | undefined): Promise<void> {
     const { command, context, body, deadline } = entry;
     try {
@@ -251,7 +253,7 @@ export class StoreChannel implements LanesOwner {
       const isUnknown = error instanceof RpcError && error.code === GRPC.UNIMPLEMENTED;
       if (isUnknown && !this.#unbatched.has(command.name)) {
         this.#unbatched.add(command.name);
-        // It was this command, and not the batch around it.
+        // This command was unimplemented, not BatchCommands.
         this.#isUnsupported = false;
       }
       entry.reject(error);
@@ -279,7 +281,7 @@ export class StoreChannel implements LanesOwner {
     return lanes;
   }
 
-  /** A call of its own, with the event that a batched command gets from its lane. */
+  /** Sends a unary call and records it like a batched command. */
   async #sendAlone(request: ChannelRequest): Promise<unknown> {
     const { clock } = this.#shared;
     const { command, purpose, context, body } = request;
@@ -313,7 +315,7 @@ export class StoreChannel implements LanesOwner {
     }
   }
 
-  /** @param answer is told the size of the answer */
+  /** @param received receives the size of the response */
   async #unary(request: ChannelRequest, answer?: { bytes: number }): Promise<unknown> {
     const { command, context, body, deadline, forwardedHost } = request;
     const { transport, limits } = this.#shared;
@@ -323,7 +325,7 @@ export class StoreChannel implements LanesOwner {
         `RPC error (${command.name} to ${this.address}): the command requires batching`,
       );
     }
-    // The first connection until its streams are many, then the next: as with batches.
+    // As with batches, fill one connection before using the next.
     const lane = Math.floor(this.#unaryInFlight / FULL_UNARY_LANE) % limits.lanes;
     this.#unaryCalls++;
     this.#unaryInFlight++;
@@ -384,13 +386,13 @@ export class StoreChannel implements LanesOwner {
   }
 }
 
-/** Single calls on one connection above which the next one is used; servers often allow just 100. */
+/** Unary calls per connection before the next is used. Servers often limit concurrent streams to 100. */
 const FULL_UNARY_LANE = 100;
 
 const WARNING_INTERVAL_MS = 1_000;
 
 const NO_BYTES = new Uint8Array(0);
-/** Time for a store to say why it does not take batches from this client. */
+/** Timeout of the probe in `#diagnose()`. */
 const EXPLAIN_MS = 1_000;
 
 /** HTTP/2's initial stream window. A larger request may block its stream while it waits for a window update. */

@@ -22,26 +22,24 @@ import { TtlChecks } from "./ttl_checks.ts";
 import { type Replicas, versionError } from "./version_check.ts";
 import type { Transport } from "../transport.ts";
 
-/** What a client of stores may use; see the options of the client for the reasons. */
+/** See the client options of the same names. */
 export interface StoreClientSettings extends BatchWaitSettings {
   readonly connectionsPerStore: number;
   readonly maxInFlightRequests: number;
   readonly maxResponseBytes: number;
   readonly idleCloseMs: number;
-  /** Where this client is; see the option of the client. */
   readonly labels?: ReadonlyMap<string, string> | undefined;
-  /** @default {Infinity} requests that hang are not told */
+  /** @default {Infinity} hung requests are not reported */
   readonly hungRequestMs?: number | undefined;
   readonly storeLivenessTimeoutMs: number;
-  /** What the stores are said to have; see `commands/guards.ts`. */
+  /** The configured API version, for `commands/guards.ts`. */
   readonly apiVersion?: "v1" | "v1ttl" | "v2" | undefined;
-  /** @default {67108864} bytes of commands that wait for one store */
+  /** @default {67108864} per store */
   readonly maxQueuedBytes?: number | undefined;
-  /** @default {268435456} a request larger than this is never sent */
+  /** @default {268435456} */
   readonly maxRequestBytes?: number | undefined;
 }
 
-/** What a {@linkcode StoreClient} is made of. */
 export interface StoreClientOptions {
   readonly transport: Transport;
   readonly environment: Environment;
@@ -50,13 +48,12 @@ export interface StoreClientOptions {
   readonly observer?: Observer | undefined;
   readonly dials?: DialTimes | undefined;
   readonly interceptors?: readonly Interceptor[] | undefined;
-  /** Keeps requests from stores that are ahead of it; see `timestamps.ts`. */
+  /** Validates request timestamps against PD; see `timestamps.ts`. */
   readonly time?: ClusterTime | undefined;
-  /** Hears what stores say of their own health along with answers. */
+  /** Receives the health feedback that stores attach to batch responses. */
   readonly onHealthFeedback?: ((address: string, report: HealthReport) => void) | undefined;
 }
 
-/** A store as it is called. */
 export interface StoreRef {
   readonly address: string;
   readonly id?: bigint | undefined;
@@ -64,30 +61,28 @@ export interface StoreRef {
   readonly version?: string | undefined;
 }
 
-/** A request in the form in which it is sent. */
 export interface StoreRequest<I> {
-  /** The encoded `Context`, see `context.ts`; not used by commands without one. */
+  /** The encoded `Context`. Ignored by commands without one. */
   readonly context: Uint8Array;
-  /** What `command.encode(plain)` made; it may be kept and sent again. */
+  /** The result of `command.encode(plain)`, reusable across attempts. */
   readonly body: Encoding;
-  /** What the body was made of, for interceptors. */
+  /** The body before serialization, for guards and interceptors. */
   readonly plain: I;
 }
 
-/** Options of one call. */
 export interface StoreCallOptions extends RequestPurpose {
   readonly deadline: Deadline;
-  /** The signal of the operation, for interceptors, if that does not end the call. */
+  /** The operation's signal, for interceptors. It may differ from the deadline's. */
   readonly signal?: AbortSignal | undefined;
   /** 1 for the first attempt of the operation. */
   readonly attempt?: number | undefined;
-  /** In the queue to the store; from 10 on it passes by the limit of requests in flight. */
+  /** Priority in the send queue. From `URGENT` up, the request bypasses the in-flight limit. */
   readonly priority?: number | undefined;
   /** The target region, for capabilities that all of its replicas need. */
   readonly region?: Replicas | undefined;
 }
 
-/** Sends commands to stores. It knows addresses only; regions and retries are above it. */
+/** Sends commands to store addresses. Region routing and retries belong to `region/`. */
 export class StoreClient {
   readonly #shared: ChannelShared;
   readonly #interceptors: readonly Interceptor[];
@@ -100,7 +95,7 @@ export class StoreClient {
   readonly #idleness: Idleness | undefined;
   #sweeper: Timer | undefined;
   #hungWatch: Timer | undefined;
-  /** Ends the calls that are inside interceptors. */
+  /** Callbacks that cancel the calls currently inside interceptors. */
   readonly #intercepted = new Set<(reason: unknown) => void>();
   #isClosed = false;
 
@@ -132,10 +127,8 @@ export class StoreClient {
   }
 
   /**
-   * Sends a command and waits for its reply.
-   *
-   * Rejects with an `RpcError`, which says whether the store may have executed the command, or with
-   * the signal's own reason. A reply that tells of a region error is a reply like any other.
+   * Sends a command and returns its response, which may carry a region error. Rejects with the signal's
+   * reason, or with an `RpcError` that reports whether the store may have executed the command.
    */
   call<I, O>(
     store: StoreRef,
@@ -152,7 +145,7 @@ export class StoreClient {
     return this.#callOnce(store, command, request, options);
   }
 
-  /** Asks a store whether it serves; calls at the same time share one question. */
+  /** Checks a store's liveness. Concurrent calls share one request. */
   async probe(address: string, deadline: Deadline): Promise<Liveness> {
     if (this.#isClosed) throw closedError();
     const { storeLivenessTimeoutMs } = this.#settings;
@@ -165,17 +158,16 @@ export class StoreClient {
     return await this.#probes.run(address, task);
   }
 
-  /** Closes the connections to an address; with a version, only those that are not newer. */
+  /** Closes the connections to an address, or only those up to `version`. */
   closeAddress(address: string, version?: number): void {
     this.#shared.transport.closeAddress(address, version);
   }
 
-  /** What goes on, by store. */
   stats(): ChannelStats[] {
     return [...this.#channels.values()].map((channel) => channel.stats());
   }
 
-  /** Fails everything that is under way. The transport is left to whoever made it. Idempotent. */
+  /** Fails all pending requests, without closing the transport. Idempotent. */
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -204,7 +196,7 @@ export class StoreClient {
     options: StoreCallOptions,
   ): Promise<O> {
     if (this.#isClosed) return Promise.reject(closedError());
-    // Here, where all requests come by, with what interceptors made of them.
+    // Every request passes through here, after interceptors have modified it.
     const harm = command.guard?.(request.plain, this.#settings.apiVersion);
     if (harm !== undefined) return Promise.reject(harmError(command, harm, store.address));
     const needed = command.needs?.(request.plain);
@@ -246,7 +238,10 @@ export class StoreClient {
     return await this.#channelOf(address).send(request);
   }
 
-  /** One request for all who resolve the same transaction in the same region at the same time. */
+  /**
+   * Shares one RPC among concurrent identical requests, such as ResolveLock for the same transaction and
+   * region.
+   */
   #collapse<O>(
     key: string,
     { what, options, call }: {
@@ -258,7 +253,7 @@ export class StoreClient {
     return this.#resolves.run(key, {
       deadline: options.deadline,
       what,
-      // It ends when all who wait have left, not when the first one does.
+      // The shared RPC is cancelled only when its last waiter cancels.
       run: (signal) =>
         call({ ...options, deadline: Deadline.after(this.#shared.clock, COLLAPSED_TIMEOUT_MS, signal) }),
     }) as Promise<O>;
@@ -281,15 +276,15 @@ export class StoreClient {
     };
     const send = intercept(this.#interceptors, (seen) => {
       const plain = seen.request as I;
-      // An interceptor may pass on another body than the one that was encoded.
+      // An interceptor may have replaced the body.
       const sent = plain === request.plain ? request : { ...request, plain, body: command.encode(plain) };
       return this.#send(store, command, sent, options);
     });
     return this.#inTime(startIntercepted(send, call) as Promise<O>, command, { store, options });
   }
 
-  // Interceptors are foreign code, which may never settle: the time limit, the signal and closing end
-  // the call around them. Whether it was sent is not known then.
+  // An interceptor may never settle, so enforce the deadline, the signal and `close()` around it. The request
+  // may have been sent in that case.
   #inTime<I, O>(
     answer: Promise<O>,
     command: Descriptor<I, O>,
@@ -316,7 +311,7 @@ export class StoreClient {
       };
       let stop = (): void => {};
       this.#intercepted.add(end);
-      // A little later than the request itself, which knows better what became of it.
+      // Expire slightly after the request, whose error is more precise.
       const { clock, at, signal, startedAt } = options.deadline;
       const late = new Deadline(clock, at + GRACE_MS, signal, startedAt);
       stop = late.onExpired("wait for an interceptor", end);
@@ -347,7 +342,7 @@ export class StoreClient {
     return channel;
   }
 
-  /** Looks for requests that hang, as long as there are stores and somebody listens. */
+  /** Periodically checks for hung requests while there are channels and an observer. */
   #watchHung(): void {
     const { hungRequestMs = Infinity } = this.#settings;
     if (this.#hungWatch !== undefined || hungRequestMs === Infinity) return;
@@ -366,7 +361,7 @@ export class StoreClient {
     });
   }
 
-  /** Lets go of stores that nothing was sent to since the last time. */
+  /** Retires the channels that were idle since the previous sweep. */
   #sweep(): void {
     this.#sweeper = undefined;
     this.#retire([...this.#channels.values()].filter((channel) => channel.sweep()));
@@ -395,7 +390,7 @@ export class StoreClient {
   }
 }
 
-/** Also turns what an interceptor throws into a rejection. */
+/** Converts an interceptor's synchronous throw into a rejection. */
 async function startIntercepted(
   send: (call: InterceptedCall) => Promise<unknown>,
   call: InterceptedCall,
@@ -419,7 +414,7 @@ function closedError(): TikvError {
 
 const NO_CONTEXT = new Uint8Array(0);
 
-// `ReadTimeoutShort` of client-go; it ends before that when all who wait have left.
+// client-go's `ReadTimeoutShort`.
 const COLLAPSED_TIMEOUT_MS = 30_000;
 
 const GRACE_MS = 5;

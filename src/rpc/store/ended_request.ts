@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What is told of a request to a store that is over. Nothing of this runs unless somebody listens.
 
 import type { Clock } from "../../async/clock.ts";
 import { kindOf } from "../../errors.ts";
@@ -10,31 +9,30 @@ import type { RequestPurpose } from "../batch/request_purpose.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { type MeasuredReply, readCostOf, storeMsOf } from "../commands/exec_details.ts";
 
-/** How a request ended. */
 export interface RequestEnd {
   readonly command: Descriptor<unknown, unknown>;
   readonly address: string;
   readonly plain: unknown;
   readonly purpose: RequestPurpose | undefined;
   readonly startedAt: number;
-  /** Absent when it was never sent. */
+  /** Absent if it was never sent. */
   readonly sentAt: number | undefined;
   readonly sentBytes: number;
   readonly answerBytes: number;
   readonly isError: boolean;
   readonly isBatched: boolean;
-  /** The reply, or why there is none. */
+  /** The response or the error. */
   readonly outcome: unknown;
 }
 
 /** The consumers of records that all requests of a client share. */
 export interface Recorders {
   readonly clock: Clock;
-  /** Absent when nobody listens: then nothing is done for it. */
+  /** Absent if no observer is configured, so that no events are built. */
   readonly observer: Observer | undefined;
-  /** When connections were made, for those who keep an account of what takes how long. */
+  /** Dial intervals, for attributing connect time to requests. */
   readonly dials?: DialTimes | undefined;
-  /** Where this client is. */
+  /** The client's zone label. */
   readonly zone?: string | undefined;
 }
 

@@ -4,7 +4,6 @@ import type { ClientEvent } from "../../observe/events.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 
-/** A request that waits for its answer. */
 export interface UnansweredRequest {
   readonly command: Descriptor<unknown, unknown>;
   readonly purpose: RequestPurpose | undefined;
@@ -14,11 +13,11 @@ export interface UnansweredRequest {
 type HungEvent = Extract<ClientEvent, { type: "hung-request" }>;
 
 /**
- * Requests to one store that hang: one event for each kind of them, and the next one when the oldest has waited
- * for twice as long. A store that is dead has thousands of them at once.
+ * Detects hung requests to one store. A dead store can have thousands, so there is one event per command
+ * name, repeated each time the oldest request's age doubles.
  */
 export class HungRequests {
-  /** How old the oldest one was when it was told, by the name of the command. */
+  /** By command name, the oldest request's age at the last event. */
   readonly #told = new Map<string, number>();
 
   find(
@@ -62,5 +61,5 @@ export class HungRequests {
   }
 }
 
-/** What walks a whole region may take as much longer. */
+/** Multiplies the threshold for commands that process a whole region. */
 const LONG_FACTOR = 10;

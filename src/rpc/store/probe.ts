@@ -11,17 +11,15 @@ import type { Transport } from "../transport.ts";
 /** The result of a health check; `unknown` if the server responds but does not report its health. */
 export type Liveness = "reachable" | "unreachable" | "unknown";
 
-/** What is probed. */
 export interface ProbeTarget {
   readonly address: string;
   readonly timeoutMs: number;
-  /** Aborted when nobody wants to know any more. */
   readonly signal: AbortSignal;
 }
 
 /**
- * Asks a store over the same connections as requests whether it serves. A probe on a connection of
- * its own, as client-go's, would not notice that it is our connection that is dead.
+ * Sends a gRPC health check on the connection that requests use. client-go opens a separate one, which cannot
+ * detect that the request connection is dead.
  */
 export async function probeStore(
   { transport, clock }: { readonly transport: Transport; readonly clock: Clock },
@@ -33,7 +31,7 @@ export async function probeStore(
     const { status } = fromBinary(compact.grpc_health_v1_HealthCheckResponse, reply.message);
     return OF_STATUS[status] ?? "unreachable";
   } catch (error) {
-    // A peer that does not know the question is there to say so.
+    // UNIMPLEMENTED from the peer proves that it is reachable.
     if (error instanceof RpcError && error.code === GRPC.UNIMPLEMENTED && error.origin === "peer") {
       return "reachable";
     }
@@ -43,7 +41,7 @@ export async function probeStore(
 
 const HEALTH_CHECK_PATH = "/grpc.health.v1.Health/Check";
 
-// A request without fields: the empty name of a service asks about the server as a whole.
+// An empty service name checks the server as a whole.
 const REQUEST = new Uint8Array(0);
 
 const OF_STATUS: Readonly<Record<number, Liveness>> = {

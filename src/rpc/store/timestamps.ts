@@ -1,26 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-// Timestamps in requests to stores, and how far they may be. A store remembers the largest that it was
-// asked with. It ends its process when PD has not come that far (`update_max_ts` in
-// `components/concurrency_manager/src/lib.rs` of TiKV at 8e964719, `action-on-invalid-update`), and the
-// next attempt ends the next store. What is written ahead of PD is there all the same: nobody sees it, and
-// nobody else can write the key, until then.
+// Validates that request timestamps are not ahead of PD. TiKV advances its max_ts to a request's timestamp,
+// and panics if PD has not reached it (`update_max_ts` in `components/concurrency_manager/src/lib.rs` at
+// 8e964719, `action-on-invalid-update`); each retry would crash another store. A write at a future timestamp
+// is invisible and blocks other writers of the key until PD catches up.
 
 import type { Deadline } from "../../async/deadline.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 
-/** Timestamps of the cluster; PD gives them. */
+/** The timestamp oracle. */
 export interface ClusterTime {
-  /** The largest that it has given to this client; 0 before the first. */
+  /** The largest timestamp issued to this client; 0 before the first. */
   readonly last: bigint;
-  /** A new one. */
+  /** Fetches a new timestamp. */
   timestamp(deadline: Deadline): Promise<bigint>;
 }
 
 /**
- * Throws unless PD has come as far as a timestamp that is above all that it has given. The request is not
- * sent then, and was not: that is no doubt about what it writes.
+ * Fetches a new timestamp and throws if `ts` is ahead of it. The request has not been sent, so its errors
+ * never make a write undetermined.
  */
 export async function assertReached(
   time: ClusterTime,

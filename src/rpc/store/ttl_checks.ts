@@ -7,28 +7,27 @@ import { encodeRegionContext } from "../commands/context.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { ChannelRequest } from "./channel.ts";
 
-/** Sends a request to the store at an address. */
 type Send = (address: string, request: ChannelRequest) => Promise<unknown>;
 
 /**
- * Finds out whether a store keeps a TTL before it is asked for one. A client that is told "v1ttl" while
- * the stores are of plain API version 1 reads and writes as usual, but the question for a TTL ends the
- * process of the store (`commands/guards.ts`), and their versions look the same in requests.
+ * Checks that a store has TTL enabled before its first RawGetKeyTTL, which crashes a plain API V1 store
+ * (`commands/guards.ts`). V1 and V1TTL requests are identical, so a client misconfigured as "v1ttl" otherwise
+ * works normally.
  *
- * What tells them apart is a write with a TTL, which plain stores refuse before anything else
- * (`raw_put` in `src/storage/mod.rs` of TiKV at 8e964719). It is for region 0, which does not exist, so the
- * others refuse it too.
+ * The check is a RawPut with a TTL, which plain stores reject before any other validation (`raw_put` in
+ * TiKV's `src/storage/mod.rs` at 8e964719). It targets the nonexistent region 0, so other stores return a
+ * region error and write nothing.
  */
 export class TtlChecks {
   readonly #send: Send;
-  /** Addresses of the stores that keep one. */
+  /** Addresses of the stores known to have TTL enabled. */
   readonly #passed = new Set<string>();
 
   constructor(send: Send) {
     this.#send = send;
   }
 
-  /** Resolves when the store that gets the request keeps a TTL; rejects when it does not. */
+  /** Rejects if the request's target store has TTL disabled. */
   async before(address: string, { command, deadline, forwardedHost }: ChannelRequest): Promise<void> {
     const target = forwardedHost ?? address;
     if (this.#passed.has(target)) return;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Keeps a request from stores that are too old for it; see `capabilities.ts`.
+// Rejects requests that a store is too old for; see `capabilities.ts`.
 
 import { GRPC, RpcError } from "../grpc_status.ts";
 import { type Capability, requirement, supports } from "../server_version.ts";
@@ -11,7 +11,6 @@ export interface VersionedStore {
   readonly version?: string | undefined;
 }
 
-/** The replicas of a region. */
 export interface Replicas {
   readonly peers: readonly { readonly store: VersionedStore }[];
 }
