@@ -97,7 +97,7 @@ export type {
   WriteConflictReason,
   WriteOutcome as WriteFate,
 } from "./src/errors.ts";
-export type { CallStep, StepTimes, StoreTimes } from "./src/async/call_times.ts";
+export type { CallStep, StepTimes, StoreTimes } from "./src/async/operation/call_times.ts";
 export type {
   AtomicRaw,
   BatchScanOptions,
@@ -236,6 +236,6 @@ export type {
   RangeTask,
 } from "./src/plan/mod.ts";
 export { Kv } from "./src/plan/mod.ts";
-export type { Clock, Environment, Random, Timer } from "./src/async/clock.ts";
+export type { Clock, Environment, Random, Timer } from "./src/async/time/clock.ts";
 export type { Liveness } from "./src/rpc/store/probe.ts";
 export type { Transport } from "./src/rpc/transport.ts";

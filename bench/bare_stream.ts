@@ -2,8 +2,8 @@
 // The floor: one batch stream directly on the transport. It encodes, batches and decodes, and has no region
 // cache, deadlines, retries, validation or result maps.
 
-import { microtask, systemClock } from "../src/async/clock.ts";
-import { Deadline } from "../src/async/deadline.ts";
+import { microtask, systemClock } from "../src/async/time/clock.ts";
+import { Deadline } from "../src/async/time/deadline.ts";
 import { Reader } from "../src/bytes/reader.ts";
 import { Writer } from "../src/bytes/writer.ts";
 import { returnBuffer, takeBuffer } from "../src/rpc/batch/spare_buffers.ts";

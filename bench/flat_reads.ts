@@ -2,9 +2,9 @@
 // Floors for two reads: only the work that their API requires, each in one async function. They check options, copy
 // keys, have a deadline and are routed. They have no retries, lock handling, second region, codecs or events.
 
-import { Deadline } from "../src/async/deadline.ts";
-import { Operation } from "../src/async/operation.ts";
-import { Pace } from "../src/async/pace.ts";
+import { Deadline } from "../src/async/time/deadline.ts";
+import { Operation } from "../src/async/operation/operation.ts";
+import { Pace } from "../src/async/time/time_slice.ts";
 import { briefCopy } from "../src/bytes/brief_bytes.ts";
 import { EMPTY } from "../src/bytes/concat.ts";
 import { KeyMap } from "../src/bytes/key_map.ts";

@@ -9,7 +9,7 @@
 
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { systemEnvironment } from "../src/async/clock.ts";
+import { systemEnvironment } from "../src/async/time/clock.ts";
 import { peerOf, Region } from "../src/region/cache/region.ts";
 import { RegionCache } from "../src/region/cache/regions.ts";
 import { RegionLoader } from "../src/region/cache/loader.ts";

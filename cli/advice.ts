@@ -3,7 +3,7 @@
 // store and an API version mismatch are both "unsupported".
 
 import { TikvError } from "../mod.ts";
-import { isUnimplemented } from "../src/pd/pd_error.ts";
+import { isUnimplemented } from "../src/pd/errors.ts";
 import { codeOf } from "../src/rpc/http2/connection_lost.ts";
 
 /** The failed step and the connection settings. */

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ClientEvent } from "../mod.ts";
-import { systemClock } from "../src/async/clock.ts";
-import { oncePer } from "../src/async/once_per.ts";
+import { systemClock } from "../src/async/time/clock.ts";
+import { oncePer } from "../src/async/time/once_per.ts";
 import { printable } from "./encoding.ts";
 import { warn } from "./warn.ts";
 

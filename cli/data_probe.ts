@@ -4,7 +4,7 @@
 import type { Client, Raw } from "../mod.ts";
 import { EMPTY } from "../src/bytes/concat.ts";
 import { contains, type KeyRange, prefixEnd } from "../src/bytes/key_range.ts";
-import { isEncodedBoundary } from "../src/pd/key_mode.ts";
+import { isEncodedBoundary } from "../src/pd/metadata/key_mode.ts";
 import type { PdRegion } from "../src/pd/mod.ts";
 
 /** Transactions append a timestamp of this size to their keys. */

@@ -3,8 +3,8 @@
 
 import { type ApiVersion, connect, TikvError } from "../mod.ts";
 import { Pd, type PdStore } from "../src/pd/mod.ts";
-import { isEncodedBoundary } from "../src/pd/key_mode.ts";
-import { parsePdAddresses } from "../src/pd/pd_address.ts";
+import { isEncodedBoundary } from "../src/pd/metadata/key_mode.ts";
+import { parsePdAddresses } from "../src/pd/connection/address.ts";
 import { adviceOf, type Circumstances } from "./advice.ts";
 import { DataProbe, THOROUGH } from "./data_probe.ts";
 import { gcFindings } from "./doctor_gc.ts";

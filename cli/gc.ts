@@ -10,7 +10,7 @@ import {
   type Timestamp,
 } from "../mod.ts";
 import { type GcSchedule, runGcSchedule } from "../src/admin/gc/schedule.ts";
-import { systemEnvironment } from "../src/async/clock.ts";
+import { systemEnvironment } from "../src/async/time/clock.ts";
 import type { PdGcBarrier } from "../src/pd/mod.ts";
 import { UsageError } from "./arguments.ts";
 import type { OptionName } from "./commands.ts";

@@ -3,7 +3,7 @@
 
 import process from "node:process";
 import { Pd } from "../src/pd/mod.ts";
-import { parsePdAddresses } from "../src/pd/pd_address.ts";
+import { parsePdAddresses } from "../src/pd/connection/address.ts";
 import { isRelayToken, RELAY_TOKEN_FORM } from "../src/rpc/edge/relay_protocol.ts";
 import { tlsSourceOf } from "../src/rpc/http2/tls.ts";
 import { listenRelay } from "../src/server/relay.ts";

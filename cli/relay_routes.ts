@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { DialTarget } from "../mod.ts";
-import { type Clock, systemClock } from "../src/async/clock.ts";
+import { type Clock, systemClock } from "../src/async/time/clock.ts";
 import type { Pd } from "../src/pd/mod.ts";
-import { serverAddress } from "../src/pd/pd_address.ts";
-import { RESOURCE_MANAGERS, ROUTERS } from "../src/pd/services/service_nodes.ts";
+import { serverAddress } from "../src/pd/connection/address.ts";
+import { RESOURCE_MANAGERS, ROUTERS } from "../src/pd/microservices/service_nodes.ts";
 import { parseAddress } from "../src/rpc/http2/address.ts";
 
 export interface RelayRoutesOptions {

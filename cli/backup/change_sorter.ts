@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { type Entry, KeyMap } from "../../mod.ts";
-import { systemRandom } from "../../src/async/clock.ts";
+import { systemRandom } from "../../src/async/time/clock.ts";
 import { compareBytes } from "../../src/bytes/compare.ts";
 import { copyBytes } from "../../src/bytes/concat.ts";
 import { SpillFile } from "../../src/changes/spill_file.ts";

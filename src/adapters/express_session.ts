@@ -20,7 +20,7 @@
  * @module
  */
 
-import { microtask } from "../async/clock.ts";
+import { microtask } from "../async/time/clock.ts";
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import * as schema from "../config/schema.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Deadline } from "../async/deadline.ts";
+import { Deadline } from "../async/time/deadline.ts";
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import { kindOf } from "../errors.ts";

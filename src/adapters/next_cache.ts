@@ -15,7 +15,7 @@
  * @module
  */
 
-import { systemClock } from "../async/clock.ts";
+import { systemClock } from "../async/time/clock.ts";
 import { joinBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
 import { utf8Encode } from "../bytes/utf8.ts";

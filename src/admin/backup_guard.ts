@@ -2,8 +2,8 @@
 // A range deletion erases MVCC history, and no change feed reports it. So it first lets the backups of the range
 // log that history, and announces itself to them.
 
-import { Deadline } from "../async/deadline.ts";
-import type { Operation } from "../async/operation.ts";
+import { Deadline } from "../async/time/deadline.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { ALL_KEYS, intersect, type KeyRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import type { TxnSession } from "../txn/session.ts";

@@ -5,9 +5,9 @@ import { hex, parseHex } from "../bytes/hex.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import { utf8Decode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
-import type { PdCore } from "../pd/pd_core.ts";
-import { runnerOf } from "../pd/pd_run.ts";
-import { PdStorage } from "../pd/storage.ts";
+import type { PdCore } from "../pd/service.ts";
+import { runnerOf } from "../pd/runner.ts";
+import { PdStorage } from "../pd/api/storage.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 
 /** The position of a backup. Only that backup writes it. */

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // What a flashback asks of each region: to close, to restore its data, or to open as it is.
 
-import { Deadline } from "../async/deadline.ts";
-import type { Operation } from "../async/operation.ts";
+import { Deadline } from "../async/time/deadline.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { encodeBytes } from "../bytes/memcomparable.ts";

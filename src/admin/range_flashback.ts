@@ -2,8 +2,8 @@
 // A range that gets the data of an earlier moment again. Its regions are closed first, all of them, and opened
 // with the old data then: whoever reads sees either.
 
-import { Deadline } from "../async/deadline.ts";
-import { Operation } from "../async/operation.ts";
+import { Deadline } from "../async/time/deadline.ts";
+import { Operation } from "../async/operation/operation.ts";
 import { crc64 } from "../bytes/crc64.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Ranges that nobody uses any more are removed as they are on disk, with all versions and locks.
 
-import type { Doubt, Operation } from "../async/operation.ts";
+import type { Doubt, Operation } from "../async/operation/operation.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // New borders of regions within a range, where its data is, and regions that are moved apart.
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
-import type { PdOperator } from "../pd/meta.ts";
+import type { PdOperator } from "../pd/metadata/meta.ts";
 import { pdStep } from "../pd/pd_step.ts";
 import { runShares } from "../plan/range_task.ts";
 import { runOperation, sessionOfBegun, startOfLongCall } from "../plan/session.ts";

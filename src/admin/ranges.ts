@@ -12,7 +12,7 @@ import {
 } from "./range_removal.ts";
 import type { Session } from "../plan/session.ts";
 import type { CallOptions } from "../types.ts";
-import type { Pd } from "../pd/pd_client.ts";
+import type { Pd } from "../pd/client.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { BackupAccess } from "./backup_guard.ts";
 import type { TxnLayers } from "./txn_layers.ts";

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { TikvError } from "../errors.ts";
-import type { PdOperator } from "../pd/meta.ts";
-import { runnerOf } from "../pd/pd_run.ts";
+import type { PdOperator } from "../pd/metadata/meta.ts";
+import { runnerOf } from "../pd/runner.ts";
 import type { PdService } from "../pd/pd_service.ts";
-import { splitAndScatter } from "../pd/split.ts";
+import { splitAndScatter } from "../pd/metadata/split.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import type { RegionSplitter } from "../txn/session.ts";
 import type { CallOptions, RegionId } from "../types.ts";

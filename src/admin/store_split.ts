@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { compareBytes, equalBytes } from "../bytes/compare.ts";
 import { KeyMap } from "../bytes/key_map.ts";
 import { keyAfter } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
-import type { PdMeta } from "../pd/meta.ts";
+import type { PdMeta } from "../pd/metadata/meta.ts";
 import type { RequestSender } from "../plan/dispatch.ts";
 import { runParts } from "../plan/run.ts";
 import { shardItems } from "../plan/shard.ts";

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Background } from "../async/background.ts";
-import type { Deadline } from "../async/deadline.ts";
-import type { Running } from "../async/running.ts";
+import { Background } from "../async/operation/background.ts";
+import type { Deadline } from "../async/time/deadline.ts";
+import type { Running } from "../async/operation/in_flight_calls.ts";
 import type { Turnstile } from "../async/turnstile.ts";
-import type { GcSteps } from "../pd/gc_calls.ts";
-import type { PdMeta } from "../pd/meta.ts";
+import type { GcSteps } from "../pd/api/gc.ts";
+import type { PdMeta } from "../pd/metadata/meta.ts";
 import type { PdService } from "../pd/pd_service.ts";
 import type { Routing } from "../plan/dispatch.ts";
 import type { RegionCache } from "../region/cache/regions.ts";

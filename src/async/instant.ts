@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "./clock.ts";
+import type { Clock } from "./time/clock.ts";
 
 /**
  * A moment whose age is not taken for less than it is. While a machine sleeps, or is kept frozen by who runs it,

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { onAborted } from "./abort_listeners.ts";
-import type { Clock } from "./clock.ts";
-import type { Deadline } from "./deadline.ts";
-import { DeadlineWatch } from "./deadline_watch.ts";
-import { WaitingLine } from "./waiting_line.ts";
+import { onAborted } from "./sync/abort.ts";
+import type { Clock } from "./time/clock.ts";
+import type { Deadline } from "./time/deadline.ts";
+import { DeadlineWatch } from "./time/deadline_watch.ts";
+import { WaitingLine } from "./sync/wait_queue.ts";
 
 interface Wait {
   readonly deadline: Deadline;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type Clock, microtask } from "./clock.ts";
+import { type Clock, microtask } from "./time/clock.ts";
 
 /**
  * Lets those who come one after the other go on at once, and of very many who come together only the first:

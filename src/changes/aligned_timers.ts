@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock, Environment, Timer } from "../async/clock.ts";
+import type { Clock, Environment, Timer } from "../async/time/clock.ts";
 
 /** Timers that fire in the same turn, so that the requests of many feeds coalesce. The jitter is per client. */
 export class AlignedTimers {

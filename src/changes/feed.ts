@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The changes of a range in the order of their commits, whatever becomes of its regions.
 
-import { onAborted } from "../async/abort_listeners.ts";
-import type { Timer } from "../async/clock.ts";
-import type { Operation } from "../async/operation.ts";
+import { onAborted } from "../async/sync/abort.ts";
+import type { Timer } from "../async/time/clock.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import type { Region } from "../region/cache/region.ts";

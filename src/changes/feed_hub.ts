@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Semaphore } from "../async/semaphore.ts";
-import { SingleFlight } from "../async/single_flight.ts";
+import { Semaphore } from "../async/sync/semaphore.ts";
+import { SingleFlight } from "../async/sync/single_flight.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import type { Region } from "../region/cache/region.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";

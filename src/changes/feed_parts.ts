@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Deadline } from "../async/deadline.ts";
-import { Operation } from "../async/operation.ts";
+import { Deadline } from "../async/time/deadline.ts";
+import { Operation } from "../async/operation/operation.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import type { StoreCache } from "../region/cache/stores.ts";

@@ -5,8 +5,8 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import * as compact from "../../gen/compact.ts";
 import { ChangeDataRequest_KvAPI, type Error as FeedError, type Event_Row } from "../../gen/cdcpb_pb.ts";
 import { ExtraOp } from "../../gen/kvrpcpb_pb.ts";
-import type { Clock, Timer } from "../async/clock.ts";
-import { Deadline } from "../async/deadline.ts";
+import type { Clock, Timer } from "../async/time/clock.ts";
+import { Deadline } from "../async/time/deadline.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import type { Transport, WireStatus, WireStream } from "../rpc/transport.ts";
 

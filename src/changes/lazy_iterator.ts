@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { withCallerFrames } from "../async/caller_frames.ts";
-import type { Running } from "../async/running.ts";
+import { withCallerFrames } from "../async/operation/caller_frames.ts";
+import type { Running } from "../async/operation/in_flight_calls.ts";
 
 /** Rejects use from another Worker request than the client's. */
 export type ScopeGuard = Pick<Running, "assertInScope">;

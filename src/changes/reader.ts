@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { onAborted } from "../async/abort_listeners.ts";
-import { Deadline } from "../async/deadline.ts";
-import type { Permit } from "../async/semaphore.ts";
+import { onAborted } from "../async/sync/abort.ts";
+import { Deadline } from "../async/time/deadline.ts";
+import type { Permit } from "../async/sync/semaphore.ts";
 import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
 import { eitherOf } from "../plan/session.ts";

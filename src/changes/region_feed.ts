@@ -5,9 +5,9 @@
 // range, and a flashback locks just one key per region. Subscribers get their history from a backfill: a temporary
 // registration for their own range, which ends once both it and the live one have finished their scans.
 
-import type { Timer } from "../async/clock.ts";
-import { Deadline } from "../async/deadline.ts";
-import type { Permit, Semaphore } from "../async/semaphore.ts";
+import type { Timer } from "../async/time/clock.ts";
+import { Deadline } from "../async/time/deadline.ts";
+import type { Permit, Semaphore } from "../async/sync/semaphore.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { compareEnds, covers, type KeyRange } from "../bytes/key_range.ts";
 import type { Region } from "../region/cache/region.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Random } from "../async/clock.ts";
-import { runtimeModule } from "../async/runtime_module.ts";
+import type { Random } from "../async/time/clock.ts";
+import { runtimeModule } from "../async/runtime.ts";
 import { TikvError } from "../errors.ts";
 import { messageOf } from "./feed_error.ts";
 

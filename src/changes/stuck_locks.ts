@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { Op } from "../../gen/kvrpcpb_pb.ts";
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { KeyMap } from "../bytes/key_map.ts";
 import { contains, type KeyRange } from "../bytes/key_range.ts";
 import { sendToKey } from "../plan/dispatch.ts";

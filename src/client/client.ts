@@ -6,7 +6,7 @@ import type { KeyInput } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { ByteValues, ValueOut } from "../codec/coding.ts";
 import type { Health, WarmUp, WarmUpOptions } from "./health.ts";
-import type { Pd } from "../pd/pd_client.ts";
+import type { Pd } from "../pd/client.ts";
 import type { PlanStart } from "../plan/plan.ts";
 import type { Raw } from "../raw/api.ts";
 import type { Command } from "../rpc/commands/table.ts";

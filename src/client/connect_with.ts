@@ -2,8 +2,8 @@
 // What `connect()` and `connectTxn()` share. It must not import the full client: the npm package groups modules into
 // files by their imports, and a bundler cannot drop all of a file that is partly used.
 
-import { type Environment, systemClock } from "../async/clock.ts";
-import { Deadline } from "../async/deadline.ts";
+import { type Environment, systemClock } from "../async/time/clock.ts";
+import { Deadline } from "../async/time/deadline.ts";
 import { nameOf } from "../bytes/utf8.ts";
 import { checkSignal } from "../config/checks.ts";
 import type { ClientOptions } from "../config/client_options.ts";

@@ -6,7 +6,7 @@ import type { Codec } from "../codec/codec.ts";
 import type { ByteValues, ValueOut } from "../codec/coding.ts";
 import type { ClientParts } from "./layers.ts";
 import { checkHealth, type Health, isServing } from "./health.ts";
-import type { Pd } from "../pd/pd_client.ts";
+import type { Pd } from "../pd/client.ts";
 import { createPlan, type PlanStart } from "../plan/plan.ts";
 import type { Session } from "../plan/session.ts";
 import type { Raw } from "../raw/api.ts";

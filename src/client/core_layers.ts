@@ -2,19 +2,19 @@
 // Puts together the layers that every client has, each on those below. `layers.ts` adds the rest, so that a bundle
 // with only `connectTxn()` does not contain it.
 
-import type { Deadline } from "../async/deadline.ts";
-import type { Idleness } from "../async/idleness.ts";
-import { Operation } from "../async/operation.ts";
-import { outside } from "../async/outside.ts";
-import { Running } from "../async/running.ts";
+import type { Deadline } from "../async/time/deadline.ts";
+import type { Idleness } from "../async/time/idle_detector.ts";
+import { Operation } from "../async/operation/operation.ts";
+import { outside } from "../async/context.ts";
+import { Running } from "../async/operation/in_flight_calls.ts";
 import { Turnstile } from "../async/turnstile.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
-import { enabledKeyspace } from "../pd/keyspace_calls.ts";
-import type { PdMeta } from "../pd/meta.ts";
-import { parsePdAddresses } from "../pd/pd_address.ts";
-import { openPdCore, type PdCore } from "../pd/pd_core.ts";
-import { runnerOf } from "../pd/pd_run.ts";
+import { enabledKeyspace } from "../pd/api/keyspaces.ts";
+import type { PdMeta } from "../pd/metadata/meta.ts";
+import { parsePdAddresses } from "../pd/connection/address.ts";
+import { openPdCore, type PdCore } from "../pd/service.ts";
+import { runnerOf } from "../pd/runner.ts";
 import { PdService } from "../pd/pd_service.ts";
 import type { RequestSender, Routing } from "../plan/dispatch.ts";
 import type { StoreTargets } from "../plan/plan.ts";

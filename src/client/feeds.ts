@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { holdHistory } from "../admin/gc/history.ts";
-import { loadModule } from "../async/clock.ts";
+import { loadModule } from "../async/time/clock.ts";
 import type { ChangesOptions } from "../changes/changes_options.ts";
 import type { FeedStart } from "../changes/reader.ts";
 import type { CallOptions } from "../types.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // What the layers on top of a client (expiry, KV, adapters) need of it beyond its public interface.
 
-import { type Environment, systemEnvironment } from "../async/clock.ts";
+import { type Environment, systemEnvironment } from "../async/time/clock.ts";
 import { sessionOfBegun } from "../plan/session.ts";
 import type { FeedStart } from "../changes/reader.ts";
 import { Transactions } from "../txn/transactions.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Whether a client knows its data mode well enough to write keys to PD.
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { TikvError } from "../errors.ts";
 import { type Session, sessionOfBegun } from "../plan/session.ts";
 import { createRaw } from "../raw/raw.ts";

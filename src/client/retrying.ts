@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Pause } from "../async/pause.ts";
+import { Pause } from "../async/time/pause.ts";
 import { type ErrorKind, kindOf } from "../errors.ts";
 import { internalsOf } from "./internals.ts";
 

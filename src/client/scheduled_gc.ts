@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { runGcSchedule } from "../admin/gc/schedule.ts";
-import { outside } from "../async/outside.ts";
+import { outside } from "../async/context.ts";
 import type { Client } from "./client.ts";
 import { ConnectedClient } from "./connected_client.ts";
 import type { ClientParts } from "./layers.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock, Timer } from "../async/clock.ts";
-import { Deadline } from "../async/deadline.ts";
-import type { Running } from "../async/running.ts";
+import type { Clock, Timer } from "../async/time/clock.ts";
+import { Deadline } from "../async/time/deadline.ts";
+import type { Running } from "../async/operation/in_flight_calls.ts";
 
 /** Options of a new {@linkcode Shutdown}. */
 export interface ShutdownOptions {

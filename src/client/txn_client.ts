@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { CALL_NAMES, checkNames } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import { narrowDefaults } from "../plan/session.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // How a view's keys and values become the bytes of the whole data, and back.
 
-import type { Clock } from "../async/clock.ts";
-import { Pace } from "../async/pace.ts";
+import type { Clock } from "../async/time/clock.ts";
+import { Pace } from "../async/time/time_slice.ts";
 import { briefBytes, briefCopy } from "../bytes/brief_bytes.ts";
 import { concatBytes, copyBytes, EMPTY } from "../bytes/concat.ts";
 import {

@@ -3,7 +3,7 @@
 // every layer then finds it in `Settings`.
 
 import type { Transport as ConnectTransport } from "@connectrpc/connect";
-import { type Environment, systemEnvironment } from "../async/clock.ts";
+import { type Environment, systemEnvironment } from "../async/time/clock.ts";
 import { HAS_REQUEST_SCOPES } from "../async/request_scope.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
 import type { Observer } from "../observe/events.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { systemClock } from "../async/clock.ts";
+import { systemClock } from "../async/time/clock.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type Clock, systemClock } from "../async/clock.ts";
+import { type Clock, systemClock } from "../async/time/clock.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { KeyMap } from "../bytes/key_map.ts";
 import type { KeyRange } from "../bytes/key_range.ts";

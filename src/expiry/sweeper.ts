@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Timer } from "../async/clock.ts";
+import type { Timer } from "../async/time/clock.ts";
 import { internalsOf } from "../client/internals.ts";
 import { kindOf } from "../errors.ts";
 import { checkMethods } from "../config/checks.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The public interfaces of `@tikv/client/expiry`.
 
-import type { Environment } from "../async/clock.ts";
+import type { Environment } from "../async/time/clock.ts";
 import type { ReadonlyKeyMap } from "../bytes/key_map.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";

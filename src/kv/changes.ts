@@ -4,7 +4,7 @@
 import { internalsOf } from "../client/internals.ts";
 import { decodeExpiring } from "../expiry/layout.ts";
 import { physicalMsOf } from "../types.ts";
-import { Pause } from "../async/pause.ts";
+import { Pause } from "../async/time/pause.ts";
 import { followFeed, retrying } from "./retry.ts";
 import { type KvRow, ROW } from "./row.ts";
 import type { KvStore } from "./store.ts";

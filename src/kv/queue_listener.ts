@@ -5,10 +5,10 @@
 // message is keyed by the start of its transaction and may commit below that floor. Local writes and the change feed
 // lower the floor for it; without a feed, periodic rescans do.
 
-import type { Clock } from "../async/clock.ts";
+import type { Clock } from "../async/time/clock.ts";
 import { type ClientInternals, internalsOf } from "../client/internals.ts";
 import { physicalMsOf } from "../types.ts";
-import { Pause } from "../async/pause.ts";
+import { Pause } from "../async/time/pause.ts";
 import { type Lease, LEASE_MS, type LeaseAction, type Poll } from "./queue.ts";
 import { followFeed, retrying, type Task } from "./retry.ts";
 import type { KvStore } from "./store.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Web platform objects, which V8 leaves to its host. Deno stores one as a plain record with a `type`.
 
-import { runtimeModule } from "../async/runtime_module.ts";
+import { runtimeModule } from "../async/runtime.ts";
 import { TikvError } from "../errors.ts";
 
 /** The stored form of a platform object. */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The KV Connect request handler. It is stateless, so any number of servers can serve one database.
 
-import { systemClock } from "../async/clock.ts";
+import { systemClock } from "../async/time/clock.ts";
 import { concatBytes, joinBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
 import { type KeyInput, nameOf, toBytes, utf8Decode, utf8Encode } from "../bytes/utf8.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { systemClock } from "../async/clock.ts";
-import { oncePer } from "../async/once_per.ts";
+import { systemClock } from "../async/time/clock.ts";
+import { oncePer } from "../async/time/once_per.ts";
 import type { Client } from "../client/client.ts";
 import { internalsOf } from "../client/internals.ts";
 import { DEFAULT_PREFIX } from "../kv/kv.ts";

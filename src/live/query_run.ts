@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // A run is a read-only serializable transaction, which records its read set and commits without a request.
 
-import type { Clock } from "../async/clock.ts";
+import type { Clock } from "../async/time/clock.ts";
 import type { KeyMap } from "../bytes/key_map.ts";
 import { contains, covers, type KeyRange } from "../bytes/key_range.ts";
 import { shortKey } from "../bytes/redact.ts";

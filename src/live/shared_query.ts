@@ -3,9 +3,9 @@
 // no such row contradicts its read set. Where rows may have been missed or could not be checked, the reads
 // are repeated.
 
-import { onAborted } from "../async/abort_listeners.ts";
-import type { Clock } from "../async/clock.ts";
-import { Pause } from "../async/pause.ts";
+import { onAborted } from "../async/sync/abort.ts";
+import type { Clock } from "../async/time/clock.ts";
+import { Pause } from "../async/time/pause.ts";
 import { withJson } from "../bytes/json_form.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import type { Source } from "../changes/lazy_iterator.ts";

@@ -2,7 +2,7 @@
 // An entry's key starts with the latest timestamp at which it can commit (see `stampWrites()`). Up to a
 // snapshot's own timestamp the log is therefore complete and final.
 
-import { Pause } from "../async/pause.ts";
+import { Pause } from "../async/time/pause.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import { hex, parseHex } from "../bytes/hex.ts";
 import { withJson } from "../bytes/json_form.ts";

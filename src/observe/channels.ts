@@ -2,7 +2,7 @@
 // The tracing channels of `node:diagnostics_channel`, which tools for whole processes listen to. Every runtime
 // has them without an import.
 
-import { runtimeModule } from "../async/runtime_module.ts";
+import { runtimeModule } from "../async/runtime.ts";
 
 /** What subscribers get of each call. Keys and values are in none, nor is the result. */
 export interface ChannelMessage {

@@ -2,8 +2,8 @@
 // The part of OpenTelemetry's tracing API that is used here, by structure, so that a real tracer
 // fits as it is and nothing is imported for it.
 
-import { type Clock, systemClock } from "../async/clock.ts";
-import { callValue } from "../async/outside.ts";
+import { type Clock, systemClock } from "../async/time/clock.ts";
+import { callValue } from "../async/context.ts";
 import type {
   ActiveSpan,
   PastSpan,
@@ -11,11 +11,11 @@ import type {
   SpanValue,
   TracedPart,
   Tracing,
-} from "../async/tracing.ts";
+} from "../async/operation/tracing.ts";
 import { TikvError } from "../errors.ts";
 import type { Observer } from "./events.ts";
 
-export type { SpanValue } from "../async/tracing.ts";
+export type { SpanValue } from "../async/operation/tracing.ts";
 
 /** The subset of an OpenTelemetry `Span` that is used. Times are milliseconds since 1970. */
 export interface SpanLike {

@@ -5,8 +5,8 @@
 import * as compact from "../../gen/compact.ts";
 import { utf8Encode } from "../bytes/utf8.ts";
 import type { Timestamp } from "../types.ts";
-import { isUnimplemented } from "./pd_error.ts";
-import type { PdCall, PdLink } from "./pd_link.ts";
+import { isUnimplemented } from "./errors.ts";
+import type { PdCall, PdLink } from "./connection/link.ts";
 
 /** The safe points that all keyspaces share. */
 export interface SafePoints {

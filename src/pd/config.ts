@@ -5,10 +5,10 @@ import { nameOf, utf8Encode } from "../bytes/utf8.ts";
 import { checkNames, namesOf } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { CallOptions } from "../types.ts";
-import type { ClusterState, PdConfigChange, PdConfigItem } from "./cluster_state.ts";
-import type { PdRun } from "./pd_link.ts";
-import { type StorageWatcher, WATCH } from "./storage.ts";
-import type { PdStorageRevision } from "./storage_calls.ts";
+import type { ClusterState, PdConfigChange, PdConfigItem } from "./api/cluster_state.ts";
+import type { PdRun } from "./connection/link.ts";
+import { type StorageWatcher, WATCH } from "./api/storage.ts";
+import type { PdStorageRevision } from "./api/storage_calls.ts";
 
 /** Options of {@linkcode PdConfig.load}. */
 export interface PdConfigLoadOptions extends CallOptions {

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import type { ErrorKind } from "../errors.ts";
 import { TikvError, TimeoutError } from "../errors.ts";
-import type { Members, Membership, SeedResult } from "./members.ts";
+import type { Members, Membership, SeedResult } from "./connection/members.ts";
 import { RpcError } from "../rpc/grpc_status.ts";
 import type { Settings } from "../config/settings.ts";
-import { isUnimplemented } from "./pd_error.ts";
+import { isUnimplemented } from "./errors.ts";
 import { waitBeforeRetry } from "./pd_wait.ts";
 
 /** What decides whether a cluster is taken, and waited for. */

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
-import type { Deadline } from "../async/deadline.ts";
-import type { CallScope } from "./call_scope.ts";
-import type { PdChannel } from "./pd_channel.ts";
+import type { Deadline } from "../async/time/deadline.ts";
+import type { CallScope } from "./connection/call_scope.ts";
+import type { PdChannel } from "./connection/channel.ts";
 
 /**
  * Reads that are sent to every seed in parallel with member discovery, which saves a round trip if one of them is

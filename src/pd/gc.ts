@@ -11,8 +11,8 @@ import {
   type PdGcState,
   type PdGcStates,
   type PdSafePointAdvance,
-} from "./gc_calls.ts";
-import type { PdRun } from "./pd_link.ts";
+} from "./api/gc.ts";
+import type { PdRun } from "./connection/link.ts";
 
 /** Options of barriers. */
 export interface PdGcBarrierOptions extends CallOptions {

@@ -2,8 +2,8 @@
 
 import { checkNumber } from "../config/checks.ts";
 import type { CallOptions } from "../types.ts";
-import type { KeyspaceCalls, PdKeyspace, PdKeyspaceState } from "./keyspace_calls.ts";
-import type { PdRun } from "./pd_link.ts";
+import type { KeyspaceCalls, PdKeyspace, PdKeyspaceState } from "./api/keyspaces.ts";
+import type { PdRun } from "./connection/link.ts";
 
 /**
  * The keyspaces of an API V2 cluster. On a cluster without keyspaces, calls fail with `unsupported`

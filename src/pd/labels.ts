@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { CallOptions } from "../types.ts";
-import type { HttpCalls, PdLabelRule, PdLabelRuleInput } from "./http_calls.ts";
-import type { PdRun } from "./pd_link.ts";
+import type { HttpCalls, PdLabelRule, PdLabelRuleInput } from "./api/http.ts";
+import type { PdRun } from "./connection/link.ts";
 
 /** The rules that give labels to regions, by their keys. */
 export class PdLabels {

@@ -16,23 +16,23 @@
  * @module
  */
 
-export { Pd } from "./pd_client.ts";
+export { Pd } from "./client.ts";
 export type {
   PdHttpOptions,
   PdRegionOptions,
   PdRegionsOptions,
   PdSplitOptions,
   PdStoresOptions,
-} from "./pd_client.ts";
+} from "./client.ts";
 export type { PdConnectionOptions, PdDynamicOptions, PdOptions } from "./options.ts";
 export type { PdCircuitBreakerOptions } from "../config/client_options.ts";
-export type { ControlTransport } from "./pd_channel.ts";
-export type { PdConfigChange, PdConfigItem } from "./cluster_state.ts";
+export type { ControlTransport } from "./connection/channel.ts";
+export type { PdConfigChange, PdConfigItem } from "./api/cluster_state.ts";
 export { PdConfig } from "./config.ts";
 export type { PdConfigLoadOptions, PdConfigRevision, PdConfigWatchOptions } from "./config.ts";
 export { PdGc } from "./gc.ts";
 export type { PdGcBarrierOptions } from "./gc.ts";
-export type { PdGcBarrier, PdGcState, PdGcStates, PdSafePointAdvance } from "./gc_calls.ts";
+export type { PdGcBarrier, PdGcState, PdGcStates, PdSafePointAdvance } from "./api/gc.ts";
 export type {
   PdHotRegion,
   PdLabelConstraint,
@@ -40,35 +40,35 @@ export type {
   PdLabelRuleInput,
   PdPlacementRule,
   PdPlacementRuleInput,
-} from "./http_calls.ts";
-export { PdCompactedError, PdHttpError } from "./pd_error.ts";
+} from "./api/http.ts";
+export { PdCompactedError, PdHttpError } from "./errors.ts";
 export { PdKeyspaces } from "./keyspaces.ts";
-export type { PdKeyspace, PdKeyspaceState } from "./keyspace_calls.ts";
+export type { PdKeyspace, PdKeyspaceState } from "./api/keyspaces.ts";
 export { PdLabels } from "./labels.ts";
 export { PdPlacement } from "./placement.ts";
-export type { PdMember } from "./members.ts";
-export type { PdOperator, PdScatter, PdScatterOptions, PdSplit } from "./meta.ts";
-export { PdStorage } from "./storage.ts";
+export type { PdMember } from "./connection/members.ts";
+export type { PdOperator, PdScatter, PdScatterOptions, PdSplit } from "./metadata/meta.ts";
+export { PdStorage } from "./api/storage.ts";
 export type {
   PdStorageGetOptions,
   PdStorageListOptions,
   PdStoragePutOptions,
   PdStorageWatchOptions,
   PdStorageWriteOptions,
-} from "./storage.ts";
+} from "./api/storage.ts";
 export type {
   PdStorageChange,
   PdStorageEntries,
   PdStorageRevision,
   PdStorageWrite,
-} from "./storage_calls.ts";
-export type { PdPeer, PdRegion, PdStore, PdStoreReport } from "./region.ts";
+} from "./api/storage_calls.ts";
+export type { PdPeer, PdRegion, PdStore, PdStoreReport } from "./metadata/region.ts";
 export type {
   PdBurst,
   PdConsumption,
   PdResourceGroup,
   PdResourceGroupSettings,
-} from "./resource_group_calls.ts";
+} from "./api/resource_groups.ts";
 export { PdResourceGroups } from "./resource_groups.ts";
 export type { PdResourceGroupOptions } from "./resource_groups.ts";
 export type { PdClusterInfo } from "./services/cluster_info.ts";

@@ -7,7 +7,7 @@ import { checkTransport } from "../rpc/http2/settings_transport.ts";
 import type { TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { type Settings, settingsOf } from "../config/settings.ts";
-import type { ControlTransport } from "./pd_channel.ts";
+import type { ControlTransport } from "./connection/channel.ts";
 
 /** How the connections of a PD client are made; the same names as for a whole client. */
 export type PdConnectionOptions = Pick<

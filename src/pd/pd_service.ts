@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
-import { PdMeta } from "./meta.ts";
-import type { PdCore } from "./pd_core.ts";
-import type { SnapshotBound } from "./snapshot_bounds.ts";
-import type { Tso } from "./tso.ts";
+import { PdMeta } from "./metadata/meta.ts";
+import type { PdCore } from "./service.ts";
+import type { SnapshotBound } from "./api/safe_points.ts";
+import type { Tso } from "./tso/tso.ts";
 
 /**
  * PD as the layers of a client use it, for one key encoding. Its calls are steps of the caller's operation,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../async/operation.ts";
-import type { PdOperationCall } from "./pd_link.ts";
+import type { Operation } from "../async/operation/operation.ts";
+import type { PdOperationCall } from "./connection/link.ts";
 
 /**
  * Runs one PD call of a long operation with its own timeout. The call must be idempotent: a lost response

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { nextWaitMs } from "../async/backoff.ts";
-import type { Operation } from "../async/operation.ts";
+import { nextWaitMs } from "../async/operation/backoff.ts";
+import type { Operation } from "../async/operation/operation.ts";
 
 /**
  * Waits before PD is asked again. Never for long: others may have joined a question since, who have less time

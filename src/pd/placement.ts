@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { CallOptions } from "../types.ts";
-import type { HttpCalls, PdPlacementRule, PdPlacementRuleInput } from "./http_calls.ts";
-import type { PdRun } from "./pd_link.ts";
+import type { HttpCalls, PdPlacementRule, PdPlacementRuleInput } from "./api/http.ts";
+import type { PdRun } from "./connection/link.ts";
 
 /** The placement rules of a cluster: how many replicas of which keys are on which stores. */
 export class PdPlacement {

@@ -4,13 +4,13 @@ import { nameOf, utf8Encode } from "../bytes/utf8.ts";
 import { checkNames, checkNumber, checkOneOf, namesOf } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { CallOptions } from "../types.ts";
-import type { PdRun } from "./pd_link.ts";
+import type { PdRun } from "./connection/link.ts";
 import type {
   PdConsumption,
   PdResourceGroup,
   PdResourceGroupSettings,
   ResourceGroupCalls,
-} from "./resource_group_calls.ts";
+} from "./api/resource_groups.ts";
 
 /** Options of calls that read resource groups. */
 export interface PdResourceGroupOptions extends CallOptions {

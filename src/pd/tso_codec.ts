@@ -3,8 +3,8 @@
 
 import { Reader } from "../bytes/reader.ts";
 import { Writer } from "../bytes/writer.ts";
-import type { PdHeader } from "./pd_link.ts";
-import type { PdRefusal } from "./pd_error.ts";
+import type { PdHeader } from "./connection/link.ts";
+import type { PdRefusal } from "./errors.ts";
 
 /** What is asked of a server of the timestamp service. */
 export interface ServiceTsoRequest {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "../async/clock.ts";
-import type { Operation } from "../async/operation.ts";
+import type { Clock } from "../async/time/clock.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { noObserver, type Observer } from "../observe/events.ts";
 
 /** Timestamps that were asked for in one request. */

@@ -2,7 +2,7 @@
 // How requests find their regions, with the same promise in each form: what comes back because its
 // region has changed is sent again, that part of it alone.
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import type { Region } from "../region/cache/region.ts";
 import { type RegionRequest, type RequestOptions, STALE } from "../region/send.ts";

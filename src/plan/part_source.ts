@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../async/operation.ts";
-import { Pace } from "../async/pace.ts";
+import type { Operation } from "../async/operation/operation.ts";
+import { Pace } from "../async/time/time_slice.ts";
 import type { Region } from "../region/cache/region.ts";
 import type { PartSource } from "./run.ts";
 import type { ItemsPart, RegionSource } from "./shard.ts";

@@ -7,7 +7,7 @@ import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
 import { type KeyInput, nameOf } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions, checkNumber } from "../config/checks.ts";
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { withJson } from "../bytes/json_form.ts";
 import { STALE } from "../region/send.ts";
 import type { Region } from "../region/cache/region.ts";

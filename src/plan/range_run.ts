@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Callers' own work over the regions of a range.
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";

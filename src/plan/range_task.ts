@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Work over all regions of a range, a few at a time, that can go on where it has stopped.
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { compareEnds, isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
 import type { Region } from "../region/cache/region.ts";
 import { STALE, type Stale } from "../region/stale.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Deadline } from "../async/deadline.ts";
-import type { Operation } from "../async/operation.ts";
-import { Pace } from "../async/pace.ts";
+import type { Deadline } from "../async/time/deadline.ts";
+import type { Operation } from "../async/operation/operation.ts";
+import { Pace } from "../async/time/time_slice.ts";
 
 /**
  * Does one part. Returns the parts that take its place when it could not be done as it was (its

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { CallTimes } from "../async/call_times.ts";
+import { CallTimes } from "../async/operation/call_times.ts";
 import { prefetch } from "../async/prefetch.ts";
-import type { Operation } from "../async/operation.ts";
-import type { Running } from "../async/running.ts";
+import type { Operation } from "../async/operation/operation.ts";
+import type { Running } from "../async/operation/in_flight_calls.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { compareEnds, intersect, isEmptyRange, keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";

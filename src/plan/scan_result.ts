@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { withCallerFrames } from "../async/caller_frames.ts";
+import { withCallerFrames } from "../async/operation/caller_frames.ts";
 
 /** One page of scan results, with the cursor of the next. */
 export interface ScanPage<T> {

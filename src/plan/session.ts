@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { CallTimes } from "../async/call_times.ts";
-import { withCallerFrames } from "../async/caller_frames.ts";
-import { Deadline } from "../async/deadline.ts";
-import { Operation } from "../async/operation.ts";
+import { CallTimes } from "../async/operation/call_times.ts";
+import { withCallerFrames } from "../async/operation/caller_frames.ts";
+import { Deadline } from "../async/time/deadline.ts";
+import { Operation } from "../async/operation/operation.ts";
 import { ownSignal } from "../async/own_signal.ts";
-import type { Running } from "../async/running.ts";
-import type { Tracing } from "../async/tracing.ts";
+import type { Running } from "../async/operation/in_flight_calls.ts";
+import type { Tracing } from "../async/operation/tracing.ts";
 import type { Turnstile } from "../async/turnstile.ts";
 import { type ErrorKind, kindOf, TikvError } from "../errors.ts";
 import { TRACING_CHANNELS } from "../observe/channels.ts";

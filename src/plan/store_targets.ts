@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../async/operation.ts";
-import type { ActiveSpan, Tracing } from "../async/tracing.ts";
+import type { Operation } from "../async/operation/operation.ts";
+import type { ActiveSpan, Tracing } from "../async/operation/tracing.ts";
 import { TikvError } from "../errors.ts";
 import { attributesOfServer } from "../observe/tracer.ts";
-import { isTiFlash, type PdStore } from "../pd/region.ts";
+import { isTiFlash, type PdStore } from "../pd/metadata/region.ts";
 import type { ApiOf } from "../rpc/commands/keyspace_codec.ts";
 import { encodeRegionContext } from "../rpc/commands/context.ts";
 import type { StoreClient } from "../rpc/store/client.ts";

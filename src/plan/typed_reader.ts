@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The read methods of every view: raw, snapshot, transaction and expiry. Each supplies a source of bytes.
 
-import type { Clock } from "../async/clock.ts";
+import type { Clock } from "../async/time/clock.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import type { KeyMap, ReadonlyKeyMap } from "../bytes/key_map.ts";
 import type { KeyRange } from "../bytes/key_range.ts";

@@ -4,7 +4,7 @@
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ErrorSchema } from "../../gen/errorpb_pb.ts";
-import type { Random } from "../async/clock.ts";
+import type { Random } from "../async/time/clock.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import { toBytes } from "../bytes/utf8.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "../async/clock.ts";
+import type { Clock } from "../async/time/clock.ts";
 import type { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { ListenOptions } from "../server/server.ts";
 import type { Listener, Service } from "../rpc/server.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock, Environment } from "../async/clock.ts";
-import { systemEnvironment } from "../async/clock.ts";
+import type { Clock, Environment } from "../async/time/clock.ts";
+import { systemEnvironment } from "../async/time/clock.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import {
   checkApiVersion,

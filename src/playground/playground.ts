@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { loadModule } from "../async/clock.ts";
+import { loadModule } from "../async/time/clock.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import { toBytes } from "../bytes/utf8.ts";

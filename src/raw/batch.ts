@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // RawBatchGet, RawBatchPut and RawBatchDelete, grouped by region and split into bounded requests.
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { KeyMap, KeySet } from "../bytes/key_map.ts";
 import { type KeyInput, toBytes } from "../bytes/utf8.ts";
 import { YOUNG } from "../bytes/young_array.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { getValue, swapValue } from "./point.ts";

@@ -2,7 +2,7 @@
 // `raw.get()` in one async function. The general path takes four (`TypedReader.get`, `runOperation`, `getValue` and
 // `RegionSender.send`), which costs a quarter more CPU under load. Both must behave the same.
 
-import { withCallerFrames } from "../async/caller_frames.ts";
+import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { Coding, KeyIn, ValueOut } from "../codec/coding.ts";
 import { checkCallOptions } from "../config/checks.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { EMPTY } from "../bytes/concat.ts";
-import type { Clock } from "../async/clock.ts";
-import { encodeAll, type Encoded } from "../async/pace.ts";
+import type { Clock } from "../async/time/clock.ts";
+import { encodeAll, type Encoded } from "../async/time/time_slice.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { type Coding, iterable, type KeyIn, type ValueIn } from "../codec/coding.ts";
 import { checkNames } from "../config/checks.ts";

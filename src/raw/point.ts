@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Single-key raw requests, and the compare-and-swap loops built on them.
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import { TikvError } from "../errors.ts";
 import { sendToCached, sendToKey } from "../plan/dispatch.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Raw range requests, sent to every region that overlaps the range.
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { withJson } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange } from "../bytes/key_range.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Error as RegionError } from "../../gen/errorpb_pb.ts";
-import type { BackoffName } from "../async/backoff.ts";
-import type { Operation } from "../async/operation.ts";
+import type { BackoffName } from "../async/operation/backoff.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { ifRevealed } from "../bytes/redact.ts";
 import { type ErrorContext, TikvError, UndeterminedError } from "../errors.ts";
 import { RpcError } from "../rpc/grpc_status.ts";

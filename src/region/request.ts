@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { RequestOrigin } from "../../gen/kvrpcpb_pb.ts";
-import type { Environment } from "../async/clock.ts";
-import { Deadline } from "../async/deadline.ts";
-import type { Operation } from "../async/operation.ts";
-import type { ActiveSpan } from "../async/tracing.ts";
+import type { Environment } from "../async/time/clock.ts";
+import { Deadline } from "../async/time/deadline.ts";
+import type { Operation } from "../async/operation/operation.ts";
+import type { ActiveSpan } from "../async/operation/tracing.ts";
 import type { Encoding } from "../bytes/chunks.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import type { Observer } from "../observe/events.ts";

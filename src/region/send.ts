@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { copyTree } from "../bytes/ownership.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";

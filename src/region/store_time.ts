@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ExecDetailsV2, WriteDetail } from "../../gen/kvrpcpb_pb.ts";
-import type { PastSpan } from "../async/tracing.ts";
+import type { PastSpan } from "../async/operation/tracing.ts";
 
 /**
  * Converts `ExecDetailsV2` to a span tree with client-go's span names. TiKV reports only durations, so as in

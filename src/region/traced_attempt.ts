@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { ActiveSpan, SpanAttributes, Tracing } from "../async/tracing.ts";
+import type { ActiveSpan, SpanAttributes, Tracing } from "../async/operation/tracing.ts";
 import { attributesOfServer } from "../observe/tracer.ts";
 import { measuredOf } from "../rpc/attempt_record.ts";
 import { execDetailsOf, type MeasuredReply } from "../rpc/commands/exec_details.ts";

@@ -10,8 +10,8 @@ import type {
 } from "@bufbuild/protobuf";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { StreamResponse, Transport as ConnectTransport, UnaryResponse } from "@connectrpc/connect";
-import type { Clock } from "../async/clock.ts";
-import { Deadline } from "../async/deadline.ts";
+import type { Clock } from "../async/time/clock.ts";
+import { Deadline } from "../async/time/deadline.ts";
 import { TikvError } from "../errors.ts";
 import { errorOfStatus, GRPC } from "./grpc_status.ts";
 import type { Endpoint, Metadata, Transport, WireOptions, WireStatus, WireStream } from "./transport.ts";

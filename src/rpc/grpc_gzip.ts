@@ -2,7 +2,7 @@
 // gRPC's per-message gzip encoding (doc/compression.md of grpc). Synchronous, which keeps messages in order.
 
 import { HAS_REQUEST_SCOPES } from "../async/request_scope.ts";
-import { runtimeModule } from "../async/runtime_module.ts";
+import { runtimeModule } from "../async/runtime.ts";
 import { TikvError } from "../errors.ts";
 
 /** Compresses and decompresses single messages. */

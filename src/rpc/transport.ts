@@ -2,7 +2,7 @@
 // The seam between the client and the network: whole gRPC messages as bytes, in and out. It knows
 // nothing of protobuf. Two implementations: HTTP/2 (`http2/`) and in memory (`memory/transport.ts`).
 
-import type { Deadline } from "../async/deadline.ts";
+import type { Deadline } from "../async/time/deadline.ts";
 
 /** gRPC metadata with lower-case names; a value of a name that ends in `-bin` is base64 text. */
 export type Metadata = Readonly<Record<string, string>>;

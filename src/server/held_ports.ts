@@ -4,7 +4,7 @@
 
 import net from "node:net";
 import type { Server } from "node:net";
-import { systemRandom } from "../async/clock.ts";
+import { systemRandom } from "../async/time/clock.ts";
 import { codeOf } from "../rpc/http2/connection_lost.ts";
 import { bind } from "./server.ts";
 

@@ -2,7 +2,7 @@
 // Node enforces `headersTimeout` only on a server that listens itself, not on sockets that are handed to it.
 
 import type { Socket } from "node:net";
-import type { Clock, Timer } from "../async/clock.ts";
+import type { Clock, Timer } from "../async/time/clock.ts";
 
 interface Connection {
   readonly socket: Socket;

@@ -3,8 +3,8 @@
 
 import { createHash, timingSafeEqual } from "node:crypto";
 import net, { type AddressInfo, type Socket } from "node:net";
-import { type Clock, systemClock } from "../async/clock.ts";
-import { oncePer } from "../async/once_per.ts";
+import { type Clock, systemClock } from "../async/time/clock.ts";
+import { oncePer } from "../async/time/once_per.ts";
 import type { DialTarget } from "../config/client_options.ts";
 import { RELAY_CLOSE, RELAY_PROTOCOL, TOKEN_PREFIX } from "../rpc/edge/relay_protocol.ts";
 import { lossOfError } from "../rpc/http2/connection_lost.ts";

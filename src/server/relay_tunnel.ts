@@ -2,7 +2,7 @@
 
 import net, { type Socket } from "node:net";
 import tls from "node:tls";
-import type { Clock, Timer } from "../async/clock.ts";
+import type { Clock, Timer } from "../async/time/clock.ts";
 import type { DialTarget } from "../config/client_options.ts";
 import { RELAY_CLOSE } from "../rpc/edge/relay_protocol.ts";
 import { codeOf, isNetworkCode, lossOfError } from "../rpc/http2/connection_lost.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
-import type { Clock, Timer } from "../async/clock.ts";
+import type { Clock, Timer } from "../async/time/clock.ts";
 import { TikvError } from "../errors.ts";
 import { encodeFrame, FrameDecoder } from "../rpc/grpc_frame.ts";
 import { type Gzip, loadGzip } from "../rpc/grpc_gzip.ts";

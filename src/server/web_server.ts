@@ -4,7 +4,7 @@
 import http, { type IncomingHttpHeaders, type IncomingMessage, type ServerResponse } from "node:http";
 import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Session } from "node:http2";
 import type { AddressInfo, Socket } from "node:net";
-import { type Clock, systemClock } from "../async/clock.ts";
+import { type Clock, systemClock } from "../async/time/clock.ts";
 import { joinBytes } from "../bytes/concat.ts";
 import { guardAgainstGoaway } from "../rpc/http2/goaway_guard.ts";
 import { IdleSockets } from "./idle_sockets.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type Clock, nextTurn, type Timer } from "../async/clock.ts";
+import { type Clock, nextTurn, type Timer } from "../async/time/clock.ts";
 
 interface Pending {
   readonly at: number;

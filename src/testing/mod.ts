@@ -23,4 +23,4 @@
 
 export { ManualClock } from "./manual_clock.ts";
 export { SeededRandom } from "./seeded_random.ts";
-export type { Clock, Environment, Random, Timer } from "../async/clock.ts";
+export type { Clock, Environment, Random, Timer } from "../async/time/clock.ts";

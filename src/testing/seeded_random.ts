@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Random } from "../async/clock.ts";
+import type { Random } from "../async/time/clock.ts";
 
 /** A seeded RNG that produces the same sequence in every runtime. */
 export class SeededRandom implements Random {

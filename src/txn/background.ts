@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Deadline } from "../async/deadline.ts";
-import { Operation } from "../async/operation.ts";
+import { Deadline } from "../async/time/deadline.ts";
+import { Operation } from "../async/operation/operation.ts";
 import type { BackgroundTask, TxnIdentity } from "./identity.ts";
 import { tellCaller } from "./tell_caller.ts";
 

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { onAborted } from "../async/abort_listeners.ts";
-import type { Timer } from "../async/clock.ts";
-import { Deadline } from "../async/deadline.ts";
-import { Operation } from "../async/operation.ts";
+import { onAborted } from "../async/sync/abort.ts";
+import type { Timer } from "../async/time/clock.ts";
+import { Deadline } from "../async/time/deadline.ts";
+import { Operation } from "../async/operation/operation.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Batching for requests that carry only keys: commit, rollback and pessimistic rollback.
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { TikvError } from "../errors.ts";
 import { ItemsSource, type ItemsSourceOptions } from "../plan/part_source.ts";

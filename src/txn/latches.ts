@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Deadline } from "../async/deadline.ts";
+import type { Deadline } from "../async/time/deadline.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import type { KeySet } from "../bytes/key_map.ts";
 import { shortKey } from "../bytes/redact.ts";

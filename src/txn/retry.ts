@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The call that runs a transaction again until it is committed or there is no use in it.
 
-import { fittingWaitMs, nextWaitMs } from "../async/backoff.ts";
-import { noteCallers } from "../async/caller_frames.ts";
-import type { Operation } from "../async/operation.ts";
+import { fittingWaitMs, nextWaitMs } from "../async/operation/backoff.ts";
+import { noteCallers } from "../async/operation/caller_frames.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { KeySet } from "../bytes/key_map.ts";
 import { YOUNG } from "../bytes/young_array.ts";
 import { type AnyTikvError, TikvError, TimeoutError, withContext } from "../errors.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Background } from "../async/background.ts";
-import type { Operation } from "../async/operation.ts";
+import type { Background } from "../async/operation/background.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { Session } from "../plan/session.ts";
 import type { Timestamp } from "../types.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../async/operation.ts";
+import type { Operation } from "../async/operation/operation.ts";
 import { runOperation, sessionOfBegun } from "../plan/session.ts";
 import { Instant } from "../async/instant.ts";
 import { YOUNG } from "../bytes/young_array.ts";

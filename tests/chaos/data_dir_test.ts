@@ -11,7 +11,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { type Client, codec, connect } from "../../mod.ts";
-import { systemClock } from "../../src/async/clock.ts";
+import { systemClock } from "../../src/async/time/clock.ts";
 import { Playground, SeededRandom } from "../../src/playground/mod.ts";
 import { runtimeBinary, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
 import { temporaryFiles } from "../helpers/command_line.ts";

@@ -10,7 +10,7 @@ import {
   Kv,
   type Snapshot,
 } from "../../mod.ts";
-import { systemEnvironment } from "../../src/async/clock.ts";
+import { systemEnvironment } from "../../src/async/time/clock.ts";
 import { compareBytes } from "../../src/bytes/compare.ts";
 import { until } from "../helpers/until.ts";
 import { PD } from "../../gen/pdpb_pb.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The pessimistic locks of a transaction by themselves, on a playground.
 
-import { Deadline } from "../../src/async/deadline.ts";
-import { Operation } from "../../src/async/operation.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
+import { Operation } from "../../src/async/operation/operation.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import type { TxnIdentity } from "../../src/txn/identity.ts";
 import { Heartbeat } from "../../src/txn/heartbeat.ts";

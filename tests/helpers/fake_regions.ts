@@ -2,8 +2,8 @@
 // Regions in a list and a sender that answers from functions, for the tests of this layer and the
 // next: what is routed where can be seen without a cluster.
 
-import { Deadline } from "../../src/async/deadline.ts";
-import { Operation } from "../../src/async/operation.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
+import { Operation } from "../../src/async/operation/operation.ts";
 import { contains, containsByEnd, intersect, type KeyRange } from "../../src/bytes/key_range.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
 import type { RequestSender, Routing } from "../../src/plan/dispatch.ts";

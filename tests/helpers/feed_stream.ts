@@ -10,7 +10,7 @@ import {
   type Event_Row,
   type ResolvedTs,
 } from "../../gen/cdcpb_pb.ts";
-import { Deadline } from "../../src/async/deadline.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
 import type { Playground } from "../../src/playground/mod.ts";
 import type { Metadata, WireStatus, WireStream } from "../../src/rpc/transport.ts";
 

@@ -5,7 +5,7 @@ import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } fro
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { Context } from "../../gen/kvrpcpb_pb.ts";
 import { ContextSchema } from "../../gen/kvrpcpb_pb.ts";
-import { Deadline } from "../../src/async/deadline.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
 import type { Playground, Region } from "../../src/playground/mod.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
 import type { Metadata, Transport, WireStatus, WireStream } from "../../src/rpc/transport.ts";

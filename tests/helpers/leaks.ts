@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
-import type { Environment, Timer } from "../../src/async/clock.ts";
-import { systemEnvironment } from "../../src/async/clock.ts";
+import type { Environment, Timer } from "../../src/async/time/clock.ts";
+import { systemEnvironment } from "../../src/async/time/clock.ts";
 
 /** An environment that knows which timers wait. */
 export interface CountingEnvironment extends Environment {

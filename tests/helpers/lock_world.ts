@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Clients on a playground whose requests a test can look at, and what is locked in the cluster.
 
-import { Deadline } from "../../src/async/deadline.ts";
-import { Operation } from "../../src/async/operation.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
+import { Operation } from "../../src/async/operation/operation.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
 import type { ClientParts } from "../../src/client/layers.ts";
 import type { ClientOptions } from "../../src/config/client_options.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ClientEvent } from "../../src/observe/events.ts";
-import { Pd } from "../../src/pd/pd_client.ts";
+import { Pd } from "../../src/pd/client.ts";
 import type { PdOptions } from "../../src/pd/options.ts";
 import { MemoryNetwork } from "../../src/rpc/memory/transport.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";

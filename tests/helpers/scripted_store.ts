@@ -10,7 +10,7 @@ import {
   BatchCommandsResponse_ResponseSchema,
   BatchCommandsResponseSchema,
 } from "../../gen/tikvpb_pb.ts";
-import { Deadline } from "../../src/async/deadline.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import type { HealthReport } from "../../src/rpc/batch/wire.ts";
 import type { Descriptor } from "../../src/rpc/commands/descriptor.ts";

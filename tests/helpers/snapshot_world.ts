@@ -2,8 +2,8 @@
 // A playground with transactions that others have left behind at any step, and a client that meets them.
 
 import { type KeyError, Op } from "../../gen/kvrpcpb_pb.ts";
-import { Deadline } from "../../src/async/deadline.ts";
-import { Operation } from "../../src/async/operation.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
+import { Operation } from "../../src/async/operation/operation.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
 import { assemble, type ClientParts } from "../../src/client/layers.ts";
 import type { ClientOptions } from "../../src/config/client_options.ts";

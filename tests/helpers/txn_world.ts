@@ -2,8 +2,8 @@
 // A playground for transactions, with clients whose parts a test can reach.
 
 import { assemble, type ClientParts } from "../../src/client/layers.ts";
-import { Deadline } from "../../src/async/deadline.ts";
-import { Operation } from "../../src/async/operation.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
+import { Operation } from "../../src/async/operation/operation.ts";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { sendToKey } from "../../src/plan/dispatch.ts";
 import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";

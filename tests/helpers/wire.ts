@@ -3,8 +3,8 @@
 // service, and calls in few words.
 
 import assert from "node:assert/strict";
-import { systemClock } from "../../src/async/clock.ts";
-import { Deadline } from "../../src/async/deadline.ts";
+import { systemClock } from "../../src/async/time/clock.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
 import { loadSessionKeeper } from "../../src/rpc/connect_node/session_keeper.ts";
 import { createStreamTransport } from "../../src/rpc/edge/transport.ts";
 import { GRPC, RpcError } from "../../src/rpc/grpc_status.ts";

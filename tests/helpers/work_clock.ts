@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type Clock, type Environment, systemClock, type Timer } from "../../src/async/clock.ts";
+import { type Clock, type Environment, systemClock, type Timer } from "../../src/async/time/clock.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 
 /**

@@ -95,7 +95,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     effect: "A call with a time limit returns when its back-off is over",
     from: "tikv/client-java#412, tikv/client-java#457",
     changes: [{
-      file: "src/async/backoff.ts",
+      file: "src/async/operation/backoff.ts",
       text:
         "const waitMs = fittingWaitMs(Math.min(curveMs, options.maxMs ?? Infinity), deadline.remainingMs());",
       by: "const waitMs: number | undefined = Math.min(curveMs, options.maxMs ?? Infinity);",
@@ -111,7 +111,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     effect: "A server that is busy gets all requests again at once",
     from: "tikv/client-rust#110",
     changes: [{
-      file: "src/async/backoff.ts",
+      file: "src/async/operation/backoff.ts",
       text: "const full = Math.min(kind.capMs, base * 2 ** Math.min(state.attempts, 30));",
       by: "const full = 0;",
     }],
@@ -126,7 +126,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     effect: "A call to many regions waits as long as if one of them had failed many times",
     from: "pingcap/tidb#17568, pingcap/tidb#25778",
     changes: [{
-      file: "src/async/backoff.ts",
+      file: "src/async/operation/backoff.ts",
       text:
         "return new Backoffs({ ...this.#options, deadline, budgetMs: this.#budgetMs - this.#totalWaitMs }, this);",
       by: "return deadline === undefined ? this : this;",
@@ -142,7 +142,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     effect: "The error of a call whose time is up does not name what took the time",
     from: "tikv/client-go#415",
     changes: [{
-      file: "src/async/backoff.ts",
+      file: "src/async/operation/backoff.ts",
       text: "const { reason, lastCause } = this.longest ?? { reason: name, lastCause: cause };",
       by: "const { reason, lastCause } = { reason: name, lastCause: cause };",
     }],
@@ -172,7 +172,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     effect: "Every transaction fails when the stream of timestamps breaks",
     from: "surrealdb/surrealdb#2746",
     changes: [{
-      file: "src/pd/tso.ts",
+      file: "src/pd/tso/tso.ts",
       text: 'if (!isRepeatable && actionOf(error) === "fail" && !isUncoded(error)) {',
       by: "if (!isRepeatable) {",
     }],

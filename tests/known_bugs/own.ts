@@ -240,7 +240,7 @@ export const OWN: readonly KnownBug[] = [
       "A keyspace that has got a group of its own meanwhile takes a timestamp of another one, and reads the past",
     from: "29079c2",
     changes: [{
-      file: "src/pd/services/tso_source.ts",
+      file: "src/pd/tso/source.ts",
       text: "ageMs < 2 * KEYSPACE_LOOK_MS",
       by: "ageMs < Infinity",
     }],
@@ -255,7 +255,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "Everybody who waits for a timestamp fails because PD has no leader for a moment",
     from: "5296ffc",
     changes: [{
-      file: "src/pd/tso.ts",
+      file: "src/pd/tso/tso.ts",
       text: 'actionOf(error) === "fail" && !isUncoded(error)',
       by: 'actionOf(error) === "fail"',
     }],
@@ -499,7 +499,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "On PD 8.5, gc() collects up to the target of an earlier blocked run, whatever keepMs is",
     from: "f15b5da",
     changes: [{
-      file: "src/pd/service_safe_points.ts",
+      file: "src/pd/api/service_safe_points.ts",
       text: "return { ts: target, blocker: undefined };",
       by: "return { ts: minimum.ts, blocker: undefined };",
     }],
@@ -514,7 +514,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "On PD 8.5, a barrier with a path-like name holds nothing, or overwrites the GC safe point",
     from: "f15b5da",
     changes: [{
-      file: "src/pd/service_safe_points.ts",
+      file: "src/pd/api/service_safe_points.ts",
       text: "if (isClean && !name.startsWith(ESCAPED)) return name;",
       by: "return name;",
     }],

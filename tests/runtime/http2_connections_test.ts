@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Clock, systemClock, systemEnvironment } from "../../src/async/clock.ts";
-import { Deadline } from "../../src/async/deadline.ts";
+import { type Clock, systemClock, systemEnvironment } from "../../src/async/time/clock.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import { listenHttp2 } from "../../src/server/server.ts";
 import type { ServerCall } from "../../src/rpc/server.ts";

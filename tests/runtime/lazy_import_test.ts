@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../mod.ts";
-import { type Clock, nextTurn } from "../../src/async/clock.ts";
+import { type Clock, nextTurn } from "../../src/async/time/clock.ts";
 import { ManualClock, Playground } from "../../src/playground/mod.ts";
 
 /** Modules take many turns of the event loop to load, as on a slow disk. */

@@ -8,7 +8,7 @@ import net, { type AddressInfo, type Socket } from "node:net";
 import { test } from "node:test";
 import { RelayRoutes } from "../../cli/relay_routes.ts";
 import { connect, type ConnectOptions } from "../../mod.ts";
-import { nextTurn } from "../../src/async/clock.ts";
+import { nextTurn } from "../../src/async/time/clock.ts";
 import { concatBytes } from "../../src/bytes/concat.ts";
 import { Pd } from "../../src/pd/mod.ts";
 import { ManualClock, Playground } from "../../src/playground/mod.ts";

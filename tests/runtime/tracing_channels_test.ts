@@ -6,7 +6,7 @@ import { channel } from "node:diagnostics_channel";
 import { test } from "node:test";
 import { connect, type TikvError } from "../../mod.ts";
 import { SpanRecorder } from "../../cli/span_recorder.ts";
-import { systemClock } from "../../src/async/clock.ts";
+import { systemClock } from "../../src/async/time/clock.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { namesIn } from "../helpers/span_tree.ts";
 

@@ -126,7 +126,7 @@ test("style/no-runtime allows only the types of node: modules below src/rpc/http
 
 test("layers/no-upward-import fires for an import of a higher layer", () => {
   const source = SPDX + 'import { Raw } from "../raw/none.ts";';
-  assert.deepEqual(idsOf(layers, "src/pd/meta.ts", source), ["layers/no-upward-import"]);
+  assert.deepEqual(idsOf(layers, "src/pd/metadata/meta.ts", source), ["layers/no-upward-import"]);
   assert.deepEqual(idsOf(layers, "src/client/client.ts", SPDX + 'import { Raw } from "../raw/raw.ts";'), []);
 });
 
@@ -154,8 +154,8 @@ const LAYER_CASES: readonly (readonly [file: string, imported: string, isAllowed
   ["src/codec/json.ts", "gen/mod.ts", false],
   ["src/rpc/commands/table.ts", "gen/kvrpcpb_pb.ts", true],
   ["src/client/client.ts", "gen/mod.ts", false],
-  ["src/region/send.ts", "src/pd/meta.ts", true],
-  ["src/pd/meta.ts", "src/region/send.ts", false],
+  ["src/region/send.ts", "src/pd/metadata/meta.ts", true],
+  ["src/pd/metadata/meta.ts", "src/region/send.ts", false],
   ["src/raw/raw.ts", "src/txn/txn.ts", false],
   ["src/txn/txn.ts", "src/raw/raw.ts", false],
   ["src/playground/store/handlers.ts", "src/rpc/server.ts", true],

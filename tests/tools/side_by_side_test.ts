@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nextTurn } from "../../src/async/clock.ts";
+import { nextTurn } from "../../src/async/time/clock.ts";
 import { type Job, runSideBySide } from "../../tools/gate/scheduler.ts";
 
 /** Jobs that end when they are told to. */

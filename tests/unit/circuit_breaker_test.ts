@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CircuitBreaker, type CircuitOutcome } from "../../src/async/circuit_breaker.ts";
+import { CircuitBreaker, type CircuitOutcome } from "../../src/async/sync/circuit_breaker.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 
 function setup(options: { readonly probes?: number } = {}): {

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import { systemEnvironment } from "../../src/async/clock.ts";
+import { systemEnvironment } from "../../src/async/time/clock.ts";
 import { connect } from "../../src/client/connect.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import { Playground } from "../../src/playground/mod.ts";

@@ -15,7 +15,7 @@ const RUNTIME_GLOBALS: ReadonlySet<string> = new Set([
   "console",
 ]);
 
-/** Sources of time and randomness; only src/async/clock.ts may use them. */
+/** Sources of time and randomness; only src/async/time/clock.ts may use them. */
 const IMPURE_GLOBALS: ReadonlySet<string> = new Set([
   "setTimeout",
   "setInterval",
@@ -135,7 +135,7 @@ const plugin: Deno.lint.Plugin = {
       };
     }),
     "no-ambient": rule((context, file) => {
-      if (!isSource(file) || file === "src/async/clock.ts") return {};
+      if (!isSource(file) || file === "src/async/time/clock.ts") return {};
       return {
         Identifier(node): void {
           if (IMPURE_GLOBALS.has(node.name) && isReference(node)) {

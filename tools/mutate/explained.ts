@@ -99,7 +99,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "how often others have their turn in long work, which is measured in time anyway",
-    file: "src/async/pace.ts",
+    file: "src/async/time/time_slice.ts",
     code: "isOver(steps = 1): boolean {",
     change: "1 → 2",
   },
@@ -153,7 +153,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "how often the clock is looked at",
-    file: "src/async/pace.ts",
+    file: "src/async/time/time_slice.ts",
     code: "this.#steps += steps;",
     change: "this.#steps += steps; → nothing",
   },
@@ -238,7 +238,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "a callback stays that does nothing any more",
-    file: "src/async/running.ts",
+    file: "src/async/operation/in_flight_calls.ts",
     code: "this.#onNone = undefined;",
     change: "this.#onNone = undefined; → nothing",
   },

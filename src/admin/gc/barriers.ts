@@ -2,16 +2,16 @@
 // The GC barriers of one client. Barriers are a cluster-wide resource, so any number of holds share one, which
 // stays at the oldest timestamp and the longest TTL among them.
 
-import type { Background } from "../../async/background.ts";
-import type { Environment, Timer } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
+import type { Background } from "../../async/operation/background.ts";
+import type { Environment, Timer } from "../../async/time/clock.ts";
+import { Deadline } from "../../async/time/deadline.ts";
 import { Instant } from "../../async/instant.ts";
-import { Operation } from "../../async/operation.ts";
-import { outside } from "../../async/outside.ts";
-import { Semaphore } from "../../async/semaphore.ts";
+import { Operation } from "../../async/operation/operation.ts";
+import { outside } from "../../async/context.ts";
+import { Semaphore } from "../../async/sync/semaphore.ts";
 import { SnapshotTooOldError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
-import { type GcScope, type GcSteps, SHARED_SCOPE } from "../../pd/gc_calls.ts";
+import { type GcScope, type GcSteps, SHARED_SCOPE } from "../../pd/api/gc.ts";
 import type { Timestamp } from "../../types.ts";
 import { MAX_TS } from "../../txn/timestamps.ts";
 

@@ -2,8 +2,8 @@
 // PD deletes expired barriers in the etcd transaction that advances the safe point (`advanceTxnSafePointImpl` in
 // `pkg/gc/gc_state_manager.go`). etcd allows 128 operations, so too many of them stop GC for good.
 
-import type { GcSteps, PdGcBarrier } from "../../pd/gc_calls.ts";
-import type { PdOperationCall } from "../../pd/pd_link.ts";
+import type { GcSteps, PdGcBarrier } from "../../pd/api/gc.ts";
+import type { PdOperationCall } from "../../pd/connection/link.ts";
 
 /** The expired barriers that PD lists. */
 export interface ExpiredBarriers {

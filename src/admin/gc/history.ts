@@ -4,7 +4,7 @@
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import { checkCallOptions } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
-import { checkBarrierName, checkGcTs } from "../../pd/gc_calls.ts";
+import { checkBarrierName, checkGcTs } from "../../pd/api/gc.ts";
 import { runOperation, sessionOfBegun } from "../../plan/session.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import type { LockClock } from "../../txn/locks/lock_clock.ts";

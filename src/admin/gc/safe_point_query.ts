@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Deadline } from "../../async/deadline.ts";
-import { Operation } from "../../async/operation.ts";
-import { outside } from "../../async/outside.ts";
+import { Deadline } from "../../async/time/deadline.ts";
+import { Operation } from "../../async/operation/operation.ts";
+import { outside } from "../../async/context.ts";
 import type { Timestamp } from "../../types.ts";
 import type { GcBarriersOptions } from "./barriers.ts";
 

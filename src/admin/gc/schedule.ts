@@ -2,11 +2,11 @@
 // Runs GC periodically. There is no election: concurrent runs are safe, and the safe point in PD determines
 // when the next run is due, whoever did the last one.
 
-import type { Environment } from "../../async/clock.ts";
-import { Pause } from "../../async/pause.ts";
+import type { Environment } from "../../async/time/clock.ts";
+import { Pause } from "../../async/time/pause.ts";
 import { utf8Decode } from "../../bytes/utf8.ts";
 import { keyAfter, toRange } from "../../bytes/key_range.ts";
-import type { Pd } from "../../pd/pd_client.ts";
+import type { Pd } from "../../pd/client.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import type { GcKeep, GcOptions, GcResult } from "./collect.ts";
 

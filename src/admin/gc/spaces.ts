@@ -4,7 +4,7 @@
 import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 import { type ApiKeyCodec, v1Codec } from "../../codec/keyspace.ts";
-import type { PdGcState } from "../../pd/gc_calls.ts";
+import type { PdGcState } from "../../pd/api/gc.ts";
 import type { GcSpace } from "./collect.ts";
 import type { LockSpace } from "../../txn/locks/lock_scan.ts";
 

@@ -3,9 +3,9 @@
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import * as compact from "../../../gen/compact.ts";
 import type { TokenBucketResponse } from "../../../gen/resource_manager_pb.ts";
-import type { Deadline } from "../../async/deadline.ts";
-import type { PdLink } from "../pd_link.ts";
-import type { ServiceNodes } from "../services/service_nodes.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
+import type { PdLink } from "../connection/link.ts";
+import type { ServiceNodes } from "../microservices/service_nodes.ts";
 
 /**
  * Asks for request units: the servers that hand them out, where there are any, and PD for groups that those do not

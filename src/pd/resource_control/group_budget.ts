@@ -2,10 +2,10 @@
 // The request units that one resource group has in this client: PD grants some, requests use them up, and wait
 // while there are none.
 
-import type { Clock, Timer } from "../../async/clock.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Clock, Timer } from "../../async/time/clock.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
-import type { PdResourceGroup } from "../resource_group_calls.ts";
+import type { PdResourceGroup } from "../api/resource_groups.ts";
 import { type Consumption, noConsumption } from "./request_units.ts";
 
 /** What PD grants. */

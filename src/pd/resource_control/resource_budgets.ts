@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Timer } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Timer } from "../../async/time/clock.ts";
+import { Deadline } from "../../async/time/deadline.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
-import type { PdLink } from "../pd_link.ts";
-import type { PdResourceGroup, ResourceGroupCalls } from "../resource_group_calls.ts";
-import type { ServiceNodes } from "../services/service_nodes.ts";
+import type { PdLink } from "../connection/link.ts";
+import type { PdResourceGroup, ResourceGroupCalls } from "../api/resource_groups.ts";
+import type { ServiceNodes } from "../microservices/service_nodes.ts";
 import { acquireTokens } from "./acquire_tokens.ts";
 import { type BudgetReport, GroupBudget, PERIOD_MS } from "./group_budget.ts";
 import { DEFAULT_WEIGHTS, type UnitWeights, weightsOf, wireConsumption } from "./request_units.ts";
 import type { PdService } from "../pd_service.ts";
-import { groupCallsOf } from "../resource_group_calls.ts";
+import { groupCallsOf } from "../api/resource_groups.ts";
 
 /** What {@linkcode ResourceBudgets} are made of. */
 export interface BudgetsOptions {

@@ -2,8 +2,8 @@
 
 import * as compact from "../../../gen/compact.ts";
 import { ServiceMode } from "../../../gen/pdpb_pb.ts";
-import { isUnimplemented } from "../pd_error.ts";
-import type { PdCall, PdLink } from "../pd_link.ts";
+import { isUnimplemented } from "../errors.ts";
+import type { PdCall, PdLink } from "../connection/link.ts";
 
 /** How PD's services are deployed. */
 export interface PdClusterInfo {

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import * as compact from "../../../gen/compact.ts";
-import type { Deadline } from "../../async/deadline.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
 import { firstGood } from "../../async/first_good.ts";
 import { TikvError } from "../../errors.ts";
-import { serverAddress } from "../pd_address.ts";
-import type { PdLink } from "../pd_link.ts";
+import { serverAddress } from "../connection/address.ts";
+import type { PdLink } from "../connection/link.ts";
 
 /** The servers that hand out the timestamps of some keyspaces. One does at a time: their primary. */
 export interface TsoGroup {

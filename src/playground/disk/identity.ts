@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { systemRandom } from "../../async/clock.ts";
+import { systemRandom } from "../../async/time/clock.ts";
 import { checkApiVersion } from "../../config/checks.ts";
 import type { PlaygroundOptions, PlaygroundPlan } from "../options.ts";
 import { planOf } from "../options.ts";

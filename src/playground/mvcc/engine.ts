@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import { WatchedMap } from "../watched_map.ts";
 import { collectGarbage } from "./gc.ts";

@@ -2,7 +2,7 @@
 // Requests that wait for a lock (`src/storage/lock_manager/`, `src/server/lock_manager/`). This is
 // the only part of the engine in which time passes.
 
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 import { farmFingerprint64 } from "../../bytes/farm_hash.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";

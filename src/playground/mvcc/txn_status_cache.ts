@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 
 /** `CACHE_ITEMS_REQUIRED_KEEP_TIME`. */
 const KEEP_MS = 30_000;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Timer } from "../../async/clock.ts";
+import type { Timer } from "../../async/time/clock.ts";
 import type { LockInfoInit } from "./mvcc_error.ts";
 import type { LockKey, LockParameters, LockResult } from "./pessimistic_lock.ts";
 

@@ -2,7 +2,7 @@
 // The state that the services of the cluster share. The services hold no state of their own, so
 // what a test changes here shows in every answer at once.
 
-import type { Environment, Timer } from "../../async/clock.ts";
+import type { Environment, Timer } from "../../async/time/clock.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { contains, prefixEnd } from "../../bytes/key_range.ts";

@@ -2,7 +2,7 @@
 // What stores tell PD about the traffic of regions, from which it finds those that are hot.
 
 import type { Message } from "@bufbuild/protobuf";
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 
 /** Which way data goes. */
 export type FlowKind = "read" | "write";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Safe points and barriers of garbage collection, by the rules of PD's `pkg/gc/gc_state_manager.go`.
 
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 
 /** A promise not to collect what is at or after `ts`. */
 export interface GcBarrier {

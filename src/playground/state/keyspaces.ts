@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 import { WatchedMap } from "../watched_map.ts";
 
 /** A keyspace as PD keeps it. */

@@ -2,7 +2,7 @@
 // The data behind the raw commands: what is stored, when it expires, what a scan sees. Keys here
 // are as TiKV writes them to disk (see `api_version.ts`); requests are checked before they get here.
 
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { crc64 } from "../../bytes/crc64.ts";
 import { concatBytes, EMPTY } from "../../bytes/concat.ts";

@@ -2,7 +2,7 @@
 // What PD is told about where data is to be. The playground remembers it and moves nothing by itself: only
 // operators act, at once.
 
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 
 /** A placement rule in the form in which PD sends it. */
 export interface PlacementRule {

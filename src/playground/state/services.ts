@@ -2,7 +2,7 @@
 // Services of PD that have processes of their own, as PD and those processes see them
 // (`pkg/tso/keyspace_group_manager.go` and `pkg/mcs` of PD at a186e0cc).
 
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 import { Writer } from "../../bytes/writer.ts";
 import type { MetaStorage } from "./meta_storage.ts";

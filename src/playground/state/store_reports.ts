@@ -3,7 +3,7 @@
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { StoreStatsSchema } from "../../../gen/pdpb_pb.ts";
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 import type { FlowKind } from "./flows.ts";
 import type { RegionMap } from "./regions.ts";
 

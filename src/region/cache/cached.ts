@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Environment, Timer } from "../../async/clock.ts";
+import type { Environment, Timer } from "../../async/time/clock.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { keyAfter, type KeyRange } from "../../bytes/key_range.ts";

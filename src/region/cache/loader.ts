@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Environment } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
+import type { Environment } from "../../async/time/clock.ts";
+import { Deadline } from "../../async/time/deadline.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { contains, containsByEnd, type KeyRange } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
-import { isTiFlash } from "../../pd/region.ts";
+import { isTiFlash } from "../../pd/metadata/region.ts";
 import type { MetaOptions, MetaSource, PeerMeta, RegionMeta } from "./meta.ts";
 import { leaderIndexIn, type NewPeer, peerOf, Region } from "./region.ts";
 import type { StoreCache } from "./stores.ts";

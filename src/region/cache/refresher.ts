@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Environment } from "../../async/clock.ts";
+import type { Environment } from "../../async/time/clock.ts";
 import type { Observer } from "../../observe/events.ts";
 import type { RegionCache } from "./regions.ts";
 

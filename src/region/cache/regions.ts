@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
-import { SingleFlight } from "../../async/single_flight.ts";
+import type { Operation } from "../../async/operation/operation.ts";
+import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { hex } from "../../bytes/hex.ts";

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Background } from "../../async/background.ts";
-import type { Environment } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
-import { outside } from "../../async/outside.ts";
-import type { Operation } from "../../async/operation.ts";
-import { SingleFlight } from "../../async/single_flight.ts";
+import { Background } from "../../async/operation/background.ts";
+import type { Environment } from "../../async/time/clock.ts";
+import { Deadline } from "../../async/time/deadline.ts";
+import { outside } from "../../async/context.ts";
+import type { Operation } from "../../async/operation/operation.ts";
+import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
 import type { Liveness } from "../../rpc/store/probe.ts";
 import type { MetaSource, StoreMeta } from "./meta.ts";

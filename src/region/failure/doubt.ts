@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { type ErrorContext, UndeterminedError } from "../../errors.ts";
 import type { Descriptor } from "../../rpc/commands/descriptor.ts";
 import { textErrorOf } from "./reply_error.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { ifRevealed } from "../../bytes/redact.ts";
 import { adoptRegions } from "./epoch.ts";
 import type { Region } from "../cache/region.ts";

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { v1Codec } from "../../codec/keyspace.ts";
-import { readRegion } from "../../pd/region.ts";
+import { readRegion } from "../../pd/metadata/region.ts";
 import type { Region } from "../cache/region.ts";
 import type { RegionErrorFacts } from "./region_error.ts";
 import type { SenderOptions } from "../request.ts";

@@ -2,7 +2,7 @@
 // The region error table: the only place that maps an `errorpb.Error` to a cache update, backoff and retry.
 
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
-import type { BackoffName } from "../../async/backoff.ts";
+import type { BackoffName } from "../../async/operation/backoff.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { InvalidReason } from "../cache/region.ts";
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { BackoffName } from "../../async/backoff.ts";
-import type { Random } from "../../async/clock.ts";
+import type { BackoffName } from "../../async/operation/backoff.ts";
+import type { Random } from "../../async/time/clock.ts";
 import type { Region, RegionPeer } from "../cache/region.ts";
 import type { CachedStore } from "../cache/store.ts";
 

@@ -2,8 +2,8 @@
 // Selects the replica for each attempt. Writes, raw requests and reads without a route go to the leader;
 // replica reads go to the replica with the highest score.
 
-import type { Random } from "../../async/clock.ts";
-import { BACKOFF_KINDS } from "../../async/backoff.ts";
+import type { Random } from "../../async/time/clock.ts";
+import { BACKOFF_KINDS } from "../../async/operation/backoff.ts";
 import type { ReadKind, Region } from "../cache/region.ts";
 import { chooseReplica, isStale, type Owed, pick, type ReadRoute, Replica } from "./choice.ts";
 import type { CachedStore } from "../cache/store.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type AbortListener, listenToAbort, noteListenerDone } from "../../async/abort_listeners.ts";
-import type { Deadline } from "../../async/deadline.ts";
+import { type AbortListener, listenToAbort, noteListenerDone } from "../../async/sync/abort.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
 import type { Encoding } from "../../bytes/chunks.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Descriptor } from "../commands/descriptor.ts";

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 import { Writer } from "../../bytes/writer.ts";
 import type { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC, type RpcError } from "../grpc_status.ts";
 import type { Metadata, Transport, WireStatus } from "../transport.ts";
-import { DeadlineWatch } from "../../async/deadline_watch.ts";
+import { DeadlineWatch } from "../../async/time/deadline_watch.ts";
 import { Entry, type EntryOwner, type EntryRequest } from "./entry.ts";
 import { EntryQueue } from "./entry_queue.ts";
 import { BATCH_COMMANDS_PATH, BatchStream, type Carried, type StreamOwner } from "./stream.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { CallTimes } from "../../async/call_times.ts";
+import type { CallTimes } from "../../async/operation/call_times.ts";
 import type { AttemptRecord } from "../attempt_record.ts";
 
 /** Attributes of a request for events, spans and accounting. */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
+import type { Clock } from "../../async/time/clock.ts";
+import { Deadline } from "../../async/time/deadline.ts";
 import { Chunks, type Encoding, flatten } from "../../bytes/chunks.ts";
 import { Reader } from "../../bytes/reader.ts";
 import type { Writer } from "../../bytes/writer.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock, Timer } from "../../async/clock.ts";
+import type { Clock, Timer } from "../../async/time/clock.ts";
 import type { CustomBatchPolicy } from "../../config/batch_policy.ts";
 
 /** See the client options of the same names. */

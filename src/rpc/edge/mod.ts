@@ -42,7 +42,7 @@ export { webSocketDialer, type WebSocketDialerOptions } from "./websocket.ts";
 export type { Http2TransportOptions } from "../http2/transport.ts";
 
 // What a custom `Transport` needs.
-export type { Deadline } from "../../async/deadline.ts";
+export type { Deadline } from "../../async/time/deadline.ts";
 export { errorOfStatus, GRPC, RpcError, type RpcErrorOptions } from "../grpc_status.ts";
 export type {
   ConnectionId,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { microtask } from "../../async/clock.ts";
+import { microtask } from "../../async/time/clock.ts";
 import { END_STREAM, H2_ERROR, type Http2Stream, type ResponseHeaders } from "../http2/connector.ts";
 import { FRAME, frameHead, MAX_PAYLOAD_BYTES } from "./frames.ts";
 import type { Field } from "./hpack.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs an HTTP/2 connection on a dialer's streams, from the dial to its end.
 
-import { microtask } from "../../async/clock.ts";
+import { microtask } from "../../async/time/clock.ts";
 import { concatBytes } from "../../bytes/concat.ts";
 import { TikvError } from "../../errors.ts";
 import { ConnectionLost, lossOfError } from "../http2/connection_lost.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { systemClock } from "../../async/clock.ts";
+import { systemClock } from "../../async/time/clock.ts";
 import { checkNames, namesOf } from "../../config/checks.ts";
 import { TikvError } from "../../errors.ts";
 import { ConnectionLost } from "../http2/connection_lost.ts";

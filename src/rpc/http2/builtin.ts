@@ -7,7 +7,7 @@ import type http2 from "node:http2";
 import type https from "node:https";
 import type net from "node:net";
 import type tls from "node:tls";
-import { runtimeModule } from "../../async/runtime_module.ts";
+import { runtimeModule } from "../../async/runtime.ts";
 import { TikvError } from "../../errors.ts";
 
 interface Builtins {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { microtask } from "../../async/clock.ts";
-import { type CallFrom, here, outside } from "../../async/outside.ts";
+import { microtask } from "../../async/time/clock.ts";
+import { type CallFrom, here, outside } from "../../async/context.ts";
 import { Chunks, chunksOf, type Encoding, flatten, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
 import { encodeFrame, FRAME_HEADER_BYTES, FrameDecoder, frameHeader } from "../grpc_frame.ts";

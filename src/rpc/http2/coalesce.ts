@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Socket } from "node:net";
-import { microtask } from "../../async/clock.ts";
+import { microtask } from "../../async/time/clock.ts";
 
 /**
  * Deno's `node:http2` writes each frame to the socket separately, which costs a large message one system call per

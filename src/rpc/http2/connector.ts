@@ -2,7 +2,7 @@
 // What lanes, sessions and calls need from an HTTP/2 implementation. The types are the part of `node:http2` that
 // they use; `rpc/edge/` implements them over web streams.
 
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import type { HeaderFields } from "../grpc_metadata.ts";
 import type { HttpReply, HttpRequest, Metadata } from "../transport.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Http2Session } from "node:http2";
-import { nextTurn } from "../../async/clock.ts";
+import { nextTurn } from "../../async/time/clock.ts";
 
 /**
  * Keeps a peer's GOAWAY from crashing Deno (denoland/deno#36788). `node:http2` reacts to the frame by destroying

@@ -3,8 +3,8 @@
 // way in each runtime, or not at all. Each request has a connection of its own: they are rare.
 
 import type { IncomingMessage } from "node:http";
-import type { Clock } from "../../async/clock.ts";
-import type { Deadline } from "../../async/deadline.ts";
+import type { Clock } from "../../async/time/clock.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
 import { joinBytes } from "../../bytes/concat.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";

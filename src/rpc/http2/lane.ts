@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock, Random } from "../../async/clock.ts";
+import type { Clock, Random } from "../../async/time/clock.ts";
 import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import type { ConnectionId } from "../transport.ts";

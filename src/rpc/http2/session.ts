@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { isPromise } from "../../async/is_promise.ts";
-import { type Clock, microtask, type Timer } from "../../async/clock.ts";
+import { type Clock, microtask, type Timer } from "../../async/time/clock.ts";
 import type { ConnectionId, Metadata } from "../transport.ts";
 import { ConnectionLost } from "./connection_lost.ts";
 import type { Connected, Dialing, DialListener, Http2Peer, Http2Stream, SessionLimits } from "./connector.ts";

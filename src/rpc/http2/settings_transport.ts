@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Idleness } from "../../async/idleness.ts";
+import { Idleness } from "../../async/time/idle_detector.ts";
 import { keepProcessAlive } from "../../async/process_hold.ts";
 import { TikvError } from "../../errors.ts";
 import { TRACING_CHANNELS } from "../../observe/channels.ts";

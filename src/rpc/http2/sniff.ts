@@ -2,7 +2,7 @@
 // What does a peer speak that does not speak HTTP/2? node:http2 only says "protocol error", so the
 // answer is found on a second connection, by reading its first bytes.
 
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { builtin } from "./builtin.ts";
 import type { SocketCount } from "./socket_count.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Environment } from "../../async/clock.ts";
-import { systemEnvironment } from "../../async/clock.ts";
-import type { Deadline } from "../../async/deadline.ts";
+import type { Environment } from "../../async/time/clock.ts";
+import { systemEnvironment } from "../../async/time/clock.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // One call through memory: the client's stream and the service's view of it, joined by two pipes.
 
-import { microtask } from "../../async/clock.ts";
-import type { Deadline } from "../../async/deadline.ts";
+import { microtask } from "../../async/time/clock.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
 import { TikvError } from "../../errors.ts";
 import { GRPC } from "../grpc_status.ts";
 import type { PipeLink } from "./pipe.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock, Timer } from "../../async/clock.ts";
+import type { Clock, Timer } from "../../async/time/clock.ts";
 
 /** What a {@linkcode Pipe} needs to know about the link that it runs over. */
 export interface PipeLink {

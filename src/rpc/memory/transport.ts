@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { checkNames, namesOf } from "../../config/checks.ts";
-import type { Environment } from "../../async/clock.ts";
-import type { Deadline } from "../../async/deadline.ts";
+import type { Environment } from "../../async/time/clock.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC } from "../grpc_status.ts";

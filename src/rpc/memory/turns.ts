@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type Clock, microtask } from "../../async/clock.ts";
+import { type Clock, microtask } from "../../async/time/clock.ts";
 
 /**
  * When deliveries of a network in memory run: in a microtask, which is fast and, on a clock of a

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Deadline } from "../../async/deadline.ts";
+import { Deadline } from "../../async/time/deadline.ts";
 import type { Encoding } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
 import type { Entry } from "../batch/entry.ts";

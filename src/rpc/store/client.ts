@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Environment, Timer } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
-import type { Idleness } from "../../async/idleness.ts";
-import { SingleFlight } from "../../async/single_flight.ts";
+import type { Environment, Timer } from "../../async/time/clock.ts";
+import { Deadline } from "../../async/time/deadline.ts";
+import type { Idleness } from "../../async/time/idle_detector.ts";
+import { SingleFlight } from "../../async/sync/single_flight.ts";
 import type { Encoding } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 import { kindOf } from "../../errors.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
 import type { Observer } from "../../observe/events.ts";

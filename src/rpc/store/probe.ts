@@ -3,8 +3,8 @@
 import { fromBinary } from "@bufbuild/protobuf";
 import * as compact from "../../../gen/compact.ts";
 import { HealthCheckResponse_ServingStatus as Serving } from "../../../gen/grpc/health/v1/health_pb.ts";
-import type { Clock } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
+import type { Clock } from "../../async/time/clock.ts";
+import { Deadline } from "../../async/time/deadline.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Transport } from "../transport.ts";
 

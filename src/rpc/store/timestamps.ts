@@ -4,7 +4,7 @@
 // 8e964719, `action-on-invalid-update`); each retry would crash another store. A write at a future timestamp
 // is invisible and blocks other writers of the key until PD catches up.
 
-import type { Deadline } from "../../async/deadline.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";

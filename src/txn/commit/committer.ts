@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import { commitInBackground, commitPrimary } from "./commit.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { sendToKey } from "../../plan/dispatch.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { CommitRun } from "./run.ts";

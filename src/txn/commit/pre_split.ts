@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { ItemsSource } from "../../plan/part_source.ts";
 import type { CommitRun } from "./run.ts";
 import { sizeOfMutation } from "./mutation.ts";

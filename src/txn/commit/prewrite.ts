@@ -2,7 +2,7 @@
 // The prewrite phase: checks each key for conflicts and locks it. In 1PC and async commit, this is the commit
 // point.
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { TikvError, TxnAbortedError } from "../../errors.ts";
 import { ItemsSource } from "../../plan/part_source.ts";

@@ -11,7 +11,7 @@ import type {
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import type { CommitRun } from "./run.ts";
 import type { CommitMutation } from "./mutation.ts";
-import type { Doubt } from "../../async/operation.ts";
+import type { Doubt } from "../../async/operation/operation.ts";
 import type { Region } from "../../region/cache/region.ts";
 
 /** The `txn_size` for an unknown number of keys. */

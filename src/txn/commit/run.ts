@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import type { ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { type TikvError, UndeterminedError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError, TxnAbortedError } from "../../errors.ts";
 import { physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import type { CommitRun } from "./run.ts";

@@ -7,9 +7,9 @@
 //
 // Neither changes the transaction's mode or what the commit checks.
 
-import type { Timer } from "../../async/clock.ts";
-import type { Deadline } from "../../async/deadline.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Timer } from "../../async/time/clock.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { type AnyTikvError, WriteConflictError } from "../../errors.ts";

@@ -2,8 +2,8 @@
 // Schedules the transactions of one client that have conflicted, so that their next attempts do not overlap.
 // Correctness never depends on it: the stores still detect every conflict.
 
-import type { Clock } from "../../async/clock.ts";
-import type { Deadline } from "../../async/deadline.ts";
+import type { Clock } from "../../async/time/clock.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 
 /** A key that an attempt expects to access. */

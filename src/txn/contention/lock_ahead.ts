@@ -5,7 +5,7 @@
 // the callback. Its commit adopts them, and locks any other key as of the read timestamp, so it detects the same
 // conflicts as a transaction that began at that timestamp.
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { ALL_KEYS } from "../../bytes/key_range.ts";
 import type { TransactionData } from "../transaction/data.ts";

@@ -3,10 +3,10 @@
 // operation undetermined.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
-import type { Environment } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
-import { Operation } from "../../async/operation.ts";
-import { SingleFlight } from "../../async/single_flight.ts";
+import type { Environment } from "../../async/time/clock.ts";
+import { Deadline } from "../../async/time/deadline.ts";
+import { Operation } from "../../async/operation/operation.ts";
+import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { TikvError } from "../../errors.ts";
 import { type RequestSender, type Routing, sendItems, sendToKey } from "../../plan/dispatch.ts";
 import type { Region } from "../../region/cache/region.ts";

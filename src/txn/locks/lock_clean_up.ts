@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Background } from "../../async/background.ts";
-import type { Environment } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
-import { Operation } from "../../async/operation.ts";
+import type { Background } from "../../async/operation/background.ts";
+import type { Environment } from "../../async/time/clock.ts";
+import { Deadline } from "../../async/time/deadline.ts";
+import { Operation } from "../../async/operation/operation.ts";
 import { hex } from "../../bytes/hex.ts";
 import type { ClientEvent, Observer } from "../../observe/events.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import type { Observer } from "../../observe/events.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import type { Oracle } from "../session.ts";

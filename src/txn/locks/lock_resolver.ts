@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
-import type { Background } from "../../async/background.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Background } from "../../async/operation/background.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
 import type { Routing } from "../../plan/dispatch.ts";
 import type { Region } from "../../region/cache/region.ts";

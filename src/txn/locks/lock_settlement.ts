@@ -3,7 +3,7 @@
 // locks.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
 import { runParts } from "../../plan/run.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";

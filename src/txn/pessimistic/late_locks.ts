@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Releasing pessimistic locks, including those that TiKV grants to an abandoned request.
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { STALE } from "../../region/stale.ts";
 import type { PessimisticLockReply } from "../../rpc/commands/bodies.ts";

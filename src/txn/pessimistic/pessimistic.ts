@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Deadline } from "../../async/deadline.ts";
-import type { Operation } from "../../async/operation.ts";
-import { Semaphore } from "../../async/semaphore.ts";
+import { Deadline } from "../../async/time/deadline.ts";
+import type { Operation } from "../../async/operation/operation.ts";
+import { Semaphore } from "../../async/sync/semaphore.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet, type ReadonlyKeyMap } from "../../bytes/key_map.ts";

@@ -8,9 +8,9 @@ import {
   PessimisticLockKeyResultType,
   PessimisticLockWakeUpMode,
 } from "../../../gen/kvrpcpb_pb.ts";
-import { fittingWaitMs } from "../../async/backoff.ts";
+import { fittingWaitMs } from "../../async/operation/backoff.ts";
 import { noObserver } from "../../observe/events.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { TikvError, withContext, WriteConflictError } from "../../errors.ts";

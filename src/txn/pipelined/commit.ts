@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import type { Timestamp } from "../../types.ts";
 import { commitPrimary } from "../commit/commit.ts";
 import type { CommitRun } from "../commit/run.ts";

@@ -2,7 +2,7 @@
 // One flush of a pipelined transaction: writes its buffered mutations to TiKV as locks.
 
 import { Assertion, type AssertionLevel, type KeyError, type LockInfo } from "../../../gen/kvrpcpb_pb.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";

@@ -3,10 +3,10 @@
 // writes are buffered for the next.
 
 import { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
-import { microtask } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
-import { Operation } from "../../async/operation.ts";
-import { Pace } from "../../async/pace.ts";
+import { microtask } from "../../async/time/clock.ts";
+import { Deadline } from "../../async/time/deadline.ts";
+import { Operation } from "../../async/operation/operation.ts";
+import { Pace } from "../../async/time/time_slice.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import type { Timestamp } from "../../types.ts";

@@ -2,7 +2,7 @@
 // Resolves the locks of a finished pipelined transaction by range, since its keys are not retained, and
 // broadcasts its status.
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { runParts } from "../../plan/run.ts";
 import { type RangePart, shardRange } from "../../plan/shard.ts";

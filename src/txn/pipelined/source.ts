@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { TikvError } from "../../errors.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";

@@ -4,7 +4,7 @@
 // yield while it is locked; otherwise they would keep invalidating the reads of the lock holder. Correctness
 // does not depend on this.
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { countBefore, equalBytes } from "../../bytes/compare.ts";
 import { concatBytes } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";

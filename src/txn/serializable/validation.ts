@@ -13,7 +13,7 @@
 // - A stale read does not raise `max_ts`, so validation reads from leaders, regardless of `replicaRead`.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes, countBefore, equalBytes } from "../../bytes/compare.ts";
 import { contains, type KeyRange } from "../../bytes/key_range.ts";
 import { kindOf } from "../../errors.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
 import type { Session } from "../../plan/session.ts";
 import type { RegionRequest, RequestOptions } from "../../region/request.ts";

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Background } from "../../async/background.ts";
-import type { Environment } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
+import type { Background } from "../../async/operation/background.ts";
+import type { Environment } from "../../async/time/clock.ts";
+import { Deadline } from "../../async/time/deadline.ts";
 import { Instant } from "../../async/instant.ts";
-import { Operation } from "../../async/operation.ts";
-import { outside } from "../../async/outside.ts";
+import { Operation } from "../../async/operation/operation.ts";
+import { outside } from "../../async/context.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
-import type { SnapshotBound } from "../../pd/snapshot_bounds.ts";
+import type { SnapshotBound } from "../../pd/api/safe_points.ts";
 import type { Timestamp } from "../../types.ts";
 import { MAX_TS } from "../timestamps.ts";
 

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { FIRST_RESERVED_TS } from "../../config/checks.ts";
-import type { Background } from "../../async/background.ts";
-import type { Environment } from "../../async/clock.ts";
-import { Deadline } from "../../async/deadline.ts";
-import { Operation } from "../../async/operation.ts";
+import type { Background } from "../../async/operation/background.ts";
+import type { Environment } from "../../async/time/clock.ts";
+import { Deadline } from "../../async/time/deadline.ts";
+import { Operation } from "../../async/operation/operation.ts";
 import type { Observer } from "../../observe/events.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 

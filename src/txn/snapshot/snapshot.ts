@@ -17,7 +17,7 @@ import {
   type ViewCodecs,
   type ViewRange,
 } from "../../codec/coding.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { CALL_NAMES, checkNames } from "../../config/checks.ts";
 import type { ScanResult } from "../../plan/scan_result.ts";
 import { narrowDefaults, runOperation, sessionOfBegun } from "../../plan/session.ts";

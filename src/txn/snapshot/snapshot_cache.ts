@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Pace } from "../../async/pace.ts";
+import type { Pace } from "../../async/time/time_slice.ts";
 import { copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "../../bytes/concat.ts";
 import { KeyMap, type ReadonlyKeyMap, setNew } from "../../bytes/key_map.ts";
 import { type CachedRead, PackedReads } from "./packed_reads.ts";

@@ -2,7 +2,7 @@
 // The coprocessor's checksum request, which also counts the keys of a range at one timestamp.
 
 import type { Response } from "../../../gen/coprocessor_pb.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { Reader } from "../../bytes/reader.ts";
 import { Writer } from "../../bytes/writer.ts";

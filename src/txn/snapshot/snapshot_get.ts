@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Get and BatchGet at a snapshot. Both resolve the locks they encounter and retry.
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
 import { sendToCached, sendToKey } from "../../plan/dispatch.ts";
 import type { RegionRequest } from "../../region/request.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { TikvError } from "../../errors.ts";
 import type { ResolvedLocks } from "./known_locks.ts";

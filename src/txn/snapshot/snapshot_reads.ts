@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { isPromise } from "../../async/is_promise.ts";
-import type { Operation } from "../../async/operation.ts";
-import { Pace } from "../../async/pace.ts";
+import type { Operation } from "../../async/operation/operation.ts";
+import { Pace } from "../../async/time/time_slice.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "../../async/clock.ts";
-import type { Operation } from "../../async/operation.ts";
-import { encodeAll } from "../../async/pace.ts";
+import type { Clock } from "../../async/time/clock.ts";
+import type { Operation } from "../../async/operation/operation.ts";
+import { encodeAll } from "../../async/time/time_slice.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { checkCallOptions } from "../../config/checks.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Drives a commit: plans the mutations, takes local latches, runs the committer and reports the outcome.
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { withJson } from "../../bytes/json_form.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
 import { kindOf } from "../../errors.ts";

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // The byte-level transaction: write buffer, locks and lifecycle. `view.ts` wraps it in the public API.
 
-import { onAborted } from "../../async/abort_listeners.ts";
-import type { Operation } from "../../async/operation.ts";
-import type { Timer } from "../../async/clock.ts";
-import type { Idleness } from "../../async/idleness.ts";
+import { onAborted } from "../../async/sync/abort.ts";
+import type { Operation } from "../../async/operation/operation.ts";
+import type { Timer } from "../../async/time/clock.ts";
+import type { Idleness } from "../../async/time/idle_detector.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
 import { TikvError } from "../../errors.ts";
 import { eitherOf, runOperation, spanFor, told } from "../../plan/session.ts";

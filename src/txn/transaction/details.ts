@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { jsonFieldsOf } from "../../bytes/json_form.ts";
 import type { RetryCause } from "../../errors.ts";
 import type { TrafficStats } from "../../region/traffic.ts";

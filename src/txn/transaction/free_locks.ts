@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { LockWaitTimeoutError, TikvError } from "../../errors.ts";

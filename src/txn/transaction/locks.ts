@@ -2,7 +2,7 @@
 // Key locking. A pessimistic transaction sends lock requests; an optimistic one only flags the keys for
 // prewrite.
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Wrappers that record `TransactionDetails`. They are installed only if the `details` option is set.
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import type { RequestSender } from "../../plan/dispatch.ts";
 import type { Region } from "../../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../../region/send.ts";

@@ -2,8 +2,8 @@
 // Turns the write buffer into mutations, and selects the primary key and the eligible commit protocols.
 
 import { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
-import type { Operation } from "../../async/operation.ts";
-import { Pace } from "../../async/pace.ts";
+import type { Operation } from "../../async/operation/operation.ts";
+import { Pace } from "../../async/time/time_slice.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { keyExistsMessage, shortKey } from "../../bytes/redact.ts";

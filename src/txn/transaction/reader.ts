@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock } from "../../async/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import type { KeyInput } from "../../bytes/utf8.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Transaction reads. Read order: the write buffer, then locked keys at forUpdateTs, then the snapshot.
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { runParts } from "../../plan/run.ts";
 import type { Timestamp } from "../../types.ts";

@@ -9,7 +9,7 @@
 //   not push it (`actions/check_txn_status.rs`). If one lock fell back, only the owner can commit.
 // - In two phases the owner checks each commit timestamp, including the new one after a reader's push.
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
 import { STAMP_BYTES } from "../buffer/stamped_write.ts";
 import type { CommitMutation } from "../commit/mutation.ts";

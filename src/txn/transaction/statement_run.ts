@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { DeadlockError, TikvError, WriteConflictError } from "../../errors.ts";

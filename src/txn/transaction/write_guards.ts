@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Operation } from "../../async/operation.ts";
+import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import type { BufferView } from "../buffer/pending_write.ts";
 import type { SnapshotSource } from "./source.ts";

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { kvrpcpb } from "../../../gen/mod.ts";
 import { type Client, type Clock, connect, Kv } from "../../../mod.ts";
-import { systemClock } from "../../../src/async/clock.ts";
+import { systemClock } from "../../../src/async/time/clock.ts";
 import { parseHex } from "../../../src/bytes/hex.ts";
 import { Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { SPLIT_KEYS, START_MS } from "./samples.ts";

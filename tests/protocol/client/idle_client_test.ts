@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, type ClientEvent, codec, connect, type ConnectOptions } from "../../../mod.ts";
-import type { Clock, Timer } from "../../../src/async/clock.ts";
+import type { Clock, Timer } from "../../../src/async/time/clock.ts";
 import { Pd } from "../../../src/pd/mod.ts";
 import { ManualClock, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import type { Transport } from "../../../src/rpc/transport.ts";

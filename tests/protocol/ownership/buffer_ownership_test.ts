@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { build } from "rolldown";
 import { type Client, connect, TikvError } from "../../../mod.ts";
-import { systemClock } from "../../../src/async/clock.ts";
+import { systemClock } from "../../../src/async/time/clock.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { Caller, type Habit } from "./caller.ts";
 import * as table from "./calls.ts";

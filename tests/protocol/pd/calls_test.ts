@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import test from "node:test";
 import { ConnectError } from "@connectrpc/connect";
 import { connect } from "../../../mod.ts";
-import { Deadline } from "../../../src/async/deadline.ts";
-import { Operation } from "../../../src/async/operation.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
+import { Operation } from "../../../src/async/operation/operation.ts";
 import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { createConnectTransport } from "../../../src/rpc/connect_transport.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
@@ -180,7 +180,7 @@ test("[PD-012] [PD-002] [PD-009] [PD-010] with allowFollowers region calls go to
   await clock.run(pd.region("k"));
   assert.equal(cluster.callsOf("GetRegion").slice(5).some(({ address }) => address === "pd-2:2379"), true);
   const meta = pd.meta();
-  const { Deadline } = await import("../../../src/async/deadline.ts");
+  const { Deadline } = await import("../../../src/async/time/deadline.ts");
   await clock.run(meta.regionByKey(Uint8Array.of(1), { deadline: Deadline.never(clock), leaderOnly: true }));
   assert.equal(cluster.callsOf("GetRegion").at(-1)?.address, "pd-1:2379");
   await pd.close();
@@ -284,7 +284,7 @@ test("controlTransport carries unary calls and timestamps instead of the network
   const { clock, network, cluster, options, pd: unused } = await pdSetup({ addresses: TWO });
   await unused.close();
   const asked: string[] = [];
-  const { Pd } = await import("../../../src/pd/pd_client.ts");
+  const { Pd } = await import("../../../src/pd/client.ts");
   const seam = network.transport();
   const pd = await clock.run(Pd.connect("pd-1:2379", {
     ...options,
@@ -314,7 +314,7 @@ test("controlTransport carries unary calls and timestamps instead of the network
 
 test("a control transport receives the descriptors of the proto entry point", async () => {
   const { clock, options, network } = await pdSetup();
-  const { Pd } = await import("../../../src/pd/pd_client.ts");
+  const { Pd } = await import("../../../src/pd/client.ts");
   const { pdpb } = await import("../../../gen/mod.ts");
   const seam = createConnectTransport(network.transport(), () => ({ address: "pd-1:2379", kind: "pd" }), {
     clock,
@@ -334,7 +334,7 @@ test("a control transport receives the descriptors of the proto entry point", as
 
 test("errors of a foreign control transport become errors of this library", async () => {
   const { clock, options, network } = await pdSetup();
-  const { Pd } = await import("../../../src/pd/pd_client.ts");
+  const { Pd } = await import("../../../src/pd/client.ts");
   const seam = createConnectTransport(network.transport(), () => ({ address: "pd-1:2379", kind: "pd" }), {
     clock,
   });

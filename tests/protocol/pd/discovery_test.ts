@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import test from "node:test";
-import { Pd } from "../../../src/pd/pd_client.ts";
+import { Pd } from "../../../src/pd/client.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { pdNetwork, pdSetup } from "../../helpers/pd_setup.ts";
 import { ScriptedPd } from "../../helpers/scripted_pd.ts";

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 import { v1Codec } from "../../../src/codec/keyspace.ts";
-import type { Pd } from "../../../src/pd/pd_client.ts";
+import type { Pd } from "../../../src/pd/client.ts";
 import type { MetaSource } from "../../../src/region/cache/meta.ts";
 import type { CallOptions, Timestamp } from "../../../src/types.ts";
 import { pdSetup } from "../../helpers/pd_setup.ts";

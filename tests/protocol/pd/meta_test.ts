@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 import { connect } from "../../../mod.ts";
-import { Deadline } from "../../../src/async/deadline.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
 import { compareBytes } from "../../../src/bytes/compare.ts";
 import { encodeBytes } from "../../../src/bytes/memcomparable.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";

@@ -7,7 +7,7 @@ import { ContextSchema } from "../../../gen/kvrpcpb_pb.ts";
 import { MetaStorage } from "../../../gen/meta_storagepb_pb.ts";
 import { ConsumptionSchema } from "../../../gen/resource_manager_pb.ts";
 import { type Client, type ClientOptions, connect, TransactionDetails } from "../../../mod.ts";
-import type { Operation } from "../../../src/async/operation.ts";
+import type { Operation } from "../../../src/async/operation/operation.ts";
 import { GroupBudget } from "../../../src/pd/resource_control/group_budget.ts";
 import { DEFAULT_WEIGHTS } from "../../../src/pd/resource_control/request_units.ts";
 import type { ResourceBudgets } from "../../../src/pd/resource_control/resource_budgets.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../mod.ts";
-import { Deadline } from "../../../src/async/deadline.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
 import { v2Codec } from "../../../src/codec/keyspace.ts";
 import type { ClientEvent } from "../../../src/observe/events.ts";
 import { Pd, type PdOptions } from "../../../src/pd/mod.ts";

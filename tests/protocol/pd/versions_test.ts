@@ -7,7 +7,7 @@ import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 import { type PdNetwork, pdNetwork, pdSetup } from "../../helpers/pd_setup.ts";
-import { Pd } from "../../../src/pd/pd_client.ts";
+import { Pd } from "../../../src/pd/client.ts";
 
 async function connectTo(version: string): Promise<Pick<PdNetwork, "clock" | "cluster"> & { pd: Pd }> {
   const { clock, cluster, options } = pdNetwork();

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { Op, RawGetResponseSchema } from "../../../gen/kvrpcpb_pb.ts";
 import { BatchCommandsResponse_ResponseSchema } from "../../../gen/tikvpb_pb.ts";
-import { Deadline } from "../../../src/async/deadline.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { GRPC, RpcError } from "../../../src/rpc/grpc_status.ts";
 import type { ServerCall } from "../../../src/rpc/server.ts";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { HealthFeedbackSchema } from "../../../gen/kvrpcpb_pb.ts";
-import { Deadline } from "../../../src/async/deadline.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
 import { RpcError } from "../../../src/rpc/grpc_status.ts";
 import { ADDRESS, ScriptedStore } from "../../helpers/scripted_store.ts";
 

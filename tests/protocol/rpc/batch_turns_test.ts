@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, codec, connect, type ConnectOptions, type Raw } from "../../../mod.ts";
-import { nextTurn } from "../../../src/async/clock.ts";
+import { nextTurn } from "../../../src/async/time/clock.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 import { workEnvironment } from "../../helpers/work_clock.ts";

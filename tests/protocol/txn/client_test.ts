@@ -13,7 +13,7 @@ import {
   type Timestamp,
   timestampOf,
 } from "../../../mod.ts";
-import { Background } from "../../../src/async/background.ts";
+import { Background } from "../../../src/async/operation/background.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault, Playground, type RegionErrorInit } from "../../../src/playground/mod.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";

@@ -3,9 +3,9 @@
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Action, type KeyError, KeyErrorSchema, LockInfoSchema } from "../../../gen/kvrpcpb_pb.ts";
-import { Background } from "../../../src/async/background.ts";
-import { Deadline } from "../../../src/async/deadline.ts";
-import { Operation } from "../../../src/async/operation.ts";
+import { Background } from "../../../src/async/operation/background.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
+import { Operation } from "../../../src/async/operation/operation.ts";
 import { TikvError } from "../../../src/errors.ts";
 import type { ClientEvent } from "../../../src/observe/events.ts";
 import type { Region } from "../../../src/region/cache/region.ts";

@@ -3,10 +3,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Deadline } from "../../../src/async/deadline.ts";
-import { Operation } from "../../../src/async/operation.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
+import { Operation } from "../../../src/async/operation/operation.ts";
 import { untilScattered } from "../../../src/admin/region_splitter.ts";
-import type { PdOperator } from "../../../src/pd/meta.ts";
+import type { PdOperator } from "../../../src/pd/metadata/meta.ts";
 import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
 import type { RegionId } from "../../../src/types.ts";
 import { hasKind } from "../../helpers/error_kind.ts";

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { test } from "node:test";
-import { onAborted } from "../../../src/async/abort_listeners.ts";
-import { WaitingLine } from "../../../src/async/waiting_line.ts";
+import { onAborted } from "../../../src/async/sync/abort.ts";
+import { WaitingLine } from "../../../src/async/sync/wait_queue.ts";
 
 test("everybody who listens hears of an abort once, in their order, and others do not", () => {
   const controller = new AbortController();

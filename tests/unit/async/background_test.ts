@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Background } from "../../../src/async/background.ts";
-import { Deadline } from "../../../src/async/deadline.ts";
+import { Background } from "../../../src/async/operation/background.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 
 interface Setup {

@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { BackoffKind, BackoffName, BackoffWait } from "../../../src/async/backoff.ts";
-import { BACKOFF_KINDS, Backoffs, nextWaitMs } from "../../../src/async/backoff.ts";
-import { Deadline } from "../../../src/async/deadline.ts";
+import type { BackoffKind, BackoffName, BackoffWait } from "../../../src/async/operation/backoff.ts";
+import { BACKOFF_KINDS, Backoffs, nextWaitMs } from "../../../src/async/operation/backoff.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
 import { TikvError, TimeoutError } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";

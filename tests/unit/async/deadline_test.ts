@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Deadline } from "../../../src/async/deadline.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
 import { TimeoutError } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Clock, Timer } from "../../../src/async/clock.ts";
-import { DeadlineWatch } from "../../../src/async/deadline_watch.ts";
+import type { Clock, Timer } from "../../../src/async/time/clock.ts";
+import { DeadlineWatch } from "../../../src/async/time/deadline_watch.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 
 test("a paused watch reuses its timer, which keeps the process alive only while something waits", async () => {

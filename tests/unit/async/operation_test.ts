@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Deadline } from "../../../src/async/deadline.ts";
-import type { RetryEvent } from "../../../src/async/operation.ts";
-import { Operation } from "../../../src/async/operation.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
+import type { RetryEvent } from "../../../src/async/operation/operation.ts";
+import { Operation } from "../../../src/async/operation/operation.ts";
 import { type ErrorKind, TikvError, TimeoutError, UndeterminedError } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Queue } from "../../../src/async/queue.ts";
+import { Queue } from "../../../src/async/sync/queue.ts";
 
 async function all<T>(queue: Queue<T>): Promise<T[]> {
   const items: T[] = [];

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Deadline } from "../../../src/async/deadline.ts";
-import { Semaphore } from "../../../src/async/semaphore.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
+import { Semaphore } from "../../../src/async/sync/semaphore.ts";
 import { TimeoutError } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 

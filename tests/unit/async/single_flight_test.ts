@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Deadline } from "../../../src/async/deadline.ts";
-import { SingleFlight } from "../../../src/async/single_flight.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
+import { SingleFlight } from "../../../src/async/sync/single_flight.ts";
 import { TikvError, TimeoutError } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 

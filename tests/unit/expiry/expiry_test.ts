@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { codec, connect } from "../../../mod.ts";
-import { systemClock } from "../../../src/async/clock.ts";
+import { systemClock } from "../../../src/async/time/clock.ts";
 import { defineExpiring } from "../../../src/expiry/mod.ts";
 import { openKv } from "../../../src/kv/mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";

@@ -24,7 +24,7 @@ import { v2Codec } from "../../../src/codec/keyspace.ts";
 import * as codec from "../../../src/codec/mod.ts";
 import { TikvError } from "../../../src/errors.ts";
 import { readAtomicWrite, readSnapshotRead } from "../../../src/kv_connect/messages.ts";
-import { parsePdAddresses } from "../../../src/pd/pd_address.ts";
+import { parsePdAddresses } from "../../../src/pd/connection/address.ts";
 import { decodeTsoResponse } from "../../../src/pd/tso_codec.ts";
 import { BatchAnswers } from "../../../src/rpc/batch/wire.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import test from "node:test";
-import { memberUrl, parsePdAddresses, schemeError } from "../../../src/pd/pd_address.ts";
+import { memberUrl, parsePdAddresses, schemeError } from "../../../src/pd/connection/address.ts";
 
 test("parsePdAddresses() reads every form of an address", () => {
   const rows: [string | string[], string[], boolean | undefined][] = [

@@ -11,7 +11,7 @@ import {
   isUnimplemented,
   mayHaveHappened,
   withPdKind,
-} from "../../../src/pd/pd_error.ts";
+} from "../../../src/pd/errors.ts";
 import { errorOfStatus, GRPC, type RpcError } from "../../../src/rpc/grpc_status.ts";
 
 const ABOUT = { method: "GetStore", address: "pd:2379" };

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Operation } from "../../../src/async/operation.ts";
+import type { Operation } from "../../../src/async/operation/operation.ts";
 import { TikvError } from "../../../src/errors.ts";
 import { runParts } from "../../../src/plan/run.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";

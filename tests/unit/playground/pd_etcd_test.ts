@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Deadline } from "../../../src/async/deadline.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
 import { PD } from "../../../gen/pdpb_pb.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { bytes, text, unary } from "../../helpers/gen_client.ts";

@@ -6,7 +6,7 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { MetaStorage, WatchRequestSchema, WatchResponseSchema } from "../../../gen/meta_storagepb_pb.ts";
 import { EventType, PD } from "../../../gen/pdpb_pb.ts";
-import { Deadline } from "../../../src/async/deadline.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { bytes, text, unary } from "../../helpers/gen_client.ts";
 

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Deadline } from "../../../src/async/deadline.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
 import { parseBigJson } from "../../../src/bytes/big_json.ts";
 import { hex } from "../../../src/bytes/hex.ts";
 import { encodeBytes } from "../../../src/bytes/memcomparable.ts";

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import type { BackoffName } from "../../../src/async/backoff.ts";
+import type { BackoffName } from "../../../src/async/operation/backoff.ts";
 import type { ErrorKind } from "../../../src/errors.ts";
 import type { Region } from "../../../src/region/cache/region.ts";
 import { classify, REGION_ERRORS, type RegionErrorName } from "../../../src/region/failure/region_error.ts";

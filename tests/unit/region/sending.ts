@@ -2,7 +2,7 @@
 // Requests to the region of "k" in a scripted world.
 
 import assert from "node:assert/strict";
-import type { Operation } from "../../../src/async/operation.ts";
+import type { Operation } from "../../../src/async/operation/operation.ts";
 import { type ErrorKind, TikvError } from "../../../src/errors.ts";
 import type { Region } from "../../../src/region/cache/region.ts";
 import type { ReadRoute } from "../../../src/region/replica/selector.ts";

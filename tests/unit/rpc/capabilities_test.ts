@@ -5,7 +5,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { NEWER_PD_RPCS } from "../../../src/pd/rpc_versions.ts";
+import { NEWER_PD_RPCS } from "../../../src/pd/connection/rpc_versions.ts";
 import { REGION_ROLLBACK, SHARED_LOCKS } from "../../../src/rpc/capabilities.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { requirement, supports } from "../../../src/rpc/server_version.ts";

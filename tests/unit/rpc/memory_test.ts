@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Deadline } from "../../../src/async/deadline.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
 import { GRPC, RpcError } from "../../../src/rpc/grpc_status.ts";
 import { MemoryNetwork, type MemoryNetworkOptions } from "../../../src/rpc/memory/transport.ts";
 import type { ServerCall, Service } from "../../../src/rpc/server.ts";

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Deadline } from "../../../src/async/deadline.ts";
-import { systemEnvironment } from "../../../src/async/clock.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
+import { systemEnvironment } from "../../../src/async/time/clock.ts";
 import { openTransport } from "../../../src/rpc/http2/settings_transport.ts";
 import { createHttp2Transport } from "../../../src/rpc/http2/transport.ts";
 import { type ResolveAddress, resolveSettings } from "../../../src/config/settings.ts";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { HealthCheckResponseSchema } from "../../../gen/grpc/health/v1/health_pb.ts";
-import { Deadline } from "../../../src/async/deadline.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
 import { TimeoutError } from "../../../src/errors.ts";
 import type { InterceptedCall, Interceptor } from "../../../src/rpc/interceptor.ts";
 import { ADDRESS, ScriptedStore } from "../../helpers/scripted_store.ts";

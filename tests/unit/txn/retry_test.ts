@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Deadline } from "../../../src/async/deadline.ts";
-import { Operation } from "../../../src/async/operation.ts";
+import { Deadline } from "../../../src/async/time/deadline.ts";
+import { Operation } from "../../../src/async/operation/operation.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import {
   DeadlockError,

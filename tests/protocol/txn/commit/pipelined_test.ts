@@ -3,8 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Deadline } from "../../../../src/async/deadline.ts";
-import { Operation } from "../../../../src/async/operation.ts";
+import { Deadline } from "../../../../src/async/time/deadline.ts";
+import { Operation } from "../../../../src/async/operation/operation.ts";
 import { type ClientEvent, codec, connect } from "../../../../mod.ts";
 import { defineCollection, UniqueIndexError } from "../../../../src/collection/mod.ts";
 import { fault, Playground } from "../../../../src/playground/mod.ts";

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { BatchCommandsResponseSchema } from "../../../../gen/tikvpb_pb.ts";
-import { Deadline } from "../../../../src/async/deadline.ts";
+import { Deadline } from "../../../../src/async/time/deadline.ts";
 import { BatchLanes } from "../../../../src/rpc/batch/lane.ts";
 import { returnBuffer, takeBuffer } from "../../../../src/rpc/batch/spare_buffers.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";

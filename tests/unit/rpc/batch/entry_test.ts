@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers";
-import { Deadline } from "../../../../src/async/deadline.ts";
+import { Deadline } from "../../../../src/async/time/deadline.ts";
 import { Entry } from "../../../../src/rpc/batch/entry.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { Descriptor } from "../../../../src/rpc/commands/descriptor.ts";

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { BatchCommandsRequestSchema, BatchCommandsResponseSchema } from "../../../../gen/tikvpb_pb.ts";
-import { Deadline } from "../../../../src/async/deadline.ts";
+import { Deadline } from "../../../../src/async/time/deadline.ts";
 import { BatchLanes } from "../../../../src/rpc/batch/lane.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { StreamHandlers, Transport } from "../../../../src/rpc/transport.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noObserver } from "../../../../src/observe/events.ts";
-import { systemEnvironment } from "../../../../src/async/clock.ts";
+import { systemEnvironment } from "../../../../src/async/time/clock.ts";
 import { LockCalls } from "../../../../src/txn/locks/lock_calls.ts";
 import { FakeRegions, operationOn } from "../../../helpers/fake_regions.ts";
 

@@ -3,12 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PD } from "../../../../gen/pdpb_pb.ts";
-import { Background } from "../../../../src/async/background.ts";
-import { Deadline } from "../../../../src/async/deadline.ts";
-import { Operation } from "../../../../src/async/operation.ts";
+import { Background } from "../../../../src/async/operation/background.ts";
+import { Deadline } from "../../../../src/async/time/deadline.ts";
+import { Operation } from "../../../../src/async/operation/operation.ts";
 import { TikvError } from "../../../../src/errors.ts";
 import type { ClientEvent } from "../../../../src/observe/events.ts";
-import type { SnapshotBound } from "../../../../src/pd/snapshot_bounds.ts";
+import type { SnapshotBound } from "../../../../src/pd/api/safe_points.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../../src/testing/seeded_random.ts";

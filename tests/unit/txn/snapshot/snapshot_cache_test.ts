@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Pace } from "../../../../src/async/pace.ts";
+import { Pace } from "../../../../src/async/time/time_slice.ts";
 import { KeyMap } from "../../../../src/bytes/key_map.ts";
 import { ManualClock, SeededRandom } from "../../../../src/testing/mod.ts";
 import { SnapshotCache, type Versioned } from "../../../../src/txn/snapshot/snapshot_cache.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { utf8 } from "../../../../src/codec/scalars.ts";
 import { TikvError } from "../../../../src/errors.ts";
-import type { SnapshotBound } from "../../../../src/pd/snapshot_bounds.ts";
+import type { SnapshotBound } from "../../../../src/pd/api/safe_points.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import { SafePoint } from "../../../../src/txn/snapshot/safe_point.ts";

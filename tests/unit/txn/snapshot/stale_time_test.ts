@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Background } from "../../../../src/async/background.ts";
-import { Deadline } from "../../../../src/async/deadline.ts";
-import { Operation } from "../../../../src/async/operation.ts";
+import { Background } from "../../../../src/async/operation/background.ts";
+import { Deadline } from "../../../../src/async/time/deadline.ts";
+import { Operation } from "../../../../src/async/operation/operation.ts";
 import { TikvError } from "../../../../src/errors.ts";
 import type { ClientEvent } from "../../../../src/observe/events.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as codec from "../../../../src/codec/mod.ts";
-import { Deadline } from "../../../../src/async/deadline.ts";
-import { Operation } from "../../../../src/async/operation.ts";
+import { Deadline } from "../../../../src/async/time/deadline.ts";
+import { Operation } from "../../../../src/async/operation/operation.ts";
 import { utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { sendToKey } from "../../../../src/plan/dispatch.ts";
 import type { PessimisticLockBody } from "../../../../src/rpc/commands/bodies.ts";

@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+// The only file of the library that touches the runtime's clock, timers and random source.
+
+import { outside } from "../context.ts";
+import { HAS_REQUEST_SCOPES } from "../request_scope.ts";
+import { runtimeModule } from "../runtime.ts";
+
+/** A timer that has not fired yet. */
+export interface Timer {
+  /** Prevents the callback; does nothing when it has run or was cancelled. */
+  cancel(): void;
+  /** Sets whether the timer keeps the process alive. Absent where the runtime or clock cannot change that. */
+  readonly keepAlive?: ((isKept: boolean) => void) | undefined;
+}
+
+/** The time source. Simulations and tests pass their own. */
+export interface Clock {
+  /** Monotonic time in milliseconds; only differences are meaningful. */
+  now(): number;
+  /** Milliseconds since 1970, for what the protocol sends as wall time. No decision relies on it. */
+  wallNow(): number;
+  /**
+   * Runs the callback once after `ms`. A `background` timer does not keep the process alive
+   * where the runtime can tell the two apart, and belongs to no call of the program.
+   */
+  timer(ms: number, callback: () => void, options?: { readonly background?: boolean }): Timer;
+  /** Runs the callback in a later event loop turn, after due timers and I/O. Fake clocks omit it. */
+  turn?(callback: () => void): void;
+  /**
+   * Runs the callback after the object is garbage-collected, unless cancelled. Deterministic clocks omit it.
+   */
+  onCollected?(object: object, callback: () => void): Timer;
+  /** Stops a virtual clock until real work, such as loading a module, has settled. Real clocks omit it. */
+  pauseFor?<T>(work: Promise<T>): Promise<T>;
+}
+
+/** A random number generator. */
+export interface Random {
+  /** A number in `[0, 1)`. */
+  next(): number;
+}
+
+/** Everything from outside that the library depends on besides the network. */
+export interface Environment {
+  /** The time source. */
+  readonly clock: Clock;
+  /** A random number generator. */
+  readonly random: Random;
+}
+
+type Timers = Pick<typeof globalThis, "setTimeout" | "clearTimeout" | "setImmediate">;
+
+/** The runtime's own timer function. With a test runner's fake, a call would hang in its first backoff. */
+function realTimer<N extends keyof Timers>(name: N): Timers[N] {
+  const found = runtimeModule<Timers>("node:timers")?.[name] ?? globalThis[name];
+  // @sinonjs/fake-timers (Vitest) patches that module too, and keeps the original on its clock.
+  const faked = found as { readonly clock?: Record<string, unknown> } | undefined;
+  return (faked?.clock?.[`_${name}`] ?? found) as Timers[N];
+}
+
+const setTimeout = realTimer("setTimeout");
+const clearTimeout = realTimer("clearTimeout");
+// Edge runtimes have none.
+const setImmediate: (callback: () => void) => unknown = realTimer("setImmediate") ??
+  ((callback) => setTimeout(callback, 0));
+const performance = runtimeModule<typeof globalThis>("node:perf_hooks")?.performance ??
+  globalThis.performance;
+
+/** The largest delay that a runtime's timer takes; a longer one would fire at once. */
+const MAX_DELAY_MS = 2_147_483_647;
+
+function systemTimer(ms: number, callback: () => void, options?: { readonly background?: boolean }): Timer {
+  if (ms > MAX_DELAY_MS) {
+    // Waits in steps: the part that does not fit is waited for after the first.
+    let rest: Timer | undefined;
+    const first = systemTimer(MAX_DELAY_MS, () => {
+      rest = systemTimer(ms - MAX_DELAY_MS, callback, options);
+    }, options);
+    return {
+      cancel(): void {
+        first.cancel();
+        rest?.cancel();
+      },
+    };
+  }
+  const isBackground = options?.background === true;
+  const start = (): unknown => setTimeout(callback, Math.max(0, ms));
+  const handle: unknown = isBackground ? outside(start) : start();
+  const keepAlive = isUnrefable(handle)
+    ? (isKept: boolean): void => isKept ? handle.ref() : handle.unref()
+    : undefined;
+  if (isBackground) keepAlive?.(false);
+  return {
+    keepAlive,
+    cancel(): void {
+      clearTimeout(handle as Parameters<typeof clearTimeout>[0]);
+    },
+  };
+}
+
+function isUnrefable(handle: unknown): handle is { ref(): void; unref(): void } {
+  return typeof handle === "object" && handle !== null && "unref" in handle &&
+    typeof handle.unref === "function";
+}
+
+/** Shared by all clients. Its callbacks belong to no request, so they cannot do I/O in Cloudflare Workers. */
+const forgotten = HAS_REQUEST_SCOPES || typeof FinalizationRegistry === "undefined"
+  ? undefined
+  : new FinalizationRegistry<() => void>((callback) => callback());
+
+/** The system clock. Fake timers affect only `wallNow()`, which follows `Date.now()`. */
+export const systemClock: Clock = {
+  now: () => performance.now(),
+  wallNow: () => Date.now(),
+  timer: systemTimer,
+  turn: (callback) => {
+    setImmediate(callback);
+  },
+  onCollected(object, callback): Timer {
+    const timer = { cancel: () => void forgotten?.unregister(timer) };
+    forgotten?.register(object, callback, timer);
+    return timer;
+  },
+};
+
+/** The runtime's own random source. */
+export const systemRandom: Random = { next: () => Math.random() };
+
+/** What a client uses unless told otherwise. */
+export const systemEnvironment: Environment = { clock: systemClock, random: systemRandom };
+
+/** Resolves when all that is ready to go on has done so: in a turn of the runtime's loop of its own. */
+export function nextTurn(): Promise<void> {
+  return new Promise((resolve) => {
+    setImmediate(resolve);
+  });
+}
+
+/** `queueMicrotask()`, which Jest's fake timers replace. What the callback throws is an uncaught exception. */
+export function microtask(callback: () => void): void {
+  RESOLVED.then(() => {
+    try {
+      callback();
+    } catch (error) {
+      setImmediate(() => {
+        throw error;
+      });
+    }
+  });
+}
+
+const RESOLVED = Promise.resolve();
+
+/** Waits for a dynamic import without letting virtual time pass. */
+export function loadModule<T>(clock: Clock, loading: Promise<T>): Promise<T> {
+  return clock.pauseFor?.(loading) ?? loading;
+}

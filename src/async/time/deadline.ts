@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { onAborted } from "../sync/abort.ts";
+import type { Clock } from "./clock.ts";
+import { ownSignal } from "../own_signal.ts";
+import { TimeoutError } from "../../errors.ts";
+
+/**
+ * The deadline of an operation: a time, an abort signal, or both. It is created once per public call
+ * and handed down by value; inner steps may only make it earlier.
+ */
+export class Deadline {
+  readonly clock: Clock;
+  /** The expiry time on the clock's scale; `Infinity` if there is no timeout. */
+  readonly at: number;
+  readonly signal: AbortSignal | undefined;
+  /** When the operation began, for messages. */
+  readonly startedAt: number;
+
+  constructor(clock: Clock, at: number, signal?: AbortSignal, startedAt: number = clock.now()) {
+    this.clock = clock;
+    this.at = at;
+    this.signal = ownSignal(signal);
+    this.startedAt = startedAt;
+  }
+
+  /** A deadline that passes `timeoutMs` from now. */
+  static after(clock: Clock, timeoutMs: number, signal?: AbortSignal): Deadline {
+    const now = clock.now();
+    return new Deadline(clock, now + timeoutMs, signal, now);
+  }
+
+  /** A deadline that never passes and cannot be aborted. */
+  static never(clock: Clock): Deadline {
+    return new Deadline(clock, Infinity);
+  }
+
+  /** The earlier of this deadline and `timeoutMs` from now, with the same signal. */
+  within(timeoutMs: number): Deadline {
+    const at = this.clock.now() + timeoutMs;
+    return at >= this.at ? this : new Deadline(this.clock, at, this.signal, this.startedAt);
+  }
+
+  /** The same deadline with an additional abort signal. */
+  withSignal(signal: AbortSignal): Deadline {
+    const both = this.signal === undefined ? signal : AbortSignal.any([this.signal, signal]);
+    return new Deadline(this.clock, this.at, both, this.startedAt);
+  }
+
+  remainingMs(): number {
+    return Math.max(0, this.at - this.clock.now());
+  }
+
+  elapsedMs(): number {
+    return this.clock.now() - this.startedAt;
+  }
+
+  get isAborted(): boolean {
+    return this.signal !== undefined && this.signal.aborted;
+  }
+
+  /**
+   * Returns whether an error is the signal's abort reason. That can be any value, errors of this
+   * library included, and does not indicate the outcome of the work.
+   */
+  isAbortReason(error: unknown): boolean {
+    return this.signal !== undefined && this.signal.aborted && error === this.signal.reason;
+  }
+
+  isExpired(): boolean {
+    return this.isAborted || this.clock.now() >= this.at;
+  }
+
+  /** Throws the signal's reason if it is aborted, or a {@linkcode TimeoutError} if the deadline has passed. */
+  throwIfExpired(what: string): void {
+    if (this.signal?.aborted) throw this.signal.reason;
+    if (this.clock.now() >= this.at) throw this.timeoutError(what);
+  }
+
+  /** The error for an operation that timed out while doing `what`. */
+  timeoutError(what: string, cause?: unknown): TimeoutError {
+    const elapsedMs = Math.round(this.elapsedMs());
+    return new TimeoutError(`Timed out after ${elapsedMs} ms trying to ${what}`, {
+      cause,
+      context: { elapsedMs },
+    });
+  }
+
+  /**
+   * Settles as `promise` does, unless the deadline comes first. What the promise does after that
+   * is ignored, so the caller must also stop the work behind it.
+   */
+  race<T>(promise: Promise<T>, what: string): Promise<T> {
+    if (this.at === Infinity && this.signal === undefined) return promise;
+    return new Promise<T>((resolve, reject) => {
+      const stop = this.onExpired(what, reject);
+      promise.then(
+        (value) => {
+          stop();
+          resolve(value);
+        },
+        (error) => {
+          stop();
+          reject(error);
+        },
+      );
+    });
+  }
+
+  /**
+   * Calls back once with the reason when the deadline passes or the signal is aborted, at once
+   * when it already has. The returned function takes every listener and timer away.
+   */
+  onExpired(what: string, callback: (reason: unknown) => void): () => void {
+    const { signal } = this;
+    if (signal?.aborted) {
+      callback(signal.reason);
+      return noop;
+    }
+    const remaining = this.at - this.clock.now();
+    if (remaining <= 0) {
+      callback(this.timeoutError(what));
+      return noop;
+    }
+    const stop = (): void => {
+      timer?.cancel();
+      stopListening?.();
+    };
+    const timer = remaining === Infinity ? undefined : this.clock.timer(remaining, () => {
+      stop();
+      callback(this.timeoutError(what));
+    });
+    const stopListening = signal && onAborted(signal, () => {
+      timer?.cancel();
+      callback(signal.reason);
+    });
+    return stop;
+  }
+
+  /** Waits `ms`, or less when the deadline comes first, in which case it rejects with the reason. */
+  sleep(ms: number, what: string): Promise<void> {
+    return new Promise((resolve, reject) => {
+      if (this.clock.now() + ms < this.at) {
+        const { signal } = this;
+        if (signal?.aborted) return reject(signal.reason);
+        const timer = this.clock.timer(ms, () => {
+          stopListening?.();
+          resolve();
+        });
+        const stopListening = signal && onAborted(signal, () => {
+          timer.cancel();
+          reject(signal.reason);
+        });
+      } else {
+        this.onExpired(what, reject);
+      }
+    });
+  }
+}
+
+function noop(): void {}

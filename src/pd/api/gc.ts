@@ -1,0 +1,464 @@
+// SPDX-License-Identifier: Apache-2.0
+// PD's state of garbage collection, one call each; a PD without the calls has older ones for the same.
+
+import * as compact from "../../../gen/compact.ts";
+import type { GCState } from "../../../gen/pdpb_pb.ts";
+import { nameOf } from "../../bytes/utf8.ts";
+import { SnapshotTooOldError, TikvError } from "../../errors.ts";
+import { assertOfCluster } from "../../config/checks.ts";
+import { GC_STATES } from "../../rpc/capabilities.ts";
+import { GRPC, RpcError } from "../../rpc/grpc_status.ts";
+import type { Timestamp } from "../../types.ts";
+import { announceSafePoint, loadSafePoints } from "../announced_safe_point.ts";
+import { KeyspaceCalls } from "./keyspaces.ts";
+import { withLeaderVersion } from "./leader_version.ts";
+import { isUnimplemented, PdError } from "../errors.ts";
+import type { PdCall, PdLink } from "../connection/link.ts";
+import { assertPdSupports, withRequiredVersion } from "../connection/rpc_versions.ts";
+import {
+  deleteServiceSafePoint,
+  FOREVER_SECONDS,
+  GC_WORKER,
+  grantSafePoint,
+  listServiceSafePoints,
+  type ServiceSafePoint,
+  setServiceSafePoint,
+} from "./service_safe_points.ts";
+
+/** A GC barrier, which keeps the safe point from passing a timestamp. */
+export interface PdGcBarrier {
+  /** Identifies the barrier; setting the same name replaces it. */
+  readonly name: string;
+  /** Snapshots at this timestamp or later stay readable. */
+  readonly ts: Timestamp;
+  /** The remaining TTL; `Infinity` if it never expires. */
+  readonly ttlMs: number;
+}
+
+/** The safe points and barriers of one GC scope. */
+export interface PdGcState {
+  /** The keyspace that owns this state; undefined for the shared state. */
+  readonly keyspaceId: number | undefined;
+  /** Snapshots before it must not be read any more. */
+  readonly txnSafePoint: Timestamp;
+  /** Versions visible only before this timestamp may have been removed. */
+  readonly gcSafePoint: Timestamp;
+  /** Active barriers. Global ones are in {@linkcode PdGcStates.barriers}. */
+  readonly barriers: readonly PdGcBarrier[];
+  /** Barriers whose TTL has expired but which PD still stores; absent if there are none. `gc()` deletes them. */
+  readonly expiredBarriers?: readonly PdGcBarrier[];
+}
+
+/** The states of a whole cluster. */
+export interface PdGcStates {
+  /** The shared state, and those of keyspaces with keyspace-level GC. */
+  readonly states: readonly PdGcState[];
+  /** Active global barriers. */
+  readonly barriers: readonly PdGcBarrier[];
+  /** Expired global barriers; absent if there are none. */
+  readonly expiredBarriers?: readonly PdGcBarrier[];
+}
+
+/** How far a safe point was moved. */
+export interface PdSafePointAdvance {
+  /** The previous safe point. */
+  readonly before: Timestamp;
+  /** The new safe point. */
+  readonly now: Timestamp;
+  /** PD's description of what held it back, if anything. */
+  readonly blocker: string | undefined;
+}
+
+/** Whose state is meant. */
+export interface GcScope {
+  /** As the keys of the client say. */
+  readonly keyspaceId: number;
+  /** The barrier is for all keyspaces. */
+  readonly isGlobal?: boolean | undefined;
+}
+
+/** Whose safe point is moved, and what if it is further already. */
+export interface AdvanceScope extends GcScope {
+  /** That is as good; otherwise it is an error. */
+  readonly staysIfLater?: boolean | undefined;
+}
+
+interface StateScope extends GcScope {
+  readonly excludeGcBarriers?: boolean;
+}
+
+/** The calls about garbage collection, and whose they are about. */
+export interface GcSteps {
+  readonly calls: GcCalls;
+  readonly scope: GcScope;
+}
+
+/** Returns the GC calls for a keyspace. */
+export function gcStepsOf(link: PdLink, { keyspaceId }: GcScope): GcSteps {
+  return { calls: new GcCalls(link), scope: { keyspaceId } };
+}
+
+/** The calls about garbage collection. */
+export class GcCalls {
+  readonly #link: PdLink;
+
+  constructor(link: PdLink) {
+    this.#link = link;
+  }
+
+  /** The state that holds for a keyspace: its own, or the one that it shares. */
+  state({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
+    return newOrOld(() => this.#loadState({ keyspaceId, excludeGcBarriers: false }, call), async () => ({
+      ...await this.#oldState(call),
+      ...readBarriers(await listServiceSafePoints(this.#link, call)),
+    }));
+  }
+
+  /** As {@linkcode GcCalls.state}, but without barriers before PD 9, which deletes expired ones reliably. */
+  stateToCollect({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
+    return this.#state({ keyspaceId, excludeGcBarriers: false }, call);
+  }
+
+  /** The timestamp up to which stores may have collected a keyspace: its own or the shared one, if later. */
+  async effectiveGcSafePoint({ keyspaceId }: GcScope, call: PdCall): Promise<Timestamp> {
+    const own = await this.#state({ keyspaceId }, call);
+    if (own.keyspaceId === undefined) return own.gcSafePoint;
+    const { gcSafePoint } = await this.#state(SHARED_SCOPE, call);
+    return gcSafePoint > own.gcSafePoint ? gcSafePoint : own.gcSafePoint;
+  }
+
+  /** Without barriers PD responds from its cache, and does not take the lock that barrier writes need. */
+  #state(scope: StateScope, call: PdCall): Promise<PdGcState> {
+    return newOrOld(() => this.#loadState(scope, call), () => this.#oldState(call));
+  }
+
+  async #loadState({ keyspaceId, excludeGcBarriers = true }: StateScope, call: PdCall): Promise<PdGcState> {
+    const { header } = this.#link;
+    const request = { header, keyspaceScope: scopeOf(keyspaceId), excludeGcBarriers };
+    const { gcState } = await this.#link.call(compact.PD_GetGCState, request, call);
+    if (gcState === undefined) throw new TikvError("protocol", "Cannot read the GC state: PD sent none");
+    return readState(gcState);
+  }
+
+  async #oldState(call: PdCall): Promise<PdGcState> {
+    return { keyspaceId: undefined, ...await loadSafePoints(this.#link, call), barriers: [] };
+  }
+
+  /** The states of all keyspaces that have one. */
+  states(call: PdCall): Promise<PdGcStates> {
+    return this.#loadStates(call).catch(this.#withVersions("GetAllKeyspacesGCStates", call));
+  }
+
+  async #loadStates(call: PdCall): Promise<PdGcStates> {
+    const { header } = this.#link;
+    const reply = await this.#link.call(compact.PD_GetAllKeyspacesGCStates, { header }, call);
+    return {
+      // PD also lists those that share the state of the others, with nothing in it.
+      states: reply.gcStates.filter((state) => state.isKeyspaceLevelGc || keyspaceOf(state) === undefined)
+        .map(readState),
+      ...readBarriers(reply.globalGcBarriers),
+    };
+  }
+
+  /** As {@linkcode GcCalls.states}, but empty on a PD that has no GC states. */
+  statesIfAny(call: PdCall): Promise<PdGcStates> {
+    return newOrOld(() => this.#loadStates(call), () => Promise.resolve({ states: [], barriers: [] }));
+  }
+
+  /** Sets a barrier, or changes the one of its name. One behind the safe point is a {@linkcode SnapshotTooOldError}. */
+  async setBarrier(
+    { name, ts, ttlMs }: PdGcBarrier,
+    { keyspaceId, isGlobal = false }: GcScope,
+    call: PdCall,
+  ): Promise<PdGcBarrier> {
+    const { header } = this.#link;
+    const write = { ...call, isWrite: true };
+    // Rounded up: it holds no shorter than it was asked for.
+    const seconds = Math.ceil(ttlMs / 1000);
+    const ttlSeconds = seconds > Number.MAX_SAFE_INTEGER ? FOREVER_SECONDS : BigInt(seconds);
+    const request = { header, barrierId: name, barrierTs: ts, ttlSeconds };
+    if (isGlobal) {
+      try {
+        const { newBarrierInfo } = await this.#link.call(compact.PD_SetGlobalGCBarrier, request, write).catch(
+          this.#withVersions("SetGlobalGCBarrier", call),
+        );
+        return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
+      } catch (error) {
+        if (!isRefusal(error)) throw error;
+        // It has to be ahead of every keyspace.
+        const { states } = await this.states(call);
+        const passed = states.find(({ txnSafePoint }) => ts < txnSafePoint);
+        throw passed === undefined
+          ? error
+          : tooOld(name, { ts, safePoint: passed.txnSafePoint, cause: error });
+      }
+    }
+    return await newOrOld(async () => {
+      try {
+        const scoped = { ...request, keyspaceScope: scopeOf(keyspaceId) };
+        const { newBarrierInfo } = await this.#link.call(compact.PD_SetGCBarrier, scoped, write);
+        return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
+      } catch (error) {
+        // PD says by a text only that it is too late.
+        if (!isRefusal(error)) throw error;
+        const { txnSafePoint } = await this.#state({ keyspaceId }, call);
+        throw ts < txnSafePoint ? tooOld(name, { ts, safePoint: txnSafePoint, cause: error }) : error;
+      }
+    }, async () => {
+      // PD checks only against the other services, and not every collector registers as one.
+      const { txnSafePoint } = await this.#oldState(call);
+      if (txnSafePoint > ts) throw tooOld(name, { ts, safePoint: txnSafePoint });
+      const minimum = await setServiceSafePoint(this.#link, request, call);
+      if (minimum > ts) throw tooOld(name, { ts, safePoint: minimum });
+      return { name, ts, ttlMs };
+    });
+  }
+
+  /** Takes a barrier away; undefined when there was none, or PD does not tell. */
+  async deleteBarrier(
+    name: string,
+    { keyspaceId, isGlobal = false }: GcScope,
+    call: PdCall,
+  ): Promise<PdGcBarrier | undefined> {
+    const { header } = this.#link;
+    const write = { ...call, isWrite: true };
+    const request = { header, barrierId: name };
+    if (isGlobal) {
+      const reply = await this.#link.call(compact.PD_DeleteGlobalGCBarrier, request, write).catch(
+        this.#withVersions("DeleteGlobalGCBarrier", call),
+      );
+      return reply.deletedBarrierInfo === undefined ? undefined : readBarrier(reply.deletedBarrierInfo);
+    }
+    return await newOrOld(async () => {
+      const scoped = { ...request, keyspaceScope: scopeOf(keyspaceId) };
+      const { deletedBarrierInfo } = await this.#link.call(compact.PD_DeleteGCBarrier, scoped, write);
+      return deletedBarrierInfo === undefined ? undefined : readBarrier(deletedBarrierInfo);
+    }, async () => {
+      await deleteServiceSafePoint(this.#link, name, call);
+      return undefined;
+    });
+  }
+
+  /** Moves the transaction safe point on, as far as barriers allow. */
+  async advanceTxnSafePoint(
+    target: Timestamp,
+    { keyspaceId, staysIfLater = false }: AdvanceScope,
+    call: PdCall,
+  ): Promise<PdSafePointAdvance> {
+    const { header } = this.#link;
+    const stays = (present: Timestamp): boolean => {
+      if (!staysIfLater) assertNotBehind(target, present);
+      return present > target;
+    };
+    const write = { ...call, isWrite: true };
+    return await newOrOld(async () => {
+      const request = { header, keyspaceScope: await this.#ownerOf(keyspaceId, call), target };
+      try {
+        const reply = await this.#link.call(compact.PD_AdvanceTxnSafePoint, request, write);
+        return {
+          before: reply.oldTxnSafePoint as Timestamp,
+          now: reply.newTxnSafePoint as Timestamp,
+          blocker: reply.newTxnSafePoint === target ? undefined : reply.blockerDescription,
+        };
+      } catch (error) {
+        if (!isRefusal(error)) throw error;
+        // Somebody else may have moved it a moment before, which PD says by a text only.
+        const { txnSafePoint } = await this.#state({ keyspaceId }, call);
+        if (stays(txnSafePoint)) return { before: txnSafePoint, now: txnSafePoint, blocker: undefined };
+        throw error;
+      }
+    }, async () => {
+      await this.#assertShared(keyspaceId, call);
+      for (let before = (await this.#oldState(call)).txnSafePoint;;) {
+        // PD does not check announcements, so an existing one needs a grant too.
+        const wanted = stays(before) ? before : target;
+        const [grant] = await Promise.allSettled([grantSafePoint(this.#link, wanted, call)]);
+        if (grant.status === "rejected" && !isOldRefusal(grant.reason)) throw grant.reason;
+        const { txnSafePoint, gcSafePoint } = await this.#oldState(call);
+        if (txnSafePoint > wanted) {
+          // Another collector was faster.
+          before = txnSafePoint;
+          continue;
+        }
+        if (grant.status === "rejected") throw grant.reason;
+        const { ts, blocker } = grant.value;
+        if (ts > txnSafePoint) await announceSafePoint(this.#link, ts, call);
+        return { before, now: ts > gcSafePoint ? ts : gcSafePoint, blocker };
+      }
+    });
+  }
+
+  /**
+   * Announces a granted safe point again if another collector has overwritten it with an earlier one, which only
+   * a PD before 9 allows. Returns whether it did.
+   */
+  async restoreTxnSafePoint(granted: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<boolean> {
+    if ((await this.#state({ keyspaceId }, call)).txnSafePoint >= granted) return false;
+    await announceSafePoint(this.#link, granted, call);
+    return true;
+  }
+
+  /**
+   * Lets stores collect what only snapshots before the safe point see, and returns where it is: further, when
+   * others have moved it. It is not after that of transactions.
+   */
+  async advanceGcSafePoint(target: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<Timestamp> {
+    const { header } = this.#link;
+    const write = { ...call, isWrite: true };
+    return await newOrOld(async () => {
+      const request = { header, keyspaceScope: await this.#ownerOf(keyspaceId, call), target };
+      try {
+        const { newGcSafePoint } = await this.#link.call(compact.PD_AdvanceGCSafePoint, request, write);
+        return newGcSafePoint as Timestamp;
+      } catch (error) {
+        if (!isRefusal(error)) throw error;
+        const { txnSafePoint, gcSafePoint } = await this.#state({ keyspaceId }, call);
+        if (target <= gcSafePoint) return gcSafePoint;
+        assertGranted(target, txnSafePoint);
+        throw error;
+      }
+    }, async () => {
+      await this.#assertShared(keyspaceId, call);
+      // This PD accepts any value, even one beyond a barrier.
+      assertGranted(target, (await this.#oldState(call)).txnSafePoint);
+      const request = { header, safePoint: target };
+      const { newSafePoint } = await this.#link.call(compact.PD_UpdateGCSafePoint, request, write);
+      return newSafePoint as Timestamp;
+    });
+  }
+
+  /** PD refuses to move safe points by the name of a keyspace that shares them (`redirectKeyspace`). */
+  async #ownerOf(keyspaceId: number, call: PdCall): Promise<ReturnType<typeof scopeOf>> {
+    const { keyspaceId: owner } = await this.#loadState({ keyspaceId }, call);
+    if (owner === undefined) await this.#assertShared(keyspaceId, call);
+    return scopeOf(owner ?? NULL_KEYSPACE_ID);
+  }
+
+  /** For an RPC without a fallback: rethrows, with the actual version of PD if it lacks the RPC. */
+  #withVersions(method: string, call: PdCall): (error: unknown) => Promise<never> {
+    return async (error) => {
+      if (!isUnimplemented(error)) throw error;
+      throw withRequiredVersion(error, method, await withLeaderVersion(this.#link, call));
+    };
+  }
+
+  /** A keyspace that is configured for its own GC must not advance the safe point of all others. */
+  async #assertShared(keyspaceId: number, call: PdCall): Promise<void> {
+    if (keyspaceId === NULL_KEYSPACE_ID) return;
+    const keyspace = await new KeyspaceCalls(this.#link).byId(keyspaceId, call);
+    if (keyspace?.hasOwnGc !== true) return;
+    const name = `GC of keyspace "${keyspace.name}" alone (keyspace-level GC)`;
+    assertPdSupports(await withLeaderVersion(this.#link, call), { ...GC_STATES, name });
+    throw new TikvError(
+      "unsupported",
+      `Cannot run ${name}: PD keeps no GC state for it, which needs PD 9.0 or later and ` +
+        '"gc_management_type": "keyspace_level"',
+    );
+  }
+}
+
+/** A safe point never goes back. */
+export function assertNotBehind(target: Timestamp, present: Timestamp): void {
+  if (target >= present) return;
+  const seen = `the safe point is ${present} already`;
+  throw new RangeError(`Cannot collect garbage up to ${target}: ${seen}, expected a later one`);
+}
+
+function assertGranted(target: Timestamp, txnSafePoint: Timestamp): void {
+  if (target <= txnSafePoint) return;
+  const seen = `the transaction safe point is ${txnSafePoint}`;
+  throw new RangeError(`Cannot advance the GC safe point to ${target}: ${seen}, which must not be exceeded`);
+}
+
+/** Validates a timestamp for a barrier or a safe point. */
+export function checkGcTs(name: string, ts: Timestamp): Timestamp {
+  if (typeof ts !== "bigint") {
+    throw new TypeError(`Cannot use ${nameOf(ts)} as "${name}": expected a timestamp`);
+  }
+  // Programs that compute one may be off by much: PD would never move a safe point back.
+  assertOfCluster(name, ts);
+  return ts;
+}
+
+/** Refuses names that no barrier can have. */
+export function checkBarrierName(name: string): string {
+  if (typeof name !== "string") {
+    throw new TypeError(`Cannot use ${nameOf(name)} as "name": expected a string`);
+  }
+  if (name !== "" && name !== GC_WORKER) return name;
+  throw new RangeError(`Cannot use "${name}" as "name": expected a non-empty name that PD does not reserve`);
+}
+
+/** Asks anew each time, as these calls are rare, and PD may be replaced by a newer one. */
+async function newOrOld<T>(call: () => Promise<T>, old: () => Promise<T>): Promise<T> {
+  try {
+    return await call();
+  } catch (error) {
+    if (!isUnimplemented(error)) throw error;
+    return await old();
+  }
+}
+
+function isRefusal(error: unknown): boolean {
+  return error instanceof PdError && error.code === "UNKNOWN";
+}
+
+/** A PD that was upgraded during the call rejects an overtaken `gc_worker`, which an older one ignores. */
+function isOldRefusal(error: unknown): boolean {
+  return error instanceof RpcError && error.code === GRPC.UNKNOWN;
+}
+
+function tooOld(
+  name: string,
+  { ts, safePoint, cause }: {
+    readonly ts: Timestamp;
+    readonly safePoint: Timestamp;
+    readonly cause?: unknown;
+  },
+): SnapshotTooOldError {
+  const seen = `the GC safe point is ${safePoint}`;
+  return new SnapshotTooOldError(`Cannot set barrier "${name}" at ${ts}: ${seen}`, { ts, safePoint, cause });
+}
+
+function scopeOf(keyspaceId: number): { keyspace: { case: "keyspaceId"; value: number } } {
+  return { keyspace: { case: "keyspaceId", value: keyspaceId } };
+}
+
+/** Its number; undefined for what stands for no keyspace. */
+function keyspaceOf({ keyspaceScope }: GCState): number | undefined {
+  const id = keyspaceScope?.keyspace.case === "keyspaceId" ? keyspaceScope.keyspace.value : undefined;
+  return id === undefined || id > MAX_KEYSPACE_ID ? undefined : id;
+}
+
+function readState(state: GCState): PdGcState {
+  return {
+    keyspaceId: state.isKeyspaceLevelGc ? keyspaceOf(state) : undefined,
+    txnSafePoint: state.txnSafePoint as Timestamp,
+    gcSafePoint: state.gcSafePoint as Timestamp,
+    ...readBarriers(state.gcBarriers),
+  };
+}
+
+/** PD lists expired barriers until somebody advances; they hold nothing (`gc_state_manager.go`). */
+function readBarriers(
+  listed: readonly ServiceSafePoint[],
+): Pick<PdGcState, "barriers" | "expiredBarriers"> {
+  const all = listed.map(readBarrier);
+  const barriers = all.filter(({ ttlMs }) => ttlMs > 0);
+  const expiredBarriers = all.filter(({ ttlMs }) => ttlMs <= 0);
+  return expiredBarriers.length === 0 ? { barriers } : { barriers, expiredBarriers };
+}
+
+function readBarrier({ barrierId, barrierTs, ttlSeconds }: ServiceSafePoint): PdGcBarrier {
+  return {
+    name: barrierId,
+    ts: barrierTs as Timestamp,
+    ttlMs: ttlSeconds >= FOREVER_SECONDS ? Infinity : Number(ttlSeconds) * 1000,
+  };
+}
+
+/** Stands for everything that has no state of its own. */
+const NULL_KEYSPACE_ID = 0xffff_ffff;
+/** The GC state shared by all keyspaces without keyspace-level GC. */
+export const SHARED_SCOPE: GcScope = { keyspaceId: NULL_KEYSPACE_ID };
+const MAX_KEYSPACE_ID = 0xff_ffff;

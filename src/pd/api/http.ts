@@ -1,0 +1,270 @@
+// SPDX-License-Identifier: Apache-2.0
+// What PD has no gRPC method for: the requests of its HTTP interface, and how it writes what they are about.
+
+import { formatBigJson } from "../../bytes/big_json.ts";
+import { hex, parseHex } from "../../bytes/hex.ts";
+import { type KeyRange, type RangeInput, toRange } from "../../bytes/key_range.ts";
+import type { ApiKeyCodec } from "../../codec/keyspace.ts";
+import { TikvError } from "../../errors.ts";
+import { checkNames, namesOf } from "../../config/checks.ts";
+import type { KeyModeCheck } from "../metadata/key_mode.ts";
+import { PdHttpError } from "../errors.ts";
+import type { PdLink, PdOperationCall } from "../connection/link.ts";
+
+/** A region with traffic, as its leader reported it. */
+export interface PdHotRegion {
+  /** The region. */
+  readonly regionId: bigint;
+  /** The store that leads it. */
+  readonly storeId: bigint;
+  /** Throughput of keys and values. */
+  readonly bytesPerSecond: number;
+  /** Keys that were read or written. */
+  readonly keysPerSecond: number;
+  /** Requests. */
+  readonly queriesPerSecond: number;
+}
+
+/** Selects stores by label for a placement rule. */
+export interface PdLabelConstraint {
+  /** Name of the label, such as `"zone"`. */
+  readonly key: string;
+  /** How the label is compared with `values`. */
+  readonly op: "in" | "notIn" | "exists" | "notExists";
+  /** Values of the label; none for the last two. */
+  readonly values?: readonly string[] | undefined;
+}
+
+/** How many replicas the regions of a range have, and where. */
+export interface PdPlacementRule {
+  /** Names the rule together with `id`; rules of a cluster without others are in the group `"pd"`. */
+  readonly group: string;
+  /** Unique within the group. */
+  readonly id: string;
+  /** Rules of a group apply in this order; 0 when absent. */
+  readonly index?: number | undefined;
+  /** Replaces the rules of the group with a smaller index. */
+  readonly override?: boolean | undefined;
+  /** The keys that it is for. */
+  readonly range: KeyRange;
+  /** The Raft role of the replicas. */
+  readonly role: "voter" | "leader" | "follower" | "learner";
+  /** Number of replicas. */
+  readonly count: number;
+  /** Constraints on eligible stores; all are eligible if absent. */
+  readonly constraints?: readonly PdLabelConstraint[] | undefined;
+  /** Topology labels that replicas are spread across, broadest first. */
+  readonly locationLabels?: readonly string[] | undefined;
+}
+
+/** A rule that labels regions by key range. */
+export interface PdLabelRule {
+  /** Unique within the cluster. */
+  readonly id: string;
+  /** Of several rules with the same label the one with the largest index counts; 0 when absent. */
+  readonly index?: number | undefined;
+  /** The labels, such as `schedule: "deny"`, which keeps PD from moving the regions. */
+  readonly labels: ReadonlyMap<string, string>;
+  /** Regions get the labels when one of the ranges has all of their keys. */
+  readonly ranges: readonly KeyRange[];
+}
+
+/** A rule as callers write it. */
+export interface PdPlacementRuleInput extends Omit<PdPlacementRule, "range"> {
+  /** The keys that it is for; `{}` is every key. */
+  readonly range: RangeInput;
+}
+
+/** A rule as callers write it. */
+export interface PdLabelRuleInput extends Omit<PdLabelRule, "labels" | "ranges"> {
+  /** The labels, such as `{ schedule: "deny" }`, which keeps PD from moving the regions. */
+  readonly labels: ReadonlyMap<string, string> | Readonly<Record<string, string>>;
+  /** Regions get the labels when one of the ranges has all of their keys. */
+  readonly ranges: readonly RangeInput[];
+}
+
+/** The requests, for keys of one codec. */
+export class HttpCalls {
+  readonly #link: PdLink;
+  readonly #keys: ApiKeyCodec;
+  readonly #checkMode: KeyModeCheck | undefined;
+
+  constructor(link: PdLink, keys: ApiKeyCodec, checkMode?: KeyModeCheck) {
+    this.#checkMode = checkMode;
+    this.#link = link;
+    this.#keys = keys;
+  }
+
+  /** Any request; `body` is written as JSON. */
+  send(method: string, target: string, call: PdOperationCall, body?: unknown): Promise<unknown> {
+    const bytes = body === undefined ? undefined : new TextEncoder().encode(formatBigJson(body));
+    return this.#link.http({ method, target, body: bytes }, { ...call, isWrite: method !== "GET" });
+  }
+
+  async hotRegions(kind: "read" | "write", call: PdOperationCall): Promise<PdHotRegion[]> {
+    const answer = await this.send("GET", `/pd/api/v1/hotspot/regions/${kind}`, call) as HotJson;
+    return Object.values(answer.as_leader ?? {})
+      .flatMap(({ statistics }) => statistics ?? [])
+      .map((seen) => ({
+        regionId: BigInt(seen.region_id),
+        storeId: BigInt(seen.store_id),
+        bytesPerSecond: seen.flow_bytes,
+        keysPerSecond: seen.flow_keys,
+        queriesPerSecond: seen.flow_query,
+      }))
+      .sort((a, b) => b.bytesPerSecond - a.bytesPerSecond);
+  }
+
+  async operate(operator: Readonly<Record<string, string | bigint>>, call: PdOperationCall): Promise<void> {
+    await this.send("POST", "/pd/api/v1/operators", call, operator);
+  }
+
+  async rules(call: PdOperationCall): Promise<PdPlacementRule[]> {
+    const rules = await this.send("GET", "/pd/api/v1/config/rules", call) as RuleJson[] | null;
+    return (rules ?? []).flatMap((rule) => {
+      const range = this.#readRange(rule, `placement rule "${rule.group_id}/${rule.id}"`);
+      return range === undefined ? [] : {
+        group: rule.group_id,
+        id: rule.id,
+        index: rule.index ?? 0,
+        override: rule.override ?? false,
+        range,
+        role: rule.role,
+        count: rule.count,
+        constraints: rule.label_constraints ?? [],
+        locationLabels: rule.location_labels ?? [],
+      };
+    });
+  }
+
+  async setRule(rule: PdPlacementRuleInput, call: PdOperationCall): Promise<void> {
+    checkNames("the placement rule", rule, RULE_NAMES);
+    const { group, id, index, override, range, role, count, constraints, locationLabels } = rule;
+    for (const constraint of constraints ?? []) {
+      checkNames("a label constraint", constraint, CONSTRAINT_NAMES);
+    }
+    const [bounds] = await this.#writeRanges([range], call);
+    await this.send("POST", "/pd/api/v1/config/rule", call, {
+      group_id: group,
+      id,
+      index,
+      override,
+      ...bounds,
+      role,
+      count,
+      label_constraints: constraints,
+      location_labels: locationLabels,
+    });
+  }
+
+  async deleteRule(group: string, id: string, call: PdOperationCall): Promise<void> {
+    // Not by its own address, in which PD finds no names with a slash.
+    await this.send("POST", "/pd/api/v1/config/rules/batch", call, [{ group_id: group, id, action: "del" }]);
+  }
+
+  async labels(call: PdOperationCall): Promise<PdLabelRule[]> {
+    const rules = await this.send("GET", LABEL_RULES, call) as LabelJson[] | null;
+    return (rules ?? []).flatMap(({ id, index, labels, data }) => {
+      const ranges = data.map((range) => this.#readRange(range, `region labels "${id}"`))
+        .filter((range) => range !== undefined);
+      const named = new Map(labels.map(({ key, value }) => [key, value]));
+      return ranges.length === 0 ? [] : { id, index, labels: named, ranges };
+    });
+  }
+
+  async setLabels(rule: PdLabelRuleInput, call: PdOperationCall): Promise<void> {
+    checkNames("the label rule", rule, LABEL_NAMES);
+    const { id, index = 0, labels, ranges } = rule;
+    const pairs = labels instanceof Map ? labels : Object.entries(labels);
+    await this.send("POST", "/pd/api/v1/config/region-label/rule", call, {
+      id,
+      index,
+      labels: Array.from(pairs, ([key, value]) => ({ key, value })),
+      rule_type: "key-range",
+      data: await this.#writeRanges(ranges, call),
+    });
+  }
+
+  /** Tells whether there were any. */
+  async deleteLabels(id: string, call: PdOperationCall): Promise<boolean> {
+    try {
+      await this.send("DELETE", `/pd/api/v1/config/region-label/rule/${encodeURIComponent(id)}`, call);
+      return true;
+    } catch (error) {
+      if (error instanceof PdHttpError && error.status === 404 && error.kind === "server") return false;
+      throw error;
+    }
+  }
+
+  async #writeRanges(ranges: readonly RangeInput[], call: PdOperationCall): Promise<RangeJson[]> {
+    const written = ranges.map((range) => {
+      const { start, end } = this.#keys.encodeRegionRange(toRange(range));
+      return { start_key: hex(start), end_key: hex(end) };
+    });
+    // PD splits regions at these bounds. A rule for the whole cluster has none.
+    if (written.some(({ start_key, end_key }) => start_key !== "" || end_key !== "")) {
+      await this.#checkMode?.(call);
+    }
+    return written;
+  }
+
+  /** Undefined for one that has no key of the codec's keyspace. */
+  #readRange({ start_key: start, end_key: end }: RangeJson, what: string): KeyRange | undefined {
+    try {
+      return this.#keys.decodeRegionRange({ start: parseHex(start), end: parseHex(end) });
+    } catch (cause) {
+      if (!TikvError.is(cause)) throw cause;
+      throw new TikvError("codec", `Cannot read the range of ${what}: ${cause.message}`, { cause });
+    }
+  }
+}
+
+interface RangeJson {
+  readonly start_key: string;
+  readonly end_key: string;
+}
+
+interface HotJson {
+  readonly as_leader?: Readonly<Record<string, { readonly statistics?: readonly HotPeerJson[] | null }>>;
+}
+
+interface HotPeerJson {
+  readonly region_id: number | bigint;
+  readonly store_id: number | bigint;
+  readonly flow_bytes: number;
+  readonly flow_keys: number;
+  readonly flow_query: number;
+}
+
+interface RuleJson extends RangeJson {
+  readonly group_id: string;
+  readonly id: string;
+  readonly index?: number;
+  readonly override?: boolean;
+  readonly role: PdPlacementRule["role"];
+  readonly count: number;
+  readonly label_constraints?: readonly PdLabelConstraint[] | null;
+  readonly location_labels?: readonly string[] | null;
+}
+
+interface LabelJson {
+  readonly id: string;
+  readonly index: number;
+  readonly labels: readonly { readonly key: string; readonly value: string }[];
+  readonly data: readonly RangeJson[];
+}
+
+const RULE_NAMES = namesOf<PdPlacementRuleInput>({
+  group: true,
+  id: true,
+  index: true,
+  override: true,
+  range: true,
+  role: true,
+  count: true,
+  constraints: true,
+  locationLabels: true,
+});
+const CONSTRAINT_NAMES = namesOf<PdLabelConstraint>({ key: true, op: true, values: true });
+const LABEL_NAMES = namesOf<PdLabelRuleInput>({ id: true, index: true, labels: true, ranges: true });
+const LABEL_RULES = "/pd/api/v1/config/region-label/rules";

@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { TikvError } from "../../errors.ts";
+import type { Membership } from "../connection/members.ts";
+import type { PdCall, PdLink } from "../connection/link.ts";
+
+/**
+ * Returns the members with the version of the leader. PD leaves it out of `GetMembers` and reports it only over
+ * HTTP (`server/api/member.go`). It stays empty if the HTTP API is unavailable.
+ */
+export async function withLeaderVersion(link: PdLink, { deadline }: PdCall): Promise<Membership> {
+  const { current } = link.members;
+  if (current.members.some(({ isLeader, version }) => isLeader && version !== "")) return current;
+  try {
+    const request = { method: "GET", target: "/pd/api/v1/version" };
+    const { version = "" } = await link.http(request, { deadline, isOnce: true }) as { version?: string };
+    return { ...current, members: current.members.map((one) => one.isLeader ? { ...one, version } : one) };
+  } catch (cause) {
+    if (deadline.isExpired() || !TikvError.is(cause) || cause.kind === "closed") throw cause;
+    link.observe({ type: "warning", message: "Failed to read the version of PD from its HTTP API", cause });
+    return current;
+  }
+}

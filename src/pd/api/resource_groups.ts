@@ -1,0 +1,323 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import * as compact from "../../../gen/compact.ts";
+import {
+  type Consumption,
+  type ConsumptionSchema,
+  GroupMode,
+  type KeyspaceIDValue,
+  type ResourceGroup,
+  type TokenBucket,
+  type TokenLimitSettings,
+} from "../../../gen/resource_manager_pb.ts";
+import { EMPTY } from "../../bytes/concat.ts";
+import { utf8Encode } from "../../bytes/utf8.ts";
+import { TikvError } from "../../errors.ts";
+import { GROUP_CONSUMPTION, MODERATED_BURST } from "../../rpc/capabilities.ts";
+import { isPdText } from "../errors.ts";
+import type { PdCall, PdLink, PdOperationCall } from "../connection/link.ts";
+import { acquireTokens } from "../resource_control/acquire_tokens.ts";
+import { CONTROLLER_KEY, unitVersionOf } from "../resource_control/request_units.ts";
+import { withLeaderVersion } from "./leader_version.ts";
+import { assertPdSupports } from "../connection/rpc_versions.ts";
+import type { ServiceNodes } from "../microservices/service_nodes.ts";
+import type { StorageCalls } from "./storage_calls.ts";
+import type { PdCore } from "../service.ts";
+
+/**
+ * Burst capacity in request units. `"moderated"` allows an extra 10,000 per second, and requires PD 9;
+ * `"unlimited"` has no limit.
+ */
+export type PdBurst = number | "moderated" | "unlimited";
+
+/** A resource group: a quota shared by all requests that name it. */
+export interface PdResourceGroup {
+  /** Unique in the keyspace; before PD 9, in the cluster. */
+  readonly name: string;
+  /** Fill rate in request units per second. */
+  readonly unitsPerSecond: number;
+  /** Burst capacity. */
+  readonly burst: PdBurst;
+  /** From 0 to 16; when a store is busy, it serves the higher ones first. */
+  readonly priority: number;
+  /** Request types that stores treat as low-priority background work. */
+  readonly backgroundJobs: readonly string[];
+  /** Consumption so far, if requested. */
+  readonly consumption?: PdConsumption | undefined;
+}
+
+/** The consumption that a resource group's clients have reported to PD. */
+export interface PdConsumption {
+  /** Request units of reads. */
+  readonly readUnits: number;
+  /** Request units of writes. */
+  readonly writeUnits: number;
+  /** Bytes that stores have read. */
+  readonly readBytes: number;
+  /** Bytes that were written. */
+  readonly writeBytes: number;
+  /** CPU time of stores and their clients. */
+  readonly cpuMs: number;
+  /** Requests that read. */
+  readonly reads: number;
+  /** Requests that wrote. */
+  readonly writes: number;
+  /** Bytes that went between zones; only clients with a `zone` count them. */
+  readonly otherZoneBytes: number;
+  /** Total in version 2 units, where stores report them. */
+  readonly version2Units: number;
+}
+
+/** The settings of a resource group. */
+export interface PdResourceGroupSettings {
+  /** Fill rate in request units per second, at least 1. */
+  readonly unitsPerSecond: number;
+  /**
+   * Burst capacity.
+   *
+   * @default {unitsPerSecond} what it gets in one second
+   */
+  readonly burst?: PdBurst | undefined;
+  /**
+   * From 0 to 16; when a store is busy, it serves the higher ones first.
+   *
+   * @default {8} as the group `"default"` has it
+   */
+  readonly priority?: number | undefined;
+  /**
+   * Request types, by the last part of `requestSource`, that stores treat as low-priority background work.
+   *
+   * @default {[]}
+   */
+  readonly backgroundJobs?: readonly string[] | undefined;
+}
+
+/** Returns the resource group calls of a PD client. */
+export function groupCallsOf({ link, storage, resourceManagers: managers }: PdCore): ResourceGroupCalls {
+  return new ResourceGroupCalls(link, { storage, managers });
+}
+
+/** The resource groups of a keyspace, one step each. */
+export class ResourceGroupCalls {
+  readonly #link: PdLink;
+  readonly #storage: StorageCalls;
+  readonly #managers: ServiceNodes;
+
+  constructor(
+    link: PdLink,
+    { storage, managers }: { readonly storage: StorageCalls; readonly managers: ServiceNodes },
+  ) {
+    this.#link = link;
+    this.#storage = storage;
+    this.#managers = managers;
+  }
+
+  /** All groups, by name. */
+  async list(scope: GroupScope, call: PdOperationCall): Promise<PdResourceGroup[]> {
+    const { withRuStats = false } = scope;
+    if (withRuStats) assertPdSupports(await withLeaderVersion(this.#link, call), GROUP_CONSUMPTION);
+    const request = { keyspaceId: keyspaceOf(scope), withRuStats };
+    const { groups } = await this.#link.call(compact.ResourceManager_ListResourceGroups, request, call);
+    return groups.map((group) => readGroup(group, withRuStats));
+  }
+
+  /** One group; undefined when there is none. */
+  async get(name: string, scope: GroupScope, call: PdOperationCall): Promise<PdResourceGroup | undefined> {
+    const group = await this.#load(name, scope, call);
+    return group === undefined ? undefined : readGroup(group, scope.withRuStats === true);
+  }
+
+  /** Makes a group; a `misuse` error when there is one. */
+  async add(
+    name: string,
+    { settings, scope }: { readonly settings: PdResourceGroupSettings; readonly scope: GroupScope },
+    call: PdOperationCall,
+  ): Promise<void> {
+    if (settings.burst === "moderated") {
+      assertPdSupports(await withLeaderVersion(this.#link, call), MODERATED_BURST);
+    }
+    // PD would put it in the place of the one that is there, with all that this one has used.
+    if (await this.#load(name, scope, call) !== undefined) {
+      throw new TikvError("misuse", `Cannot add resource group "${name}": it exists`);
+    }
+    const group = create(compact.resource_manager_ResourceGroup, {
+      name,
+      mode: GroupMode.RUMode,
+      priority: DEFAULT_PRIORITY,
+      keyspaceId: keyspaceOf(scope),
+    });
+    applySettings(group, settings);
+    await this.#link.call(compact.ResourceManager_AddResourceGroup, { group }, { ...call, isWrite: true });
+  }
+
+  /** Changes the settings that are named; a `misuse` error when there is no such group. */
+  async change(
+    name: string,
+    { settings, scope }: { readonly settings: Partial<PdResourceGroupSettings>; readonly scope: GroupScope },
+    call: PdOperationCall,
+  ): Promise<void> {
+    if (settings.burst === "moderated") {
+      assertPdSupports(await withLeaderVersion(this.#link, call), MODERATED_BURST);
+    }
+    const group = await this.#load(name, scope, call);
+    if (group === undefined) {
+      throw new TikvError("misuse", `Resource group "${name}" does not exist`);
+    }
+    // PD replaces all settings, so those that have no name here go back as they came.
+    applySettings(group, settings);
+    group.keyspaceId = create(compact.resource_manager_KeyspaceIDValue, keyspaceOf(scope));
+    group.RUStats = undefined;
+    // These would be added to what the group has (`GroupTokenBucket.patch()` of PD).
+    bucketOf(group).bucket.tokens = 0;
+    await this.#link.call(compact.ResourceManager_ModifyResourceGroup, { group }, { ...call, isWrite: true });
+  }
+
+  /** Tells whether there was one. */
+  async delete(name: string, scope: GroupScope, call: PdOperationCall): Promise<boolean> {
+    const request = { resourceGroupName: name, keyspaceId: keyspaceOf(scope) };
+    // PD 8 deletes what is not there without a word.
+    if (await this.#load(name, scope, call) === undefined) return false;
+    try {
+      await this.#link.call(compact.ResourceManager_DeleteResourceGroup, request, { ...call, isWrite: true });
+      return true;
+    } catch (error) {
+      if (!isPdText(error, "resource-group-not-found")) throw error;
+      // An attempt whose answer was lost has deleted it.
+      return call.operation.isUndetermined;
+    }
+  }
+
+  /** Adds to what a group has used; a `misuse` error when there is no such group. */
+  async report(
+    name: string,
+    { used, scope }: { readonly used: Partial<PdConsumption>; readonly scope: GroupScope },
+    call: PdOperationCall,
+  ): Promise<void> {
+    const responses = await acquireTokens({ link: this.#link, managers: this.#managers }, {
+      requests: [{
+        resourceGroupName: name,
+        keyspaceId: keyspaceOf(scope),
+        // It wants no units for it.
+        request: { case: "ruItems", value: { requestRU: [] } },
+        consumptionSinceLastRequest: writeConsumption(used),
+      }],
+      targetRequestPeriodMs: BigInt(PERIOD_MS),
+      clientUniqueId: 0n,
+    }, call.deadline);
+    // PD has no word for a group that it does not know: it leaves it out.
+    if (responses.length > 0) return;
+    throw new TikvError("misuse", `Resource group "${name}" does not exist`);
+  }
+
+  /** The version of request units that PD adds up for a keyspace. */
+  async unitVersion({ keyspaceId }: GroupScope, call: PdOperationCall): Promise<number> {
+    const config = await this.controllerConfig(call);
+    return unitVersionOf(config === undefined ? undefined : JSON.parse(config), keyspaceId);
+  }
+
+  /** What holds for all groups, as PD's storage has it: JSON, if there is any. */
+  async controllerConfig(call: PdCall): Promise<string | undefined> {
+    const range = { key: utf8Encode(CONTROLLER_KEY), rangeEnd: EMPTY };
+    const { entries: [entry] } = await this.#storage.load(range, { limit: 0, revision: 0n }, call);
+    return entry && new TextDecoder().decode(entry.value);
+  }
+
+  async #load(
+    name: string,
+    scope: GroupScope,
+    call: PdOperationCall,
+  ): Promise<ResourceGroup | undefined> {
+    const { withRuStats = false } = scope;
+    if (withRuStats) assertPdSupports(await withLeaderVersion(this.#link, call), GROUP_CONSUMPTION);
+    const request = { resourceGroupName: name, keyspaceId: keyspaceOf(scope), withRuStats };
+    try {
+      const { group } = await this.#link.call(compact.ResourceManager_GetResourceGroup, request, call);
+      return group;
+    } catch (error) {
+      if (isPdText(error, "resource-group-not-found")) return undefined;
+      throw error;
+    }
+  }
+}
+
+/** Whose groups are meant, and what is to be told of them. */
+export interface GroupScope {
+  readonly keyspaceId: number;
+  readonly withRuStats?: boolean | undefined;
+}
+
+function keyspaceOf({ keyspaceId }: GroupScope): { readonly keyspace: KeyspaceIDValue["keyspace"] } {
+  return { keyspace: { case: "value", value: keyspaceId } };
+}
+
+function readGroup(group: ResourceGroup, withConsumption: boolean): PdResourceGroup {
+  const settings = group.rUSettings?.rU?.settings;
+  const burst = Number(settings?.burstLimit ?? 0n);
+  return {
+    name: group.name,
+    unitsPerSecond: Number(settings?.fillRate ?? 0n),
+    burst: burst === MODERATED ? "moderated" : burst < 0 ? "unlimited" : burst,
+    priority: group.priority,
+    backgroundJobs: group.backgroundSettings?.jobTypes ?? [],
+    ...(withConsumption ? { consumption: readConsumption(group.RUStats) } : {}),
+  };
+}
+
+function readConsumption(seen: Consumption | undefined): PdConsumption {
+  return {
+    readUnits: seen?.rRU ?? 0,
+    writeUnits: seen?.wRU ?? 0,
+    readBytes: seen?.readBytes ?? 0,
+    writeBytes: seen?.writeBytes ?? 0,
+    cpuMs: seen?.totalCpuTimeMs ?? 0,
+    reads: seen?.kvReadRpcCount ?? 0,
+    writes: seen?.kvWriteRpcCount ?? 0,
+    otherZoneBytes: Number((seen?.readCrossAzTrafficBytes ?? 0n) + (seen?.writeCrossAzTrafficBytes ?? 0n)),
+    version2Units: (seen?.tikvRUV2 ?? 0) + (seen?.tidbRUV2 ?? 0) + (seen?.tiflashRUV2 ?? 0),
+  };
+}
+
+function writeConsumption(used: Partial<PdConsumption>): MessageInitShape<typeof ConsumptionSchema> {
+  const { readUnits, writeUnits, readBytes, writeBytes, cpuMs, reads, writes } = used;
+  return {
+    ...{ rRU: readUnits ?? 0, wRU: writeUnits ?? 0, readBytes: readBytes ?? 0, writeBytes: writeBytes ?? 0 },
+    ...{ totalCpuTimeMs: cpuMs ?? 0, kvReadRpcCount: reads ?? 0, kvWriteRpcCount: writes ?? 0 },
+    readCrossAzTrafficBytes: BigInt(Math.round(used.otherZoneBytes ?? 0)),
+    tikvRUV2: used.version2Units ?? 0,
+  };
+}
+
+/** Sets what is named, and leaves the rest as it is. */
+function applySettings(group: ResourceGroup, settings: Partial<PdResourceGroupSettings>): void {
+  const { unitsPerSecond, burst, priority, backgroundJobs } = settings;
+  const { limits } = bucketOf(group);
+  // Savings of one second stay those of one second.
+  const isOneSecond = limits.burstLimit === limits.fillRate;
+  if (unitsPerSecond !== undefined) limits.fillRate = BigInt(unitsPerSecond);
+  if (burst !== undefined) limits.burstLimit = BigInt(BURSTS[burst] ?? burst);
+  else if (isOneSecond) limits.burstLimit = limits.fillRate;
+  if (priority !== undefined) group.priority = priority;
+  if (backgroundJobs !== undefined) {
+    group.backgroundSettings ??= create(compact.resource_manager_BackgroundSettings);
+    group.backgroundSettings.jobTypes = [...backgroundJobs];
+  }
+}
+
+/** Where a group has its request units, made when it is not there. */
+function bucketOf(
+  group: ResourceGroup,
+): { readonly bucket: TokenBucket; readonly limits: TokenLimitSettings } {
+  group.rUSettings ??= create(compact.resource_manager_GroupRequestUnitSettings);
+  const bucket = group.rUSettings.rU ??= create(compact.resource_manager_TokenBucket);
+  const limits = bucket.settings ??= create(compact.resource_manager_TokenLimitSettings);
+  return { bucket, limits };
+}
+
+/** As clients report by themselves. */
+const PERIOD_MS = 5_000;
+/** `getBurstableMode()` in PD's `pkg/mcs/resourcemanager/server/token_buckets.go`. */
+const MODERATED = -2;
+const BURSTS: Readonly<Record<string, number>> = { unlimited: -1, moderated: MODERATED };
+/** `middlePriority` in PD's `keyspace_manager.go`. */
+const DEFAULT_PRIORITY = 8;

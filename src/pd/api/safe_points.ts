@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import * as compact from "../../../gen/compact.ts";
+import type { Timestamp } from "../../types.ts";
+import { loadSafePoints } from "../announced_safe_point.ts";
+import { SHARED_SCOPE } from "./gc.ts";
+import { isUnimplemented } from "../errors.ts";
+import type { PdCall, PdLink } from "../connection/link.ts";
+
+/** What must not be read any more. */
+export interface SnapshotBound {
+  /** Snapshots before it must not be read. */
+  readonly ts: Timestamp;
+  /** PD does not enforce an announcement, so the stores may start to collect without one. */
+  readonly isCollecting: boolean;
+}
+
+/** Reads the safe point that limits snapshots. */
+export class SnapshotBounds {
+  readonly #link: PdLink;
+  /** PD is not asked for GC states before this time. It may be upgraded while the client runs. */
+  #probeAt = -Infinity;
+
+  constructor(link: PdLink) {
+    this.#link = link;
+  }
+
+  /** The timestamp before which snapshots of a keyspace must not be read. */
+  async txnSafePoint(keyspaceId: number, call: PdCall): Promise<SnapshotBound> {
+    const { header, environment: { clock } } = this.#link;
+    if (clock.now() >= this.#probeAt) {
+      try {
+        const keyspaceScope = { keyspace: { case: "keyspaceId", value: keyspaceId } } as const;
+        const request = { header, keyspaceScope, excludeGcBarriers: true };
+        const { gcState } = await this.#link.call(compact.PD_GetGCState, request, call);
+        const own = { ts: (gcState?.txnSafePoint ?? 0n) as Timestamp, isCollecting: false };
+        if (!gcState?.isKeyspaceLevelGc || keyspaceId === SHARED_SCOPE.keyspaceId) return own;
+        // TiKV applies the shared safe point to every keyspace.
+        const shared = await this.txnSafePoint(SHARED_SCOPE.keyspaceId, call);
+        return shared.ts > own.ts ? shared : own;
+      } catch (error) {
+        if (!isUnimplemented(error)) throw error;
+        this.#probeAt = clock.now() + PROBE_MS;
+      }
+    }
+    return { ts: (await loadSafePoints(this.#link, call)).txnSafePoint, isCollecting: true };
+  }
+}
+
+const PROBE_MS = 60_000;

@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+// Service safe points, which are the GC barriers of a PD before 9 (`pkg/gc/safepoint.go` of PD 8.5). PD ignores an
+// update below the minimum of all services, so that minimum never decreases. A collector takes part as the
+// service `gc_worker`, and may collect up to the minimum.
+
+import * as compact from "../../../gen/compact.ts";
+import { utf8Encode } from "../../bytes/utf8.ts";
+import { TikvError } from "../../errors.ts";
+import type { Timestamp } from "../../types.ts";
+import { actionOf, PdHttpError } from "../errors.ts";
+import type { PdCall, PdLink } from "../connection/link.ts";
+
+/** A service safe point, with the fields of a PD 9 barrier. */
+export interface ServiceSafePoint {
+  readonly barrierId: string;
+  readonly barrierTs: bigint;
+  readonly ttlSeconds: bigint;
+}
+
+/** Sets a service safe point and returns the minimum. If that is later, PD has ignored the update. */
+export async function setServiceSafePoint(
+  link: PdLink,
+  point: ServiceSafePoint,
+  call: PdCall,
+): Promise<Timestamp> {
+  return (await update(link, { ...point, barrierId: escape(point.barrierId) }, call)).ts;
+}
+
+/** Deletes a service safe point, if it exists. */
+export async function deleteServiceSafePoint(link: PdLink, name: string, call: PdCall): Promise<void> {
+  const remove = (barrierId: string): Promise<unknown> =>
+    update(link, { barrierId, barrierTs: 0n, ttlSeconds: 0n }, call);
+  const id = escape(name);
+  await remove(id);
+  // Another program may have stored the name unescaped. If PD lists it, its path is safe to delete.
+  if (id !== name && (await list(link, call)).some(({ service_id }) => service_id === name)) {
+    await remove(name);
+  }
+}
+
+/** Lists the service safe points other than the collector's, including expired ones. */
+export async function listServiceSafePoints(link: PdLink, call: PdCall): Promise<ServiceSafePoint[]> {
+  const points = (await list(link, call)).filter(({ service_id }) => service_id !== GC_WORKER);
+  let now: bigint | undefined;
+  const listed: ServiceSafePoint[] = [];
+  for (const { service_id, safe_point, expired_at } of points) {
+    let ttlSeconds = BigInt(expired_at);
+    if (ttlSeconds < FOREVER_SECONDS) {
+      now ??= await nowSeconds(link, call);
+      ttlSeconds = ttlSeconds > now ? ttlSeconds - now : 0n;
+    }
+    listed.push({ barrierId: unescape(service_id), barrierTs: BigInt(safe_point), ttlSeconds });
+  }
+  return listed;
+}
+
+/** Obtains the right to collect up to the target, or up to the service that blocks it. */
+export async function grantSafePoint(
+  link: PdLink,
+  target: Timestamp,
+  call: PdCall,
+): Promise<{ readonly ts: Timestamp; readonly blocker: string | undefined }> {
+  const moveWorker = (barrierTs: bigint): ReturnType<typeof update> =>
+    update(link, { barrierId: GC_WORKER, barrierTs, ttlSeconds: FOREVER_SECONDS }, call);
+  let blocker: string | undefined;
+  // Left at a blocked target, `gc_worker` would become the minimum when the blocker goes, and PD would reject
+  // barriers for history that still exists. So it is moved back, until it equals the minimum.
+  for (let ts = target;;) {
+    const minimum = await moveWorker(ts);
+    // A minimum beyond the target is another collector's, which may have been blocked there.
+    if (minimum.ts >= target) return { ts: target, blocker: undefined };
+    if (minimum.id !== GC_WORKER) blocker = unescape(minimum.id);
+    if (minimum.ts === ts) return { ts, blocker };
+    ts = minimum.ts;
+  }
+}
+
+async function update(
+  link: PdLink,
+  { barrierId, barrierTs, ttlSeconds }: ServiceSafePoint,
+  call: PdCall,
+): Promise<{ readonly id: string; readonly ts: Timestamp }> {
+  const request = {
+    header: link.header,
+    serviceId: utf8Encode(barrierId),
+    TTL: ttlSeconds,
+    safePoint: barrierTs,
+  };
+  const response = await link.call(compact.PD_UpdateServiceGCSafePoint, request, { ...call, isWrite: true });
+  return { id: new TextDecoder().decode(response.serviceId), ts: response.minSafePoint as Timestamp };
+}
+
+interface ServiceJson {
+  readonly service_id: string;
+  readonly safe_point: number | bigint;
+  readonly expired_at: number | bigint;
+}
+
+/** Only the HTTP API lists them, and a custom transport or a proxy may not offer it. */
+async function list(link: PdLink, call: PdCall): Promise<readonly ServiceJson[]> {
+  try {
+    const response = await link.http({ method: "GET", target: "/pd/api/v1/gc/safepoint" }, call);
+    return (response as { service_gc_safe_points?: ServiceJson[] | null }).service_gc_safe_points ?? [];
+  } catch (cause) {
+    const isUnavailable = cause instanceof PdHttpError
+      ? cause.status < 500 && actionOf(cause) === "fail"
+      : TikvError.is(cause) && cause.kind === "unsupported";
+    if (!isUnavailable) throw cause;
+    const message = "Cannot list GC barriers: before version 9, this needs the HTTP API of PD";
+    link.observe({ type: "warning", message, cause });
+    return [];
+  }
+}
+
+/** PD expires service safe points by its TSO, which can differ from the local clock. */
+async function nowSeconds(link: PdLink, call: PdCall): Promise<bigint> {
+  const { timestamp } = await link.call(compact.PD_GetMinTS, { header: link.header }, call);
+  return (timestamp?.physical ?? 0n) / 1000n;
+}
+
+/**
+ * PD joins the ID to an etcd path and cleans the result (`GCSafePointServicePath`): "a/" would be "a", and ".."
+ * the key of the GC safe point. Names that cleaning leaves alone are not escaped, so other programs find them.
+ */
+function escape(name: string): string {
+  const isClean = name.split("/").every((segment) => !["", ".", ".."].includes(segment));
+  if (isClean && !name.startsWith(ESCAPED)) return name;
+  return ESCAPED + name.replaceAll("%", "%25").replaceAll("/", "%2F");
+}
+
+function unescape(id: string): string {
+  return id.startsWith(ESCAPED) ? id.slice(ESCAPED.length).replaceAll("%2F", "/").replaceAll("%25", "%") : id;
+}
+
+/** The collector's service ID; no barrier may have it. */
+export const GC_WORKER = "gc_worker";
+/** The TTL, and the expiry time, of what never expires. */
+export const FOREVER_SECONDS = 0x7fff_ffff_ffff_ffffn;
+const ESCAPED = "tikv-client-escaped:";

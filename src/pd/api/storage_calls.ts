@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import * as compact from "../../../gen/compact.ts";
+import { EMPTY } from "../../bytes/concat.ts";
+import { type RangeInput, toRange } from "../../bytes/key_range.ts";
+import { copyTree, toOwnBytes } from "../../bytes/ownership.ts";
+import { type KeyInput } from "../../bytes/utf8.ts";
+import { TikvError } from "../../errors.ts";
+import type { Entry } from "../../types.ts";
+import { isPdText, PdCompactedError } from "../errors.ts";
+import type { PdCall, PdLink, PdOperationCall } from "../connection/link.ts";
+
+/** Entries of PD's storage at one revision. */
+export interface PdStorageEntries {
+  /** In order of their keys. */
+  readonly entries: readonly Entry[];
+  /** There are more in the range than `limit`. */
+  readonly hasMore: boolean;
+  /** The current revision. Watch from it to miss no changes. */
+  readonly revision: bigint;
+}
+
+/** The result of a write. */
+export interface PdStorageWrite {
+  /** The revision of the write, or the current one if there was nothing to delete. */
+  readonly revision: bigint;
+  /** The previous value, if there was one and `withPrevious` is set. */
+  readonly previous?: Uint8Array | undefined;
+}
+
+/** A key that has changed. */
+export interface PdStorageChange {
+  /** The key. */
+  readonly key: Uint8Array;
+  /** The new value; undefined for a delete. */
+  readonly value: Uint8Array | undefined;
+  /** The previous value, if there was one and `withPrevious` is set. */
+  readonly previous?: Uint8Array | undefined;
+}
+
+/** The changes of one revision. */
+export interface PdStorageRevision {
+  /** The revision, which increases monotonically. */
+  readonly revision: bigint;
+  /** Those in the range that is watched. */
+  readonly changes: readonly PdStorageChange[];
+}
+
+/** A range in the words of etcd, which PD passes on: no end is one key, an end of one zero byte is none. */
+export interface StorageRange {
+  readonly key: Uint8Array;
+  readonly rangeEnd: Uint8Array;
+}
+
+/** The storage of PD, one call each. */
+export class StorageCalls {
+  readonly #link: PdLink;
+
+  constructor(link: PdLink) {
+    this.#link = link;
+  }
+
+  /** The entries of a range; a limit of 0 is none, and revision 0 is the last one. */
+  async load(
+    range: StorageRange,
+    { limit, revision }: { readonly limit: number; readonly revision: bigint },
+    call: PdCall,
+  ): Promise<PdStorageEntries> {
+    const request = { header: this.#header(), ...range, limit: BigInt(limit), revision };
+    try {
+      const reply = await this.#link.call(compact.MetaStorage_Get, request, call);
+      return {
+        entries: reply.kvs.map(({ key, value }) => copyTree({ key, value })),
+        hasMore: reply.more,
+        revision: reply.header?.revision ?? 0n,
+      };
+    } catch (error) {
+      if (!isPdText(error, "storage-compacted")) throw error;
+      const message = `PD has compacted revision ${revision}`;
+      throw new PdCompactedError(message, undefined, error);
+    }
+  }
+
+  /** The last revision. */
+  async revision(call: PdCall): Promise<bigint> {
+    return (await this.load({ key: FIRST, rangeEnd: EMPTY }, { limit: 1, revision: 0n }, call)).revision;
+  }
+
+  async put(
+    key: Uint8Array,
+    write: { readonly value: Uint8Array; readonly leaseId: bigint; readonly withPrevious: boolean },
+    call: PdOperationCall,
+  ): Promise<PdStorageWrite> {
+    const { value, leaseId: lease, withPrevious: prevKv } = write;
+    const request = { header: this.#header(), key, value, lease, prevKv };
+    const reply = await this.#link.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
+    return writeOf(reply.header?.revision, prevKv ? [reply.prevKv] : undefined, call);
+  }
+
+  async delete(key: Uint8Array, withPrevious: boolean, call: PdOperationCall): Promise<PdStorageWrite> {
+    const request = { header: this.#header(), key, prevKv: withPrevious };
+    const reply = await this.#link.call(compact.MetaStorage_Delete, request, { ...call, isWrite: true });
+    return writeOf(reply.header?.revision, withPrevious ? reply.prevKvs : undefined, call);
+  }
+
+  #header(): { readonly clusterId: bigint; readonly source: string } {
+    const { clusterId, callerId } = this.#link.header;
+    return { clusterId, source: callerId };
+  }
+}
+
+function writeOf(
+  revision: bigint = 0n,
+  previous: readonly ({ readonly value: Uint8Array } | undefined)[] | undefined,
+  { operation }: PdOperationCall,
+): PdStorageWrite {
+  if (previous === undefined) return { revision };
+  if (operation.isUndetermined) {
+    // The write is there, but what it was to tell is lost: the answer shows perhaps what it wrote itself.
+    throw new TikvError("connection", "Previous value is unknown: PD's first response was lost");
+  }
+  return { revision, previous: copyTree(previous[0]?.value) };
+}
+
+/** A key; an empty one is a `RangeError`, as etcd has none. */
+export function storageKey(input: KeyInput): Uint8Array {
+  const key = toOwnBytes(input);
+  if (key.length > 0) return key;
+  throw new RangeError("Cannot use an empty key in the storage of PD: expected at least one byte");
+}
+
+/** A range as callers write it. */
+export function storageRange(input: RangeInput): StorageRange {
+  const { start, end } = toRange(input);
+  return { key: start.length === 0 ? FIRST : start, rangeEnd: end.length === 0 ? FIRST : end };
+}
+
+const FIRST = new Uint8Array(1);

@@ -1,0 +1,634 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { Deadline } from "../async/time/deadline.ts";
+import { Running } from "../async/operation/in_flight_calls.ts";
+import type { Operation } from "../async/operation/operation.ts";
+import { compareBytes } from "../bytes/compare.ts";
+import { EMPTY } from "../bytes/concat.ts";
+import { intersect, type KeyRange, mergeRanges, type RangeInput, toRange } from "../bytes/key_range.ts";
+import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
+import { type KeyInput, nameOf } from "../bytes/utf8.ts";
+import { type ApiKeyCodec, v1Codec } from "../codec/keyspace.ts";
+import { TikvError } from "../errors.ts";
+import { checkOneOf } from "../config/checks.ts";
+import * as schema from "../config/schema.ts";
+import { openTransport } from "../rpc/http2/settings_transport.ts";
+import { createHttp2Transport } from "../rpc/http2/transport.ts";
+import type { ClusterTime } from "../rpc/store/timestamps.ts";
+import type { CallOptions, RegionId, StoreId, Timestamp } from "../types.ts";
+import { ClusterState } from "./api/cluster_state.ts";
+import { PdConfig } from "./config.ts";
+import { PdGc } from "./gc.ts";
+import { GcCalls, type GcSteps, gcStepsOf } from "./api/gc.ts";
+import { HttpCalls, type PdHotRegion } from "./api/http.ts";
+import { assertRawCluster, hasTransactionalKeys, type KeyModeCheck } from "./metadata/key_mode.ts";
+import { KeyspaceCalls } from "./api/keyspaces.ts";
+import { PdKeyspaces } from "./keyspaces.ts";
+import { PdLabels } from "./labels.ts";
+import type { PdMember } from "./connection/members.ts";
+import {
+  type PdMeta,
+  type PdOperator,
+  type PdScatter,
+  type PdScatterOptions,
+  type PdSplit,
+} from "./metadata/meta.ts";
+import { checkUpdate, type PdDynamicOptions, type PdOptions, resolvePdSettings } from "./options.ts";
+import { openPdCore, type PdCore } from "./service.ts";
+import { parsePdAddresses } from "./connection/address.ts";
+import type { PdRun } from "./connection/link.ts";
+import { runnerOf } from "./runner.ts";
+import { PdService } from "./pd_service.ts";
+import { PdPlacement } from "./placement.ts";
+import type { PdRegion, PdStore } from "./metadata/region.ts";
+import { budgetsOf, type ResourceBudgets } from "./resource_control/resource_budgets.ts";
+import { groupCallsOf } from "./api/resource_groups.ts";
+import { PdResourceGroups } from "./resource_groups.ts";
+import { askClusterInfo, type PdClusterInfo } from "./services/cluster_info.ts";
+import type { SnapshotBound } from "./api/safe_points.ts";
+import { splitAndScatter, splitAtKeys, type StoreSplit } from "./metadata/split.ts";
+import { PdStorage } from "./api/storage.ts";
+import type { PdStorageRevision } from "./api/storage_calls.ts";
+import { type StorageWatch, watchStorage } from "./api/storage_watch.ts";
+
+/** Options of {@linkcode Pd.region}. */
+export interface PdRegionOptions extends CallOptions {
+  /**
+   * Queries only these PD members, in order, until one responds. A follower may be stale. Addresses are as
+   * for {@linkcode Pd.connect}.
+   *
+   * @default the leader
+   */
+  readonly members?: string | readonly string[] | undefined;
+  /**
+   * Includes `buckets`, if the stores report any.
+   *
+   * @default {false}
+   */
+  readonly withBuckets?: boolean | undefined;
+}
+
+/** Options of {@linkcode Pd.regions}. */
+export interface PdRegionsOptions extends CallOptions {
+  /**
+   * Regions per request.
+   *
+   * @default {256} some 50 kB
+   */
+  readonly pageSize?: number | undefined;
+  /**
+   * Includes `buckets`, if the stores report any. Before PD 8.2, this costs one request per region.
+   *
+   * @default {false}
+   */
+  readonly withBuckets?: boolean | undefined;
+}
+
+/** Options of {@linkcode Pd.stores}. */
+export interface PdStoresOptions extends CallOptions {
+  /**
+   * Includes removed stores, whose `state` is `"tombstone"`, until PD purges their records.
+   *
+   * @default {false}
+   */
+  readonly includeRemoved?: boolean | undefined;
+}
+
+/** Options of {@linkcode Pd.splitRegions}. */
+export interface PdSplitOptions extends CallOptions {
+  /**
+   * Scatters the new regions across stores.
+   *
+   * @default {false}
+   */
+  readonly scatter?: boolean | undefined;
+  /** Name under which the leaders of scattered regions are spread. */
+  readonly group?: string | undefined;
+}
+
+/** Options of {@linkcode Pd.http}. */
+export interface PdHttpOptions extends CallOptions {
+  /** Sent as JSON; a bigint becomes a number with all of its digits. */
+  readonly body?: unknown;
+}
+
+/** What a whole client adds to its PD client. */
+interface PdHooks {
+  readonly checkMode?: KeyModeCheck | undefined;
+  readonly splitOnStores?: StoreSplit | undefined;
+}
+
+/** Wraps a service in the public API. */
+export let createPd: (service: PdService, hooks?: PdHooks) => Pd;
+
+/**
+ * A client for the Placement Driver (PD): timestamps, regions, stores and keyspaces.
+ *
+ * Calls go to the PD leader and are retried across failovers. `timeoutMs` limits the whole call, and the
+ * client's `pdTimeoutMs` one attempt.
+ *
+ * An aborted call rejects with the signal's reason. Other failures are a {@linkcode TikvError}: `timeout` or
+ * `connection` if no member responded, `unsupported` if PD is too old, `closed` after {@linkcode Pd.close}.
+ */
+export class Pd {
+  readonly #core: PdCore;
+  readonly #service: PdService;
+  readonly #hooks: PdHooks;
+  readonly #meta: PdMeta;
+  readonly #http: HttpCalls;
+  readonly #run: PdRun;
+  readonly #state: ClusterState;
+  /** The keyspaces of the cluster. */
+  readonly keyspaces: PdKeyspaces;
+  /** The global configuration, which components of a cluster share. */
+  readonly config: PdConfig;
+  /** GC safe points and barriers. */
+  readonly safePoints: PdGc;
+  /** Replica placement rules. */
+  readonly placement: PdPlacement;
+  /** Region label rules. */
+  readonly labels: PdLabels;
+  /** Resource groups: rate limits and priorities. */
+  readonly resourceGroups: PdResourceGroups;
+  /** PD's metadata store, for a few small shared values. */
+  readonly storage: PdStorage;
+
+  static {
+    createPd = (service, hooks) => new Pd(service, hooks);
+  }
+
+  private constructor(service: PdService, hooks: PdHooks = {}) {
+    const { core, keys } = service;
+    this.#service = service;
+    this.#hooks = hooks;
+    this.#core = core;
+    this.#meta = service.meta;
+    const run = this.#run = runnerOf(core);
+    this.keyspaces = new PdKeyspaces(new KeyspaceCalls(core.link), run);
+    const watch = this.#watch.bind(this);
+    this.#state = new ClusterState(core.link);
+    this.config = new PdConfig(this.#state, run, watch);
+    this.storage = new PdStorage(core.storage, run, watch);
+    this.safePoints = new PdGc(new GcCalls(core.link), run, keys.keyspaceId);
+    this.#http = new HttpCalls(core.link, keys, hooks.checkMode);
+    this.placement = new PdPlacement(this.#http, run);
+    this.labels = new PdLabels(this.#http, run);
+    this.resourceGroups = new PdResourceGroups(groupCallsOf(core), run, keys.keyspaceId);
+  }
+
+  /**
+   * Connects to one or more PD addresses: `http://host:port`, `https://host:port`, `host:port` or
+   * `tikv://host:port,host:port`. The default port is 2379.
+   *
+   * All addresses must belong to one cluster (`cluster-mismatch`). A starting cluster is awaited for
+   * `connectTimeoutMs`. A user name in an address is a `TypeError`: TiKV authenticates only by mTLS.
+   *
+   * @example Inspect a cluster with a standalone PD client
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { Pd } from "@tikv/client/pd";
+   *
+   * const pd = await Pd.connect("http://127.0.0.1:2379");
+   * const stores = await pd.stores();
+   * assert.ok(stores.every((store) => store.state === "up"));
+   * await pd.close();
+   * ```
+   */
+  static async connect(endpoints: string | readonly string[], options: PdOptions = {}): Promise<Pd> {
+    const settings = resolvePdSettings(options);
+    const parsed = parsePdAddresses(endpoints);
+    const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, options.signal);
+    const given = options.transport ?? createHttp2Transport;
+    const { transport, idleness, close } = await openTransport(settings, parsed.isTls === true, given);
+    const parts = { endpoints: parsed, settings, transport, running: new Running(idleness), onClose: close };
+    const core = await openPdCore(parts, deadline);
+    const service = new PdService(core, options.keys ?? v1Codec("raw"));
+    if (options.keys !== undefined) return new Pd(service);
+    return new Pd(service, { checkMode: (call) => assertRawCluster(core.link, service.meta, call) });
+  }
+
+  /** Identifies the cluster; the same for its whole life. */
+  get clusterId(): bigint {
+    return this.#service.clusterId;
+  }
+
+  /** Whether {@linkcode Pd.close} was called. */
+  get isClosed(): boolean {
+    return this.#core.link.scope.isClosed;
+  }
+
+  /** Returns a view with another key encoding. Closing one closes both. */
+  with(view: { readonly keys: ApiKeyCodec }): Pd {
+    return new Pd(new PdService(this.#core, VIEW.read("the view", view).keys));
+  }
+
+  /**
+   * Changes options while the client runs, for all its views and transactions. Options that are not given keep
+   * their values, and requests in flight finish as they began. If a value is invalid, nothing changes.
+   *
+   * @example Reduce load on the PD leader
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379");
+   * const before = await client.pd.timestamp();
+   * client.pd.updateOptions({ tsoBatchWaitMs: 2, timestampsThroughFollowers: true, allowFollowers: true });
+   * assert.ok(await client.pd.timestamp() > before);
+   * await client.close();
+   * ```
+   */
+  updateOptions(options: PdDynamicOptions): void {
+    const { link } = this.#core;
+    link.options = { ...link.options, ...checkUpdate(options) };
+  }
+
+  /**
+   * Whether a region, as a raw API V1 view returns it, holds transactional data; undefined if unknown.
+   *
+   * @internal
+   */
+  hasTransactionalKeys(region: PdRegion): Promise<boolean | undefined> {
+    const via = { link: this.#core.link, meta: this.#meta };
+    return this.#run("pd.hasTransactionalKeys", {}, (call) => hasTransactionalKeys(via, region, call));
+  }
+
+  /**
+   * Returns a TSO timestamp later than all this client has received and all commits completed before the
+   * call. Concurrent calls share one request.
+   *
+   * @example
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379");
+   * const first = await client.pd.timestamp();
+   * assert.ok(first < await client.pd.timestamp());
+   * await client.close();
+   * ```
+   */
+  timestamp(options: CallOptions = {}): Promise<Timestamp> {
+    return this.#run(
+      "pd.timestamp",
+      options,
+      ({ deadline, operation }) => this.#service.tso.timestamp(deadline, operation),
+    );
+  }
+
+  /** Returns the minimum timestamp across the cluster's TSO services. */
+  minTimestamp(options: CallOptions = {}): Promise<Timestamp> {
+    return this.#run(
+      "pd.minTimestamp",
+      options,
+      (call) => this.#state.minTimestamp(this.#service.tso, call),
+    );
+  }
+
+  /** Returns the timestamp set by an external coordinator, or 0. */
+  externalTimestamp(options: CallOptions = {}): Promise<Timestamp> {
+    return this.#run("pd.externalTimestamp", options, (call) => this.#state.externalTimestamp(call));
+  }
+
+  /** Sets the external timestamp. Lowering it, or setting a future one, is a `misuse` error. */
+  setExternalTimestamp(timestamp: Timestamp, options: CallOptions = {}): Promise<void> {
+    return this.#run("pd.setExternalTimestamp", options, (call) => {
+      checkId("timestamp", timestamp);
+      return this.#state.setExternalTimestamp(timestamp, call);
+    });
+  }
+
+  /** Lists the PD members, including the leader. */
+  members(options: CallOptions = {}): Promise<readonly PdMember[]> {
+    return this.#run("pd.members", options, async (call) => (await this.#core.link.askMembers(call)).members);
+  }
+
+  /** Returns how PD's services are deployed. */
+  clusterInfo(options: CallOptions = {}): Promise<PdClusterInfo> {
+    return this.#run("pd.clusterInfo", options, (call) => askClusterInfo(this.#core.link, call));
+  }
+
+  /** Looks up the region that contains the key; undefined if PD has no such region yet. */
+  region(key: KeyInput, options: PdRegionOptions = {}): Promise<PdRegion | undefined> {
+    return this.#run("pd.region", options, (call, { withBuckets }) => {
+      const members = options.members === undefined ? undefined : this.#addressesOf(options.members);
+      return this.#meta.regionByKey(toOwnBytes(key), { ...call, members, needBuckets: withBuckets });
+    }, REGION);
+  }
+
+  /** Looks up the region before the one that contains the key; undefined when there is none. */
+  previousRegion(key: KeyInput, options: CallOptions = {}): Promise<PdRegion | undefined> {
+    return this.#run(
+      "pd.previousRegion",
+      options,
+      (call) => this.#meta.previousRegion(toOwnBytes(key), call),
+    );
+  }
+
+  /** Looks up a region by ID; undefined if it does not exist or is outside this client's keyspace. */
+  regionById(id: RegionId, options: CallOptions = {}): Promise<PdRegion | undefined> {
+    return this.#run("pd.regionById", options, (call) => this.#meta.regionById(checkId("id", id), call));
+  }
+
+  /**
+   * Lists the regions that overlap a range or any of several, in key order. The ranges may be unsorted and
+   * overlap; from PD 8.2 on, one request covers many. During splits and merges there may be gaps or repeats.
+   * `timeoutMs` applies per page.
+   *
+   * @example
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379");
+   * const leaders = new Set<bigint>();
+   * for await (const region of client.pd.regions({})) {
+   *   if (region.leader !== undefined) leaders.add(region.leader.storeId);
+   * }
+   * assert.ok(leaders.size > 0);
+   * await client.close();
+   * ```
+   */
+  regions(
+    range: RangeInput | readonly RangeInput[],
+    options: PdRegionsOptions = {},
+  ): AsyncIterable<PdRegion> {
+    const { pageSize: limit, withBuckets: needBuckets, ...page } = REGIONS.ofCall(options);
+    return this.#pages(mergeRanges([range].flat().map((one) => toRange(one))), { limit, needBuckets }, page);
+  }
+
+  /** Looks up a store; undefined when it was removed or never existed. */
+  store(id: StoreId, options: CallOptions = {}): Promise<PdStore | undefined> {
+    return this.#run("pd.store", options, (call) => this.#meta.store(checkId("id", id), call));
+  }
+
+  /** Lists the stores. */
+  stores(options: PdStoresOptions = {}): Promise<PdStore[]> {
+    return this.#run(
+      "pd.stores",
+      options,
+      (call, { includeRemoved }) => this.#meta.stores({ ...call, includeRemoved }),
+      STORES,
+    );
+  }
+
+  /**
+   * Splits regions so that one starts at each key. Keys may be in any order, and existing boundaries count as
+   * finished. With `scatter`, PD then moves the new regions apart in the background.
+   *
+   * Raw and transactional boundaries are encoded differently, so this is a `misuse` error while the client's
+   * `mode` is unknown. PD skips regions that lack a replica: `client.pd` then splits them through their stores,
+   * and a standalone `Pd` returns a `finishedPercentage` below 100.
+   *
+   * @example
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
+   * await client.pd.split(["user/m"]);
+   * const region = await client.pd.region("user/m");
+   * assert.deepEqual(region?.start, new TextEncoder().encode("user/m"));
+   * await client.close();
+   * ```
+   */
+  splitRegions(keys: readonly KeyInput[], options: PdSplitOptions = {}): Promise<PdSplit> {
+    return this.#run("pd.split", options, async (call, { scatter, group }) => {
+      const bytes = keys.map((key) => toOwnBytes(key));
+      if (bytes.length === 0) return { finishedPercentage: 100, regionIds: [] };
+      const { checkMode, splitOnStores } = this.#hooks;
+      await checkMode?.(call);
+      const via = { meta: this.#meta, splitOnStores };
+      return await (scatter
+        ? splitAndScatter(via, bytes, { ...call, group })
+        : splitAtKeys(via, bytes, call));
+    }, SPLIT);
+  }
+
+  /** Scatters regions, so that their leaders are spread across stores. */
+  scatterRegions(ids: readonly RegionId[], options: PdScatterOptions = {}): Promise<PdScatter> {
+    return this.#run("pd.scatter", options, (call, { group, retryLimit, skipStoreLimit }) => {
+      for (const id of ids) checkId("id", id);
+      return this.#meta.scatterRegions(ids, { ...call, isWrite: true, group, retryLimit, skipStoreLimit });
+    }, SCATTER);
+  }
+
+  /** Returns PD's current or most recent operator on a region, if any. */
+  operator(regionId: RegionId, options: CallOptions = {}): Promise<PdOperator | undefined> {
+    return this.#run(
+      "pd.operator",
+      options,
+      (call) => this.#meta.operator(checkId("regionId", regionId), call),
+    );
+  }
+
+  /** Lists read or write hotspots by descending throughput. Stores report once a minute. */
+  hotRegions(kind: "read" | "write", options: CallOptions = {}): Promise<PdHotRegion[]> {
+    return this.#run("pd.hotRegions", options, (call) => {
+      checkOneOf("kind", kind, { read: true, write: true });
+      return this.#http.hotRegions(kind, call);
+    });
+  }
+
+  /**
+   * Merges a region into an adjacent one, which keeps its id. Resolves once PD has accepted the request;
+   * {@linkcode Pd.operator} reports progress.
+   *
+   * @example
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
+   * await client.pd.split(["user/m"]);
+   * const [left, right] = [await client.pd.previousRegion("user/m"), await client.pd.region("user/m")];
+   * assert.ok(left !== undefined && right !== undefined);
+   * await client.pd.mergeRegions(right.id, left.id);
+   * await client.close();
+   * ```
+   */
+  mergeRegions(source: RegionId, target: RegionId, options: CallOptions = {}): Promise<void> {
+    return this.#run("pd.mergeRegions", options, (call) =>
+      this.#http.operate({
+        name: "merge-region",
+        source_region_id: checkId("source", source),
+        target_region_id: checkId("target", target),
+      }, call));
+  }
+
+  /** Transfers a region's leadership to a store. Resolves once PD has accepted the request. */
+  moveLeader(regionId: RegionId, storeId: StoreId, options: CallOptions = {}): Promise<void> {
+    return this.#run("pd.moveLeader", options, (call) =>
+      this.#http.operate({
+        name: "transfer-leader",
+        region_id: checkId("regionId", regionId),
+        to_store_id: checkId("storeId", storeId),
+      }, call));
+  }
+
+  /**
+   * Sends a request to the PD leader's HTTP API and returns the JSON response. Unsafe integers become
+   * bigints.
+   *
+   * A rejection is a {@linkcode PdHttpError} with PD's status; its kind is `unsupported` for an unknown
+   * route.
+   *
+   * @param path with the query, both encoded
+   *
+   * @example
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379");
+   * const [store] = await client.pd.stores();
+   * await client.pd.http("POST", `/pd/api/v1/store/${store?.id}/label`, { body: { disk: "ssd" } });
+   * assert.equal((await client.pd.store(store?.id ?? 0n))?.labels.get("disk"), "ssd");
+   * await client.close();
+   * ```
+   */
+  http(method: string, path: string, options: PdHttpOptions = {}): Promise<unknown> {
+    return this.#run("pd.http", options, (call) => {
+      checkOneOf("method", method, HTTP_METHODS);
+      if (typeof path !== "string" || !PATH.test(path)) {
+        throw new TypeError(
+          `Cannot use ${nameOf(path)} as a path: expected an encoded one that begins with "/"`,
+        );
+      }
+      return this.#http.send(method, path, call, options.body);
+    }, HTTP);
+  }
+
+  /** Fails running calls with `closed` and releases streams and timers. Idempotent. */
+  close(): Promise<void> {
+    return this.#core.close();
+  }
+
+  /** As {@linkcode Pd.close}. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  // Aliases of `PdService` members that were released on this class. The client itself does not use them.
+
+  /** @internal */
+  meta(keys: ApiKeyCodec = this.#service.keys): PdMeta {
+    return new PdService(this.#core, keys).meta;
+  }
+
+  /** @internal */
+  timestampWithin(operation: Operation): Promise<Timestamp> {
+    return this.#service.tso.timestamp(operation.deadline, operation);
+  }
+
+  /** @internal */
+  get time(): ClusterTime {
+    return this.#service.tso;
+  }
+
+  /** @internal */
+  txnSafePointWithin(operation: Operation): Promise<SnapshotBound> {
+    return this.#service.txnSafePoint(operation);
+  }
+
+  /** @internal */
+  createBudgets(): ResourceBudgets {
+    return budgetsOf(this.#service);
+  }
+
+  /** @internal */
+  get gcSteps(): GcSteps {
+    return gcStepsOf(this.#core.link, this.#service.keys);
+  }
+
+  #addressesOf(members: string | readonly string[]): readonly string[] {
+    const { addresses, isTls } = parsePdAddresses(members);
+    const { isTls: wanted } = this.#core.link.options;
+    if (isTls === undefined || isTls === wanted) return addresses;
+    const scheme = wanted ? "https" : "http";
+    throw new TypeError(`Cannot use PD members at ${members}: this client is configured for ${scheme}`);
+  }
+
+  async *#pages(
+    ranges: KeyRange[],
+    scan: { readonly limit: number; readonly needBuckets: boolean },
+    options: CallOptions,
+  ): AsyncGenerator<PdRegion, void> {
+    // The next range is on top, so that a page costs time only for the ranges that it covers.
+    const stack = ranges.toReversed();
+    for (let first = stack.at(-1); first !== undefined; first = stack.at(-1)) {
+      const [only, some] = [first, stack.slice(-MAX_RANGES).reverse()];
+      const regions = await this.#run(
+        "pd.regions",
+        options,
+        (call) =>
+          some.length === 1 && !scan.needBuckets
+            ? this.#meta.scanRegions(only, scan.limit, call)
+            : this.#meta.listRegions(some, scan, call),
+      );
+      const last = copyTree(regions.at(-1));
+      yield* regions;
+      if (last === undefined) {
+        stack.length -= some.length;
+        continue;
+      }
+      // A short page is not the end: PD may not know the regions of a part of the range.
+      if (last.end.length === 0) return;
+      if (compareBytes(last.end, first.start) <= 0) {
+        throw new TikvError(
+          "protocol",
+          `Cannot list regions: region ${last.id} ends before where the page starts`,
+        );
+      }
+      const rest = { start: last.end, end: EMPTY };
+      let next: KeyRange | undefined;
+      while (next === undefined && stack.length > 0) next = intersect(stack.pop() as KeyRange, rest);
+      if (next !== undefined) stack.push(next);
+    }
+  }
+
+  async *#watch(watch: StorageWatch): AsyncGenerator<PdStorageRevision, void> {
+    const { link, running, storage } = this.#core;
+    // It is no call that the client waits for when it closes: it would wait for good.
+    running?.assertOpen(watch.name);
+    yield* watchStorage(link, storage, watch);
+  }
+}
+
+function checkId<T extends bigint>(name: string, value: T): T {
+  if (typeof value !== "bigint") {
+    throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a bigint`);
+  }
+  if (value < 0n || value > 0xffff_ffff_ffff_ffffn) {
+    throw new RangeError(`Cannot use ${value} as "${name}": expected an unsigned 64-bit number`);
+  }
+  return value;
+}
+
+const HTTP_METHODS = { GET: true, POST: true, PUT: true, PATCH: true, DELETE: true };
+/** What may stand in the first line of a request. */
+const PATH = /^\/[!-~]*$/;
+/** Ranges per request, which keeps it below the 4 MiB that PD accepts even with the longest keys. */
+const MAX_RANGES = 200;
+const VIEW = schema.object<Parameters<Pd["with"]>[0]>({
+  keys: schema.methods<ApiKeyCodec>("encodeRegionKey", "decodeRegionRange").required(),
+});
+const withBuckets = schema.boolean.default(false);
+// `parsePdAddresses()` checks the members.
+const REGION = schema.call<PdRegionOptions>({ members: schema.any(), withBuckets });
+const REGIONS = schema.call<PdRegionsOptions>({
+  pageSize: schema.integer(1, 0x7fff_ffff).default(256),
+  withBuckets,
+});
+const STORES = schema.call<PdStoresOptions>({ includeRemoved: schema.boolean.default(false) });
+const SPLIT = schema.call<PdSplitOptions>({
+  scatter: schema.boolean.default(false).orNull(),
+  group: schema.text.orNull(),
+});
+const SCATTER = schema.call<PdScatterOptions, { retryLimit: number | undefined }>({
+  group: schema.text.orNull(),
+  // PD replaces a larger value with its own limit (`maxRetryLimit` in `pkg/schedule/scatter/region_scatterer.go`).
+  retryLimit: schema.integer(0),
+  skipStoreLimit: schema.boolean.default(false),
+});
+const HTTP = schema.call<PdHttpOptions>({ body: schema.any() });

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+// The minimum version of each PD RPC, and the errors that name it.
+
+import { TikvError } from "../../errors.ts";
+import * as needs from "../../rpc/capabilities.ts";
+import { RpcError } from "../../rpc/grpc_status.ts";
+import { type Capability, requirement, supports } from "../../rpc/server_version.ts";
+import type { Membership } from "./members.ts";
+import { isUnimplemented } from "../errors.ts";
+
+/** The RPCs that are newer than `PD_BASELINE`, by method name. A test lists all others that the client calls. */
+export const NEWER_PD_RPCS: Readonly<Record<string, Capability>> = {
+  Delete: needs.STORAGE_DELETE,
+  BatchScanRegions: needs.BATCH_REGION_SCANS,
+  QueryRegion: needs.BATCH_REGION_LOOKUPS,
+  LoadKeyspaceByID: needs.KEYSPACE_BY_ID,
+  GetGCState: needs.GC_STATES,
+  GetAllKeyspacesGCStates: needs.GC_STATES,
+  AdvanceTxnSafePoint: needs.GC_STATES,
+  AdvanceGCSafePoint: needs.GC_STATES,
+  SetGCBarrier: needs.GC_STATES,
+  DeleteGCBarrier: needs.GC_STATES,
+  SetGlobalGCBarrier: needs.GC_STATES,
+  DeleteGlobalGCBarrier: needs.GC_STATES,
+};
+
+/** Replaces the message of an UNIMPLEMENTED status with the version that the RPC needs. Other errors pass. */
+export function withRequiredVersion(error: unknown, method: string, membership: Membership): unknown {
+  if (!(error instanceof RpcError) || !isUnimplemented(error)) return error;
+  const capability = NEWER_PD_RPCS[method] ?? needs.PD_BASELINE;
+  const leader = leaderOf(membership);
+  // Its version is no explanation: a proxy has rejected the call, or the build predates the RPC.
+  const actual = supports(leader.version, capability) ? undefined : leader;
+  const named = capability === needs.PD_BASELINE ? { ...capability, name: "this RPC" } : capability;
+  const { code, origin, isMaybeExecuted, context } = error;
+  return new RpcError("unsupported", `PD does not implement ${method}: ${requirement(named, actual)}`, {
+    code,
+    origin,
+    isMaybeExecuted,
+    context,
+    cause: error,
+  });
+}
+
+/** Throws `unsupported` if the PD leader would ignore a field that needs the capability. */
+export function assertPdSupports(membership: Membership, capability: Capability): void {
+  const leader = leaderOf(membership);
+  if (!supports(leader.version, capability)) {
+    throw new TikvError("unsupported", requirement(capability, leader));
+  }
+}
+
+function leaderOf({ members }: Membership): { readonly node: string; readonly version: string | undefined } {
+  return { node: "the PD leader", version: members.find(({ isLeader }) => isLeader)?.version };
+}

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+// Raw data and transactions encode region boundaries differently. In API V1 one raw boundary makes the adjacent
+// regions unreadable for every transactional client, so keys are not written to PD on a guess.
+
+import * as compact from "../../../gen/compact.ts";
+import { EMPTY } from "../../bytes/concat.ts";
+import { decodeBytes } from "../../bytes/memcomparable.ts";
+import { TikvError } from "../../errors.ts";
+import type { PdMeta } from "./meta.ts";
+import type { PdLink, PdOperationCall } from "../connection/link.ts";
+import type { PdRegion } from "./region.ts";
+
+/** Rejects unless keys may be written to PD in the encoding of a view. */
+export type KeyModeCheck = (call: PdOperationCall) => Promise<void>;
+
+/** For a PD client without `keys`, which defaults to raw: rejects if the cluster holds transactional data. */
+export async function assertRawCluster(link: PdLink, meta: PdMeta, call: PdOperationCall): Promise<void> {
+  if (!await isTransactional(link, meta, call)) return;
+  throw new TikvError(
+    "misuse",
+    `${call.operation.name} would write raw keys to a cluster with transactional data or keyspaces; ` +
+      'pass "keys" to Pd.connect(), such as v1Codec("txn")',
+  );
+}
+
+/** Whether a region boundary is memcomparable-encoded, as those of transactions and of API V2 are. */
+export function isEncodedBoundary(key: Uint8Array): boolean {
+  try {
+    decodeBytes(key);
+    return true;
+  } catch (error) {
+    if (!TikvError.is(error)) throw error;
+    return false;
+  }
+}
+
+/** The first boundary that data has caused decides. Until then, each region's leader is asked for one key. */
+async function isTransactional(link: PdLink, meta: PdMeta, call: PdOperationCall): Promise<boolean> {
+  for (let key: Uint8Array = EMPTY;;) {
+    const region = await meta.regionByKey(key, call);
+    if (region === undefined) return false;
+    const { id, end } = region;
+    if (end.length > 0 && !isKeyspaceBoundary(end)) return isEncodedBoundary(end);
+    const found = await hasTransactionalKeys({ link, meta }, region, call);
+    if (found === undefined) {
+      const cause = new TikvError("region-unavailable", `Region ${id} has no available leader`);
+      await call.operation.backoffs.wait("regionMiss", cause);
+    } else if (found || end.length === 0) return found;
+    else key = end;
+  }
+}
+
+/** PD splits at the default keyspace's prefix, "r" or "x" and a 3-byte id, even in API V1. */
+function isKeyspaceBoundary(key: Uint8Array): boolean {
+  return (key[0] === 0x72 || key[0] === 0x78) && isEncodedBoundary(key) && decodeBytes(key).length === 4;
+}
+
+/** Asks the leader of a region, given with undecoded boundaries, once; undefined if it cannot serve the read. */
+export async function hasTransactionalKeys(
+  { link, meta }: { readonly link: PdLink; readonly meta: PdMeta },
+  { id: regionId, start, leader, version, confVer }: PdRegion,
+  call: PdOperationCall,
+): Promise<boolean | undefined> {
+  const store = leader && await meta.store(leader.storeId, call);
+  if (leader === undefined || store === undefined) return undefined;
+  const context = { regionId, regionEpoch: { version, confVer }, peer: { id: leader.id, storeId: store.id } };
+  const startKey = isEncodedBoundary(start) ? decodeBytes(start) : start;
+  const request = { context, startKey, limit: 1, keyOnly: true, version: LATEST };
+  const { regionError, pairs, error } = await link.channel.unary(
+    store.address,
+    compact.Tikv_KvScan,
+    request,
+    call,
+  );
+  if (regionError !== undefined) return undefined;
+  if (error === undefined) return pairs.length > 0;
+  // A store of API V2, where all boundaries are encoded, identifies itself only by this text.
+  return error.locked !== undefined ||
+    /storage(_api_version)?: V2/.test(error.abort);
+}
+
+const LATEST = 0xffff_ffff_ffff_ffffn;

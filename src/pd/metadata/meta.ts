@@ -1,0 +1,375 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import * as compact from "../../../gen/compact.ts";
+import type { GetRegionResponse } from "../../../gen/pdpb_pb.ts";
+import { isEmptyRange, type KeyRange } from "../../bytes/key_range.ts";
+import type { ApiKeyCodec } from "../../codec/keyspace.ts";
+import { isPdText, isUnimplemented, PdError } from "../errors.ts";
+import type { CallOptions } from "../../types.ts";
+import type { PdCall, PdLink } from "../connection/link.ts";
+import type { ServiceNodes } from "../microservices/service_nodes.ts";
+import { type PdRegion, type PdStore, readRegion, readStore, withReport } from "./region.ts";
+
+/** Options of a question about regions or stores. */
+export interface PdMetaCall extends PdCall {
+  /** Asks for the buckets of regions too. */
+  readonly needBuckets?: boolean | undefined;
+  /** Addresses of the members to ask, and no others. */
+  readonly members?: readonly string[] | undefined;
+}
+
+/** Which calls about regions this PD was found to have, and who else answers them. */
+export interface PdSupport {
+  /** See `BATCH_REGION_SCANS`. */
+  hasBatchScan: boolean;
+  /** When several keys may be asked for at once (`BATCH_REGION_LOOKUPS`); `Infinity`: never. */
+  queryRegionAt: number;
+  readonly routers: ServiceNodes;
+}
+
+/** What is asked of a scan over several ranges. */
+export interface PdBatchScan {
+  /** The most regions to answer with; 0 is all. */
+  readonly limit?: number | undefined;
+  readonly needBuckets?: boolean | undefined;
+  /** PD waits with its answer until it has regions for every key; ignored by a PD before 8.3. */
+  readonly containAllKeyRange?: boolean | undefined;
+}
+
+/** The result of a split request. */
+export interface PdSplit {
+  /** Share of the keys at which regions were split, in percent. */
+  readonly finishedPercentage: number;
+  /** IDs of the new regions. */
+  readonly regionIds: readonly bigint[];
+}
+
+/** Options of {@linkcode Pd.scatter}. */
+export interface PdScatterOptions extends CallOptions {
+  /** Name under which the leaders of these regions are spread. */
+  readonly group?: string | undefined;
+  /**
+   * Number of times PD retries failed moves, up to 30.
+   *
+   * @default {5} as for splits
+   */
+  readonly retryLimit?: number | undefined;
+  /**
+   * Ignores PD's store limits.
+   *
+   * @default {false}
+   */
+  readonly skipStoreLimit?: boolean | undefined;
+}
+
+/** The result of a scatter request. */
+export interface PdScatter {
+  /** Share of the regions for which moves were ordered, in percent. */
+  readonly finishedPercentage: number;
+  /** The regions that PD could not move. */
+  readonly failedRegionIds: readonly bigint[];
+}
+
+/** The current or most recent PD scheduling operator of a region. */
+export interface PdOperator {
+  /** The region. */
+  readonly regionId: bigint;
+  /** The operator's name, such as `"scatter-region"`. */
+  readonly description: string;
+  /** The operator's kind, such as `"region,leader"`. */
+  readonly kind: string;
+  /** The operator's status. */
+  readonly status: "success" | "timeout" | "cancel" | "replace" | "running";
+}
+
+/**
+ * Regions and stores, seen through the keys of one API version and keyspace. Keys go in and come
+ * out as the user knows them; each call ends by its deadline.
+ */
+export class PdMeta {
+  readonly #link: PdLink;
+  readonly #keys: ApiKeyCodec;
+  /** What an older PD has no calls for; asked once per client. */
+  readonly #support: PdSupport;
+
+  constructor(link: PdLink, keys: ApiKeyCodec, support: PdSupport) {
+    this.#link = link;
+    this.#keys = keys;
+    this.#support = support;
+  }
+
+  /** The region that has the key; undefined while PD knows none. */
+  async regionByKey(key: Uint8Array, call: PdMetaCall): Promise<PdRegion | undefined> {
+    return this.#regionOf(
+      await this.#askRegion(compact.PD_GetRegion, {
+        header: this.#link.header,
+        regionKey: this.#keys.encodeRegionKey(key),
+        needBuckets: call.needBuckets === true,
+      }, call),
+    );
+  }
+
+  /**
+   * The regions of many keys, each once and in no order, with one request. None come of a PD that cannot take
+   * several keys, and for a while after a failure. They may be a little behind: whatever member is asked answers, whether it leads or not.
+   */
+  async regionsByKeys(keys: readonly Uint8Array[], call: PdMetaCall): Promise<PdRegion[]> {
+    const { clock } = this.#link.environment;
+    const request = {
+      header: this.#link.header,
+      keys: keys.map((key) => this.#keys.encodeRegionKey(key)),
+      needBuckets: call.needBuckets === true,
+    };
+    const routed = await this.#support.routers.ask(compact.Router_QueryRegion, request, call);
+    if (routed !== undefined) return this.#regionsOf(Object.values(routed.regionsById));
+    // A member that does not lead would not pass this on, as it does with other requests.
+    if (clock.now() < this.#support.queryRegionAt || this.#link.isForwarding) return [];
+    try {
+      const options = { ...call, allowFollower: true, breaker: this.#link.regionBreaker, isOnce: true };
+      const reply = await this.#link.exchange(compact.PD_QueryRegion, request, options);
+      return this.#regionsOf(Object.values(reply.regionsById));
+    } catch (error) {
+      this.#support.queryRegionAt = isUnimplemented(error) ? Infinity : clock.now() + PAUSE_MS;
+      if (isUnimplemented(error)) return [];
+      throw error;
+    }
+  }
+
+  /** The region before the one that has the key; undefined when there is none. */
+  async previousRegion(key: Uint8Array, call: PdMetaCall): Promise<PdRegion | undefined> {
+    return this.#regionOf(
+      await this.#askRegion(compact.PD_GetPrevRegion, {
+        header: this.#link.header,
+        regionKey: this.#keys.encodeRegionKey(key),
+        needBuckets: call.needBuckets === true,
+      }, call),
+    );
+  }
+
+  /** A region by its id; undefined when PD does not have it, or it is outside the keyspace. */
+  async regionById(id: bigint, call: PdMetaCall): Promise<PdRegion | undefined> {
+    return this.#regionOf(
+      await this.#askRegion(compact.PD_GetRegionByID, {
+        header: this.#link.header,
+        regionId: id,
+        needBuckets: call.needBuckets === true,
+      }, call),
+    );
+  }
+
+  /** The regions of a range, in order; `limit` 0 is all. There may be gaps. */
+  async scanRegions(range: KeyRange, limit: number, call: PdMetaCall): Promise<PdRegion[]> {
+    if (isEmptyRange(range)) return [];
+    const { start, end } = this.#keys.encodeRegionRange(range);
+    const reply = await this.#askRegion(compact.PD_ScanRegions, {
+      header: this.#link.header,
+      startKey: start,
+      endKey: end,
+      limit: Math.min(limit, MAX_INT32),
+    }, call);
+    return this.#regionsOf(reply.regions);
+  }
+
+  /**
+   * The regions of sorted ranges that do not overlap, in order, each once. There may be gaps. A PD
+   * that cannot take several ranges is asked for one after the other, from then on.
+   */
+  async batchScanRegions(
+    ranges: readonly KeyRange[],
+    scan: PdBatchScan,
+    call: PdMetaCall,
+  ): Promise<PdRegion[]> {
+    const wanted = ranges.filter((range) => !isEmptyRange(range));
+    if (wanted.length === 0) return [];
+    if (this.#support.hasBatchScan) {
+      try {
+        const reply = await this.#askRegion(compact.PD_BatchScanRegions, {
+          header: this.#link.header,
+          ranges: wanted.map((range) => {
+            const { start, end } = this.#keys.encodeRegionRange(range);
+            return { startKey: start, endKey: end };
+          }),
+          limit: Math.min(scan.limit ?? 0, MAX_INT32),
+          needBuckets: scan.needBuckets === true,
+          containAllKeyRange: scan.containAllKeyRange === true,
+        }, call);
+        return this.#regionsOf(reply.regions);
+      } catch (error) {
+        if (!isUnimplemented(error)) throw error;
+        this.#support.hasBatchScan = false;
+      }
+    }
+    return await this.#scanOneByOne(wanted, scan.limit ?? 0, call);
+  }
+
+  /** As {@linkcode PdMeta.batchScanRegions}, but loads the buckets separately from a PD whose scans lack them. */
+  async listRegions(ranges: readonly KeyRange[], scan: PdBatchScan, call: PdMetaCall): Promise<PdRegion[]> {
+    const regions = await this.batchScanRegions(ranges, scan, call);
+    if (scan.needBuckets !== true || this.#support.hasBatchScan) return regions;
+    for (const [index, { id, version }] of regions.entries()) {
+      const loaded = await this.regionById(id, { ...call, needBuckets: true });
+      // After a split or merge its bounds would no longer match those of its neighbors.
+      if (loaded?.version === version) regions[index] = loaded;
+    }
+    return regions;
+  }
+
+  /** A store; undefined when it was removed or never existed. */
+  async store(id: bigint, call: PdMetaCall): Promise<PdStore | undefined> {
+    try {
+      const request = { header: this.#link.header, storeId: id };
+      const reply = await this.#link.call(compact.PD_GetStore, request, call);
+      if (reply.store === undefined) return undefined;
+      const store = readStore(reply.store);
+      return store.state === "tombstone" ? undefined : withReport(store, reply.stats);
+    } catch (error) {
+      if (isStoreGone(error)) return undefined;
+      throw error;
+    }
+  }
+
+  /** All stores; tombstones only with `includeRemoved`. */
+  async stores(call: PdMetaCall & { readonly includeRemoved?: boolean }): Promise<PdStore[]> {
+    const { includeRemoved = false } = call;
+    const request = { header: this.#link.header, excludeTombstoneStores: !includeRemoved };
+    const reply = await this.#link.call(compact.PD_GetAllStores, request, call);
+    return reply.stores.map(readStore).filter(({ state }) => includeRemoved || state !== "tombstone");
+  }
+
+  /** Splits regions at keys, and tells PD to move the new ones apart when `scatter` is set. */
+  async splitRegions(
+    keys: readonly Uint8Array[],
+    call: PdMetaCall & { readonly scatter?: boolean | undefined; readonly group?: string | undefined },
+  ): Promise<PdSplit> {
+    // Trap 39: PD takes these keys as they are, so the call that scatters as well needs encoded
+    // ones too. client-go does not encode them there.
+    const splitKeys = keys.map((key) => this.#keys.encodeRegionKey(key));
+    const long = { ...call, attemptTimeoutMs: call.attemptTimeoutMs ?? SPLIT_TIMEOUT_MS };
+    const header = this.#link.header;
+    const group = call.group ?? "";
+    const reply = call.scatter === true
+      ? await this.#link.call(compact.PD_SplitAndScatterRegions, {
+        header,
+        splitKeys,
+        group,
+        retryLimit: PD_RETRIES,
+      }, long)
+      : await this.#link.call(compact.PD_SplitRegions, { header, splitKeys, retryLimit: PD_RETRIES }, long);
+    const percentage = "splitFinishedPercentage" in reply
+      ? reply.splitFinishedPercentage
+      : reply.finishedPercentage;
+    return { finishedPercentage: Number(percentage), regionIds: reply.regionsId };
+  }
+
+  /** Tells PD to move regions apart, so that each store leads about as many of the group. */
+  async scatterRegions(
+    ids: readonly bigint[],
+    call: PdMetaCall & Omit<PdScatterOptions, keyof CallOptions>,
+  ): Promise<PdScatter> {
+    const { group = "", retryLimit = Number(PD_RETRIES), skipStoreLimit = false } = call;
+    if (ids.length === 0) return { finishedPercentage: 100, failedRegionIds: [] };
+    const reply = await this.#link.call(compact.PD_ScatterRegion, {
+      header: this.#link.header,
+      regionsId: [...ids],
+      group,
+      retryLimit: BigInt(retryLimit),
+      skipStoreLimit,
+    }, { ...call, attemptTimeoutMs: call.attemptTimeoutMs ?? SPLIT_TIMEOUT_MS });
+    return { finishedPercentage: Number(reply.finishedPercentage), failedRegionIds: reply.failedRegionsId };
+  }
+
+  /** What PD does with a region, or did lately; undefined when it did nothing. */
+  async operator(regionId: bigint, call: PdMetaCall): Promise<PdOperator | undefined> {
+    try {
+      const reply = await this.#link.call(
+        compact.PD_GetOperator,
+        { header: this.#link.header, regionId },
+        call,
+      );
+      return {
+        regionId,
+        description: new TextDecoder().decode(reply.desc),
+        kind: new TextDecoder().decode(reply.kind),
+        status: STATUS[reply.status] ?? "running",
+      };
+    } catch (error) {
+      if (error instanceof PdError && error.code === "REGION_NOT_FOUND") return undefined;
+      throw error;
+    }
+  }
+
+  async #askRegion<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    request: MessageInitShape<I>,
+    call: PdMetaCall,
+  ): Promise<MessageShape<O>> {
+    if (call.members !== undefined) return await this.#link.callMembers(call.members, method, request, call);
+    // Those who can use an answer that is a little behind say so.
+    const routed = call.leaderOnly === false ? ROUTED.get(method) : undefined;
+    if (routed !== undefined) {
+      const answer = await this.#support.routers.ask(routed as DescMethodUnary<I, O>, request, call);
+      if (answer !== undefined && hasRegion(answer)) return answer;
+    }
+    return await this.#link.call(method, request, {
+      ...call,
+      allowFollower: true,
+      breaker: this.#link.regionBreaker,
+    });
+  }
+
+  #regionOf(reply: GetRegionResponse): PdRegion | undefined {
+    return readRegion(reply, this.#keys);
+  }
+
+  #regionsOf(wire: Parameters<typeof readRegion>[0][]): PdRegion[] {
+    return wire.map((one) => readRegion(one, this.#keys)).filter((region) => region !== undefined);
+  }
+
+  async #scanOneByOne(ranges: readonly KeyRange[], limit: number, call: PdMetaCall): Promise<PdRegion[]> {
+    const regions: PdRegion[] = [];
+    for (const range of ranges) {
+      if (limit > 0 && regions.length >= limit) break;
+      // One more than is missing, because the first may be a repeat: a short page would skip regions.
+      const left = limit === 0 ? 0 : limit - regions.length + Math.min(regions.length, 1);
+      for (const region of await this.scanRegions(range, left, call)) {
+        // A region that two ranges share comes at the end of one answer and the start of the next.
+        if (regions.at(-1)?.id !== region.id) regions.push(region);
+      }
+    }
+    return limit === 0 ? regions : regions.slice(0, limit);
+  }
+}
+
+/** Calls that routers have as well, with the same messages. */
+const ROUTED: ReadonlyMap<DescMethodUnary, DescMethodUnary> = new Map<DescMethodUnary, DescMethodUnary>([
+  [compact.PD_GetRegion, compact.Router_GetRegion],
+  [compact.PD_GetPrevRegion, compact.Router_GetPrevRegion],
+  [compact.PD_GetRegionByID, compact.Router_GetRegionByID],
+  [compact.PD_BatchScanRegions, compact.Router_BatchScanRegions],
+]);
+
+function hasRegion(answer: object): boolean {
+  if ("region" in answer) return answer.region !== undefined;
+  return "regions" in answer && (answer.regions as readonly unknown[]).length > 0;
+}
+
+/** Trap 48: PD tells a store that it never had by a text, one that was removed perhaps by a type. */
+function isStoreGone(error: unknown): boolean {
+  return isPdText(error, "store-not-found") || (error instanceof PdError && error.code === "STORE_TOMBSTONE");
+}
+
+/** How long each region is asked for after a question for many has failed: each of those would cost its time. */
+const PAUSE_MS = 10_000;
+const MAX_INT32 = 0x7fff_ffff;
+/** PD answers when the regions have been split, which takes a Raft round in each. */
+const SPLIT_TIMEOUT_MS = 30_000;
+/** Rounds that PD may take for keys or regions that it could not do at once; it allows no more. */
+const PD_RETRIES = 5n;
+const STATUS: Readonly<Record<number, PdOperator["status"]>> = {
+  0: "success",
+  1: "timeout",
+  2: "cancel",
+  3: "replace",
+  4: "running",
+};

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+// `pd.split()`: meets the preconditions that PD's `SplitRegions` has but does not check.
+
+import type { Operation } from "../../async/operation/operation.ts";
+import { compareBytes, equalBytes } from "../../bytes/compare.ts";
+import type { PdMeta, PdSplit } from "./meta.ts";
+import type { PdOperationCall } from "../connection/link.ts";
+import type { PdRegion } from "./region.ts";
+
+/** Splits at ascending keys through the regions' leaders. Returns the regions that start at the keys. */
+export type StoreSplit = (keys: readonly Uint8Array[], operation: Operation) => Promise<readonly bigint[]>;
+
+/** Splits regions at keys in any order. A key that is already a boundary counts as finished. */
+export async function splitAtKeys(
+  { meta, splitOnStores }: { readonly meta: PdMeta; readonly splitOnStores?: StoreSplit | undefined },
+  keys: readonly Uint8Array[],
+  call: PdOperationCall,
+): Promise<PdSplit> {
+  // TiKV drops keys that do not ascend (`split_observer.rs`), and PD then waits a minute for them.
+  const sorted = [...keys].sort(compareBytes)
+    .filter((key, at, all) => at === 0 || !equalBytes(key, all[at - 1] ?? key));
+  const missing = await withoutBoundaries(meta, sorted, call);
+  if (missing.length === 0) return { finishedPercentage: 100, regionIds: [] };
+  const split = await meta.splitRegions(missing, { ...call, isWrite: true });
+  // PD rounds its percentage up.
+  const left = missing.length - split.regionIds.length;
+  if (left <= 0) return split;
+  // PD skips regions that lack a replica (`checkRegionValid` in `region_splitter.go`); stores do not.
+  if (splitOnStores !== undefined) {
+    return { finishedPercentage: 100, regionIds: await splitOnStores(missing, call.operation) };
+  }
+  const unfinished = Math.ceil((100 - split.finishedPercentage) * missing.length / sorted.length);
+  return { ...split, finishedPercentage: 100 - unfinished };
+}
+
+/** Splits, then scatters the new regions. PD's single call for both fails when no region had to be split. */
+export async function splitAndScatter(
+  via: Parameters<typeof splitAtKeys>[0],
+  keys: readonly Uint8Array[],
+  { group, ...call }: PdOperationCall & { readonly group?: string | undefined },
+): Promise<PdSplit> {
+  const split = await splitAtKeys(via, keys, call);
+  if (split.regionIds.length > 0) {
+    await via.meta.scatterRegions(split.regionIds, { ...call, isWrite: true, group });
+  }
+  return split;
+}
+
+/** PD retries an existing boundary for several seconds and then reports it as failed. */
+async function withoutBoundaries(
+  meta: PdMeta,
+  sorted: readonly Uint8Array[],
+  call: PdOperationCall,
+): Promise<Uint8Array[]> {
+  const missing: Uint8Array[] = [];
+  let region: PdRegion | undefined;
+  for (const key of sorted) {
+    if (region === undefined || (region.end.length > 0 && compareBytes(key, region.end) >= 0)) {
+      region = await meta.regionByKey(key, call);
+    }
+    if (region === undefined || !equalBytes(region.start, key)) missing.push(key);
+  }
+  return missing;
+}

@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import * as compact from "../../gen/compact.ts";
+import { withCallerFrames } from "../async/operation/caller_frames.ts";
+import type { Deadline } from "../async/time/deadline.ts";
+import type { Running } from "../async/operation/in_flight_calls.ts";
+import type { Transport } from "../rpc/transport.ts";
+import { discover } from "./discovery.ts";
+import type { PdSupport } from "./metadata/meta.ts";
+import type { PdSettings } from "./options.ts";
+import type { PdAddresses } from "./connection/address.ts";
+import { StorageCalls } from "./api/storage_calls.ts";
+import { headerOf, PdLink } from "./connection/link.ts";
+import { ServiceMode } from "./microservices/service_mode.ts";
+import { RESOURCE_MANAGERS, ROUTERS, ServiceNodes } from "./microservices/service_nodes.ts";
+import { TsoSource } from "./tso/source.ts";
+import { SnapshotBounds } from "./api/safe_points.ts";
+import { Tso } from "./tso/tso.ts";
+
+/** What a PD client is made of. */
+export interface PdParts {
+  readonly endpoints: PdAddresses;
+  readonly settings: PdSettings;
+  readonly transport: Transport;
+  /** Counts the public calls, for whoever waits for them; they are refused when it lets nothing begin. */
+  readonly running?: Running | undefined;
+  /** The caller looks up this keyspace and the service mode as soon as the client is open. */
+  readonly prefetchKeyspace?: string | undefined;
+  /** Runs last when the client closes, and when it cannot be opened. */
+  readonly onClose?: (() => Promise<void> | undefined) | undefined;
+}
+
+/** What all views of one PD client share. */
+export interface PdCore {
+  readonly settings: PdSettings;
+  readonly link: PdLink;
+  readonly mode: ServiceMode;
+  /** The timestamps of a keyspace, the same for all views of it. */
+  timestampsOf(keyspaceId: number): Tso;
+  readonly bounds: SnapshotBounds;
+  readonly running: Running | undefined;
+  readonly storage: StorageCalls;
+  /** Servers that hand out request units, where PD does not do it itself. */
+  readonly resourceManagers: ServiceNodes;
+  /** What this PD was found to have. */
+  readonly support: PdSupport;
+  close(): Promise<void>;
+}
+
+/** Finds the leader of PD; everything else waits for its first use. */
+export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<PdCore> {
+  const { settings, endpoints, transport } = parts;
+  const isTls = endpoints.isTls ?? settings.tls !== undefined;
+  if (!isTls && settings.tls !== undefined) {
+    await parts.onClose?.();
+    throw new TypeError('Cannot use "tls" with http:// addresses of PD: expected https:// or no scheme');
+  }
+  const idleness = parts.running?.idleness;
+  const link = new PdLink({
+    idleness,
+    endpoints,
+    isTls,
+    transport,
+    controlTransport: settings.controlTransport,
+    environment: idleness?.environment ?? settings.environment,
+    observe: settings.observe,
+    tracing: settings.tracer?.ofParts,
+    maxResponseBytes: settings.maxResponseBytes,
+    pdTimeoutMs: settings.pdTimeoutMs,
+    timestampsThroughFollowers: settings.timestampsThroughFollowers,
+    tsoBatchWaitMs: settings.tsoBatchWaitMs,
+    parallelTimestampRequests: settings.parallelTimestampRequests,
+    circuitBreaker: settings.pdCircuitBreaker,
+    allowFollowers: settings.allowFollowers ?? false,
+    allowForwarding: settings.allowForwarding,
+  });
+  const operation = link.operation("connect", deadline);
+  try {
+    deadline.throwIfExpired("connect to PD");
+    sendEarly(link, parts, deadline);
+    link.members.start(await discover(link.members, operation, settings));
+    // They may predate the election of this leader.
+    if (operation.attempts > 1) link.early.clear();
+  } catch (error) {
+    link.close();
+    await parts.onClose?.();
+    throw withCallerFrames(operation.fail(error));
+  }
+  idleness?.touch();
+  const mode = new ServiceMode(link);
+  const storage = new StorageCalls(link);
+  const resourceManagers = new ServiceNodes(link, { mode, storage, kind: RESOURCE_MANAGERS });
+  const timestamps = new Map<number, Tso>();
+  const timestampsOf = (keyspaceId: number): Tso => {
+    const tso = timestamps.get(keyspaceId) ?? new Tso(link, new TsoSource(link, mode, keyspaceId));
+    timestamps.set(keyspaceId, tso);
+    return tso;
+  };
+  let closing: Promise<void> | undefined;
+  return {
+    settings,
+    link,
+    mode,
+    timestampsOf,
+    bounds: new SnapshotBounds(link),
+    running: parts.running,
+    storage,
+    support: {
+      hasBatchScan: true,
+      queryRegionAt: 0,
+      routers: new ServiceNodes(link, { mode, storage, kind: ROUTERS }),
+    },
+    resourceManagers,
+    close: () =>
+      closing ??= (async () => {
+        // PD-020: first those who wait, then what they waited for.
+        for (const tso of timestamps.values()) tso.close();
+        link.close();
+        await parts.onClose?.();
+      })(),
+  };
+}
+
+/**
+ * `LoadKeyspace` needs the cluster ID (`server/keyspace_service.go` of PD at a186e0cc), so it can accompany member
+ * discovery only if the user has given it. The HTTP lookup needs none, but it also returns a keyspace whose regions
+ * are not split yet, which PD hides from clients on purpose.
+ */
+function sendEarly(link: PdLink, parts: PdParts, deadline: Deadline): void {
+  const { prefetchKeyspace: name, endpoints, settings: { expectClusterId, pdTimeoutMs } } = parts;
+  if (name === undefined || expectClusterId === undefined) return;
+  const options = { seeds: endpoints.addresses, deadline: deadline.within(pdTimeoutMs) };
+  link.early.send(compact.PD_GetClusterInfo, {}, options);
+  link.early.send(compact.Keyspace_LoadKeyspace, { header: headerOf(expectClusterId), name }, options);
+}

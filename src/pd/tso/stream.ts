@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+// The stream that timestamps come over: framed by hand on our own transport, or through the
+// Connect transport that the caller gave for PD.
+
+import type {
+  DescMessage,
+  DescMethodBiDiStreaming,
+  MessageInitShape,
+  MessageShape,
+} from "@bufbuild/protobuf";
+import * as compact from "../../../gen/compact.ts";
+import type { TsoResponse } from "../../../gen/pdpb_pb.ts";
+import type { TsoResponse as ServiceTsoResponse } from "../../../gen/tsopb_pb.ts";
+import { Deadline } from "../../async/time/deadline.ts";
+import { Queue } from "../../async/sync/queue.ts";
+import { TikvError } from "../../errors.ts";
+import { errorOfStatus, GRPC } from "../../rpc/grpc_status.ts";
+import { errorOfConnect } from "../connection/channel.ts";
+import { errorOfRefusal, withPdKind } from "../errors.ts";
+import type { PdLink } from "../connection/link.ts";
+import type { TsoRoute } from "./source.ts";
+import { decodeTsoResponse, encodeServiceTsoRequest, encodeTsoRequest, type TsoReply } from "../tso_codec.ts";
+
+/** What the opener of a stream gets to hear; after `onClose`, or its own `cancel`, nothing more. */
+export interface TsoHandlers {
+  onReply(reply: TsoReply): void;
+  /** The stream ended, also when PD ended it properly. */
+  onClose(error: unknown): void;
+}
+
+/** An open stream for timestamps. */
+export interface TsoStream {
+  /** Asks for `count` timestamps; answers come in the order of the requests. */
+  request(count: number): void;
+  /** Half-closes it, when there is nothing to wait for: it ends by itself, and `cancel` does nothing more. */
+  end(): void;
+  cancel(cause: unknown): void;
+}
+
+/** Opens a stream to a member. It has no deadline of its own: those who wait have. */
+export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
+  let isOver = false;
+  let isEnded = false;
+  const close = (error: unknown): void => {
+    if (isOver) return;
+    isOver = true;
+    handlers.onClose(withPdKind(error));
+  };
+  const once: TsoHandlers = {
+    onClose: close,
+    onReply: (reply) => {
+      if (isOver) return;
+      const refusal = errorOfRefusal(reply.refusal, { method: "Tso", address: route.address });
+      if (refusal === undefined) return handlers.onReply(reply);
+      stream.cancel(refusal);
+      close(refusal);
+    },
+  };
+  const open = link.options.controlTransport === undefined ? openFramed : openConnect;
+  const stream = open(link, route, once);
+  return {
+    request: (count) => stream.request(count),
+    end: () => {
+      isOver = isEnded = true;
+      stream.end();
+    },
+    cancel: (cause) => {
+      isOver = true;
+      if (!isEnded) stream.cancel(cause);
+    },
+  };
+}
+
+function openFramed(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
+  const { address, metadata, service } = route;
+  const path = service === undefined ? PATH : SERVICE_PATH;
+  const wire = link.options.transport.stream({ address, kind: "pd" }, path, {
+    onMessage: (message) => {
+      let reply: TsoReply;
+      try {
+        reply = decodeTsoResponse(message);
+      } catch (error) {
+        wire.cancel(error);
+        return handlers.onClose(error);
+      }
+      handlers.onReply(reply);
+    },
+    onClose: (status) =>
+      handlers.onClose(status.code === GRPC.OK ? endedError(address) : errorOfStatus(status, path, address)),
+  }, { deadline: Deadline.never(link.environment.clock), metadata });
+  return {
+    // A few small messages are in flight at most, so there is nothing to hold back.
+    request: (count) => {
+      const { header } = link;
+      wire.send(
+        service === undefined
+          ? encodeTsoRequest(header, count)
+          : encodeServiceTsoRequest({ clusterId: header.clusterId, ...service, address, count }),
+      );
+    },
+    end: () => wire.end(),
+    cancel: (cause) => wire.cancel(cause),
+  };
+}
+
+function openConnect(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
+  const { address, service } = route;
+  if (service === undefined) {
+    return openConnected(link, route, {
+      ...handlers,
+      method: compact.PD_Tso,
+      request: (count) => ({ header: link.header, count }),
+      replyOf,
+    });
+  }
+  const { keyspaceId: value, groupId: keyspaceGroupId } = service;
+  const { clusterId } = link.header;
+  const header = {
+    clusterId,
+    keyspace: { case: "keyspaceId", value },
+    keyspaceGroupId,
+    calleeId: address,
+  } as const;
+  return openConnected(link, route, {
+    ...handlers,
+    method: compact.TSO_Tso,
+    request: (count) => ({ header, count }),
+    replyOf,
+  });
+}
+
+/** How one of the two kinds of server is spoken to. */
+interface Speech<I extends DescMessage, O extends DescMessage> extends TsoHandlers {
+  readonly method: DescMethodBiDiStreaming<I, O>;
+  readonly request: (count: number) => MessageInitShape<I>;
+  readonly replyOf: (reply: MessageShape<O>) => TsoReply;
+}
+
+function openConnected<I extends DescMessage, O extends DescMessage>(
+  link: PdLink,
+  { address, metadata }: TsoRoute,
+  speech: Speech<I, O>,
+): TsoStream {
+  const { method } = speech;
+  const counts = new Queue<number>();
+  const controller = new AbortController();
+  // A generator, because transports call `throw()` on their input.
+  async function* requests(): AsyncGenerator<MessageInitShape<I>> {
+    for await (const count of counts) yield speech.request(count);
+  }
+  const read = async (): Promise<void> => {
+    const connect = link.channel.connect(address);
+    const { message } = await connect.stream(method, controller.signal, undefined, metadata, requests());
+    for await (const reply of message) speech.onReply(speech.replyOf(reply));
+    throw endedError(address);
+  };
+  read().catch((error) => {
+    counts.close();
+    speech.onClose(errorOfConnect(error, method, address));
+  });
+  return {
+    request: (count) => void counts.push(count),
+    end: () => counts.close(),
+    cancel: (cause) => {
+      counts.close();
+      controller.abort(cause);
+    },
+  };
+}
+
+function replyOf({ header, count, timestamp }: TsoResponse | ServiceTsoResponse): TsoReply {
+  return {
+    clusterId: header?.clusterId ?? 0n,
+    groupId: header !== undefined && "keyspaceGroupId" in header ? header.keyspaceGroupId : 0,
+    refusal: header?.error,
+    count,
+    physicalMs: timestamp?.physical ?? 0n,
+    logical: timestamp?.logical ?? 0n,
+    suffixBits: timestamp?.suffixBits ?? 0,
+  };
+}
+
+function endedError(address: string): TikvError {
+  return new TikvError("connection", `Cannot get timestamps from ${address}: PD ended the stream`);
+}
+
+const PATH = "/pdpb.PD/Tso";
+const SERVICE_PATH = "/tsopb.TSO/Tso";

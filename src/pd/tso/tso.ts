@@ -1,0 +1,399 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { microtask, type Timer } from "../../async/time/clock.ts";
+import { type BackoffKind, nextWaitMs } from "../../async/operation/backoff.ts";
+import { Deadline } from "../../async/time/deadline.ts";
+import type { Operation } from "../../async/operation/operation.ts";
+import { SharedDeadlines } from "../../async/shared_deadlines.ts";
+import { type InLine, WaitingLine } from "../../async/sync/wait_queue.ts";
+import { TikvError } from "../../errors.ts";
+import { attributesOfServer } from "../../observe/tracer.ts";
+import { type Timestamp, timestampOf } from "../../types.ts";
+import { actionOf, isUncoded } from "../errors.ts";
+import type { PdLink } from "../connection/link.ts";
+import type { TsoRoute, TsoSource } from "./source.ts";
+import type { TsoReply } from "../tso_codec.ts";
+import { TimestampTimes } from "../tso_times.ts";
+import { openTsoStream, type TsoStream } from "./stream.ts";
+
+interface Waiter extends InLine {
+  readonly resolve: (timestamp: Timestamp) => void;
+  readonly reject: (error: unknown) => void;
+  readonly operation: Operation | undefined;
+  readonly startedAt: number;
+  stop: () => void;
+  isDone: boolean;
+  /** Its request is under way. */
+  isAsked: boolean;
+  /** Why it still waits. */
+  lastError: unknown;
+}
+
+interface Batch {
+  readonly waiters: readonly Waiter[];
+  readonly timer: Timer;
+  readonly sentAt: number;
+}
+
+interface OpenStream {
+  readonly wire: TsoStream;
+  readonly route: TsoRoute;
+  hasAnswered: boolean;
+}
+
+/**
+ * Timestamps of the cluster. Callers that wait at the same time share one request; one request is
+ * under way at a time unless more are allowed, so that under load the batches grow by themselves. When the stream breaks,
+ * those who wait are asked for anew, within the deadline of each: an answer is used once or never.
+ *
+ * No timestamp is handed out that is not larger than all before it.
+ */
+export class Tso {
+  readonly #link: PdLink;
+  readonly #source: TsoSource;
+  readonly #stopListening: () => void;
+  readonly #times: TimestampTimes;
+  readonly #deadlines: SharedDeadlines;
+  readonly #waiting = new WaitingLine<Waiter>();
+  /** Those under way, in the order in which they are answered. */
+  #batches: Batch[] = [];
+  #stream: OpenStream | undefined;
+  #flush: Timer | "microtask" | undefined;
+  #isRecovering = false;
+  /** Failures in a row. */
+  #failures = 0;
+  /** Answers in a row that went backwards. */
+  #backwards = 0;
+  #last = 0n;
+  /** Who answered last, and whether a timestamp service of its own did: another one may be behind for a moment. */
+  #lastSource = "";
+  #isClosed = false;
+
+  constructor(link: PdLink, source: TsoSource) {
+    this.#link = link;
+    this.#source = source;
+    this.#times = new TimestampTimes(link.observe, link.environment.clock);
+    this.#deadlines = new SharedDeadlines(link.environment.clock, WHAT);
+    this.#stopListening = link.members.onLeader((leader) => this.#follow(leader.address));
+    link.options.idleness?.onIdle(() => this.#suspend());
+  }
+
+  /** The largest timestamp that was handed out; 0 before the first. */
+  get last(): bigint {
+    return this.#last;
+  }
+
+  /** One timestamp, larger than every one before. */
+  timestamp(deadline: Deadline, operation?: Operation): Promise<Timestamp> {
+    const { tracing } = this.#link.options;
+    if (tracing === undefined) return this.#wait(deadline, operation);
+    const attributes = { "rpc.method": "Tso" };
+    return tracing.run("Tso", {
+      isCall: true,
+      attributes,
+      work: async (span) => {
+        const timestamp = await this.#wait(deadline, operation);
+        const address = this.#stream?.route.address;
+        if (address !== undefined) span.describe(attributesOfServer(address));
+        return timestamp;
+      },
+    });
+  }
+
+  #wait(deadline: Deadline, operation: Operation | undefined): Promise<Timestamp> {
+    return new Promise((resolve, reject) => {
+      if (this.#isClosed) throw closedError();
+      deadline.throwIfExpired(WHAT);
+      const waiter: Waiter = {
+        resolve,
+        reject,
+        operation,
+        startedAt: this.#link.environment.clock.now(),
+        stop: () => {},
+        isDone: false,
+        isAsked: false,
+        lastError: undefined,
+      };
+      waiter.stop = this.#deadlines.onOver(deadline, (reason) => {
+        settle(waiter);
+        if (!waiter.isAsked) this.#waiting.noteDone();
+        reject(deadline.isAborted ? reason : deadline.timeoutError(WHAT, waiter.lastError));
+      });
+      this.#waiting.add(waiter);
+      this.#schedule();
+    });
+  }
+
+  /** Ends every wait with a `closed` error. Idempotent. */
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#stopListening();
+    if (typeof this.#flush === "object") this.#flush.cancel();
+    if (this.#batches.length === 0) this.#endStream();
+    this.#takeBack();
+    this.#dropStream(closedError());
+    this.#rejectAll(() => closedError());
+    this.#deadlines.close();
+  }
+
+  /** Drops the stream and the timer, unless a request is pending. The next one opens a new stream. */
+  #suspend(): void {
+    if (this.#batches.length > 0 || this.#waiting.size > 0) return this.#link.options.idleness?.touch();
+    this.#endStream();
+    this.#dropStream(new TikvError("connection", "The client is idle"));
+    this.#deadlines.close();
+  }
+
+  /** Half-closes the stream where that is possible: PD logs a cancelled one as a failure. */
+  #endStream(): void {
+    const { transport, controlTransport } = this.#link.options;
+    if (controlTransport === undefined && transport.waitsForEnds === true) this.#stream?.wire.end();
+  }
+
+  #schedule(): void {
+    // A stream that is to be left gets its answers first.
+    const isLeaving = this.#stream !== undefined && this.#source.isOutdated(this.#stream.route);
+    const { tsoBatchWaitMs, timestampsThroughFollowers, parallelTimestampRequests } = this.#link.options;
+    // Both options aim at fewer requests (`checkTSORPCConcurrency` of PD's own client).
+    const isSerial = isLeaving || tsoBatchWaitMs > 0 || timestampsThroughFollowers;
+    if (this.#batches.length >= (isSerial ? 1 : parallelTimestampRequests) || this.#flush !== undefined) {
+      return;
+    }
+    if (this.#isRecovering || this.#isClosed) return;
+    if (this.#waiting.size === 0) return;
+    if (tsoBatchWaitMs > 0) {
+      this.#flush = this.#link.environment.clock.timer(tsoBatchWaitMs, () => this.#send());
+    } else {
+      this.#flush = "microtask";
+      microtask(() => this.#send());
+    }
+  }
+
+  #send(): void {
+    this.#flush = undefined;
+    if (this.#isClosed || this.#isRecovering || this.#waiting.size === 0) return;
+    this.#source.keepFresh();
+    if (!this.#source.isKnown) return this.#recover(undefined);
+    const waiters = this.#waiting.take(MAX_BATCH);
+    for (const waiter of waiters) {
+      waiter.isAsked = true;
+      if (waiter.operation !== undefined) waiter.operation.attempts++;
+    }
+    const stream = this.#straightStream() ?? this.#open();
+    const timer = this.#link.environment.clock.timer(this.#link.options.pdTimeoutMs, () => {
+      const seen = `no response after ${this.#link.options.pdTimeoutMs} ms`;
+      const error = new TikvError("timeout", `Cannot get timestamps from ${stream.route.address}: ${seen}`);
+      this.#source.noteFailure(stream.route, error);
+      this.#broken(error);
+    });
+    this.#batches.push({ waiters, timer, sentAt: this.#link.environment.clock.now() });
+    stream.wire.request(waiters.length);
+    this.#schedule();
+  }
+
+  /** The stream that is open, unless others are to be asked by now. */
+  #straightStream(): OpenStream | undefined {
+    // Not while something is to come over it.
+    if (
+      this.#stream !== undefined && this.#batches.length === 0 && this.#source.isOutdated(this.#stream.route)
+    ) {
+      this.#dropStream(new TikvError("connection", "The TSO source has changed"));
+    }
+    return this.#stream;
+  }
+
+  #open(): OpenStream {
+    this.#link.options.idleness?.touch();
+    const route = this.#source.route();
+    const stream: OpenStream = {
+      route,
+      hasAnswered: false,
+      wire: openTsoStream(this.#link, route, {
+        onReply: (reply) => this.#receive(reply, stream),
+        onClose: (error) => {
+          this.#stream = undefined;
+          this.#source.noteFailure(route, error);
+          this.#broken(error, route);
+        },
+      }),
+    };
+    this.#stream = stream;
+    return stream;
+  }
+
+  #receive(reply: TsoReply, stream: OpenStream): void {
+    const [batch] = this.#batches;
+    if (batch === undefined) {
+      return this.#broken(protocolError(stream, "it sent an unsolicited response"));
+    }
+    const { clusterId } = this.#link.header;
+    if (reply.clusterId !== 0n && reply.clusterId !== clusterId) {
+      const seen = `it belongs to cluster ${reply.clusterId}, expected ${clusterId}`;
+      const error = new TikvError("cluster-mismatch", `Cannot use PD at ${stream.route.address}: ${seen}`);
+      return this.#broken(error);
+    }
+    const count = batch.waiters.length;
+    const step = 1n << BigInt(reply.suffixBits);
+    const first = reply.logical - BigInt(count - 1) * step;
+    if (reply.count !== count || first < 0n || reply.logical > MAX_LOGICAL || reply.physicalMs <= 0n) {
+      // PD-032: which of the callers a wrong answer belongs to cannot be told, and so neither can
+      // what the next answer on this stream belongs to.
+      const seen = `it returned ${reply.count} of ${count} timestamps with logical counter ${reply.logical}`;
+      return this.#refuseBatch(batch, protocolError(stream, seen));
+    }
+    const earliest = timestampOf(reply.physicalMs, first);
+    if (earliest <= this.#last) {
+      const seen = `it returned ${earliest} after ${this.#last}: time went backwards`;
+      return this.#goneBackwards(batch, stream, protocolError(stream, seen));
+    }
+    this.#lastSource = nameOf(stream);
+    if (stream.route.service !== undefined) this.#source.noteAnswer(reply.groupId);
+    batch.timer.cancel();
+    this.#batches.shift();
+    this.#failures = 0;
+    this.#backwards = 0;
+    this.#last = timestampOf(reply.physicalMs, reply.logical);
+    this.#times.note({ ...batch, address: stream.route.address, isFirst: !stream.hasAnswered });
+    stream.hasAnswered = true;
+    batch.waiters.forEach((waiter, index) => {
+      const timestamp = timestampOf(reply.physicalMs, first + BigInt(index) * step);
+      if (settle(waiter)) waiter.resolve(timestamp);
+    });
+    this.#schedule();
+  }
+
+  /**
+   * PD-039: a timestamp from before one that was handed out would break every reader's snapshot.
+   * It is refused, and asked for again: the member may have lost its lead. client-go ends the
+   * process instead. PD-043: who has only just taken over from another service catches up with it.
+   */
+  #goneBackwards(batch: Batch, stream: OpenStream, error: TikvError): void {
+    this.#link.observe({ type: "warning", message: error.message, cause: error });
+    if (nameOf(stream) !== this.#lastSource || ++this.#backwards <= MAX_BACKWARDS) {
+      return this.#broken(error, undefined, true);
+    }
+    this.#backwards = 0;
+    this.#refuseBatch(batch, error);
+  }
+
+  #refuseBatch(batch: Batch, error: TikvError): void {
+    batch.timer.cancel();
+    this.#batches.shift();
+    // Those behind it are asked for anew: what is still to come on this stream cannot be told apart.
+    this.#takeBack();
+    this.#dropStream(error);
+    for (const waiter of batch.waiters) {
+      if (settle(waiter)) waiter.reject(new TikvError(error.kind, error.message, { cause: error }));
+    }
+    this.#schedule();
+  }
+
+  /** The stream is of no use any more. Whoever waits on it waits for the next one, or gives up. */
+  #broken(error: unknown, route: TsoRoute | undefined = this.#stream?.route, isRepeatable = false): void {
+    this.#takeBack();
+    this.#dropStream(error);
+    // PD reports whatever keeps it from making a timestamp without a code, a lost lead above all.
+    if (!isRepeatable && actionOf(error) === "fail" && !isUncoded(error)) {
+      return this.#rejectAll(() =>
+        TikvError.is(error) ? new TikvError(error.kind, error.message, { cause: error }) : error
+      );
+    }
+    for (const waiter of this.#waiting) waiter.lastError = error;
+    if (this.#waiting.size > 0 && !this.#isRecovering) this.#recover(route);
+  }
+
+  /** Finds out who is to be asked, waits unless that is news, and goes on. */
+  #recover(failed: TsoRoute | undefined): void {
+    this.#isRecovering = true;
+    const { environment, scope, observe } = this.#link;
+    const attempt = ++this.#failures;
+    const refresh = async (deadline: Deadline): Promise<void> => {
+      let isNews = false;
+      try {
+        const isOther = await this.#source.refresh(deadline.within(REFRESH_MS), failed);
+        isNews = isOther || attempt === 1;
+      } catch (error) {
+        deadline.throwIfExpired(WHAT);
+        for (const waiter of this.#waiting) waiter.lastError ??= error;
+      }
+      const state = { attempts: attempt - 1, lastMs: 0, random: environment.random };
+      const waitMs = isNews && attempt <= MAX_QUICK_RETRIES ? 0 : nextWaitMs(RETRY, state);
+      // The first look is no retry.
+      if (failed !== undefined || waitMs > 0) {
+        observe({ type: "retry", operation: "pd.timestamp", reason: "tso", attempt, waitMs });
+      }
+      if (waitMs > 0) await deadline.sleep(waitMs, WHAT);
+    };
+    scope.run(Deadline.never(environment.clock), WHAT, refresh).catch(() => {
+      // Only closing ends it, which rejects everybody by itself.
+    }).then(() => {
+      this.#isRecovering = false;
+      this.#schedule();
+    });
+  }
+
+  #follow(leader: string): void {
+    const stream = this.#stream;
+    if (stream === undefined || stream.route.service !== undefined || stream.route.leader === leader) return;
+    // What is under way at a member that does not lead any more is asked for again at the new one.
+    this.#takeBack();
+    this.#dropStream(new TikvError("connection", `the PD leader is now ${leader}`));
+    this.#schedule();
+  }
+
+  /** Puts those whose request is under way before those who came later. */
+  #takeBack(): void {
+    if (this.#batches.length === 0) return;
+    const waiters = this.#batches.flatMap((batch) => batch.waiters);
+    for (const { timer } of this.#batches) timer.cancel();
+    this.#batches = [];
+    for (const waiter of waiters) waiter.isAsked = false;
+    this.#waiting.putBack(waiters);
+  }
+
+  #dropStream(cause: unknown): void {
+    const stream = this.#stream;
+    this.#stream = undefined;
+    stream?.wire.cancel(cause);
+  }
+
+  #rejectAll(error: () => unknown): void {
+    for (const waiter of this.#waiting.take(Infinity)) if (settle(waiter)) waiter.reject(error());
+  }
+}
+
+/** Marks a waiter as served; false when it was, or its caller has left. */
+function settle(waiter: Waiter): boolean {
+  if (waiter.isDone) return false;
+  waiter.isDone = true;
+  waiter.stop();
+  return true;
+}
+
+/** Names whose clock the timestamps of a stream follow. */
+function nameOf({ route: { service } }: OpenStream): string {
+  return service === undefined ? "pd" : `group ${service.groupId}`;
+}
+
+function protocolError(stream: OpenStream, seen: string): TikvError {
+  return new TikvError("protocol", `Cannot use the timestamps of ${stream.route.address}: ${seen}`);
+}
+
+function closedError(): TikvError {
+  return new TikvError("closed", "Cannot get a timestamp: the client is closed");
+}
+
+const WHAT = "get a timestamp";
+/** As PD's own client (`clients/tso/dispatcher.go` at a186e0cc). */
+const MAX_BATCH = 10_000;
+/** 18 bits. */
+const MAX_LOGICAL = 0x3ffffn;
+const MAX_BACKWARDS = 3;
+const MAX_QUICK_RETRIES = 3;
+const REFRESH_MS = 1_000;
+/**
+ * PD-036 waits 100 ms each time; it grows here, so that an outage is not met with a storm, but not far: callers
+ * with little time join at any moment.
+ */
+const RETRY: BackoffKind = { baseMs: 100, capMs: 500, jitter: "equal", exhausted: "connection" };
