@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-// To which call of the program work belongs: tracers find the whole of a part by it, and programs what they keep
-// for the time of a request (`AsyncLocalStorage`).
+// Async context (`AsyncLocalStorage`) propagation. Tracers use it to find the parent span, and applications
+// for request-scoped state.
 
 import { HAS_REQUEST_SCOPES } from "./request_scope.ts";
 import { runtimeModule } from "./runtime.ts";
 
-/** Calls a function as if it were called from somewhere else. */
+/** Runs a function in a captured async context. */
 export type CallFrom = <T>(work: () => T) => T;
 
-/** For work that somebody else will begin: it belongs to the present call all the same. */
+/** Captures the current async context, for work that another task will start. */
 export function here(): CallFrom {
   return hooks?.snapshot?.() ?? plainly;
 }
@@ -16,15 +16,15 @@ export function here(): CallFrom {
 const hooks = runtimeModule<AsyncHooks>("node:async_hooks")?.AsyncLocalStorage;
 
 /**
- * For what lives longer than the call that happened to begin it. Otherwise it would go on adding spans to a trace
- * that has ended, and what belongs to one request would be kept for as long.
+ * Runs work outside the current async context. For work that outlives the call that started it, which would
+ * otherwise add spans to a finished trace and retain request-scoped state.
  *
- * In Cloudflare Workers a snapshot is valid only in the request that took it, and frameworks load modules during a
- * request. There it clears only the values of {@linkcode callValue}.
+ * In Cloudflare Workers a snapshot is valid only in the request that took it, and frameworks load modules
+ * during a request. There it clears only the values of {@linkcode contextVariable}.
  */
 export const outside: CallFrom = HAS_REQUEST_SCOPES ? withoutValues : here();
 
-/** The values of all {@linkcode CallValue}s. */
+/** The values of all {@linkcode ContextVariable}s. */
 const values = hooks && new hooks<ReadonlyMap<object, unknown> | undefined>();
 
 function withoutValues<T>(work: () => T): T {
@@ -35,15 +35,15 @@ function plainly<T>(work: () => T): T {
   return work();
 }
 
-/** Something that is known to all that a call does, and to nobody else. */
+/** A value scoped to an async context. */
 export interface CallValue<V> {
-  /** The value for whoever asks; undefined outside. */
+  /** Returns the current value; undefined outside `run()`. */
   getStore(): V | undefined;
-  /** Does work to which the value is known. */
+  /** Runs `work` with the value set. */
   run<T>(value: V, work: () => T): T;
 }
 
-/** Undefined where the runtime cannot tell calls apart. */
+/** Creates a variable; undefined if the runtime lacks `AsyncLocalStorage`. */
 export function callValue<V>(): CallValue<V> | undefined {
   if (values === undefined) return undefined;
   const own: CallValue<V> = {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * The first answer that is good. When all have come and none is, the first of the others; when there is none, it
+ * Resolves to the first result that satisfies `isGood`, or else to the first result. If all promises reject,
  * rejects with the last error.
  */
 export function firstGood<T>(answers: readonly Promise<T>[], isGood: (answer: T) => boolean): Promise<T> {

@@ -3,16 +3,16 @@
 import type { Clock } from "./time/clock.ts";
 
 /**
- * A moment whose age is not taken for less than it is. While a machine sleeps, or is kept frozen by who runs it,
- * the clock that never goes back may stand still; the wall clock shows it. As that may be corrected by any time, an
- * age is for those who ask anew when something is old, and lose nothing by it.
+ * A point in time whose age is never underestimated. The monotonic clock may stop while the machine is
+ * suspended or frozen, so the wall clock is checked too. That clock can jump, so use the age only where an
+ * overestimate is harmless, such as to refresh a cache.
  */
 export class Instant {
   readonly #clock: Clock;
   readonly #at: number;
   readonly #wallAt: number;
 
-  /** The present one. */
+  /** Captures the current time. */
   constructor(clock: Clock) {
     this.#clock = clock;
     this.#at = clock.now();
@@ -24,5 +24,5 @@ export class Instant {
   }
 }
 
-/** Below that the wall clock says nothing: it counts in whole milliseconds, and is corrected a little all the time. */
+/** Tolerance for the wall clock's millisecond resolution and routine adjustments. */
 const WALL_STEP_MS = 1_000;

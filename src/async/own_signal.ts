@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** The signals that stand for foreign ones, so that each of those has one listener however often it is used. */
+/** Caches the native signal of each foreign one, so that a foreign signal gets only one listener. */
 const OWN = new WeakMap<AbortSignal, AbortSignal>();
 
 /**
- * The signal itself, or one of this realm that follows it. `AbortSignal.any()` refuses those of polyfills
- * and of other realms, and old ones have no reason.
+ * Returns the signal if it is native, or else a native one that follows it. `AbortSignal.any()` rejects
+ * signals from polyfills and other realms, and old ones lack `reason`.
  */
 export function ownSignal(signal: AbortSignal | undefined): AbortSignal | undefined {
   if (signal === undefined || isOwn(signal)) return signal;

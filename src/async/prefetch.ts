@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * Reads one item ahead: while the caller works on an item, the next one is on its way.
+ * Reads one item ahead, so that the next read overlaps with the caller's work.
  *
- * When the caller leaves early, `stop` is called first, so that a read under way ends instead of
- * being waited for; then the source is returned.
+ * If the caller exits early, `stop` is called to cancel the read in flight, and then the source is closed.
  */
 export async function* prefetch<T>(
   source: AsyncIterable<T>,
@@ -12,7 +11,7 @@ export async function* prefetch<T>(
 ): AsyncGenerator<T, void, undefined> {
   const iterator = source[Symbol.asyncIterator]();
   let ahead = read(iterator);
-  // True only while the caller holds an item: if the source itself ended or failed, it is done.
+  // True only while suspended at `yield`. A source that ended or failed needs no cleanup.
   let isYielding = false;
   try {
     for (;;) {
@@ -33,7 +32,7 @@ export async function* prefetch<T>(
 
 function read<T>(iterator: AsyncIterator<T>): Promise<IteratorResult<T>> {
   const next = iterator.next();
-  // A failed read-ahead is thrown when the caller gets there; until then it is not unhandled.
+  // Avoid an unhandled rejection; the error is thrown when the caller reaches this item.
   next.catch(() => {});
   return next;
 }

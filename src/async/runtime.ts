@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** A module that the runtime has built in, without an import; undefined where there is none. */
+/** Returns a built-in module without importing it; undefined if the runtime lacks it. */
 export function runtimeModule<T>(name: string): Partial<T> | undefined {
   const runtime = globalThis as {
     readonly process?: { getBuiltinModule?(name: string): Partial<T> | undefined };

@@ -12,19 +12,19 @@ interface Wait {
   isDone: boolean;
 }
 
-/** The deadlines of many short waits for one thing, with one timer for all of them. */
+/** Enforces the deadlines of many short waits with one timer. */
 export class SharedDeadlines {
   readonly #what: string;
   readonly #watch: DeadlineWatch;
   readonly #waits = new WaitingLine<Wait>();
 
-  /** `what` is what cannot be done when a deadline passes. */
+  /** `what` names the action in timeout errors. */
   constructor(clock: Clock, what: string) {
     this.#what = what;
     this.#watch = new DeadlineWatch(clock, (now) => this.#expire(now));
   }
 
-  /** As {@linkcode Deadline.onExpired}, for a deadline that is not over yet. */
+  /** Like {@linkcode Deadline.onExpired}. The deadline must not have expired yet. */
   onOver(deadline: Deadline, callback: (reason: unknown) => void): () => void {
     const { signal } = deadline;
     const stop = (): void => {
@@ -45,12 +45,12 @@ export class SharedDeadlines {
     return stop;
   }
 
-  /** Cancels the timer. No wait may be left. */
+  /** Cancels the timer. No waits may be pending. */
   close(): void {
     this.#watch.stop();
   }
 
-  /** Ends what is due, and returns the earliest deadline that is left. */
+  /** Fails the expired waits and returns the earliest remaining deadline. */
   #expire(now: number): number {
     let earliest = Infinity;
     for (const { deadline, end } of this.#waits) {

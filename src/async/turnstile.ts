@@ -3,23 +3,21 @@
 import { type Clock, microtask } from "./time/clock.ts";
 
 /**
- * Lets those who come one after the other go on at once, and of very many who come together only the first:
- * the others follow in later turns, in their order. What ten thousand calls begin with would otherwise keep
- * everybody else waiting, the answers to the first of them included.
- *
- * On a clock that stands still unless it is moved all go on at once.
+ * Admission control for bursts. Sequential calls pass immediately; in a large burst, the excess is admitted
+ * in later event loop turns, in FIFO order. Otherwise, starting ten thousand calls would block all I/O,
+ * including the responses to the first of them. Disabled on a fake clock.
  */
 export class Turnstile {
   readonly #clock: Clock;
   #waiting: (() => void)[] = [];
-  /** Who came since the program last came to the end of what it did in one go. */
+  /** Calls since the last microtask checkpoint. */
   #together = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** Undefined for those who need not wait. */
+  /** Returns a promise only if the caller must wait. */
   enter(): Promise<void> | undefined {
     if (this.#clock.turn === undefined) return undefined;
     if (this.#together++ === 0) microtask(() => this.#together = 0);
@@ -34,6 +32,6 @@ export class Turnstile {
   };
 }
 
-/** More than most programs ever do; they take a few milliseconds. */
+/** More than most programs start at a time; starting them takes a few milliseconds. */
 const MOST_TOGETHER = 1_024;
 const MOST_IN_TURN = 512;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The safe points of a PD without GC states. Collectors announce the transaction safe point in an etcd key that
-// readers poll (`tikv/compatible_txn_safe_point_loader.go` of client-go). PD 9 stores it under the same key.
+// The safe points of a PD without GC states. GC workers publish the transaction safe point in an etcd key
+// that readers poll (`tikv/compatible_txn_safe_point_loader.go` of client-go). PD 9 uses the same key.
 
 import * as compact from "../../gen/compact.ts";
 import { utf8Encode } from "../bytes/utf8.ts";
@@ -14,7 +14,10 @@ export interface SafePoints {
   readonly gcSafePoint: Timestamp;
 }
 
-/** Loads both safe points. Some collectors announce nothing, so the GC safe point is a lower bound of the other. */
+/**
+ * Loads both safe points. Some GC workers do not publish a transaction safe point, so the GC safe point is
+ * its lower bound.
+ */
 export async function loadSafePoints(link: PdLink, call: PdCall): Promise<SafePoints> {
   const { safePoint } = await link.call(compact.PD_GetGCSafePoint, { header: link.header }, call);
   const announced = await loadAnnounced(link, call);
@@ -24,7 +27,9 @@ export async function loadSafePoints(link: PdLink, call: PdCall): Promise<SafePo
   };
 }
 
-/** Announces a safe point. PD has no conditional put, so a later one that this overwrites is restored. */
+/**
+ * Publishes a transaction safe point. PD has no conditional put, so an overwritten later value is restored.
+ */
 export async function announceSafePoint(link: PdLink, ts: bigint, call: PdCall): Promise<void> {
   const request = { ...keyRequest(link), value: utf8Encode(String(ts)), prevKv: true };
   const { prevKv } = await link.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
@@ -37,7 +42,7 @@ async function loadAnnounced(link: PdLink, call: PdCall): Promise<bigint> {
     const { kvs } = await link.call(compact.MetaStorage_Get, keyRequest(link), call);
     return parse(kvs[0]?.value);
   } catch (error) {
-    // Without the storage service, readers still have the GC safe point.
+    // Without the MetaStorage service, readers fall back to the GC safe point.
     if (isUnimplemented(error)) return 0n;
     throw error;
   }
@@ -49,7 +54,7 @@ function keyRequest(
   return { header: { clusterId, source: callerId }, key: utf8Encode(KEY) };
 }
 
-/** The value is a decimal timestamp; anything else announces nothing. */
+/** The value is a decimal timestamp; anything else counts as 0. */
 function parse(value: Uint8Array | undefined): bigint {
   const text = new TextDecoder().decode(value);
   return /^\d{1,19}$/.test(text) ? BigInt(text) : 0n;

@@ -102,7 +102,7 @@ export interface PdSplitOptions extends CallOptions {
    * @default {false}
    */
   readonly scatter?: boolean | undefined;
-  /** Name under which the leaders of scattered regions are spread. */
+  /** The scatter group, within which PD balances the leaders. */
   readonly group?: string | undefined;
 }
 
@@ -112,7 +112,7 @@ export interface PdHttpOptions extends CallOptions {
   readonly body?: unknown;
 }
 
-/** What a whole client adds to its PD client. */
+/** Extensions that a full client provides to its `Pd`. */
 interface PdHooks {
   readonly checkMode?: KeyModeCheck | undefined;
   readonly splitOnStores?: StoreSplit | undefined;
@@ -207,7 +207,7 @@ export class Pd {
     return new Pd(service, { checkMode: (call) => assertRawCluster(core.link, service.meta, call) });
   }
 
-  /** Identifies the cluster; the same for its whole life. */
+  /** The cluster ID, which never changes. */
   get clusterId(): bigint {
     return this.#service.clusterId;
   }
@@ -223,8 +223,8 @@ export class Pd {
   }
 
   /**
-   * Changes options while the client runs, for all its views and transactions. Options that are not given keep
-   * their values, and requests in flight finish as they began. If a value is invalid, nothing changes.
+   * Changes options at runtime, for all views and transactions of the client. Omitted options keep their
+   * values, and requests in flight are unaffected. If a value is invalid, nothing changes.
    *
    * @example Reduce load on the PD leader
    * ```ts
@@ -504,7 +504,7 @@ export class Pd {
     return this.#core.close();
   }
 
-  /** As {@linkcode Pd.close}. */
+  /** Calls {@linkcode Pd.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
@@ -554,7 +554,7 @@ export class Pd {
     scan: { readonly limit: number; readonly needBuckets: boolean },
     options: CallOptions,
   ): AsyncGenerator<PdRegion, void> {
-    // The next range is on top, so that a page costs time only for the ranges that it covers.
+    // A stack, so that the cost of a page depends only on the ranges that it covers.
     const stack = ranges.toReversed();
     for (let first = stack.at(-1); first !== undefined; first = stack.at(-1)) {
       const [only, some] = [first, stack.slice(-MAX_RANGES).reverse()];
@@ -572,7 +572,7 @@ export class Pd {
         stack.length -= some.length;
         continue;
       }
-      // A short page is not the end: PD may not know the regions of a part of the range.
+      // A short page is not the end: PD's region tree may have a gap in the range.
       if (last.end.length === 0) return;
       if (compareBytes(last.end, first.start) <= 0) {
         throw new TikvError(
@@ -589,7 +589,7 @@ export class Pd {
 
   async *#watch(watch: StorageWatch): AsyncGenerator<PdStorageRevision, void> {
     const { link, running, storage } = this.#core;
-    // It is no call that the client waits for when it closes: it would wait for good.
+    // A watch is not counted as in flight, or `close()` would wait for it forever.
     running?.assertOpen(watch.name);
     yield* watchStorage(link, storage, watch);
   }
@@ -606,7 +606,7 @@ function checkId<T extends bigint>(name: string, value: T): T {
 }
 
 const HTTP_METHODS = { GET: true, POST: true, PUT: true, PATCH: true, DELETE: true };
-/** What may stand in the first line of a request. */
+/** The characters allowed in an HTTP request target. */
 const PATH = /^\/[!-~]*$/;
 /** Ranges per request, which keeps it below the 4 MiB that PD accepts even with the longest keys. */
 const MAX_RANGES = 200;

@@ -32,7 +32,7 @@ export interface PdConfigWatchOptions {
 export interface PdConfigRevision {
   /** The revision, which increases monotonically. */
   readonly revision: bigint;
-  /** Those under the path. */
+  /** The changes under the watched path. */
   readonly changes: readonly PdConfigChange[];
 }
 
@@ -102,8 +102,8 @@ export class PdConfig {
   watch(path: string, options: PdConfigWatchOptions = {}): AsyncIterable<PdConfigRevision> {
     const checked = CONFIG_WATCH.ofCall(options);
     const prefix = utf8Encode(`${checkPath(path).replace(/\/+$/, "")}/`);
-    // Not by PD's call for this, which tells a revision of the storage with each answer: PD may have reached
-    // that with changes that are still to come, and who went on from there would miss them.
+    // `WatchGlobalConfig` is not used: its responses carry the storage's current revision, which may be ahead
+    // of the changes delivered so far. Resuming from that revision would skip them.
     const revisions = this.#watch({
       name: "pd.config.watch",
       range: { key: prefix, rangeEnd: prefixEnd(prefix) },

@@ -9,13 +9,13 @@ import type { Settings } from "../config/settings.ts";
 import { isUnimplemented } from "./errors.ts";
 import { waitBeforeRetry } from "./pd_wait.ts";
 
-/** What decides whether a cluster is taken, and waited for. */
 export type DiscoverySettings = Pick<Settings, "expectClusterId" | "waitForPd">;
 
 /**
- * Asks the seeds until one of them knows the leader of PD. All that answer have to belong to one
- * cluster. A cluster that is just being started is waited for until the deadline. What no wait can mend (TLS,
- * something that is not PD) ends it at once, and so do addresses where nobody is, unless that is waited for.
+ * Queries the seeds until one reports the PD leader. All seeds that respond must belong to one cluster.
+ *
+ * Retries until the deadline while the cluster is starting. Fails immediately on permanent errors (TLS, a
+ * server that is not PD), and if no server is listening, unless `waitForPd` is set.
  */
 export async function discover(
   members: Members,
@@ -36,7 +36,7 @@ export async function discover(
     try {
       await waitBeforeRetry(operation, error);
     } catch (reason) {
-      // Why nothing could be reached tells more than that there is no time left to wait.
+      // The connection error is more informative than the backoff timeout.
       throw operation.deadline.isAborted ? reason : error;
     }
   }
@@ -79,12 +79,12 @@ function summary(results: readonly SeedResult[], operation: Operation): TikvErro
   const kinds = new Set(results.map(({ error }) => TikvError.is(error) ? error.kind : "connection"));
   const [kind = "connection"] = kinds;
   if (kinds.size === 1 && PERMANENT.has(kind)) return new TikvError(kind, message, { cause });
-  // The timer of the last question may fire a part of a millisecond early.
+  // The timer of the last request may fire a fraction of a millisecond early.
   if (operation.deadline.remainingMs() >= 1) return new TikvError("connection", message, { cause });
   return new TimeoutError(message, { cause, context: { waits: operation.backoffs.causes() } });
 }
 
-/** What stays as it is however often the same address is asked. */
+/** Error kinds that a retry to the same address cannot fix. */
 const PERMANENT: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "tls",
   "unsupported",

@@ -31,7 +31,7 @@ export class EarlyReplies {
         `call ${method.name} of PD`,
         (deadline) => this.#channel.unary(address, method, request, { deadline }),
       )
-        // Followers refuse. The regular call repeats the request and reports a lasting error.
+        // Followers reject the request. The regular call repeats it and reports any persistent error.
         .catch(() => undefined);
     this.#replies.set(method, new Map(seeds.map((address) => [address, ask(address)])));
   }
@@ -46,7 +46,6 @@ export class EarlyReplies {
     return reply as Promise<MessageShape<O> | undefined> | undefined;
   }
 
-  /** Discards all responses. */
   clear(): void {
     this.#replies.clear();
   }

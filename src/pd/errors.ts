@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What PD's refusals mean. Two tables (error types, gRPC codes) and one list of texts, for the
-// few answers to which PD gives no code. Nothing else in the library interprets them.
+// Classifies PD errors by header error type, gRPC code and HTTP status, and by message where PD sends no
+// specific code. No other module interprets them.
 
 import { ErrorType } from "../../gen/pdpb_pb.ts";
 import type { ErrorKind } from "../errors.ts";
@@ -10,14 +10,14 @@ import { GRPC, RpcError } from "../rpc/grpc_status.ts";
 import type { HttpReply } from "../rpc/transport.ts";
 
 /**
- * What to do about a failed attempt: give up, wait and ask the same member, or find out who leads
- * PD and ask that one.
+ * The reaction to a failed attempt: fail the call, back off and retry the same member (`wait`), or refresh
+ * the members and retry on the leader (`follow`).
  */
 export type PdAction = "fail" | "wait" | "follow";
 
-/** The part of PD's answers that says whether they are one. */
+/** The error in a PD response header. */
 export interface PdRefusal {
-  /** A number of `pdpb.ErrorType`, perhaps one that is not known yet. */
+  /** A `pdpb.ErrorType` value, possibly an unknown one. */
   readonly type: number;
   readonly message: string;
 }
@@ -25,9 +25,9 @@ export interface PdRefusal {
 /** The names of PD's error types. */
 export type PdErrorCode = keyof typeof ErrorType;
 
-/** PD answered, and the answer is a refusal. */
+/** PD returned an error in the response header. */
 export class PdError extends TikvError {
-  /** PD's name of the refusal, such as `"REGION_NOT_FOUND"`. */
+  /** PD's error type, such as `"REGION_NOT_FOUND"`. */
   readonly code: PdErrorCode;
   readonly #action: PdAction;
 
@@ -39,7 +39,7 @@ export class PdError extends TikvError {
     this.#action = row.action;
   }
 
-  /** What to do about it. */
+  /** How the client reacts to this error. */
   get action(): PdAction {
     return this.#action;
   }
@@ -47,7 +47,7 @@ export class PdError extends TikvError {
 
 /** PD rejected an HTTP request with an error status. */
 export class PdHttpError extends TikvError {
-  /** Such as 404. */
+  /** The HTTP status, such as 404. */
   readonly status: number;
 
   constructor(status: number, message: string, kind: ErrorKind = KIND_OF_STATUS[status] ?? "server") {
@@ -76,11 +76,11 @@ const KIND_OF_STATUS: Readonly<Record<number, ErrorKind>> = {
   503: "region-unavailable",
 };
 
-/** What else a status says than that asking again cannot help. */
+/** The retryable HTTP statuses. */
 const ACTION_OF_STATUS: Readonly<Record<number, PdAction>> = {
   // PD's rate limiter.
   429: "wait",
-  // A member that passed the request on to a leader that is gone.
+  // A follower proxied the request to an unavailable leader.
   502: "follow",
   503: "follow",
   504: "follow",
@@ -95,29 +95,29 @@ interface PdRow {
 const ROWS: Readonly<Record<PdErrorCode, PdRow>> = {
   OK: { kind: "server", action: "fail" },
   UNKNOWN: { kind: "server", action: "fail" },
-  // The cluster has no first store yet: a race at its start, which ends by itself. Some calls get it from
-  // every member that does not lead (`ScatterRegion` in `server/grpc_service.go`).
+  // Transient while the cluster's first store starts. Followers also return it for some RPCs (`ScatterRegion`
+  // in `server/grpc_service.go`).
   NOT_BOOTSTRAPPED: { kind: "region-unavailable", action: "follow" },
   STORE_TOMBSTONE: { kind: "server", action: "fail" },
   ALREADY_BOOTSTRAPPED: { kind: "server", action: "fail" },
   INCOMPATIBLE_VERSION: { kind: "unsupported", action: "fail" },
-  // Only members that follow say so; the leader answers without a region.
+  // In region lookups only followers return this; the leader returns an empty response.
   REGION_NOT_FOUND: { kind: "region-unavailable", action: "fail" },
   GLOBAL_CONFIG_NOT_FOUND: { kind: "server", action: "fail" },
   DUPLICATED_ENTRY: { kind: "server", action: "fail" },
   ENTRY_NOT_FOUND: { kind: "server", action: "fail" },
   INVALID_VALUE: { kind: "misuse", action: "fail" },
   DATA_COMPACTED: { kind: "server", action: "fail" },
-  // A region of the range is being split or moved and its new borders have not been reported.
+  // A region in the range is being split or moved, and has not reported its new boundaries.
   REGIONS_NOT_CONTAIN_ALL_KEY_RANGE: { kind: "region-unavailable", action: "wait" },
 };
 
-/** What the status of a call says; for statuses of PD itself, not for those the transport made up. */
+/** The retryable gRPC codes. Applies only to statuses sent by PD, not those synthesized by the transport. */
 const ACTION_OF_CODE: Readonly<Record<number, PdAction>> = {
   [GRPC.CANCELLED]: "follow",
   [GRPC.DEADLINE_EXCEEDED]: "follow",
-  // A service of its own, for timestamps or schedules, has no primary at the moment. PD has no other use
-  // for this code (`pkg/errs/errno.go`).
+  // The TSO or scheduling microservice has no primary. PD has no other use for this code
+  // (`pkg/errs/errno.go`).
   [GRPC.NOT_FOUND]: "wait",
   // PD's rate limiter.
   [GRPC.RESOURCE_EXHAUSTED]: "wait",
@@ -127,7 +127,7 @@ const ACTION_OF_CODE: Readonly<Record<number, PdAction>> = {
   [GRPC.UNAVAILABLE]: "follow",
 };
 
-/** What PD says by a text only. */
+/** PD errors that can be recognized only by their message. */
 export type PdText =
   | "leader-changed"
   | "wrong-server"
@@ -141,20 +141,20 @@ export type PdText =
   | "resource-group-not-found";
 
 interface TextRow {
-  /** Each is a way to say it; all words of one have to be there. */
+  /** Alternative patterns; a pattern matches if the message contains all of its substrings. */
   readonly words: readonly (readonly string[])[];
   readonly action: PdAction;
-  /** PD may have done what was asked. */
+  /** PD may have applied the request. */
   readonly isDoubtful?: boolean | undefined;
 }
 
 /**
- * Texts that PD sends without a code that tells them from other errors, in the order in which they are
- * looked for (`client/errs/errno.go` of PD at a186e0cc keeps a list of the first ones).
+ * Message patterns of errors without a specific code, in matching order. PD's Go client has a similar list
+ * for leader changes (`client/errs/errno.go` at a186e0cc).
  */
 const TEXTS: Readonly<Record<PdText, TextRow>> = {
-  // First, because the name of the group is in the text. The last is what PD said before 2025. A keyspace
-  // without groups is one that the resource manager does not know.
+  // First, because the message includes the group name, which could match another pattern. The resource
+  // manager reports a keyspace without groups as nonexistent. The last pattern is from PD before 2025.
   "resource-group-not-found": {
     words: [
       ["[PD:resourcemanager:ErrGroupNotExists]"],
@@ -164,63 +164,61 @@ const TEXTS: Readonly<Record<PdText, TextRow>> = {
     action: "fail",
   },
   "leader-changed": {
-    // PD-035, PD-036.
     words: [
       ["no leader"],
       ["not leader"],
       ["is not served"],
       ["not primary"],
       ["retry timeout"],
-      // A member that is being stopped; newer ones say so with a code.
+      // The member is shutting down; newer versions use a gRPC code.
       ["not started"],
     ],
     action: "follow",
   },
-  // A load balancer or DNS is behind: another server has the address by now.
+  // A stale load balancer or DNS entry: the address now belongs to another server.
   "wrong-server": { words: [["mismatch callee id"]], action: "follow" },
-  // The member has lost the lead meanwhile, or others have changed the same.
+  // The member lost its leadership, or a concurrent update conflicted.
   "rolled-back": { words: [["ErrEtcdTxnConflict"]], action: "follow" },
-  // What etcd, in which PD keeps what it knows, would refuse again.
+  // Permanent errors of PD's embedded etcd.
   "storage-compacted": { words: [["required revision has been compacted"]], action: "fail" },
   "storage-refused": {
     words: [["etcdserver: mvcc:"], ["requested lease not found"], ["request is too large"]],
     action: "fail",
   },
-  // It elects a leader or is slow.
+  // etcd is electing a leader or is slow.
   "storage-away": {
     words: [["[PD:etcd:"], ["etcdserver:"], ["context deadline exceeded"], ["context canceled"]],
     action: "follow",
     isDoubtful: true,
   },
-  // Timestamps or schedules come from a service of their own, which has no primary at the moment.
+  // The TSO or scheduling microservice has no primary.
   "service-away": {
     words: [["[PD:tso:"], ["not found tso address"], ["not found scheduling address"]],
     action: "wait",
   },
-  // Trap 48.
   "store-not-found": { words: [["invalid store ID", "not found"]], action: "fail" },
   // Before 2024 PD sent this with the type UNKNOWN.
   "keyspace-not-found": { words: [["keyspace does not exist"]], action: "fail" },
 };
 
-/** Tells whether an error of PD is one of those that only their text gives away. */
+/** Whether an error without a specific code matches a message pattern. */
 export function isPdText(error: unknown, about: PdText): boolean {
   const text = vagueText(error);
   return text !== "" && TEXTS[about].words.some((words) => words.every((word) => text.includes(word)));
 }
 
-/** Tells whether PD gave an error no code that says more than that something went wrong. */
+/** Whether PD returned only a generic error code. */
 export function isUncoded(error: unknown): boolean {
   return vagueText(error) !== "" && !(error instanceof RpcError && error.code !== GRPC.UNKNOWN);
 }
 
-/** The row of an error that only its text tells from others; undefined for those that are not known. */
+/** Returns the first pattern row that matches the error, if any. */
 function textRowOf(error: unknown): TextRow | undefined {
   const name = (Object.keys(TEXTS) as PdText[]).find((about) => isPdText(error, about));
   return name === undefined ? undefined : TEXTS[name];
 }
 
-/** The text of an error whose code leaves open what it is about; empty when the code says it. */
+/** Returns the message of an error with an ambiguous code, or "" if the code is specific. */
 function vagueText(error: unknown): string {
   if (error instanceof PdError) return error.code === "UNKNOWN" ? error.message : "";
   if (error instanceof PdHttpError) return error.status === 500 ? error.message : "";
@@ -230,10 +228,9 @@ function vagueText(error: unknown): string {
 
 const VAGUE_CODES: ReadonlySet<number> = new Set<number>([
   GRPC.UNKNOWN,
-  // Also for a call that was to be passed on to a member that does not lead any more
-  // (`validatePDForwardedHost` in `server/forward.go`).
+  // Also returned for a call forwarded to a former leader (`validatePDForwardedHost` in `server/forward.go`).
   GRPC.INVALID_ARGUMENT,
-  // Of the cluster or of the server.
+  // A cluster ID or callee ID mismatch.
   GRPC.FAILED_PRECONDITION,
 ]);
 
@@ -241,19 +238,19 @@ const CODE_OF_TYPE: ReadonlyMap<number, PdErrorCode> = new Map(
   (Object.keys(ROWS) as PdErrorCode[]).map((code) => [ErrorType[code], code]),
 );
 
-/** The error for an answer that carries a refusal; undefined when it carries none. */
+/** Converts a header error to a `PdError`; undefined if the response succeeded. */
 export function errorOfRefusal(
   refusal: PdRefusal | undefined,
   about: { readonly method: string; readonly address: string },
 ): PdError | undefined {
   if (refusal === undefined || refusal.type === ErrorType.OK) return undefined;
-  // A type that is not known yet is as good as PD's own "UNKNOWN".
+  // Treat an unrecognized type as UNKNOWN.
   const code = CODE_OF_TYPE.get(refusal.type) ?? "UNKNOWN";
   const said = refusal.message === "" ? code : `${code}: ${refusal.message}`;
   return new PdError(code, `RPC error (${about.method} to ${about.address}): PD returned ${said}`);
 }
 
-/** The JSON of an answer over plain HTTP; the error for one that is a refusal, or no JSON. */
+/** Parses the JSON body of an HTTP response. Throws on an error status or invalid JSON. */
 export function answerOfHttp(
   { status, body }: HttpReply,
   about: { readonly method: string; readonly address: string },
@@ -265,11 +262,11 @@ export function answerOfHttp(
     answer = text === "" ? undefined : parseBigJson(text);
   } catch (cause) {
     if (status < 300) {
-      // PD says of some changes in plain words that they were made.
+      // PD acknowledges some updates in plain text.
       if (!/^[[{]/.test(text)) return text;
       throw new TikvError("protocol", `${what}: the response is not valid JSON`, { cause });
     }
-    // So says what looks for pages, and no page.
+    // The HTTP router's response to an unknown route, as opposed to a missing resource.
     const isUnknown = status === 404 && text === "404 page not found";
     const seen = isUnknown ? "PD does not support this request" : `PD returned ${status}: ${text}`;
     throw new PdHttpError(status, `${what}: ${seen}`, isUnknown ? "unsupported" : undefined);
@@ -279,7 +276,7 @@ export function answerOfHttp(
   throw new PdHttpError(status, `${what}: PD returned ${status}${said === "" ? "" : `: ${said}`}`);
 }
 
-/** What to do about an error of one attempt. */
+/** Classifies the error of one attempt. */
 export function actionOf(error: unknown): PdAction {
   const text = textRowOf(error);
   if (text !== undefined) return text.action;
@@ -289,30 +286,30 @@ export function actionOf(error: unknown): PdAction {
     if (error.origin === "peer") return ACTION_OF_CODE[error.code] ?? "fail";
     return error.kind === "connection" || error.kind === "timeout" ? "follow" : "fail";
   }
-  // "connection" is also what a member that knows no leader yet is.
+  // A member without a leader also yields a "connection" error.
   return isUnreachable(error) ? "follow" : "fail";
 }
 
-/** Tells whether an error may come of too much work for PD, also of what stands before it. */
+/** Whether an error suggests that PD, or a proxy in front of it, is overloaded. */
 export function isOverload(error: unknown): boolean {
   if (error instanceof RpcError) return OVERLOADED.has(error.code);
   return TikvError.is(error) && error.kind === "timeout";
 }
 
-/** As PD's own client counts them (`isOverloaded` in `client/pkg/utils/grpcutil/grpcutil.go` at a186e0cc). */
+/** As in PD's Go client (`isOverloaded` in `client/pkg/utils/grpcutil/grpcutil.go` at a186e0cc). */
 const OVERLOADED: ReadonlySet<number> = new Set<number>([
   GRPC.DEADLINE_EXCEEDED,
   GRPC.UNAVAILABLE,
   GRPC.RESOURCE_EXHAUSTED,
 ]);
 
-/** Tells whether nothing was heard of the member that was called. */
+/** Whether the member did not respond at all. */
 export function isUnreachable(error: unknown): boolean {
   if (error instanceof RpcError && error.origin === "peer") return false;
   return TikvError.is(error) && (error.kind === "connection" || error.kind === "timeout");
 }
 
-/** Tells whether a write whose attempt failed like this may have been done all the same. */
+/** Whether a write that failed with this error may still have been applied. */
 export function mayHaveHappened(error: unknown): boolean {
   if (textRowOf(error)?.isDoubtful === true) return true;
   if (error instanceof PdHttpError) return error.status === 502 || error.status === 504;
@@ -321,14 +318,14 @@ export function mayHaveHappened(error: unknown): boolean {
   return error.code in ACTION_OF_CODE && !REFUSED_UNREAD.has(error.code);
 }
 
-/** PD answers with these before it looks at the request. */
+/** PD returns these codes before it processes the request. */
 const REFUSED_UNREAD: ReadonlySet<number> = new Set<number>([
   GRPC.UNAVAILABLE,
   GRPC.RESOURCE_EXHAUSTED,
   GRPC.NOT_FOUND,
 ]);
 
-/** Gives a mismatch of clusters, which PD reports as a failed precondition, its own kind. */
+/** Maps PD's FAILED_PRECONDITION for a wrong cluster ID to `cluster-mismatch`. */
 export function withPdKind(error: unknown): unknown {
   if (!(error instanceof RpcError) || error.origin !== "peer" || error.code !== GRPC.FAILED_PRECONDITION) {
     return error;
@@ -340,7 +337,7 @@ export function withPdKind(error: unknown): unknown {
   });
 }
 
-/** Tells whether PD is too old for a call. */
+/** Whether PD lacks the RPC. */
 export function isUnimplemented(error: unknown): boolean {
   return error instanceof RpcError && error.origin === "peer" && error.code === GRPC.UNIMPLEMENTED;
 }

@@ -14,7 +14,7 @@ import {
 } from "./api/gc.ts";
 import type { PdRun } from "./connection/link.ts";
 
-/** Options of barriers. */
+/** Options of GC barrier calls. */
 export interface PdGcBarrierOptions extends CallOptions {
   /**
    * Applies the barrier to all keyspaces, including those with keyspace-level GC. `unsupported` before PD 9.
@@ -24,7 +24,7 @@ export interface PdGcBarrierOptions extends CallOptions {
   readonly isGlobal?: boolean | undefined;
 }
 
-/** The GC state of the client's keyspace: its own, or the one shared by the cluster. */
+/** The GC state of the client's keyspace: keyspace-level, or shared by the cluster. */
 export class PdGc {
   readonly #calls: GcCalls;
   readonly #run: PdRun;

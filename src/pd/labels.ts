@@ -4,7 +4,7 @@ import type { CallOptions } from "../types.ts";
 import type { HttpCalls, PdLabelRule, PdLabelRuleInput } from "./api/http.ts";
 import type { PdRun } from "./connection/link.ts";
 
-/** The rules that give labels to regions, by their keys. */
+/** The region label rules of a cluster. */
 export class PdLabels {
   readonly #calls: HttpCalls;
   readonly #run: PdRun;
@@ -15,7 +15,7 @@ export class PdLabels {
     this.#run = run;
   }
 
-  /** Lists the rules for keys that this client sees. */
+  /** Lists the rules that overlap this client's keyspace. */
   list(options: CallOptions = {}): Promise<PdLabelRule[]> {
     return this.#run("pd.labels.list", options, (call) => this.#calls.labels(call));
   }
@@ -39,7 +39,7 @@ export class PdLabels {
     return this.#run("pd.labels.set", options, (call) => this.#calls.setLabels(rule, call));
   }
 
-  /** Deletes a rule; false when there is none. */
+  /** Deletes a rule. Returns whether it existed. */
   delete(id: string, options: CallOptions = {}): Promise<boolean> {
     return this.#run("pd.labels.delete", options, (call) => this.#calls.deleteLabels(id, call));
   }

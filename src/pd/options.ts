@@ -9,7 +9,7 @@ import type { Transport } from "../rpc/transport.ts";
 import { type Settings, settingsOf } from "../config/settings.ts";
 import type { ControlTransport } from "./connection/channel.ts";
 
-/** How the connections of a PD client are made; the same names as for a whole client. */
+/** The connection options of a PD client, a subset of the full client's options. */
 export type PdConnectionOptions = Pick<
   ClientOptions,
   | "timeoutMs"
@@ -52,12 +52,15 @@ export interface PdOptions extends PdConnectionOptions {
    */
   readonly allowFollowers?: boolean | undefined;
   /**
-   * Sends calls through another member while the leader of PD cannot be reached from here.
+   * Forwards calls through a follower while the PD leader is unreachable from this client.
    *
    * @default {false}
    */
   readonly allowForwarding?: boolean | undefined;
-  /** Carries the calls to PD, for example gRPC-web through a proxy: one transport, or one for each address. */
+  /**
+   * A Connect transport for PD calls, such as gRPC-web through a proxy, or a function that returns one per
+   * address.
+   */
   readonly controlTransport?: ControlTransport | undefined;
   /**
    * A transport, or a factory that creates one from the client's options. Only a factory's transport is
@@ -74,18 +77,17 @@ export type PdDynamicOptions = Pick<
   "tsoBatchWaitMs" | "parallelTimestampRequests" | "timestampsThroughFollowers" | "allowFollowers"
 >;
 
-/** {@linkcode PdOptions} checked and completed. */
+/** Validated {@linkcode PdOptions} with defaults applied. */
 export interface PdSettings extends Settings {
   readonly allowFollowers?: boolean | undefined;
 }
 
-/** Checks the options of a PD client and fills in the defaults. */
 export function resolvePdSettings(options: PdOptions): PdSettings {
   const checked = PD.read("the options", options);
   return { ...checked, ...settingsOf({ ...CLIENT.read("the options", {}), ...checked }) };
 }
 
-/** Checks changes of options, and returns those that are given. */
+/** Validates an update and returns only the options that it sets. */
 export function checkUpdate(options: PdDynamicOptions): Partial<schema.Checked<PdDynamicOptions>> {
   const checked = Object.entries(DYNAMIC.read("the options to update", options));
   return Object.fromEntries(

@@ -8,15 +8,13 @@ import type { SnapshotBound } from "./api/safe_points.ts";
 import type { Tso } from "./tso/tso.ts";
 
 /**
- * PD as the layers of a client use it, for one key encoding. Its calls are steps of the caller's operation,
- * without the option checks, spans and shutdown tracking of the public `Pd`.
+ * The internal PD client, for one key encoding. Its calls run within the caller's operation, without the
+ * option checks, spans and shutdown tracking of the public `Pd`.
  */
 export class PdService {
   readonly core: PdCore;
   readonly keys: ApiKeyCodec;
-  /** Regions and stores. */
   readonly meta: PdMeta;
-  /** The timestamps of the keyspace. */
   readonly tso: Tso;
 
   constructor(core: PdCore, keys: ApiKeyCodec) {

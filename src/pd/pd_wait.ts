@@ -4,8 +4,8 @@ import { nextWaitMs } from "../async/operation/backoff.ts";
 import type { Operation } from "../async/operation/operation.ts";
 
 /**
- * Waits before PD is asked again. Never for long: others may have joined a question since, who have less time
- * than whoever asked it first.
+ * Backs off before a PD retry. The delay stays short, because callers with earlier deadlines may have joined
+ * the same single-flight request.
  */
 export function waitBeforeRetry(operation: Operation, cause: unknown): Promise<void> {
   const { random } = operation.environment;
@@ -13,5 +13,5 @@ export function waitBeforeRetry(operation: Operation, cause: unknown): Promise<v
   return operation.backoffs.wait("pdRPC", cause, { maxMs });
 }
 
-/** The first wait of client-go for PD (`BoPDRPC`), whose later ones are up to 3 s. */
+/** The first delay of client-go's `BoPDRPC`, which grows to 3 s there. */
 const LONGEST = { baseMs: 500, capMs: 500, jitter: "equal", exhausted: "connection" } as const;

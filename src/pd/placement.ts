@@ -4,7 +4,7 @@ import type { CallOptions } from "../types.ts";
 import type { HttpCalls, PdPlacementRule, PdPlacementRuleInput } from "./api/http.ts";
 import type { PdRun } from "./connection/link.ts";
 
-/** The placement rules of a cluster: how many replicas of which keys are on which stores. */
+/** The placement rules of a cluster, which control the number and location of replicas. */
 export class PdPlacement {
   readonly #calls: HttpCalls;
   readonly #run: PdRun;
@@ -15,7 +15,7 @@ export class PdPlacement {
     this.#run = run;
   }
 
-  /** Lists the rules for keys that this client sees, in the order in which PD applies them. */
+  /** Lists the rules that overlap this client's keyspace, in the order in which PD applies them. */
   list(options: CallOptions = {}): Promise<PdPlacementRule[]> {
     return this.#run("pd.placement.list", options, (call) => this.#calls.rules(call));
   }
@@ -43,7 +43,7 @@ export class PdPlacement {
     return this.#run("pd.placement.set", options, (call) => this.#calls.setRule(rule, call));
   }
 
-  /** Deletes a rule if it exists. PD refuses if that would leave keys without a rule (`server`). */
+  /** Deletes a rule if it exists. Fails with a `server` error if that would leave keys without a rule. */
   delete(group: string, id: string, options: CallOptions = {}): Promise<void> {
     return this.#run("pd.placement.delete", options, (call) => this.#calls.deleteRule(group, id, call));
   }

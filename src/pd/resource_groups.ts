@@ -101,7 +101,7 @@ export class PdResourceGroups {
     });
   }
 
-  /** Deletes a group; false when there is none. The one named `"default"` stays. */
+  /** Deletes a group, and returns whether it existed. `"default"` cannot be deleted. */
   delete(name: string, options: CallOptions = {}): Promise<boolean> {
     return this.#run("pd.resourceGroups.delete", options, (call) => {
       if (checkGroupName(name) === "default") {
@@ -143,7 +143,7 @@ export class PdResourceGroups {
   }
 }
 
-/** What PD would refuse. */
+/** Rejects names that PD would reject. */
 function checkGroupName(name: string): string {
   if (typeof name !== "string") {
     throw new TypeError(`Cannot use ${nameOf(name)} as the name of a resource group: expected a string`);
@@ -178,7 +178,10 @@ function checkUnits(unitsPerSecond: number): void {
 
 /** `maxGroupNameLength` in PD's `keyspace_manager.go`. */
 const MAX_NAME_BYTES = 32;
-/** With 0, PD takes 10 000 units a second, and savings without a limit or none, as its version has it. */
+/**
+ * PD treats a fill rate of 0 as 10,000 per second, and a burst of 0 as unlimited or none, depending on its
+ * version.
+ */
 const UNITS = { min: 1, max: Number.MAX_SAFE_INTEGER, isWhole: true };
 const SETTINGS = namesOf<PdResourceGroupSettings>({
   unitsPerSecond: true,

@@ -17,37 +17,36 @@ import { TsoSource } from "./tso/source.ts";
 import { SnapshotBounds } from "./api/safe_points.ts";
 import { Tso } from "./tso/tso.ts";
 
-/** What a PD client is made of. */
+/** The dependencies of a PD client. */
 export interface PdParts {
   readonly endpoints: PdAddresses;
   readonly settings: PdSettings;
   readonly transport: Transport;
-  /** Counts the public calls, for whoever waits for them; they are refused when it lets nothing begin. */
+  /** Counts in-flight public calls, and rejects new ones during shutdown. */
   readonly running?: Running | undefined;
   /** The caller looks up this keyspace and the service mode as soon as the client is open. */
   readonly prefetchKeyspace?: string | undefined;
-  /** Runs last when the client closes, and when it cannot be opened. */
+  /** Runs last on close, and if opening fails. */
   readonly onClose?: (() => Promise<void> | undefined) | undefined;
 }
 
-/** What all views of one PD client share. */
+/** The state that all views of one PD client share. */
 export interface PdCore {
   readonly settings: PdSettings;
   readonly link: PdLink;
   readonly mode: ServiceMode;
-  /** The timestamps of a keyspace, the same for all views of it. */
+  /** Returns the keyspace's TSO client, which its views share. */
   timestampsOf(keyspaceId: number): Tso;
   readonly bounds: SnapshotBounds;
   readonly running: Running | undefined;
   readonly storage: StorageCalls;
-  /** Servers that hand out request units, where PD does not do it itself. */
+  /** The resource manager microservice, if deployed. */
   readonly resourceManagers: ServiceNodes;
-  /** What this PD was found to have. */
   readonly support: PdSupport;
   close(): Promise<void>;
 }
 
-/** Finds the leader of PD; everything else waits for its first use. */
+/** Discovers the PD leader. Everything else is initialized on first use. */
 export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<PdCore> {
   const { settings, endpoints, transport } = parts;
   const isTls = endpoints.isTls ?? settings.tls !== undefined;
@@ -79,7 +78,7 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
     deadline.throwIfExpired("connect to PD");
     sendEarly(link, parts, deadline);
     link.members.start(await discover(link.members, operation, settings));
-    // They may predate the election of this leader.
+    // The prefetched responses may predate this leader's election.
     if (operation.attempts > 1) link.early.clear();
   } catch (error) {
     link.close();
@@ -113,7 +112,7 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
     resourceManagers,
     close: () =>
       closing ??= (async () => {
-        // PD-020: first those who wait, then what they waited for.
+        // Reject the TSO waiters before closing the link that they wait on.
         for (const tso of timestamps.values()) tso.close();
         link.close();
         await parts.onClose?.();

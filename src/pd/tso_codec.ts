@@ -1,32 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
-// The two messages of the timestamp stream, by hand: they are sent for every transaction.
+// Handwritten codecs for the TSO messages, which are on the path of every transaction.
 
 import { Reader } from "../bytes/reader.ts";
 import { Writer } from "../bytes/writer.ts";
 import type { PdHeader } from "./connection/link.ts";
 import type { PdRefusal } from "./errors.ts";
 
-/** What is asked of a server of the timestamp service. */
+/** The fields of a request to the TSO microservice. */
 export interface ServiceTsoRequest {
   readonly clusterId: bigint;
   readonly keyspaceId: number;
   readonly groupId: number;
-  /** `host:port` of the server that is meant; another one refuses. */
+  /** The callee ID: the `host:port` of the intended server. Any other server rejects the request. */
   readonly address: string;
   readonly count: number;
 }
 
-/** What PD answers to a request for timestamps, and the timestamp service. */
+/** A TSO response from PD or the TSO microservice. */
 export interface TsoReply {
   readonly clusterId: bigint;
-  /** The group that the keyspace is in; PD itself has none. */
+  /** The keyspace group; 0 from PD. */
   readonly groupId: number;
   readonly refusal: PdRefusal | undefined;
   readonly count: number;
   readonly physicalMs: bigint;
-  /** The largest of the batch; the others come before it. */
+  /** The largest logical counter of the batch. */
   readonly logical: bigint;
-  /** Low bits of the counter that stay as they are from one timestamp to the next. */
+  /** Number of low bits of the counter that are fixed within a batch. */
   readonly suffixBits: number;
 }
 
@@ -56,7 +56,10 @@ export function encodeServiceTsoRequest(request: ServiceTsoRequest): Uint8Array 
   return writer.finish();
 }
 
-/** Decodes `pdpb.TsoResponse`, and `tsopb.TsoResponse`, which has the same fields and a group. What is not protobuf is a `protocol` error. */
+/**
+ * Decodes `pdpb.TsoResponse`, or `tsopb.TsoResponse`, which adds the group ID. Malformed input is a
+ * `protocol` error.
+ */
 export function decodeTsoResponse(bytes: Uint8Array): TsoReply {
   const reader = new Reader(bytes);
   const reply = {

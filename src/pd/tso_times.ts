@@ -4,16 +4,16 @@ import type { Clock } from "../async/time/clock.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import { noObserver, type Observer } from "../observe/events.ts";
 
-/** Timestamps that were asked for in one request. */
+/** A batch that has received its response. */
 export interface TimestampAnswer {
   readonly address: string;
   readonly sentAt: number;
   readonly waiters: readonly { readonly startedAt: number; readonly operation: Operation | undefined }[];
-  /** The first one of a stream waits for the connection, too. */
+  /** The first batch of a stream includes the connection time. */
   readonly isFirst: boolean;
 }
 
-/** Tells how long timestamps take. */
+/** Emits the `timestamps` and `slow-timestamp` events. */
 export class TimestampTimes {
   readonly #observe: Observer;
   readonly #clock: Clock;
@@ -26,7 +26,7 @@ export class TimestampTimes {
     this.#clock = clock;
   }
 
-  /** Takes a request that was answered at this moment. */
+  /** Records a batch when its response arrives. */
   note({ address, sentAt, waiters, isFirst }: TimestampAnswer): void {
     if (this.#observe === noObserver) return;
     const now = this.#clock.now();
@@ -47,7 +47,7 @@ export class TimestampTimes {
   }
 }
 
-/** As client-go, which says so each time. */
+/** client-go's threshold for a slow TSO warning. */
 const SLOW_MS = 30;
-/** A PD that is far away is slow all day. */
+/** Rate-limits the event, since a distant PD is always slow. */
 const PAUSE_MS = 60_000;

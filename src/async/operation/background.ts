@@ -3,13 +3,13 @@
 import type { Deadline } from "../time/deadline.ts";
 import type { Idleness } from "../time/idle_detector.ts";
 
-/** Work that goes on after the call that started it: it is waited for, or ended, at close. */
+/** Tracks tasks that outlive the call that started them, so that `close()` can drain or cancel them. */
 export class Background {
   readonly #controller = new AbortController();
   readonly #onError: (name: string, error: unknown) => void;
   readonly #idleness: Idleness | undefined;
   #size = 0;
-  /** Those who wait until nothing runs; no more begins by then. */
+  /** Resolvers of the `close()` calls that wait for the last task. */
   readonly #onNone: (() => void)[] = [];
   #isClosed = false;
 
@@ -22,17 +22,17 @@ export class Background {
     this.#onError = onError;
   }
 
-  /** Aborted when work has to end. */
+  /** Aborted when tasks must stop. */
   get signal(): AbortSignal {
     return this.#controller.signal;
   }
 
-  /** How many pieces of work run. */
+  /** Number of running tasks. */
   get size(): number {
     return this.#size;
   }
 
-  /** Starts work; false, and no work, when this is closed. */
+  /** Starts a task. Returns false without running it if closed. */
   start(name: string, work: (signal: AbortSignal) => Promise<void>): boolean {
     if (this.#isClosed) return false;
     this.#size++;
@@ -44,15 +44,15 @@ export class Background {
     return true;
   }
 
-  /** Ends loops at once without waiting: for work that never ends by itself. */
+  /** Cancels all tasks without waiting; for loops that never finish. */
   abort(): void {
     this.#isClosed = true;
     this.#controller.abort();
   }
 
   /**
-   * Takes no more work and waits for what runs. At the deadline it is aborted, and waited for
-   * without limit, because work that was told to end does. Idempotent.
+   * Rejects new tasks and drains the running ones. At the deadline it aborts them and keeps waiting, since
+   * tasks honor the signal. Idempotent.
    */
   async close(deadline: Deadline): Promise<void> {
     this.#isClosed = true;

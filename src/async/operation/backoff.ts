@@ -6,10 +6,10 @@ import type { Random } from "../time/clock.ts";
 import type { Deadline } from "../time/deadline.ts";
 import type { Tracing } from "./tracing.ts";
 
-/** How chance spreads the waits of many clients that failed at the same moment. */
+/** The jitter strategy, which keeps clients that failed together from retrying together. */
 export type Jitter = "none" | "equal" | "full" | "decorrelated";
 
-/** How long to wait for one reason, and what it means when there is no time left to wait. */
+/** An exponential backoff configuration, and the error kind to report when it is exhausted. */
 export interface BackoffKind {
   readonly baseMs: number;
   readonly capMs: number;
@@ -17,7 +17,7 @@ export interface BackoffKind {
   readonly exhausted: ErrorKind;
 }
 
-/** Why an operation waits. The names are those of client-go, so that metrics can be compared. */
+/** The reason for a backoff. The names match client-go's, so that metrics are comparable. */
 export type BackoffName =
   | "tikvRPC"
   | "txnLock"
@@ -35,7 +35,7 @@ export type BackoffName =
   | "regionNotInitialized"
   | "isWitness";
 
-/** The waits of client-go (`config/retry/config.go`), with the kind of the error that ends them. */
+/** The backoff configurations of client-go (`config/retry/config.go`). */
 export const BACKOFF_KINDS: Readonly<Record<BackoffName, BackoffKind>> = {
   tikvRPC: kind(100, 2_000, "equal", "connection"),
   txnLock: kind(100, 3_000, "equal", "timeout"),
@@ -54,38 +54,35 @@ export const BACKOFF_KINDS: Readonly<Record<BackoffName, BackoffKind>> = {
   isWitness: kind(1_000, 10_000, "equal", "region-unavailable"),
 };
 
-/** One wait, as it begins. */
+/** A backoff that is about to start. */
 export interface BackoffWait {
   readonly reason: BackoffName;
-  /** 1 for the first wait of this reason. */
+  /** 1 for the first backoff with this reason. */
   readonly attempt: number;
   readonly waitMs: number;
   readonly regionId?: bigint | undefined;
   readonly storeId?: bigint | undefined;
 }
 
-/** Options of one wait. */
 export interface WaitOptions {
   readonly regionId?: bigint | undefined;
   readonly storeId?: bigint | undefined;
-  /** Caps this wait only. */
+  /** Caps this backoff only. */
   readonly maxMs?: number | undefined;
 }
 
-/** Options of new {@linkcode Backoffs}. */
 export interface BackoffsOptions {
   /** The operation named in error messages, such as `"raw.get"`. */
   readonly operation?: string | undefined;
   readonly deadline: Deadline;
   readonly random: Random;
-  /** Time that may be spent waiting; only the deadline bounds it when absent. 0 means no retry. */
+  /** Maximum total backoff time; 0 disables retries. If absent, only the deadline applies. */
   readonly budgetMs?: number | undefined;
-  /** Replaces the first wait of `txnLockFast`. */
+  /** Overrides the base delay of `txnLockFast`. */
   readonly lockBackoffMs?: number | undefined;
   readonly onWait?: ((wait: BackoffWait) => void) | undefined;
-  /** Ends every wait with its reason when aborted. */
+  /** Aborted when the client closes; interrupts any backoff. */
   readonly closing?: AbortSignal | undefined;
-  /** Shows each wait. */
   readonly tracing?: Tracing | undefined;
 }
 
@@ -97,15 +94,15 @@ interface Tally {
 }
 
 /**
- * The waits of one operation between its attempts. Each reason has its own curve; all of them
- * together have to fit the operation's deadline and its budget. No reason is exempt: client-go
- * lets "server busy" wait ten minutes beyond any budget, which no caller expects.
+ * The backoff state of one operation, like client-go's `Backoffer`. Each reason grows independently, and the
+ * total must fit the deadline and the budget. Unlike in client-go, where "server busy" may exceed any budget
+ * by ten minutes, no reason is exempt.
  */
 export class Backoffs {
   readonly #options: BackoffsOptions;
   readonly #budgetMs: number;
   readonly #parent: Backoffs | undefined;
-  // What the parent had waited when this fork was made.
+  // The parent's total at the time of the fork.
   readonly #parentWaitMs: number;
   readonly #curves = new Map<BackoffName, number>();
   readonly #tallies = new Map<BackoffName, Tally>();
@@ -118,15 +115,15 @@ export class Backoffs {
     this.#budgetMs = options.budgetMs ?? Infinity;
   }
 
-  /** Time waited so far, without what forks waited that were not merged. */
+  /** Total backoff time, excluding unmerged forks. */
   get totalWaitMs(): number {
     return this.#totalWaitMs;
   }
 
   /**
-   * Waits as long as the curve of `name` says, after `cause`, or for less when the deadline is near: see
-   * {@linkcode fittingWaitMs}. Rejects with the error of the reason that took the longest when no time or no
-   * budget is left, and with the signal's own reason when the operation is aborted.
+   * Sleeps for the next delay of `name`, shortened near the deadline ({@linkcode fittingWaitMs}). If the
+   * deadline or budget is exhausted, rejects with the error of the reason that took longest. On abort,
+   * rejects with the signal's reason.
    */
   async wait(name: BackoffName, cause: unknown, options: WaitOptions = {}): Promise<void> {
     const { deadline, random, onWait, lockBackoffMs } = this.#options;
@@ -148,13 +145,13 @@ export class Backoffs {
     await (tracing === undefined
       ? sleep()
       : tracing.run("back-off", { attributes: { "tikv.reason": name }, work: sleep }));
-    // Only a wait that was completed moves the curve.
+    // An interrupted backoff does not increase the next delay.
     this.#curves.set(name, attempts + 1);
     this.#totalWaitMs += waitMs;
     this.#count(name, waitMs, cause);
   }
 
-  /** What took most of the time says more than what came last. */
+  /** The reason with the largest total, which explains a timeout better than the most recent one. */
   get longest(): { readonly reason: BackoffName; readonly lastCause: unknown } | undefined {
     let longest: (Tally & { readonly reason: BackoffName }) | undefined;
     for (const [reason, tally] of this.#tallies) {
@@ -163,7 +160,7 @@ export class Backoffs {
     return longest;
   }
 
-  /** What the operation waited for, its forks included, the longest first. */
+  /** Backoff totals by reason, including forks, longest first. */
   causes(): RetryCause[] {
     return [...this.#tallies]
       .map(([reason, { count, waitedMs }]) => ({ reason, count, waitedMs }))
@@ -171,16 +168,16 @@ export class Backoffs {
   }
 
   /**
-   * Waits for a part of the operation: curves start anew, the deadline is the same, and the budget
-   * is what is left of this one. What the part waits for shows in `causes()` of both.
+   * Creates the backoffer of a child operation, with initial delays and the remaining budget. Its backoffs
+   * appear in `causes()` of both.
    */
   fork(deadline: Deadline = this.#options.deadline): Backoffs {
     return new Backoffs({ ...this.#options, deadline, budgetMs: this.#budgetMs - this.#totalWaitMs }, this);
   }
 
   /**
-   * Charges a fork's waits to this budget. Forks that ran one after the other add up, of those
-   * that ran side by side the longest counts. Merging twice changes nothing.
+   * Charges a fork's backoff time to this budget. Sequential forks add up; of concurrent ones, the longest
+   * counts. Idempotent.
    */
   merge(fork: Backoffs): void {
     this.#totalWaitMs = Math.max(this.#totalWaitMs, fork.#parentWaitMs + fork.#totalWaitMs);
@@ -219,9 +216,8 @@ export class Backoffs {
 }
 
 /**
- * As much of a wait as fits before the end of an operation. What it waits for may be over by then, so the last
- * waits are cut, each to three quarters of what is left: that leaves time for the attempts after them.
- * Undefined when an attempt would hardly get an answer any more.
+ * Caps a backoff at three quarters of the remaining time, which leaves room for further attempts. Returns
+ * undefined if there is no time for another attempt.
  */
 export function fittingWaitMs(waitMs: number, restMs: number): number | undefined {
   const mostMs = Math.floor(Math.min(restMs * 0.75, restMs - LAST_ATTEMPT_MS));
@@ -230,10 +226,10 @@ export function fittingWaitMs(waitMs: number, restMs: number): number | undefine
   return waitMs < restMs ? waitMs : undefined;
 }
 
-/** Enough for a store at work to answer; a write that is sent later may well end undetermined. */
+/** Time reserved for the last response. A write sent with less would likely end undetermined. */
 const LAST_ATTEMPT_MS = 50;
 
-/** The next wait on a curve: exponential from the base up to the cap, spread by the jitter. */
+/** Returns the next delay: exponential from the base to the cap, with jitter. */
 export function nextWaitMs(
   kind: BackoffKind,
   state: { readonly attempts: number; readonly lastMs: number; readonly random: Random },

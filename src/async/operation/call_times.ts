@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Where the time of one call went. Only kept for those who want to know, and for calls that fail.
+// The latency breakdown of a call. Collected only for observed or failing calls.
 
-/** How often one reason made an operation wait, and for how long. */
+/** The count and total duration of an operation's backoffs for one reason. */
 interface RetryCause {
   readonly reason: string;
   readonly count: number;
@@ -11,19 +11,19 @@ interface RetryCause {
 /** A step that a call waits for, other than store responses and backoff. */
 export type CallStep = "turn" | "timestamp" | "region" | "units";
 
-/** One request to a store that is over. */
+/** The timing of one finished store request. */
 export interface RequestTimes {
   readonly method: string;
   readonly address: string;
   readonly storeId?: bigint | undefined;
   readonly regionId?: bigint | undefined;
-  /** From the call to its end. */
+  /** Total latency. */
   readonly durationMs: number;
-  /** Of that, until it was written to the connection. */
+  /** Time queued before the write to the connection. */
   readonly queueMs?: number | undefined;
-  /** Of that, while the connection was being made. */
+  /** Time spent connecting. */
   readonly connectMs?: number | undefined;
-  /** Of that, in the store, by its own clock. */
+  /** Processing time reported by the store. */
   readonly storeMs?: number | undefined;
   readonly isError?: boolean | undefined;
 }
@@ -34,7 +34,7 @@ export interface StoreTimes {
   readonly method: string;
   readonly storeId?: bigint | undefined;
   readonly address: string;
-  /** The region of the request that took the longest. */
+  /** The region of the slowest request. */
   readonly regionId?: bigint | undefined;
   readonly count: number;
   /** Number of requests without a response. */
@@ -48,19 +48,19 @@ export interface StoreTimes {
   readonly storeMs: number;
 }
 
-/** Time that a call spent on one {@linkcode CallStep} in all. */
+/** Total time that a call spent in each {@linkcode CallStep}. */
 export type StepTimes = { readonly [S in CallStep]?: number };
 
 type Tally = { -readonly [F in keyof StoreTimes]: StoreTimes[F] } & { longestMs: number };
 
-/** The account of one call, and of those within it. */
+/** Accumulates the timings of a call and its nested calls. */
 export class CallTimes {
   readonly #whole: CallTimes | undefined;
   readonly #steps: { [S in CallStep]?: number } = {};
   readonly #waits = new Map<string, RetryCause>();
   readonly #requests = new Map<string, Tally>();
 
-  /** @param whole the account of the call that this one is a part of; what is added here counts there too */
+  /** @param parent the timings of the enclosing call, which also receive everything added here */
   constructor(whole?: CallTimes) {
     this.#whole = whole;
   }
@@ -91,7 +91,7 @@ export class CallTimes {
     this.#whole?.addRequest(request);
   }
 
-  /** Adds what an operation of the call has waited for between attempts. */
+  /** Adds an operation's backoffs. */
   addWaits(causes: readonly RetryCause[]): void {
     for (const { reason, count, waitedMs } of causes) {
       const before = this.#waits.get(reason);
@@ -104,21 +104,21 @@ export class CallTimes {
     this.#whole?.addWaits(causes);
   }
 
-  /** Waits between attempts, the longest first. */
+  /** Backoffs, longest first. */
   get waits(): RetryCause[] {
     return [...this.#waits.values()]
       .sort((a, b) => b.waitedMs - a.waitedMs)
       .map((wait) => ({ ...wait, waitedMs: shownMs(wait.waitedMs) }));
   }
 
-  /** The steps that took any time. */
+  /** The steps with a nonzero duration. */
   get steps(): StepTimes {
     return Object.fromEntries(
       Object.entries(this.#steps).flatMap(([step, ms]) => shownMs(ms) > 0 ? [[step, shownMs(ms)]] : []),
     );
   }
 
-  /** What was sent, the longest first; a call may go to hundreds of stores, and the first ones matter. */
+  /** Request totals, longest first. Truncated, because a call can reach hundreds of stores. */
   get requests(): StoreTimes[] {
     return [...this.#requests.values()]
       .sort((a, b) => b.totalMs - a.totalMs)
@@ -133,7 +133,7 @@ export class CallTimes {
   }
 }
 
-/** Microseconds are noise in a line for people. */
+/** Rounds to 0.1 ms for log output. */
 function shownMs(ms: number): number {
   return Math.round(ms * 10) / 10;
 }

@@ -1,28 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
-// The stack of an error begins where it was made. Here that is deep inside, or in the turn of a timer or a
-// socket, and the ten frames that runtimes keep do not reach the line that the reader of the stack looks
-// for. So it is taken once more where the error leaves the library: calls that succeed cost nothing.
+// Errors are created deep in the library or in timer and socket callbacks, so the ten stack frames that
+// runtimes keep do not reach the caller's code. The stack is therefore captured again where an error leaves
+// the library, at no cost to successful calls.
 
 import { TikvError } from "../../errors.ts";
 
-/** Errors that an operation has ended with, on their way to its caller. */
+/** Errors that failed an operation and have not yet reached its caller. */
 const leaving = new WeakSet<object>();
-/** Errors whose stack has somebody's call in it. */
+/** Errors whose stack already includes the caller's frames. */
 const told = new WeakSet<object>();
 
-/** Notes that an operation ends with this error. What is not noted is the caller's, and stays as it is. */
+/** Marks an error for a new stack trace. Unmarked errors belong to the caller and stay unchanged. */
 export function noteLeaving(error: object): void {
   leaving.add(error);
 }
 
-/** Notes that an error comes from code of the caller's, which its stack tells of. */
+/** Marks an error as thrown by the caller's code, so that its stack is kept. */
 export function noteCallers(error: unknown): void {
   if (typeof error === "object" && error !== null) told.add(error);
 }
 
 /**
- * The error with the frames of whoever waits for the call that this is in. Of calls in others, as those of
- * the body of a transaction, the frames of the outer one stand behind those of the inner one.
+ * Gives the error the stack of the awaiting caller. For nested calls, such as those in a transaction
+ * callback, the outer frames are appended to the inner ones.
  */
 export function withCallerFrames<E>(error: E): E {
   if (!TikvError.is(error)) return error;
@@ -39,7 +39,7 @@ function appendFrames(error: Error): void {
   const outer = { stack: "" };
   capture(outer);
   const own = Object.getOwnPropertyDescriptor(error, "stack");
-  // Written out when somebody reads it, as the runtimes do: it takes longer than the call.
+  // Format lazily, as runtimes do: formatting costs more than the call itself.
   const read = (): string => {
     const inner = String(own?.get === undefined ? own?.value : own.get.call(error));
     const frames = outer.stack.split("\n").filter((line) => /^\s+at /.test(line) && !inner.includes(line));
@@ -53,7 +53,7 @@ function appendFrames(error: Error): void {
   });
 }
 
-/** Gives an object the stack of this moment, from the caller of {@linkcode withCallerFrames} on. */
+/** Captures the current stack, starting at the caller of {@linkcode withCallerFrames}. */
 function capture(target: object): void {
   const { captureStackTrace } = Error as { captureStackTrace?: (target: object, above: unknown) => void };
   captureStackTrace?.(target, withCallerFrames);

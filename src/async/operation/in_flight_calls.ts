@@ -5,7 +5,7 @@ import type { Clock } from "../time/clock.ts";
 import type { Idleness } from "../time/idle_detector.ts";
 import { requestScope } from "../request_scope.ts";
 
-/** The public calls of a client that are under way, and whether more may begin. */
+/** Counts a client's in-flight public calls, and rejects new ones during shutdown. */
 export class Running {
   /** Each call keeps the client awake. */
   readonly idleness: Idleness | undefined;
@@ -18,44 +18,42 @@ export class Running {
     this.idleness = idleness;
   }
 
-  /** How many there are. */
   get size(): number {
     return this.#size;
   }
 
-  /** Nothing new may begin. */
+  /** Whether new calls are rejected. */
   get isShut(): boolean {
     return this.#isShut;
   }
 
-  /** Lets nothing new begin. What runs goes on. */
+  /** Rejects new calls; in-flight calls continue. */
   shut(): void {
     this.assertInScope();
     this.#isShut = true;
   }
 
-  /** Throws where a new call must not begin. */
+  /** Throws if the client is closing, or belongs to another Worker request. */
   assertOpen(name: string): void {
     if (this.#isShut) throw new TikvError("closed", `Cannot run ${name}: the client is closed`);
     this.assertInScope();
   }
 
-  /** Counts a call until {@linkcode Running.leave}. */
+  /** Counts a call as in flight until `leave()`. */
   enter(): void {
     this.assertInScope();
     this.#size++;
     this.idleness?.hold();
   }
 
-  /** A call is over. */
   leave(): void {
     this.idleness?.release();
     if (--this.#size === 0) this.#onNone?.();
   }
 
   /**
-   * Resolves when nothing runs any more, or when the signal is aborted. Whoever makes one call after the other
-   * has no call between two of them: nothing has to run for a whole turn.
+   * Resolves when no call is in flight, or on abort. The count must stay zero for a whole event loop turn,
+   * because a sequential caller has no call in flight between two calls.
    */
   async none(clock: Clock, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
@@ -65,7 +63,7 @@ export class Running {
     }
   }
 
-  /** Throws in another Worker request than the one that created the client. */
+  /** Throws in a Worker request other than the one that created the client. */
   assertInScope(): void {
     if (this.#isInScope?.() !== false) return;
     throw new TikvError(
@@ -88,11 +86,11 @@ export class Running {
   }
 }
 
-/** Lets all that is ready go on. */
+/** Yields until pending continuations have run. */
 async function turnOf(clock: Clock): Promise<void> {
   if (clock.turn !== undefined) return await new Promise((resolve) => clock.turn?.(resolve));
   for (let i = 0; i < MICROTASKS; i++) await undefined;
 }
 
-/** On a clock that stands still; more than there are between an answer and the next call of its caller. */
+/** For fake clocks: more microtasks than separate a response from the caller's next call. */
 const MICROTASKS = 64;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What one call of a user carries through the layers. The doubt about a write is among it; the rule for it
-// stands in docs/contributing/architecture.md, "Undetermined writes".
+// The per-call state that is passed through all layers, including whether a write is undetermined. See
+// "Undetermined writes" in docs/contributing/architecture.md.
 
 import type { ErrorContext, ErrorKind, RetryCause } from "../../errors.ts";
 import { copyOf, TikvError, TimeoutError, UndeterminedError, withContext } from "../../errors.ts";
@@ -12,65 +12,57 @@ import type { Environment } from "../time/clock.ts";
 import type { Deadline } from "../time/deadline.ts";
 import type { Tracing } from "./tracing.ts";
 
-/** A wait between two attempts of an operation; fits the `retry` event of an observer. */
+/** The `retry` event, emitted before each backoff. */
 export interface RetryEvent extends BackoffWait {
   readonly type: "retry";
   readonly operation: string;
 }
 
-/** Options of a new {@linkcode Operation}. */
 export interface OperationOptions {
   readonly deadline: Deadline;
   readonly environment: Environment;
   readonly observer?: ((event: RetryEvent) => void) | undefined;
-  /** Time that may be spent in waits between attempts; only the deadline bounds it when absent. */
+  /** Maximum total backoff time. If absent, only the deadline applies. */
   readonly budgetMs?: number | undefined;
-  /** Base of the backoff after meeting a lock. */
+  /** Base delay of the backoff after a read encounters a lock. */
   readonly lockBackoffMs?: number | undefined;
-  /** Aborted when the client is closed: waits between attempts then end with its reason. */
+  /** Aborted when the client closes; interrupts any backoff. */
   readonly closing?: AbortSignal | undefined;
-  /** Where it notes what takes how long, if somebody wants to know. */
+  /** Collects the latency breakdown, if the call is observed. */
   readonly times?: CallTimes | undefined;
-  /** Shows its parts to whoever traces it. */
   readonly tracing?: Tracing | undefined;
 }
 
-/** Options of {@linkcode Operation.fork}. */
 export interface ForkOptions {
-  /** An earlier end than that of the whole, or one more signal. */
+  /** An earlier deadline than the parent's, or one with an additional signal. */
   readonly deadline?: Deadline | undefined;
-  /** Keeps doubts of the part from the whole; whoever made the part weighs them. */
+  /** Keeps an undetermined write from propagating to the parent; the forking code must handle it. */
   readonly isolatesUndetermined?: boolean | undefined;
 }
 
 /**
- * Why it is not known whether a write has happened.
- *
- * - `open`: its answer was lost, so it may also happen later.
- * - `decided`: its store has lost sight of it. Whatever became of it shows in the next answer.
+ * Why the outcome of a write is unknown.
+ * - `open`: the response was lost, so the write may still be applied later.
+ * - `decided`: the store lost track of the Raft proposal. A retry's response reflects its outcome.
  */
 export type Doubt = "open" | "decided";
 
-/**
- * One call of a user on its way through the layers: its deadline, what was tried, and whether a
- * write of it may have happened.
- */
+/** The state of one public call: its deadline, attempts, backoffs, and whether a write is undetermined. */
 export class Operation {
   /** The public name, such as `"raw.get"`. */
   readonly name: string;
   readonly deadline: Deadline;
   readonly environment: Environment;
-  /** Where is noted what takes how long; absent when nobody wants to know. */
+  /** The latency breakdown; undefined unless the call is observed. */
   readonly times: CallTimes | undefined;
   readonly #options: OperationOptions;
   readonly #parent: Operation | undefined;
   #keepsDoubt = false;
   #attempts = 0;
   #doubt: Doubt | undefined;
-  // The worst of all that there were.
   #pastDoubt: Doubt | undefined;
   #backoffs: Backoffs | undefined;
-  // Requests without a use, for its error; what goes well need not keep any account.
+  // Timings of failed requests, for the error context. Successful calls allocate none.
   #failures: CallTimes | undefined;
 
   constructor(name: string, options: OperationOptions, parent?: Operation) {
@@ -83,12 +75,12 @@ export class Operation {
     this.#parent = parent;
   }
 
-  /** Shows its parts; undefined when nobody traces it. */
+  /** Undefined unless the call is traced. */
   get tracing(): Tracing | undefined {
     return this.#options.tracing;
   }
 
-  /** Requests sent, those of parts included. */
+  /** Number of requests sent, including those of child operations. */
   get attempts(): number {
     return this.#attempts;
   }
@@ -99,25 +91,25 @@ export class Operation {
     if (this.#parent !== undefined) this.#parent.attempts += attempts - before;
   }
 
-  /** A write was sent, and it is not known whether it has happened. */
+  /** Whether a write was sent and its outcome is unknown. */
   get isUndetermined(): boolean {
     return this.#doubt !== undefined;
   }
 
-  /** The doubt that there is at the moment. */
+  /** Why the outcome is currently unknown, if it is. */
   get doubt(): Doubt | undefined {
     return this.#doubt;
   }
 
   /**
-   * The worst doubt that there was at some time, whatever was answered since. For writes that an answer to
-   * a later attempt does not settle: one that was lost may still be on its way.
+   * The most severe uncertainty so far, even if since cleared. For writes that a retry's response does not
+   * settle, because the lost request may still be in flight.
    */
   get pastDoubt(): Doubt | undefined {
     return this.#pastDoubt;
   }
 
-  /** Notes that it is not known any more whether a write has happened. */
+  /** Records that a write may have been applied. Propagates to the parent unless the fork is isolated. */
   markUndetermined(doubt: Doubt): void {
     if (this.#doubt !== "open") this.#doubt = doubt;
     if (this.#pastDoubt !== "open") this.#pastDoubt = doubt;
@@ -125,14 +117,14 @@ export class Operation {
   }
 
   /**
-   * Ends the doubt, as an answer that settles the write does. Only for the part that was answered: its whole
-   * keeps the doubt, because other parts may be in it too.
+   * Clears the undetermined state after a response has settled the write. The parent stays undetermined,
+   * because its other children may be too.
    */
   settleDoubt(): void {
     this.#doubt = undefined;
   }
 
-  /** The waits between attempts; made when the first one is needed. */
+  /** Created on first use. */
   get backoffs(): Backoffs {
     return this.#backoffs ??= this.#parent?.backoffs.fork(this.deadline) ?? new Backoffs({
       operation: this.name,
@@ -146,12 +138,12 @@ export class Operation {
     });
   }
 
-  /** What it has waited for between attempts, the longest first. */
+  /** Backoff totals by reason, longest first. */
   get causes(): readonly RetryCause[] {
     return this.#backoffs?.causes() ?? [];
   }
 
-  /** Does work that the call waits for, and notes how long it took if somebody wants to know. */
+  /** Runs a step of the call, and records its duration and span if the call is observed. */
   async during<T>(step: CallStep, work: () => Promise<T>): Promise<T> {
     const { times, tracing, environment: { clock } } = this;
     const inSpan = tracing === undefined ? work : () => tracing.run(SPANS[step], { work });
@@ -164,14 +156,17 @@ export class Operation {
     }
   }
 
-  /** Notes a request that was of no use, unless all of them are noted anyway. */
+  /** Records a failed request for the error context, unless `times` already records all requests. */
   noteFailure(request: RequestTimes): void {
     if (this.times !== undefined) return;
     if (this.#parent !== undefined) this.#parent.noteFailure(request);
     else (this.#failures ??= new CallTimes()).addRequest(request);
   }
 
-  /** A part that is retried for itself. Attempts and doubts of it count for the whole as well. */
+  /**
+   * Creates a child operation with separate backoff state. Its attempts and undetermined writes propagate to
+   * this one.
+   */
   fork(options: ForkOptions = {}): Operation {
     const { deadline = this.deadline, isolatesUndetermined = false } = options;
     const part = new Operation(this.name, { ...this.#options, deadline }, this);
@@ -179,15 +174,15 @@ export class Operation {
     return part;
   }
 
-  /** Charges what a part waited to the budget of the whole; see {@linkcode Backoffs.merge}. */
+  /** Charges a child's backoff time to this operation's budget; see {@linkcode Backoffer.merge}. */
   join(part: Operation): void {
     if (part.#backoffs !== undefined) this.backoffs.merge(part.#backoffs);
   }
 
   /**
-   * The error that the caller gets for `error`: with the facts of the operation, or turned into an
-   * {@linkcode UndeterminedError} when a write may have happened. Everything that is not an error
-   * of this library is returned as it is, the caller's abort reason included.
+   * Returns the error for the caller: `error` with the operation's context, or an
+   * {@linkcode UndeterminedError} if a write may have been applied. Errors from outside the library are
+   * returned unchanged, as is the abort reason if no write is undetermined.
    */
   fail(error: unknown): unknown {
     if (this.deadline.isAbortReason(error)) {
@@ -199,16 +194,16 @@ export class Operation {
     if (this.isUndetermined && !SETTLED.has(error.kind)) {
       return this.#undetermined(error.message, error, error.context);
     }
-    // All operations of a client that is closed end with one error.
+    // All operations of a closed client share one error instance.
     const own = error.kind === "closed" ? copyOf(error) : this.#withWait(error);
     noteLeaving(own);
     return withContext(own, this.#context());
   }
 
-  /** That time was up says little: what was waited for until then is why. */
+  /** Adds the error that caused the longest backoff to a timeout, since that is the root cause. */
   #withWait(error: TikvError): TikvError {
     const wait = this.#backoffs?.longest;
-    // An error that knows what it waited for has said so.
+    // An error with `causes` already names it.
     if (!(error instanceof TimeoutError) || error.context.waits !== undefined) return error;
     if (wait === undefined || !(wait.lastCause instanceof Error)) return error;
     return new TimeoutError(`${error.message}; the last error was: ${wait.lastCause.message}`, {
@@ -242,8 +237,8 @@ export class Operation {
   }
 }
 
-// Answers about a transaction, which its own layer has weighed against what was sent before.
-// After a lost answer any other error leaves open whether the write happened.
+// Error kinds that the transaction layer has already reconciled with earlier attempts. After a lost response,
+// any other error leaves the write undetermined.
 const SETTLED: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "undetermined",
   "write-conflict",
@@ -255,7 +250,7 @@ const SETTLED: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "assertion-failed",
 ]);
 
-/** What is waited for, as the name of a span. */
+/** The span name of each step. */
 const SPANS: Readonly<Record<CallStep, string>> = {
   turn: "wait for a turn",
   timestamp: "get a timestamp",

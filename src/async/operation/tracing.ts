@@ -1,28 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
-// How the parts of an operation are shown to whoever traces it; `observe/tracer.ts` does it. Times are those
-// of the client's clock.
+// The internal tracing interface, implemented by `observe/tracer.ts`. Times are on the client's clock.
 
-/** What a span attribute may hold. */
+/** The value of a span attribute. */
 export type SpanValue = string | number | boolean;
 
-/** Facts about a span, by name. Keys and values of the user are never among them. */
+/** Span attributes by name. They never contain user keys or values. */
 export type SpanAttributes = Readonly<Record<string, SpanValue>>;
 
-/** A part that is under way. */
+/** A span in progress. */
 export interface ActiveSpan {
-  /** Whether anybody will see it: others need not be told what is costly to find out. */
+  /** Whether the span is sampled. If not, skip attributes that are expensive to compute. */
   readonly isRecorded: boolean;
-  /** The trace that it belongs to, as 32 hexadecimal digits; undefined when the tracer does not tell. */
+  /** The trace ID as 32 hexadecimal digits, if the tracer exposes it. */
   readonly traceId: string | undefined;
-  /** Adds facts. */
+  /** Sets attributes. */
   describe(attributes: SpanAttributes): void;
-  /** Notes something that happens now. */
+  /** Adds a span event at the current time. */
   mark(name: string): void;
-  /** Adds a part that is over. Only while it is active: before the work has ended. */
+  /** Adds a finished child span. Valid only until this span's work ends. */
   add(part: PastSpan): void;
 }
 
-/** A part that is over, and that somebody else has measured. */
+/** A finished span that was measured elsewhere, such as in a store. */
 export interface PastSpan {
   readonly name: string;
   readonly startedAt: number;
@@ -30,19 +29,22 @@ export interface PastSpan {
   readonly parts?: readonly PastSpan[] | undefined;
 }
 
-/** A part that is about to begin. */
+/** The options and work of a new span. */
 export interface TracedPart<T> {
-  /** It is a call of the program. Others are shown as parts of one only, and not when the client works by itself. */
+  /**
+   * Whether this is a public call. Other spans are recorded only inside one, so background work is not
+   * traced.
+   */
   readonly isWhole?: boolean | undefined;
-  /** Whether others are called in it, and not only waited for. */
+  /** Whether the span makes a remote call (span kind `CLIENT`), as opposed to only waiting. */
   readonly isCall?: boolean | undefined;
   readonly attributes?: SpanAttributes | undefined;
-  /** Is called at once, and exactly once. What it awaits, and what that calls, is within the span. */
+  /** Called synchronously, exactly once, with the span active in its async context. */
   readonly work: (span: ActiveSpan) => Promise<T>;
 }
 
-/** Shows parts of operations. */
+/** Creates spans. */
 export interface Tracing {
-  /** Does work as a part of whatever is active. */
+  /** Runs work in a child of the active span. */
   run<T>(name: string, part: TracedPart<T>): Promise<T>;
 }

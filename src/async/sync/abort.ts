@@ -1,18 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-// Many calls that listen to one signal: that of a service, or of the client itself.
+// Multiplexes many calls onto one "abort" listener per signal, such as a service's or the client's.
 //
-// Each has a place in a line of ours, and the signal one listener for all. The listeners of Node are linked: one that
-// was removed still refers to the next. So a dead one among the old objects keeps all calls after it, until the next
-// full collection.
+// Node keeps listeners in a linked list, and a removed one still points to its successor. With a listener per
+// call, one dead listener in the old generation would retain all later calls until the next full GC.
 
 import { type InLine, WaitingLine } from "./wait_queue.ts";
 
-/** Hears once that a signal is aborted, unless it is done before. */
+/** Notified once when the signal aborts, unless `isDone` is set first. */
 export interface AbortListener extends InLine {
   onAbort(): void;
 }
 
-/** Who listens to a signal. */
 class Listeners {
   readonly #signal: AbortSignal;
   readonly #line = new WaitingLine<AbortListener>();
@@ -31,7 +29,7 @@ class Listeners {
     if (this.#line.size === 0) this.#signal.removeEventListener("abort", this);
   }
 
-  /** Called by the signal. */
+  /** Implements `EventListener`. */
   handleEvent(): void {
     this.#signal.removeEventListener("abort", this);
     for (const listener of this.#line.take(Infinity)) {
@@ -39,7 +37,7 @@ class Listeners {
       try {
         listener.onAbort();
       } catch (error) {
-        // As of a listener of its own: it is reported, and the others hear all the same.
+        // Like a native listener: report the error as uncaught, and still notify the others.
         queueMicrotask(() => {
           throw error;
         });
@@ -50,7 +48,7 @@ class Listeners {
 
 const LISTENERS = new WeakMap<AbortSignal, Listeners>();
 
-/** Lets somebody hear when a signal is aborted; of one that is, nobody hears any more. */
+/** Registers a listener. Does nothing if the signal is already aborted. */
 export function listenToAbort(signal: AbortSignal, listener: AbortListener): void {
   if (signal.aborted) return;
   let listeners = LISTENERS.get(signal);
@@ -61,12 +59,12 @@ export function listenToAbort(signal: AbortSignal, listener: AbortListener): voi
   listeners.add(listener);
 }
 
-/** Somebody who listened is done. */
+/** Must be called after a registered listener sets `isDone`. */
 export function noteListenerDone(signal: AbortSignal): void {
   if (!signal.aborted) LISTENERS.get(signal)?.noteDone();
 }
 
-/** Calls back when a signal is aborted, unless the returned function was called before. */
+/** Runs the callback when the signal aborts. Returns a function that unregisters it. */
 export function onAborted(signal: AbortSignal, callback: () => void): () => void {
   const listener = {
     isDone: false,

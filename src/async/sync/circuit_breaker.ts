@@ -2,32 +2,31 @@
 
 import type { Clock } from "../time/clock.ts";
 
-/** When a {@linkcode CircuitBreaker} lets nothing through any more, and for how long. */
 export interface CircuitBreakerSettings {
-  /** Share of the calls of a window that are overloaded, from which on it opens. */
+  /** The percentage of overloaded calls in a window that opens the breaker. */
   readonly errorPercent: number;
   readonly windowMs: number;
-  /** Windows with fewer calls than this for each second are not judged. */
+  /** A window with a lower call rate never opens the breaker. */
   readonly minCallsPerSecond: number;
   readonly coolDownMs: number;
-  /** Calls that have to be served after that, before all are let through again. */
+  /** Successful calls needed in the half-open state to close the breaker. */
   readonly probes: number;
 }
 
-/** How a call ended; one that its caller left says nothing about the server. */
+/** A canceled call counts as neither success nor failure. */
 export type CircuitOutcome = "served" | "overloaded" | "left";
 
 /**
- * - `closed`: all calls pass. After each window they are judged by the next one.
- * - `open`: none does, until the time is up.
- * - `half-open`: a few do. One that is overloaded opens it again, enough that are served close it.
+ * - `closed`: all calls pass. The error rate is evaluated by the first call after each window.
+ * - `open`: all calls are rejected until the cool-down ends.
+ * - `half-open`: up to `probes` calls pass. One overload reopens the breaker; `probes` successes close it.
  */
 type State =
   | { readonly name: "closed"; readonly until: number; served: number; overloaded: number }
   | { readonly name: "open"; readonly until: number }
   | { readonly name: "half-open"; underWay: number; served: number };
 
-/** Keeps calls from a server that is overloaded, so that it can recover. */
+/** Suspends calls to an overloaded server, so that it can recover. */
 export class CircuitBreaker {
   readonly #clock: Clock;
   readonly #settings: CircuitBreakerSettings;
@@ -41,7 +40,7 @@ export class CircuitBreaker {
     this.#state = this.#closed();
   }
 
-  /** Undefined when the call must not be made; otherwise it is to be told how the call ended. */
+  /** Admits a call and returns the callback for its outcome, or undefined if the call is rejected. */
   enter(): ((outcome: CircuitOutcome) => void) | undefined {
     const now = this.#clock.now();
     if (this.#state.name === "closed" && now >= this.#state.until) {
@@ -61,7 +60,7 @@ export class CircuitBreaker {
   }
 
   #end(state: State, outcome: CircuitOutcome): void {
-    // What began in an earlier state says nothing about this one.
+    // Ignore calls that were admitted in an earlier state.
     if (state !== this.#state || state.name === "open") return;
     if (state.name === "half-open") state.underWay--;
     if (outcome === "left") return;

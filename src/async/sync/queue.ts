@@ -1,17 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Options of a new {@linkcode Queue}. */
 export interface QueueOptions<T> {
-  /** How much may wait to be read: items, or what `sizeOf` counts. Unlimited by default. */
+  /** Maximum buffered size, in items or in the unit of `sizeOf`. Unlimited by default. */
   readonly capacity?: number | undefined;
   readonly sizeOf?: ((item: T) => number) | undefined;
-  /** Called once when the reader leaves before the end, to stop whoever pushes. */
+  /** Called once if the consumer exits early, to stop the producer. */
   readonly onReturn?: (() => void) | undefined;
 }
 
 /**
- * A bounded queue between callbacks that push and one `for await` loop that reads. What was
- * pushed before `close()` or `fail()` is still read.
+ * A bounded queue from callback producers to one `for await` consumer. Items pushed before `close()` or
+ * `fail()` are still delivered.
  */
 export class Queue<T> implements AsyncIterableIterator<T> {
   readonly #capacity: number;
@@ -28,7 +27,7 @@ export class Queue<T> implements AsyncIterableIterator<T> {
     this.#onReturn = options.onReturn;
   }
 
-  /** What waits to be read, in the unit of the capacity. */
+  /** The buffered size, in the unit of `capacity`. */
   get size(): number {
     return this.#size;
   }
@@ -38,8 +37,8 @@ export class Queue<T> implements AsyncIterableIterator<T> {
   }
 
   /**
-   * Takes an item, unless the queue is closed or would hold more than its capacity. An empty queue
-   * takes one item of any size.
+   * Enqueues an item; returns false if the queue is closed or full. An empty queue accepts an item of any
+   * size.
    */
   push(item: T): boolean {
     if (this.#end !== undefined) return false;
@@ -51,12 +50,12 @@ export class Queue<T> implements AsyncIterableIterator<T> {
     return true;
   }
 
-  /** Ends the queue: the reader's loop ends after what was pushed. */
+  /** Ends the iteration after the buffered items. */
   close(): void {
     this.#finish({ isError: false });
   }
 
-  /** Ends the queue: the reader's loop throws after what was pushed. */
+  /** Makes the iteration throw after the buffered items. */
   fail(error: unknown): void {
     this.#finish({ error, isError: true });
   }
@@ -70,7 +69,7 @@ export class Queue<T> implements AsyncIterableIterator<T> {
       }
       const end = this.#end;
       if (end !== undefined) {
-        // An error is thrown once; a reader that goes on sees the end.
+        // The error is thrown once; later calls return `done`.
         this.#end = { isError: false };
         if (end.isError) throw end.error;
         return { done: true, value: undefined };

@@ -3,7 +3,7 @@
 import type { Deadline } from "../time/deadline.ts";
 import { WaitingLine } from "./wait_queue.ts";
 
-/** The right to be one of those inside. Give it back once; later calls do nothing. */
+/** A semaphore permit. Releasing it is idempotent. */
 export interface Permit {
   release(): void;
   [Symbol.dispose](): void;
@@ -16,7 +16,7 @@ interface Waiter {
   stop(): void;
 }
 
-/** Lets a limited number in; the others wait in the order in which they came. */
+/** A counting semaphore with FIFO waiters. */
 export class Semaphore {
   #free: number;
   readonly #waiting = new WaitingLine<Waiter>();
@@ -29,24 +29,24 @@ export class Semaphore {
     this.#free = permits;
   }
 
-  /** Permits that nobody holds. */
+  /** Number of available permits. */
   get free(): number {
     return this.#free;
   }
 
-  /** How many wait for a permit. */
+  /** Number of waiters. */
   get waiting(): number {
     return this.#waiting.size;
   }
 
-  /** A permit if one is free at this moment. */
+  /** Returns a permit if one is available. */
   tryAcquire(): Permit | undefined {
     if (this.#free < 1 || this.#closedBy !== undefined) return undefined;
     this.#free--;
     return this.#permit();
   }
 
-  /** Waits for a permit, at most until the deadline, in which case it rejects with its reason. */
+  /** Waits for a permit. Rejects if the deadline expires or is aborted first. */
   acquire(deadline: Deadline, what: string): Promise<Permit> {
     return new Promise((resolve, reject) => {
       if (this.#closedBy !== undefined) return reject(this.#closedBy.reason);
@@ -63,7 +63,7 @@ export class Semaphore {
     });
   }
 
-  /** Rejects everybody who waits and whoever comes later; permits out there stay good. */
+  /** Rejects current and future waiters. Held permits stay valid. */
   close(reason: unknown): void {
     this.#closedBy ??= { reason };
     for (const waiter of this.#waiting.take(Infinity)) {

@@ -8,33 +8,32 @@ interface Flight<V> {
   readonly controller: AbortController;
   waiters: number;
   isSettled: boolean;
-  /** Somebody was given its error. */
+  /** A waiter has received the error; the others get copies. */
   isTold: boolean;
 }
 
-/** What is to be done once for all who ask at the same time. */
+/** Work that concurrent callers share. */
 export interface Task<V> {
   readonly deadline: Deadline;
-  /** What cannot be done when it fails, such as `"load the region"`. */
+  /** The action named in timeout errors, such as `"load the region"`. */
   readonly what: string;
-  /** The signal is aborted when nobody waits for the result any more. */
+  /** The signal is aborted when the last waiter leaves. */
   run(signal: AbortSignal): Promise<V>;
 }
 
 /**
- * Runs one task at a time per key and gives its result to everybody who asked meanwhile. Each
- * waiter has its own deadline: one that leaves takes nothing away from the others, and the last
- * one to leave ends the task.
+ * Deduplicates concurrent tasks by key, like Go's `singleflight`. Each waiter has its own deadline, and the
+ * task is canceled only when the last waiter leaves.
  */
 export class SingleFlight<K, V> {
   readonly #flights = new Map<K, Flight<V>>();
 
-  /** How many tasks run. */
+  /** Number of tasks in flight. */
   get size(): number {
     return this.#flights.size;
   }
 
-  /** Joins the task of this key that runs, or starts it. */
+  /** Joins the key's task in flight, or starts one. */
   async run(key: K, task: Task<V>): Promise<V> {
     task.deadline.throwIfExpired(task.what);
     const flight = this.#flights.get(key) ?? this.#start(key, task);
@@ -49,7 +48,7 @@ export class SingleFlight<K, V> {
     } finally {
       flight.waiters--;
       if (flight.waiters === 0 && !flight.isSettled) {
-        // Whoever comes after the last waiter left starts anew instead of joining a dying task.
+        // A later caller must start a new task instead of joining the canceled one.
         this.#forget(key, flight);
         flight.controller.abort();
       }

@@ -1,22 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Somebody in a {@linkcode WaitingLine}. */
+/** An entry of a {@linkcode WaitQueue}. */
 export interface InLine {
-  /** Waits no more: what was waited for has come, or there was no time left. */
+  /** Set when the wait has completed, timed out or been canceled. */
   readonly isDone: boolean;
 }
 
 /**
- * Those who wait, in their order; who is done leaves by itself.
+ * A FIFO queue of waiters, from which finished ones are removed lazily.
  *
- * Not a `Set`: when V8 makes room in one, the table before it refers to the new one. So one dead table among the old
- * objects keeps all tables after it, and with them everybody who has ever waited, until the next full collection.
+ * Not a `Set`: when V8 rehashes one, the old table points to the new one. One dead table in the old
+ * generation would retain all later tables and their waiters until the next full GC.
  */
 export class WaitingLine<Waiter extends InLine> {
   #all: Waiter[] = [];
   #done = 0;
 
-  /** How many wait. */
+  /** Number of pending waiters. */
   get size(): number {
     return this.#all.length - this.#done;
   }
@@ -25,12 +25,12 @@ export class WaitingLine<Waiter extends InLine> {
     this.#all.push(waiter);
   }
 
-  /** Somebody in it is done. */
+  /** Must be called after a queued waiter sets `isDone`. */
   noteDone(): void {
     if (++this.#done * 2 > this.#all.length) this.#tidy();
   }
 
-  /** The first ones, who are not in it any more. */
+  /** Removes and returns up to `limit` waiters from the front. */
   take(most: number): Waiter[] {
     if (this.#done > 0) this.#tidy();
     if (this.#all.length > most) return this.#all.splice(0, most);
@@ -39,7 +39,7 @@ export class WaitingLine<Waiter extends InLine> {
     return all;
   }
 
-  /** Puts those who had been taken before the others. */
+  /** Returns taken waiters to the front of the queue. */
   putBack(waiters: readonly Waiter[]): void {
     this.#all = [...waiters, ...this.#all];
     this.#tidy();

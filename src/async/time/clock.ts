@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The only file of the library that touches the runtime's clock, timers and random source.
+// The only module that uses the runtime's clock, timers and random number generator.
 
 import { outside } from "../context.ts";
 import { HAS_REQUEST_SCOPES } from "../request_scope.ts";
@@ -7,7 +7,7 @@ import { runtimeModule } from "../runtime.ts";
 
 /** A timer that has not fired yet. */
 export interface Timer {
-  /** Prevents the callback; does nothing when it has run or was cancelled. */
+  /** Cancels the timer. Does nothing if it has fired or was canceled. */
   cancel(): void;
   /** Sets whether the timer keeps the process alive. Absent where the runtime or clock cannot change that. */
   readonly keepAlive?: ((isKept: boolean) => void) | undefined;
@@ -17,11 +17,13 @@ export interface Timer {
 export interface Clock {
   /** Monotonic time in milliseconds; only differences are meaningful. */
   now(): number;
-  /** Milliseconds since 1970, for what the protocol sends as wall time. No decision relies on it. */
+  /**
+   * Unix time in milliseconds, for protocol fields that carry wall time. Correctness does not depend on it.
+   */
   wallNow(): number;
   /**
-   * Runs the callback once after `ms`. A `background` timer does not keep the process alive
-   * where the runtime can tell the two apart, and belongs to no call of the program.
+   * Runs the callback once after `ms`. A `background` timer is unreferenced where the runtime supports it,
+   * and runs outside the caller's async context.
    */
   timer(ms: number, callback: () => void, options?: { readonly background?: boolean }): Timer;
   /** Runs the callback in a later event loop turn, after due timers and I/O. Fake clocks omit it. */
@@ -40,7 +42,7 @@ export interface Random {
   next(): number;
 }
 
-/** Everything from outside that the library depends on besides the network. */
+/** The library's external dependencies, other than the network. */
 export interface Environment {
   /** The time source. */
   readonly clock: Clock;
@@ -50,7 +52,10 @@ export interface Environment {
 
 type Timers = Pick<typeof globalThis, "setTimeout" | "clearTimeout" | "setImmediate">;
 
-/** The runtime's own timer function. With a test runner's fake, a call would hang in its first backoff. */
+/**
+ * Returns the native timer function. With a test runner's fake timers, a call would hang in its first
+ * backoff.
+ */
 function realTimer<N extends keyof Timers>(name: N): Timers[N] {
   const found = runtimeModule<Timers>("node:timers")?.[name] ?? globalThis[name];
   // @sinonjs/fake-timers (Vitest) patches that module too, and keeps the original on its clock.
@@ -60,18 +65,18 @@ function realTimer<N extends keyof Timers>(name: N): Timers[N] {
 
 const setTimeout = realTimer("setTimeout");
 const clearTimeout = realTimer("clearTimeout");
-// Edge runtimes have none.
+// Edge runtimes lack `setImmediate`.
 const setImmediate: (callback: () => void) => unknown = realTimer("setImmediate") ??
   ((callback) => setTimeout(callback, 0));
 const performance = runtimeModule<typeof globalThis>("node:perf_hooks")?.performance ??
   globalThis.performance;
 
-/** The largest delay that a runtime's timer takes; a longer one would fire at once. */
+/** The maximum delay of `setTimeout`; a longer one fires immediately. */
 const MAX_DELAY_MS = 2_147_483_647;
 
 function systemTimer(ms: number, callback: () => void, options?: { readonly background?: boolean }): Timer {
   if (ms > MAX_DELAY_MS) {
-    // Waits in steps: the part that does not fit is waited for after the first.
+    // Chain timers to cover the delay.
     let rest: Timer | undefined;
     const first = systemTimer(MAX_DELAY_MS, () => {
       rest = systemTimer(ms - MAX_DELAY_MS, callback, options);
@@ -103,7 +108,10 @@ function isUnrefable(handle: unknown): handle is { ref(): void; unref(): void } 
     typeof handle.unref === "function";
 }
 
-/** Shared by all clients. Its callbacks belong to no request, so they cannot do I/O in Cloudflare Workers. */
+/**
+ * Shared by all clients. Disabled in Cloudflare Workers, where finalizers run outside any request and cannot
+ * do I/O.
+ */
 const forgotten = HAS_REQUEST_SCOPES || typeof FinalizationRegistry === "undefined"
   ? undefined
   : new FinalizationRegistry<() => void>((callback) => callback());
@@ -123,20 +131,23 @@ export const systemClock: Clock = {
   },
 };
 
-/** The runtime's own random source. */
+/** Backed by `Math.random()`. */
 export const systemRandom: Random = { next: () => Math.random() };
 
-/** What a client uses unless told otherwise. */
+/** The default environment of a client. */
 export const systemEnvironment: Environment = { clock: systemClock, random: systemRandom };
 
-/** Resolves when all that is ready to go on has done so: in a turn of the runtime's loop of its own. */
+/** Resolves in the next event loop turn, after all pending microtasks. */
 export function nextTurn(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });
 }
 
-/** `queueMicrotask()`, which Jest's fake timers replace. What the callback throws is an uncaught exception. */
+/**
+ * Like `queueMicrotask()`, but unaffected by Jest's fake timers. An error in the callback is an uncaught
+ * exception.
+ */
 export function microtask(callback: () => void): void {
   RESOLVED.then(() => {
     try {

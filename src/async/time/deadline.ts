@@ -6,15 +6,15 @@ import { ownSignal } from "../own_signal.ts";
 import { TimeoutError } from "../../errors.ts";
 
 /**
- * The deadline of an operation: a time, an abort signal, or both. It is created once per public call
- * and handed down by value; inner steps may only make it earlier.
+ * The deadline of an operation: a time, an abort signal, or both. Each public call creates one and passes it
+ * down; inner steps can only shorten it.
  */
 export class Deadline {
   readonly clock: Clock;
   /** The expiry time on the clock's scale; `Infinity` if there is no timeout. */
   readonly at: number;
   readonly signal: AbortSignal | undefined;
-  /** When the operation began, for messages. */
+  /** The start time of the operation, for error messages. */
   readonly startedAt: number;
 
   constructor(clock: Clock, at: number, signal?: AbortSignal, startedAt: number = clock.now()) {
@@ -24,13 +24,13 @@ export class Deadline {
     this.startedAt = startedAt;
   }
 
-  /** A deadline that passes `timeoutMs` from now. */
+  /** Returns a deadline that expires `timeoutMs` from now. */
   static after(clock: Clock, timeoutMs: number, signal?: AbortSignal): Deadline {
     const now = clock.now();
     return new Deadline(clock, now + timeoutMs, signal, now);
   }
 
-  /** A deadline that never passes and cannot be aborted. */
+  /** Returns a deadline that never expires and cannot be aborted. */
   static never(clock: Clock): Deadline {
     return new Deadline(clock, Infinity);
   }
@@ -87,8 +87,7 @@ export class Deadline {
   }
 
   /**
-   * Settles as `promise` does, unless the deadline comes first. What the promise does after that
-   * is ignored, so the caller must also stop the work behind it.
+   * Races `promise` against the deadline. This does not cancel the underlying work; the caller must do that.
    */
   race<T>(promise: Promise<T>, what: string): Promise<T> {
     if (this.at === Infinity && this.signal === undefined) return promise;
@@ -108,8 +107,8 @@ export class Deadline {
   }
 
   /**
-   * Calls back once with the reason when the deadline passes or the signal is aborted, at once
-   * when it already has. The returned function takes every listener and timer away.
+   * Calls back once with the reason on expiry or abort, synchronously if that has already happened. The
+   * returned function removes the listener and the timer.
    */
   onExpired(what: string, callback: (reason: unknown) => void): () => void {
     const { signal } = this;
@@ -137,7 +136,7 @@ export class Deadline {
     return stop;
   }
 
-  /** Waits `ms`, or less when the deadline comes first, in which case it rejects with the reason. */
+  /** Sleeps for `ms`. Rejects if the deadline expires or is aborted first. */
   sleep(ms: number, what: string): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.clock.now() + ms < this.at) {

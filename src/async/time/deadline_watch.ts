@@ -3,8 +3,8 @@
 import type { Clock, Timer } from "./clock.ts";
 
 /**
- * One timer for the earliest of many deadlines. Most calls are answered long before theirs, so a
- * timer for each would be made and cancelled for nothing.
+ * One timer for the earliest of many deadlines. Most calls finish long before their deadline, so a timer per
+ * call would be wasted.
  */
 export class DeadlineWatch {
   readonly #clock: Clock;
@@ -13,13 +13,13 @@ export class DeadlineWatch {
   #at = Infinity;
   #isPaused = false;
 
-  /** `expire` ends what is due and returns the earliest deadline that is left. */
+  /** `expire` fails the expired calls and returns the earliest remaining deadline. */
   constructor(clock: Clock, expire: (now: number) => number) {
     this.#clock = clock;
     this.#expire = expire;
   }
 
-  /** Wakes up at this time, or earlier if something is due before. */
+  /** Ensures that the timer fires no later than `at`. */
   watch(at: number): void {
     if (this.#isPaused) this.#timer?.keepAlive?.(true);
     this.#isPaused = false;
@@ -29,14 +29,15 @@ export class DeadlineWatch {
     this.#timer = this.#clock.timer(at - this.#clock.now(), this.#fire);
   }
 
-  /** Nothing waits for now. The timer stays for the next wait, which saves a single caller one timer per call. */
+  /**
+   * Unreferences the timer while no call is pending. Keeping it saves a sequential caller one timer per call.
+   */
   pause(): void {
     if (this.#timer?.keepAlive === undefined) return this.stop();
     this.#timer.keepAlive(false);
     this.#isPaused = true;
   }
 
-  /** Cancels the timer. */
   stop(): void {
     this.#timer?.cancel();
     this.#timer = undefined;

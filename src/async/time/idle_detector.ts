@@ -10,13 +10,14 @@ interface MaintenanceTimer {
 }
 
 /**
- * Detects that a client is unused, so that it can drop its timers and connections. Becoming idle never interrupts
- * work: it only postpones maintenance and ends streams without requests, and whatever needs one opens it again.
+ * Detects that a client is unused, so that it can drop its timers and connections. Becoming idle never
+ * interrupts work: it only postpones maintenance and ends streams without requests, which are reopened on
+ * demand.
  */
 export class Idleness {
   /**
-   * For maintenance, such as refreshing a cache. Its background timers stop while the client is idle. Those that
-   * became due fire when it wakes; the call that woke it does not wait for the requests that they start.
+   * The environment for maintenance, such as cache refreshes. Its background timers are suspended while the
+   * client is idle. Overdue ones fire on wake-up, without blocking the call that woke the client.
    */
   readonly environment: Environment;
   readonly #clock: Clock;
@@ -29,7 +30,7 @@ export class Idleness {
   #isIdle = false;
   #isClosed = false;
 
-  /** The quiet period starts with the first `touch()` or `release()`. */
+  /** The idle timeout starts with the first `touch()` or `release()`. */
   constructor({ clock, random }: Environment, afterMs: number) {
     this.#clock = clock;
     this.#afterMs = afterMs;
@@ -54,7 +55,7 @@ export class Idleness {
     if (--this.#holds === 0) this.touch();
   }
 
-  /** Wakes the client and restarts the quiet period. */
+  /** Wakes the client and restarts the idle timeout. */
   touch(): void {
     this.#usedAt = this.#clock.now();
     if (this.#isIdle) this.#wake();
@@ -62,14 +63,14 @@ export class Idleness {
   }
 
   /**
-   * Registers a callback that frees resources; the latest runs first. One that finds work in flight calls
-   * `touch()`, and the remaining ones wait for the next quiet period.
+   * Registers a callback that frees resources; callbacks run in reverse order. A callback that finds work in
+   * flight calls `touch()`, which defers the remaining ones to the next idle timeout.
    */
   onIdle(release: () => void): void {
     this.#releases.unshift(release);
   }
 
-  /** Stops detecting. Maintenance timers are left to their owners. */
+  /** Stops idle detection. Maintenance timers must be canceled by their owners. */
   close(): void {
     this.#isClosed = true;
     this.#isIdle = false;

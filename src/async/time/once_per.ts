@@ -2,7 +2,7 @@
 
 import type { Clock } from "./clock.ts";
 
-/** Returns a function that passes a message on, unless it has passed the same one on within the interval. */
+/** Returns a function that reports each distinct message at most once per interval. */
 export function oncePer(
   { clock, intervalMs }: { readonly clock: Clock; readonly intervalMs: number },
   report: (message: string) => void,

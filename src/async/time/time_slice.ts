@@ -3,14 +3,12 @@
 import type { Clock } from "./clock.ts";
 
 /**
- * Keeps long work from holding up everybody else in the process: it goes on in slices, and between two of
- * them timers, sockets and other calls have their turn.
- *
- * On a clock that stands still unless it is moved there is no time to share, and the work is one slice.
+ * Splits CPU-bound work into time slices, so that it does not block the event loop. On a fake clock, the work
+ * runs in one slice.
  */
 export class Pace {
   readonly #clock: Clock;
-  /** Set at the first check: most work is done before the second. */
+  /** End of the slice. Set at the first clock read, since most work finishes before the second. */
   #until: number | undefined;
   #steps = 0;
 
@@ -18,7 +16,10 @@ export class Pace {
     this.#clock = clock;
   }
 
-  /** Whether the slice is over. To be asked after each of many small steps: mostly it only counts them. */
+  /**
+   * Whether the slice has expired. Cheap enough to call after every small step: it reads the clock only every
+   * `STEPS` steps.
+   */
   isOver(steps = 1): boolean {
     this.#steps += steps;
     if (this.#steps < STEPS) return false;
@@ -28,7 +29,7 @@ export class Pace {
     return now >= (this.#until ??= now + SLICE_MS);
   }
 
-  /** Lets others have their turn, and begins the next slice. */
+  /** Yields to the event loop and starts the next slice. */
   async next(): Promise<void> {
     await new Promise<void>((resolve) =>
       this.#clock.turn === undefined ? resolve() : this.#clock.turn(resolve)
@@ -37,15 +38,15 @@ export class Pace {
   }
 }
 
-/** A list, or the promise of one that takes long to make. */
+/** An array, or a promise of one if encoding took more than one slice. */
 export type Encoded<E> = E[] | Promise<E[]>;
 
 /**
- * Encodes what a caller has given, in slices, the first of them at once. What fails there is thrown, what fails
- * later rejects; a list that is done in one slice needs no promise.
+ * Encodes the caller's items in time slices. The first slice runs synchronously: its errors are thrown, and
+ * if it finishes the work, no promise is created.
  *
- * Only what is there for good can wait for its slice. What else can be iterated, such as a generator, may be
- * another one by then, and is encoded at once.
+ * Only arrays, maps and sets are sliced. Other iterables, such as generators, may reuse their items, so they
+ * are encoded synchronously.
  */
 export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, clock: Clock): Encoded<E> {
   if (!Array.isArray(items) && !(items instanceof Map) && !(items instanceof Set)) {
@@ -69,7 +70,7 @@ export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, cloc
     do await pace.next(); while (!goOn());
     return encoded;
   })();
-  // Whoever called may fail before it comes to wait for this.
+  // The caller may fail before it awaits this promise.
   rest.catch(() => {});
   return rest;
 }
@@ -82,7 +83,7 @@ function holdsBytes(item: unknown): boolean {
   return ArrayBuffer.isView(item) || ArrayBuffer.isView(key) || ArrayBuffer.isView(value);
 }
 
-/** Shorter than what anybody notices, and far longer than a turn of the loop costs. */
+/** Too short to notice, and much longer than the cost of an event loop turn. */
 const SLICE_MS = 4;
-/** Reading the clock takes as long as a few of the steps. */
+/** Steps per clock read, which costs as much as a few steps. */
 const STEPS = 16;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What PD keeps for the whole cluster besides regions and stores.
+// Cluster-wide state in PD: the global configuration, and the minimum and external timestamps.
 
 import * as compact from "../../../gen/compact.ts";
 import { EventType } from "../../../gen/pdpb_pb.ts";
@@ -10,21 +10,21 @@ import type { Tso } from "../tso/tso.ts";
 
 /** One entry of the global configuration. */
 export interface PdConfigItem {
-  /** Without the path. */
+  /** The name, without the path. */
   readonly name: string;
-  /** As it was stored. */
+  /** The stored bytes. */
   readonly value: Uint8Array;
 }
 
-/** A change of the global configuration; without a value it is removed. */
+/** A change to the global configuration. Omitting `value` deletes the entry. */
 export interface PdConfigChange {
-  /** Without the path. */
+  /** The name, without the path. */
   readonly name: string;
   /** The new value. */
   readonly value?: Uint8Array | undefined;
 }
 
-/** Calls about the state of the cluster. */
+/** The RPCs for cluster-wide state. */
 export class ClusterState {
   readonly #link: PdLink;
   #hasMinTs = true;
@@ -34,14 +34,14 @@ export class ClusterState {
   }
 
   /**
-   * A timestamp that no service which hands them out is behind of. PD-040: where PD hands them out
-   * itself, also a PD that does not have the call, it is an ordinary one.
+   * Returns the minimum timestamp across TSO services. Falls back to an ordinary timestamp if PD lacks
+   * `GetMinTS`.
    */
   async minTimestamp(tso: Tso, call: PdCall): Promise<Timestamp> {
     if (this.#hasMinTs) {
       try {
         const { timestamp } = await this.#link.call(compact.PD_GetMinTS, { header: this.#link.header }, call);
-        // PD answers so when it could not make one (`server/grpc_service.go` at a186e0cc).
+        // PD returns a zero timestamp if it failed to allocate one (`server/grpc_service.go` at a186e0cc).
         if (timestamp !== undefined && timestamp.physical > 0n) {
           return timestampOf(timestamp.physical, timestamp.logical);
         }
@@ -53,19 +53,19 @@ export class ClusterState {
     return await tso.timestamp(call.deadline, call.operation);
   }
 
-  /** The timestamp that an outside coordinator left; 0 when none did. */
+  /** Returns the timestamp set by an external coordinator, or 0. */
   async externalTimestamp(call: PdCall): Promise<Timestamp> {
     const reply = await this.#link.call(compact.PD_GetExternalTimestamp, { header: this.#link.header }, call);
     return reply.timestamp as Timestamp;
   }
 
-  /** Leaves a timestamp. PD refuses one before the present one, or after its own time. */
+  /** PD rejects a value below the current external timestamp or ahead of its TSO. */
   async setExternalTimestamp(timestamp: Timestamp, call: PdCall): Promise<void> {
     const request = { header: this.#link.header, timestamp };
     await this.#link.call(compact.PD_SetExternalTimestamp, request, { ...call, isWrite: true });
   }
 
-  /** Entries under a path: those named, or all. What is not there is left out. */
+  /** Loads the named entries under a path, or all of them. Missing entries are omitted. */
   async loadConfig(
     names: readonly string[] | undefined,
     path: string,
@@ -79,7 +79,7 @@ export class ClusterState {
       const error = errorOfRefusal(item.error, { method: "LoadGlobalConfig", address: "PD" });
       if (error?.code === "GLOBAL_CONFIG_NOT_FOUND") continue;
       if (error !== undefined) throw error;
-      // PD names an entry of a whole path by its full key.
+      // When loading a whole path, PD returns full keys as names.
       const name = item.name.slice(item.name.startsWith(folder) ? folder.length : 0);
       items.push({
         name,
@@ -89,7 +89,7 @@ export class ClusterState {
     return { items, revision: reply.revision };
   }
 
-  /** Changes entries under a path, all or none. */
+  /** Applies the changes atomically. */
   async storeConfig(changes: readonly PdConfigChange[], path: string, call: PdCall): Promise<void> {
     const request = {
       configPath: path,

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// PD's state of garbage collection, one call each; a PD without the calls has older ones for the same.
+// GC safe points and barriers. Each call uses the GC state RPCs of PD 9, and falls back to the legacy safe
+// point RPCs on UNIMPLEMENTED.
 
 import * as compact from "../../../gen/compact.ts";
 import type { GCState } from "../../../gen/pdpb_pb.ts";
@@ -39,7 +40,7 @@ export interface PdGcBarrier {
 export interface PdGcState {
   /** The keyspace that owns this state; undefined for the shared state. */
   readonly keyspaceId: number | undefined;
-  /** Snapshots before it must not be read any more. */
+  /** The transaction safe point: reads before it are not allowed. */
   readonly txnSafePoint: Timestamp;
   /** Versions visible only before this timestamp may have been removed. */
   readonly gcSafePoint: Timestamp;
@@ -49,7 +50,7 @@ export interface PdGcState {
   readonly expiredBarriers?: readonly PdGcBarrier[];
 }
 
-/** The states of a whole cluster. */
+/** The GC states of all keyspaces. */
 export interface PdGcStates {
   /** The shared state, and those of keyspaces with keyspace-level GC. */
   readonly states: readonly PdGcState[];
@@ -59,27 +60,25 @@ export interface PdGcStates {
   readonly expiredBarriers?: readonly PdGcBarrier[];
 }
 
-/** How far a safe point was moved. */
+/** The result of advancing a safe point. */
 export interface PdSafePointAdvance {
   /** The previous safe point. */
   readonly before: Timestamp;
   /** The new safe point. */
   readonly now: Timestamp;
-  /** PD's description of what held it back, if anything. */
+  /** PD's description of the barrier that blocked the advance, if any. */
   readonly blocker: string | undefined;
 }
 
-/** Whose state is meant. */
+/** Selects a GC state. */
 export interface GcScope {
-  /** As the keys of the client say. */
   readonly keyspaceId: number;
-  /** The barrier is for all keyspaces. */
+  /** Selects the global barriers, which apply to all keyspaces. */
   readonly isGlobal?: boolean | undefined;
 }
 
-/** Whose safe point is moved, and what if it is further already. */
 export interface AdvanceScope extends GcScope {
-  /** That is as good; otherwise it is an error. */
+  /** Succeeds instead of throwing if the safe point is already past the target. */
   readonly staysIfLater?: boolean | undefined;
 }
 
@@ -87,18 +86,17 @@ interface StateScope extends GcScope {
   readonly excludeGcBarriers?: boolean;
 }
 
-/** The calls about garbage collection, and whose they are about. */
+/** The GC RPCs, bound to a keyspace. */
 export interface GcSteps {
   readonly calls: GcCalls;
   readonly scope: GcScope;
 }
 
-/** Returns the GC calls for a keyspace. */
 export function gcStepsOf(link: PdLink, { keyspaceId }: GcScope): GcSteps {
   return { calls: new GcCalls(link), scope: { keyspaceId } };
 }
 
-/** The calls about garbage collection. */
+/** The GC RPCs. */
 export class GcCalls {
   readonly #link: PdLink;
 
@@ -106,7 +104,7 @@ export class GcCalls {
     this.#link = link;
   }
 
-  /** The state that holds for a keyspace: its own, or the one that it shares. */
+  /** Returns the state that governs a keyspace: keyspace-level or shared. */
   state({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
     return newOrOld(() => this.#loadState({ keyspaceId, excludeGcBarriers: false }, call), async () => ({
       ...await this.#oldState(call),
@@ -114,12 +112,16 @@ export class GcCalls {
     }));
   }
 
-  /** As {@linkcode GcCalls.state}, but without barriers before PD 9, which deletes expired ones reliably. */
+  /**
+   * Like {@linkcode GcCalls.state}, but omits barriers before PD 9, where PD reliably deletes expired ones.
+   */
   stateToCollect({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
     return this.#state({ keyspaceId, excludeGcBarriers: false }, call);
   }
 
-  /** The timestamp up to which stores may have collected a keyspace: its own or the shared one, if later. */
+  /**
+   * Returns the later of the keyspace-level and shared GC safe points; stores may have collected up to it.
+   */
   async effectiveGcSafePoint({ keyspaceId }: GcScope, call: PdCall): Promise<Timestamp> {
     const own = await this.#state({ keyspaceId }, call);
     if (own.keyspaceId === undefined) return own.gcSafePoint;
@@ -144,7 +146,7 @@ export class GcCalls {
     return { keyspaceId: undefined, ...await loadSafePoints(this.#link, call), barriers: [] };
   }
 
-  /** The states of all keyspaces that have one. */
+  /** Returns the shared state and all keyspace-level states. */
   states(call: PdCall): Promise<PdGcStates> {
     return this.#loadStates(call).catch(this.#withVersions("GetAllKeyspacesGCStates", call));
   }
@@ -153,19 +155,21 @@ export class GcCalls {
     const { header } = this.#link;
     const reply = await this.#link.call(compact.PD_GetAllKeyspacesGCStates, { header }, call);
     return {
-      // PD also lists those that share the state of the others, with nothing in it.
+      // PD also lists keyspaces that use the shared state, with empty entries.
       states: reply.gcStates.filter((state) => state.isKeyspaceLevelGc || keyspaceOf(state) === undefined)
         .map(readState),
       ...readBarriers(reply.globalGcBarriers),
     };
   }
 
-  /** As {@linkcode GcCalls.states}, but empty on a PD that has no GC states. */
+  /** Like {@linkcode GcCalls.states}, but returns an empty result if PD lacks the RPC. */
   statesIfAny(call: PdCall): Promise<PdGcStates> {
     return newOrOld(() => this.#loadStates(call), () => Promise.resolve({ states: [], barriers: [] }));
   }
 
-  /** Sets a barrier, or changes the one of its name. One behind the safe point is a {@linkcode SnapshotTooOldError}. */
+  /**
+   * Creates or replaces a barrier. A timestamp before the safe point is a {@linkcode SnapshotTooOldError}.
+   */
   async setBarrier(
     { name, ts, ttlMs }: PdGcBarrier,
     { keyspaceId, isGlobal = false }: GcScope,
@@ -173,7 +177,7 @@ export class GcCalls {
   ): Promise<PdGcBarrier> {
     const { header } = this.#link;
     const write = { ...call, isWrite: true };
-    // Rounded up: it holds no shorter than it was asked for.
+    // Round up, so that the barrier never expires early.
     const seconds = Math.ceil(ttlMs / 1000);
     const ttlSeconds = seconds > Number.MAX_SAFE_INTEGER ? FOREVER_SECONDS : BigInt(seconds);
     const request = { header, barrierId: name, barrierTs: ts, ttlSeconds };
@@ -185,7 +189,7 @@ export class GcCalls {
         return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
       } catch (error) {
         if (!isRefusal(error)) throw error;
-        // It has to be ahead of every keyspace.
+        // A global barrier must not precede the safe point of any keyspace.
         const { states } = await this.states(call);
         const passed = states.find(({ txnSafePoint }) => ts < txnSafePoint);
         throw passed === undefined
@@ -199,13 +203,13 @@ export class GcCalls {
         const { newBarrierInfo } = await this.#link.call(compact.PD_SetGCBarrier, scoped, write);
         return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
       } catch (error) {
-        // PD says by a text only that it is too late.
+        // PD has no error code for a barrier before the safe point, so check the state.
         if (!isRefusal(error)) throw error;
         const { txnSafePoint } = await this.#state({ keyspaceId }, call);
         throw ts < txnSafePoint ? tooOld(name, { ts, safePoint: txnSafePoint, cause: error }) : error;
       }
     }, async () => {
-      // PD checks only against the other services, and not every collector registers as one.
+      // PD checks only against other service safe points, and not every GC worker registers one.
       const { txnSafePoint } = await this.#oldState(call);
       if (txnSafePoint > ts) throw tooOld(name, { ts, safePoint: txnSafePoint });
       const minimum = await setServiceSafePoint(this.#link, request, call);
@@ -214,7 +218,7 @@ export class GcCalls {
     });
   }
 
-  /** Takes a barrier away; undefined when there was none, or PD does not tell. */
+  /** Deletes a barrier and returns it; undefined if it did not exist or PD does not report it. */
   async deleteBarrier(
     name: string,
     { keyspaceId, isGlobal = false }: GcScope,
@@ -239,7 +243,7 @@ export class GcCalls {
     });
   }
 
-  /** Moves the transaction safe point on, as far as barriers allow. */
+  /** Advances the transaction safe point as far as barriers allow. */
   async advanceTxnSafePoint(
     target: Timestamp,
     { keyspaceId, staysIfLater = false }: AdvanceScope,
@@ -262,7 +266,7 @@ export class GcCalls {
         };
       } catch (error) {
         if (!isRefusal(error)) throw error;
-        // Somebody else may have moved it a moment before, which PD says by a text only.
+        // Another GC worker may have just advanced it. PD has no error code for that, so check the state.
         const { txnSafePoint } = await this.#state({ keyspaceId }, call);
         if (stays(txnSafePoint)) return { before: txnSafePoint, now: txnSafePoint, blocker: undefined };
         throw error;
@@ -270,13 +274,13 @@ export class GcCalls {
     }, async () => {
       await this.#assertShared(keyspaceId, call);
       for (let before = (await this.#oldState(call)).txnSafePoint;;) {
-        // PD does not check announcements, so an existing one needs a grant too.
+        // PD does not validate published safe points, so an existing one needs a grant too.
         const wanted = stays(before) ? before : target;
         const [grant] = await Promise.allSettled([grantSafePoint(this.#link, wanted, call)]);
         if (grant.status === "rejected" && !isOldRefusal(grant.reason)) throw grant.reason;
         const { txnSafePoint, gcSafePoint } = await this.#oldState(call);
         if (txnSafePoint > wanted) {
-          // Another collector was faster.
+          // Another GC worker advanced it concurrently.
           before = txnSafePoint;
           continue;
         }
@@ -289,8 +293,8 @@ export class GcCalls {
   }
 
   /**
-   * Announces a granted safe point again if another collector has overwritten it with an earlier one, which only
-   * a PD before 9 allows. Returns whether it did.
+   * Republishes a granted safe point if another GC worker has overwritten it with an earlier one, which is
+   * possible only before PD 9. Returns whether it did.
    */
   async restoreTxnSafePoint(granted: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<boolean> {
     if ((await this.#state({ keyspaceId }, call)).txnSafePoint >= granted) return false;
@@ -299,8 +303,8 @@ export class GcCalls {
   }
 
   /**
-   * Lets stores collect what only snapshots before the safe point see, and returns where it is: further, when
-   * others have moved it. It is not after that of transactions.
+   * Advances the GC safe point, which must not exceed the transaction safe point. Returns the new value,
+   * which is past the target if another GC worker is ahead.
    */
   async advanceGcSafePoint(target: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<Timestamp> {
     const { header } = this.#link;
@@ -319,7 +323,7 @@ export class GcCalls {
       }
     }, async () => {
       await this.#assertShared(keyspaceId, call);
-      // This PD accepts any value, even one beyond a barrier.
+      // Before version 9, PD accepts any value, even one past a barrier.
       assertGranted(target, (await this.#oldState(call)).txnSafePoint);
       const request = { header, safePoint: target };
       const { newSafePoint } = await this.#link.call(compact.PD_UpdateGCSafePoint, request, write);
@@ -327,7 +331,10 @@ export class GcCalls {
     });
   }
 
-  /** PD refuses to move safe points by the name of a keyspace that shares them (`redirectKeyspace`). */
+  /**
+   * Returns the scope that owns a keyspace's state. PD rejects an advance through a keyspace that uses the
+   * shared state (`redirectKeyspace`).
+   */
   async #ownerOf(keyspaceId: number, call: PdCall): Promise<ReturnType<typeof scopeOf>> {
     const { keyspaceId: owner } = await this.#loadState({ keyspaceId }, call);
     if (owner === undefined) await this.#assertShared(keyspaceId, call);
@@ -342,7 +349,7 @@ export class GcCalls {
     };
   }
 
-  /** A keyspace that is configured for its own GC must not advance the safe point of all others. */
+  /** A keyspace configured for keyspace-level GC must not advance the shared safe point. */
   async #assertShared(keyspaceId: number, call: PdCall): Promise<void> {
     if (keyspaceId === NULL_KEYSPACE_ID) return;
     const keyspace = await new KeyspaceCalls(this.#link).byId(keyspaceId, call);
@@ -357,7 +364,7 @@ export class GcCalls {
   }
 }
 
-/** A safe point never goes back. */
+/** Throws if the target would move a safe point backwards. */
 export function assertNotBehind(target: Timestamp, present: Timestamp): void {
   if (target >= present) return;
   const seen = `the safe point is ${present} already`;
@@ -375,12 +382,12 @@ export function checkGcTs(name: string, ts: Timestamp): Timestamp {
   if (typeof ts !== "bigint") {
     throw new TypeError(`Cannot use ${nameOf(ts)} as "${name}": expected a timestamp`);
   }
-  // Programs that compute one may be off by much: PD would never move a safe point back.
+  // A miscalculated timestamp would be permanent, since PD never moves a safe point back.
   assertOfCluster(name, ts);
   return ts;
 }
 
-/** Refuses names that no barrier can have. */
+/** Rejects empty and reserved barrier names. */
 export function checkBarrierName(name: string): string {
   if (typeof name !== "string") {
     throw new TypeError(`Cannot use ${nameOf(name)} as "name": expected a string`);
@@ -389,7 +396,7 @@ export function checkBarrierName(name: string): string {
   throw new RangeError(`Cannot use "${name}" as "name": expected a non-empty name that PD does not reserve`);
 }
 
-/** Asks anew each time, as these calls are rare, and PD may be replaced by a newer one. */
+/** Falls back on UNIMPLEMENTED. The result is not cached: these calls are rare, and PD may be upgraded. */
 async function newOrOld<T>(call: () => Promise<T>, old: () => Promise<T>): Promise<T> {
   try {
     return await call();
@@ -403,7 +410,9 @@ function isRefusal(error: unknown): boolean {
   return error instanceof PdError && error.code === "UNKNOWN";
 }
 
-/** A PD that was upgraded during the call rejects an overtaken `gc_worker`, which an older one ignores. */
+/**
+ * A PD that was upgraded during the call rejects an outdated `gc_worker` update, which an older one ignores.
+ */
 function isOldRefusal(error: unknown): boolean {
   return error instanceof RpcError && error.code === GRPC.UNKNOWN;
 }
@@ -424,7 +433,7 @@ function scopeOf(keyspaceId: number): { keyspace: { case: "keyspaceId"; value: n
   return { keyspace: { case: "keyspaceId", value: keyspaceId } };
 }
 
-/** Its number; undefined for what stands for no keyspace. */
+/** Returns the keyspace ID; undefined for the null keyspace. */
 function keyspaceOf({ keyspaceScope }: GCState): number | undefined {
   const id = keyspaceScope?.keyspace.case === "keyspaceId" ? keyspaceScope.keyspace.value : undefined;
   return id === undefined || id > MAX_KEYSPACE_ID ? undefined : id;
@@ -439,7 +448,7 @@ function readState(state: GCState): PdGcState {
   };
 }
 
-/** PD lists expired barriers until somebody advances; they hold nothing (`gc_state_manager.go`). */
+/** PD lists expired barriers until the next advance, but they block nothing (`gc_state_manager.go`). */
 function readBarriers(
   listed: readonly ServiceSafePoint[],
 ): Pick<PdGcState, "barriers" | "expiredBarriers"> {
@@ -457,7 +466,7 @@ function readBarrier({ barrierId, barrierTs, ttlSeconds }: ServiceSafePoint): Pd
   };
 }
 
-/** Stands for everything that has no state of its own. */
+/** Selects the shared GC state. */
 const NULL_KEYSPACE_ID = 0xffff_ffff;
 /** The GC state shared by all keyspaces without keyspace-level GC. */
 export const SHARED_SCOPE: GcScope = { keyspaceId: NULL_KEYSPACE_ID };

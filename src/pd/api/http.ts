@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What PD has no gRPC method for: the requests of its HTTP interface, and how it writes what they are about.
+// PD's HTTP API, for features without a gRPC method: placement rules, region labels, hot regions and
+// operators.
 
 import { formatBigJson } from "../../bytes/big_json.ts";
 import { hex, parseHex } from "../../bytes/hex.ts";
@@ -11,17 +12,17 @@ import type { KeyModeCheck } from "../metadata/key_mode.ts";
 import { PdHttpError } from "../errors.ts";
 import type { PdLink, PdOperationCall } from "../connection/link.ts";
 
-/** A region with traffic, as its leader reported it. */
+/** A hot region, as reported by its leader. */
 export interface PdHotRegion {
-  /** The region. */
+  /** The region ID. */
   readonly regionId: bigint;
-  /** The store that leads it. */
+  /** The store of the leader. */
   readonly storeId: bigint;
   /** Throughput of keys and values. */
   readonly bytesPerSecond: number;
-  /** Keys that were read or written. */
+  /** Keys read or written per second. */
   readonly keysPerSecond: number;
-  /** Requests. */
+  /** Requests per second. */
   readonly queriesPerSecond: number;
 }
 
@@ -31,13 +32,15 @@ export interface PdLabelConstraint {
   readonly key: string;
   /** How the label is compared with `values`. */
   readonly op: "in" | "notIn" | "exists" | "notExists";
-  /** Values of the label; none for the last two. */
+  /** The label values; omitted for `"exists"` and `"notExists"`. */
   readonly values?: readonly string[] | undefined;
 }
 
-/** How many replicas the regions of a range have, and where. */
+/** A placement rule: the number and location of replicas for a key range. */
 export interface PdPlacementRule {
-  /** Names the rule together with `id`; rules of a cluster without others are in the group `"pd"`. */
+  /**
+   * The rule group, which identifies the rule together with `id`. The default rule is in the group `"pd"`.
+   */
   readonly group: string;
   /** Unique within the group. */
   readonly id: string;
@@ -45,7 +48,7 @@ export interface PdPlacementRule {
   readonly index?: number | undefined;
   /** Replaces the rules of the group with a smaller index. */
   readonly override?: boolean | undefined;
-  /** The keys that it is for. */
+  /** The key range that the rule applies to. */
   readonly range: KeyRange;
   /** The Raft role of the replicas. */
   readonly role: "voter" | "leader" | "follower" | "learner";
@@ -61,29 +64,29 @@ export interface PdPlacementRule {
 export interface PdLabelRule {
   /** Unique within the cluster. */
   readonly id: string;
-  /** Of several rules with the same label the one with the largest index counts; 0 when absent. */
+  /** If several rules set the same label, the largest index wins; 0 when absent. */
   readonly index?: number | undefined;
   /** The labels, such as `schedule: "deny"`, which keeps PD from moving the regions. */
   readonly labels: ReadonlyMap<string, string>;
-  /** Regions get the labels when one of the ranges has all of their keys. */
+  /** A region gets the labels if it lies entirely within one of the ranges. */
   readonly ranges: readonly KeyRange[];
 }
 
-/** A rule as callers write it. */
+/** The input form of {@linkcode PdPlacementRule}. */
 export interface PdPlacementRuleInput extends Omit<PdPlacementRule, "range"> {
-  /** The keys that it is for; `{}` is every key. */
+  /** The key range that the rule applies to; `{}` is all keys. */
   readonly range: RangeInput;
 }
 
-/** A rule as callers write it. */
+/** The input form of {@linkcode PdLabelRule}. */
 export interface PdLabelRuleInput extends Omit<PdLabelRule, "labels" | "ranges"> {
   /** The labels, such as `{ schedule: "deny" }`, which keeps PD from moving the regions. */
   readonly labels: ReadonlyMap<string, string> | Readonly<Record<string, string>>;
-  /** Regions get the labels when one of the ranges has all of their keys. */
+  /** A region gets the labels if it lies entirely within one of the ranges. */
   readonly ranges: readonly RangeInput[];
 }
 
-/** The requests, for keys of one codec. */
+/** The HTTP requests, for one key encoding. */
 export class HttpCalls {
   readonly #link: PdLink;
   readonly #keys: ApiKeyCodec;
@@ -95,7 +98,7 @@ export class HttpCalls {
     this.#keys = keys;
   }
 
-  /** Any request; `body` is written as JSON. */
+  /** Sends a request with an optional JSON body. */
   send(method: string, target: string, call: PdOperationCall, body?: unknown): Promise<unknown> {
     const bytes = body === undefined ? undefined : new TextEncoder().encode(formatBigJson(body));
     return this.#link.http({ method, target, body: bytes }, { ...call, isWrite: method !== "GET" });
@@ -158,7 +161,7 @@ export class HttpCalls {
   }
 
   async deleteRule(group: string, id: string, call: PdOperationCall): Promise<void> {
-    // Not by its own address, in which PD finds no names with a slash.
+    // Use the batch endpoint, because the per-rule path cannot match names with a slash.
     await this.send("POST", "/pd/api/v1/config/rules/batch", call, [{ group_id: group, id, action: "del" }]);
   }
 
@@ -185,7 +188,7 @@ export class HttpCalls {
     });
   }
 
-  /** Tells whether there were any. */
+  /** Returns whether the rule existed. */
   async deleteLabels(id: string, call: PdOperationCall): Promise<boolean> {
     try {
       await this.send("DELETE", `/pd/api/v1/config/region-label/rule/${encodeURIComponent(id)}`, call);
@@ -201,14 +204,14 @@ export class HttpCalls {
       const { start, end } = this.#keys.encodeRegionRange(toRange(range));
       return { start_key: hex(start), end_key: hex(end) };
     });
-    // PD splits regions at these bounds. A rule for the whole cluster has none.
+    // PD splits regions at these bounds, so their encoding must be right. A cluster-wide rule has no bounds.
     if (written.some(({ start_key, end_key }) => start_key !== "" || end_key !== "")) {
       await this.#checkMode?.(call);
     }
     return written;
   }
 
-  /** Undefined for one that has no key of the codec's keyspace. */
+  /** Returns undefined for a range outside the codec's keyspace. */
   #readRange({ start_key: start, end_key: end }: RangeJson, what: string): KeyRange | undefined {
     try {
       return this.#keys.decodeRegionRange({ start: parseHex(start), end: parseHex(end) });

@@ -11,23 +11,23 @@ export type PdKeyspaceState = "enabled" | "disabled" | "archived" | "tombstone";
 
 /** Keyspace metadata from PD. */
 export interface PdKeyspace {
-  /** The last three bytes of the prefix of its keys. */
+  /** The keyspace ID: the last three bytes of its key prefix. */
   readonly id: number;
   /** Unique in the cluster. */
   readonly name: string;
-  /** Whether it can be used. */
+  /** Only an enabled keyspace can be used. */
   readonly state: PdKeyspaceState;
-  /** Seconds since 1970. */
+  /** Creation time, in Unix seconds. */
   readonly createdAtSeconds: number;
-  /** Seconds since 1970. */
+  /** Time of the last state change, in Unix seconds. */
   readonly stateChangedAtSeconds: number;
-  /** Its configuration. */
+  /** The keyspace's configuration. */
   readonly config: ReadonlyMap<string, string>;
   /** Whether it uses keyspace-level GC instead of cluster-wide GC. */
   readonly hasOwnGc: boolean;
 }
 
-/** The keyspaces of a cluster, one call each. */
+/** The keyspace RPCs. */
 export class KeyspaceCalls {
   readonly #link: PdLink;
   #hasLoadById = true;
@@ -36,12 +36,11 @@ export class KeyspaceCalls {
     this.#link = link;
   }
 
-  /** A keyspace by its name, in whatever state; undefined when there is none. */
   byName(name: string, call: PdCall): Promise<PdKeyspace | undefined> {
     return keyspaceByName(this.#link, name, call);
   }
 
-  /** A keyspace by its id, in whatever state; undefined when there is none. */
+  /** Loads a keyspace in any state; undefined if it does not exist. */
   async byId(id: number, call: PdCall): Promise<PdKeyspace | undefined> {
     if (this.#hasLoadById) {
       const keyspace = { case: "id", value: id } as const;
@@ -49,7 +48,7 @@ export class KeyspaceCalls {
       try {
         return await orUndefined(() => this.#link.call(compact.Keyspace_LoadKeyspaceByID, request, call));
       } catch (error) {
-        // PD 8.1 cannot do this, but it can list keyspaces from an id on.
+        // PD 8.1 lacks this RPC, but can list keyspaces starting at an ID.
         if (!isUnimplemented(error)) throw error;
         this.#hasLoadById = false;
       }
@@ -58,12 +57,11 @@ export class KeyspaceCalls {
     return first?.id === id ? first : undefined;
   }
 
-  /** A keyspace that can be used; every other one is a `keyspace-not-found` error. */
   enabled(name: string, call: PdCall): Promise<PdKeyspace> {
     return enabledKeyspace(this.#link, name, call);
   }
 
-  /** Up to `limit` keyspaces with ids from `startId`, in order. */
+  /** Lists up to `limit` keyspaces in ID order, starting at `startId`. */
   async page(startId: number, limit: number, call: PdCall): Promise<PdKeyspace[]> {
     const startKeyspace = { case: "startId", value: startId } as const;
     const request = { header: this.#link.header, startKeyspace, limit };
@@ -71,7 +69,6 @@ export class KeyspaceCalls {
     return reply.keyspaces.map(readKeyspace);
   }
 
-  /** Moves a keyspace to another state. */
   async update(id: number, state: PdKeyspaceState, call: PdCall): Promise<PdKeyspace> {
     const request = {
       header: this.#link.header,
@@ -86,7 +83,10 @@ export class KeyspaceCalls {
   }
 }
 
-/** The lookup of `connect()`, apart from the class so that a bundle can omit its other calls. */
+/**
+ * Loads an enabled keyspace, or fails with `keyspace-not-found`. Not a method, so that `connect()` does not
+ * bundle the class.
+ */
 export async function enabledKeyspace(link: PdLink, name: string, call: PdCall): Promise<PdKeyspace> {
   const keyspace = await keyspaceByName(link, name, call);
   if (keyspace?.state === "enabled") return keyspace;
@@ -114,7 +114,7 @@ async function orUndefined(
 }
 
 function readKeyspace(meta: KeyspaceMeta): PdKeyspace {
-  // Trap 37: the identities of API version 3 are not numbers.
+  // API V3 identifies keyspaces by a structure instead of a number.
   if (meta.keyspace.case === "keyspaceIdentity") {
     throw new TikvError(
       "unsupported",
@@ -122,7 +122,7 @@ function readKeyspace(meta: KeyspaceMeta): PdKeyspace {
     );
   }
   return {
-    // A PD that predates identities leaves out an id of 0, the one of "DEFAULT".
+    // A PD without that oneof omits ID 0, which is the "DEFAULT" keyspace.
     id: meta.keyspace.value ?? 0,
     name: meta.name,
     state: STATES[meta.state] ?? "tombstone",
@@ -133,7 +133,7 @@ function readKeyspace(meta: KeyspaceMeta): PdKeyspace {
   };
 }
 
-/** KS-014: the older of the two entries counts only where the newer one is absent. */
+/** The legacy `safe_point_version` applies only if `gc_management_type` is absent. */
 function hasOwnGc({ gc_management_type: type, safe_point_version: old }: Record<string, string>): boolean {
   return type === undefined ? old === "v2" : type === "keyspace_level";
 }

@@ -39,7 +39,7 @@ export interface PdResourceGroup {
   readonly unitsPerSecond: number;
   /** Burst capacity. */
   readonly burst: PdBurst;
-  /** From 0 to 16; when a store is busy, it serves the higher ones first. */
+  /** From 0 to 16; a busy store serves higher priorities first. */
   readonly priority: number;
   /** Request types that stores treat as low-priority background work. */
   readonly backgroundJobs: readonly string[];
@@ -53,17 +53,17 @@ export interface PdConsumption {
   readonly readUnits: number;
   /** Request units of writes. */
   readonly writeUnits: number;
-  /** Bytes that stores have read. */
+  /** Bytes read by stores. */
   readonly readBytes: number;
-  /** Bytes that were written. */
+  /** Bytes written. */
   readonly writeBytes: number;
   /** CPU time of stores and their clients. */
   readonly cpuMs: number;
-  /** Requests that read. */
+  /** Number of read requests. */
   readonly reads: number;
-  /** Requests that wrote. */
+  /** Number of write requests. */
   readonly writes: number;
-  /** Bytes that went between zones; only clients with a `zone` count them. */
+  /** Cross-zone traffic, counted only by clients with a `zone`. */
   readonly otherZoneBytes: number;
   /** Total in version 2 units, where stores report them. */
   readonly version2Units: number;
@@ -76,13 +76,13 @@ export interface PdResourceGroupSettings {
   /**
    * Burst capacity.
    *
-   * @default {unitsPerSecond} what it gets in one second
+   * @default {unitsPerSecond} one second of the fill rate
    */
   readonly burst?: PdBurst | undefined;
   /**
-   * From 0 to 16; when a store is busy, it serves the higher ones first.
+   * From 0 to 16; a busy store serves higher priorities first.
    *
-   * @default {8} as the group `"default"` has it
+   * @default {8} the priority of the group `"default"`
    */
   readonly priority?: number | undefined;
   /**
@@ -93,12 +93,11 @@ export interface PdResourceGroupSettings {
   readonly backgroundJobs?: readonly string[] | undefined;
 }
 
-/** Returns the resource group calls of a PD client. */
 export function groupCallsOf({ link, storage, resourceManagers: managers }: PdCore): ResourceGroupCalls {
   return new ResourceGroupCalls(link, { storage, managers });
 }
 
-/** The resource groups of a keyspace, one step each. */
+/** The resource group RPCs. */
 export class ResourceGroupCalls {
   readonly #link: PdLink;
   readonly #storage: StorageCalls;
@@ -113,7 +112,6 @@ export class ResourceGroupCalls {
     this.#managers = managers;
   }
 
-  /** All groups, by name. */
   async list(scope: GroupScope, call: PdOperationCall): Promise<PdResourceGroup[]> {
     const { withRuStats = false } = scope;
     if (withRuStats) assertPdSupports(await withLeaderVersion(this.#link, call), GROUP_CONSUMPTION);
@@ -122,13 +120,12 @@ export class ResourceGroupCalls {
     return groups.map((group) => readGroup(group, withRuStats));
   }
 
-  /** One group; undefined when there is none. */
   async get(name: string, scope: GroupScope, call: PdOperationCall): Promise<PdResourceGroup | undefined> {
     const group = await this.#load(name, scope, call);
     return group === undefined ? undefined : readGroup(group, scope.withRuStats === true);
   }
 
-  /** Makes a group; a `misuse` error when there is one. */
+  /** Creates a group; a `misuse` error if it exists. */
   async add(
     name: string,
     { settings, scope }: { readonly settings: PdResourceGroupSettings; readonly scope: GroupScope },
@@ -137,7 +134,7 @@ export class ResourceGroupCalls {
     if (settings.burst === "moderated") {
       assertPdSupports(await withLeaderVersion(this.#link, call), MODERATED_BURST);
     }
-    // PD would put it in the place of the one that is there, with all that this one has used.
+    // PD would replace the existing group, including its consumption.
     if (await this.#load(name, scope, call) !== undefined) {
       throw new TikvError("misuse", `Cannot add resource group "${name}": it exists`);
     }
@@ -151,7 +148,7 @@ export class ResourceGroupCalls {
     await this.#link.call(compact.ResourceManager_AddResourceGroup, { group }, { ...call, isWrite: true });
   }
 
-  /** Changes the settings that are named; a `misuse` error when there is no such group. */
+  /** Updates the given settings; a `misuse` error if the group does not exist. */
   async change(
     name: string,
     { settings, scope }: { readonly settings: Partial<PdResourceGroupSettings>; readonly scope: GroupScope },
@@ -164,31 +161,31 @@ export class ResourceGroupCalls {
     if (group === undefined) {
       throw new TikvError("misuse", `Resource group "${name}" does not exist`);
     }
-    // PD replaces all settings, so those that have no name here go back as they came.
+    // PD replaces all settings, so send the others back unchanged.
     applySettings(group, settings);
     group.keyspaceId = create(compact.resource_manager_KeyspaceIDValue, keyspaceOf(scope));
     group.RUStats = undefined;
-    // These would be added to what the group has (`GroupTokenBucket.patch()` of PD).
+    // PD would add these tokens to the group's balance (`GroupTokenBucket.patch()`).
     bucketOf(group).bucket.tokens = 0;
     await this.#link.call(compact.ResourceManager_ModifyResourceGroup, { group }, { ...call, isWrite: true });
   }
 
-  /** Tells whether there was one. */
+  /** Returns whether the group existed. */
   async delete(name: string, scope: GroupScope, call: PdOperationCall): Promise<boolean> {
     const request = { resourceGroupName: name, keyspaceId: keyspaceOf(scope) };
-    // PD 8 deletes what is not there without a word.
+    // PD 8 reports success when it deletes a missing group.
     if (await this.#load(name, scope, call) === undefined) return false;
     try {
       await this.#link.call(compact.ResourceManager_DeleteResourceGroup, request, { ...call, isWrite: true });
       return true;
     } catch (error) {
       if (!isPdText(error, "resource-group-not-found")) throw error;
-      // An attempt whose answer was lost has deleted it.
+      // If an earlier response was lost, that attempt deleted the group.
       return call.operation.isUndetermined;
     }
   }
 
-  /** Adds to what a group has used; a `misuse` error when there is no such group. */
+  /** Adds to a group's consumption; a `misuse` error if the group does not exist. */
   async report(
     name: string,
     { used, scope }: { readonly used: Partial<PdConsumption>; readonly scope: GroupScope },
@@ -198,25 +195,25 @@ export class ResourceGroupCalls {
       requests: [{
         resourceGroupName: name,
         keyspaceId: keyspaceOf(scope),
-        // It wants no units for it.
+        // Report only; request no tokens.
         request: { case: "ruItems", value: { requestRU: [] } },
         consumptionSinceLastRequest: writeConsumption(used),
       }],
       targetRequestPeriodMs: BigInt(PERIOD_MS),
       clientUniqueId: 0n,
     }, call.deadline);
-    // PD has no word for a group that it does not know: it leaves it out.
+    // PD omits an unknown group from the response instead of returning an error.
     if (responses.length > 0) return;
     throw new TikvError("misuse", `Resource group "${name}" does not exist`);
   }
 
-  /** The version of request units that PD adds up for a keyspace. */
+  /** Returns the RU version that PD accounts a keyspace in. */
   async unitVersion({ keyspaceId }: GroupScope, call: PdOperationCall): Promise<number> {
     const config = await this.controllerConfig(call);
     return unitVersionOf(config === undefined ? undefined : JSON.parse(config), keyspaceId);
   }
 
-  /** What holds for all groups, as PD's storage has it: JSON, if there is any. */
+  /** Returns the resource controller's JSON configuration from MetaStorage, if any. */
   async controllerConfig(call: PdCall): Promise<string | undefined> {
     const range = { key: utf8Encode(CONTROLLER_KEY), rangeEnd: EMPTY };
     const { entries: [entry] } = await this.#storage.load(range, { limit: 0, revision: 0n }, call);
@@ -241,7 +238,7 @@ export class ResourceGroupCalls {
   }
 }
 
-/** Whose groups are meant, and what is to be told of them. */
+/** The keyspace of a call, and whether to include consumption. */
 export interface GroupScope {
   readonly keyspaceId: number;
   readonly withRuStats?: boolean | undefined;
@@ -288,11 +285,11 @@ function writeConsumption(used: Partial<PdConsumption>): MessageInitShape<typeof
   };
 }
 
-/** Sets what is named, and leaves the rest as it is. */
+/** Applies the given settings and keeps the others. */
 function applySettings(group: ResourceGroup, settings: Partial<PdResourceGroupSettings>): void {
   const { unitsPerSecond, burst, priority, backgroundJobs } = settings;
   const { limits } = bucketOf(group);
-  // Savings of one second stay those of one second.
+  // A burst limit of one second follows the fill rate.
   const isOneSecond = limits.burstLimit === limits.fillRate;
   if (unitsPerSecond !== undefined) limits.fillRate = BigInt(unitsPerSecond);
   if (burst !== undefined) limits.burstLimit = BigInt(BURSTS[burst] ?? burst);
@@ -304,7 +301,7 @@ function applySettings(group: ResourceGroup, settings: Partial<PdResourceGroupSe
   }
 }
 
-/** Where a group has its request units, made when it is not there. */
+/** Returns a group's RU token bucket, creating it if absent. */
 function bucketOf(
   group: ResourceGroup,
 ): { readonly bucket: TokenBucket; readonly limits: TokenLimitSettings } {
@@ -314,7 +311,7 @@ function bucketOf(
   return { bucket, limits };
 }
 
-/** As clients report by themselves. */
+/** The period of regular token requests. */
 const PERIOD_MS = 5_000;
 /** `getBurstableMode()` in PD's `pkg/mcs/resourcemanager/server/token_buckets.go`. */
 const MODERATED = -2;

@@ -7,25 +7,30 @@ import { SHARED_SCOPE } from "./gc.ts";
 import { isUnimplemented } from "../errors.ts";
 import type { PdCall, PdLink } from "../connection/link.ts";
 
-/** What must not be read any more. */
+/** The lower bound of readable snapshots. */
 export interface SnapshotBound {
-  /** Snapshots before it must not be read. */
+  /** The transaction safe point. */
   readonly ts: Timestamp;
-  /** PD does not enforce an announcement, so the stores may start to collect without one. */
+  /**
+   * True before PD 9, which does not enforce the transaction safe point: stores may collect without a
+   * published one.
+   */
   readonly isCollecting: boolean;
 }
 
 /** Reads the safe point that limits snapshots. */
 export class SnapshotBounds {
   readonly #link: PdLink;
-  /** PD is not asked for GC states before this time. It may be upgraded while the client runs. */
+  /**
+   * After UNIMPLEMENTED, `GetGCState` is skipped until this time. PD may be upgraded while the client runs.
+   */
   #probeAt = -Infinity;
 
   constructor(link: PdLink) {
     this.#link = link;
   }
 
-  /** The timestamp before which snapshots of a keyspace must not be read. */
+  /** Returns the oldest timestamp at which the keyspace may be read. */
   async txnSafePoint(keyspaceId: number, call: PdCall): Promise<SnapshotBound> {
     const { header, environment: { clock } } = this.#link;
     if (clock.now() >= this.#probeAt) {

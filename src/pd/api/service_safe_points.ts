@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Service safe points, which are the GC barriers of a PD before 9 (`pkg/gc/safepoint.go` of PD 8.5). PD ignores an
-// update below the minimum of all services, so that minimum never decreases. A collector takes part as the
-// service `gc_worker`, and may collect up to the minimum.
+// Service safe points, which are the GC barriers of a PD before 9 (`pkg/gc/safepoint.go` of PD 8.5). PD
+// ignores an update below the minimum of all services, so that minimum never decreases. A GC worker registers
+// as the service `gc_worker`, and may collect up to the minimum.
 
 import * as compact from "../../../gen/compact.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
@@ -38,7 +38,7 @@ export async function deleteServiceSafePoint(link: PdLink, name: string, call: P
   }
 }
 
-/** Lists the service safe points other than the collector's, including expired ones. */
+/** Lists the service safe points other than `gc_worker`, including expired ones. */
 export async function listServiceSafePoints(link: PdLink, call: PdCall): Promise<ServiceSafePoint[]> {
   const points = (await list(link, call)).filter(({ service_id }) => service_id !== GC_WORKER);
   let now: bigint | undefined;
@@ -54,7 +54,10 @@ export async function listServiceSafePoints(link: PdLink, call: PdCall): Promise
   return listed;
 }
 
-/** Obtains the right to collect up to the target, or up to the service that blocks it. */
+/**
+ * Advances `gc_worker` to the target, or to the service safe point that blocks it. GC may proceed up to the
+ * returned timestamp.
+ */
 export async function grantSafePoint(
   link: PdLink,
   target: Timestamp,
@@ -63,11 +66,11 @@ export async function grantSafePoint(
   const moveWorker = (barrierTs: bigint): ReturnType<typeof update> =>
     update(link, { barrierId: GC_WORKER, barrierTs, ttlSeconds: FOREVER_SECONDS }, call);
   let blocker: string | undefined;
-  // Left at a blocked target, `gc_worker` would become the minimum when the blocker goes, and PD would reject
-  // barriers for history that still exists. So it is moved back, until it equals the minimum.
+  // If `gc_worker` stayed at a blocked target, it would become the minimum once the blocker is removed, and
+  // PD would reject barriers for history that still exists. So move it back until it equals the minimum.
   for (let ts = target;;) {
     const minimum = await moveWorker(ts);
-    // A minimum beyond the target is another collector's, which may have been blocked there.
+    // A minimum past the target was set by another GC worker, which may have been blocked there.
     if (minimum.ts >= target) return { ts: target, blocker: undefined };
     if (minimum.id !== GC_WORKER) blocker = unescape(minimum.id);
     if (minimum.ts === ts) return { ts, blocker };
@@ -132,8 +135,8 @@ function unescape(id: string): string {
   return id.startsWith(ESCAPED) ? id.slice(ESCAPED.length).replaceAll("%2F", "/").replaceAll("%25", "%") : id;
 }
 
-/** The collector's service ID; no barrier may have it. */
+/** The GC worker's service ID, which is reserved. */
 export const GC_WORKER = "gc_worker";
-/** The TTL, and the expiry time, of what never expires. */
+/** The TTL and expiry time of a safe point that never expires. */
 export const FOREVER_SECONDS = 0x7fff_ffff_ffff_ffffn;
 const ESCAPED = "tikv-client-escaped:";

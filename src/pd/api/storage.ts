@@ -76,7 +76,7 @@ export interface PdStorageWatchOptions {
   readonly withPrevious?: boolean | undefined;
 }
 
-/** Follows the storage; made by the client, which knows whether it is open. */
+/** Starts a watch. Provided by the client, which first checks that it is open. */
 export type StorageWatcher = (watch: StorageWatch) => AsyncIterable<PdStorageRevision>;
 
 /**

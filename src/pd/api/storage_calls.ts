@@ -12,9 +12,9 @@ import type { PdCall, PdLink, PdOperationCall } from "../connection/link.ts";
 
 /** Entries of PD's storage at one revision. */
 export interface PdStorageEntries {
-  /** In order of their keys. */
+  /** The entries, in key order. */
   readonly entries: readonly Entry[];
-  /** There are more in the range than `limit`. */
+  /** Whether the range has more than `limit` entries. */
   readonly hasMore: boolean;
   /** The current revision. Watch from it to miss no changes. */
   readonly revision: bigint;
@@ -42,17 +42,17 @@ export interface PdStorageChange {
 export interface PdStorageRevision {
   /** The revision, which increases monotonically. */
   readonly revision: bigint;
-  /** Those in the range that is watched. */
+  /** The changes within the watched range. */
   readonly changes: readonly PdStorageChange[];
 }
 
-/** A range in the words of etcd, which PD passes on: no end is one key, an end of one zero byte is none. */
+/** A range in etcd's convention: an empty `rangeEnd` selects one key, and a single zero byte is unbounded. */
 export interface StorageRange {
   readonly key: Uint8Array;
   readonly rangeEnd: Uint8Array;
 }
 
-/** The storage of PD, one call each. */
+/** The MetaStorage RPCs. */
 export class StorageCalls {
   readonly #link: PdLink;
 
@@ -60,7 +60,7 @@ export class StorageCalls {
     this.#link = link;
   }
 
-  /** The entries of a range; a limit of 0 is none, and revision 0 is the last one. */
+  /** Loads a range. A limit of 0 is unlimited, and revision 0 is the latest. */
   async load(
     range: StorageRange,
     { limit, revision }: { readonly limit: number; readonly revision: bigint },
@@ -81,7 +81,7 @@ export class StorageCalls {
     }
   }
 
-  /** The last revision. */
+  /** Returns the current revision. */
   async revision(call: PdCall): Promise<bigint> {
     return (await this.load({ key: FIRST, rangeEnd: EMPTY }, { limit: 1, revision: 0n }, call)).revision;
   }
@@ -116,20 +116,20 @@ function writeOf(
 ): PdStorageWrite {
   if (previous === undefined) return { revision };
   if (operation.isUndetermined) {
-    // The write is there, but what it was to tell is lost: the answer shows perhaps what it wrote itself.
+    // The write succeeded, but the retry may report the first attempt's value as the previous one.
     throw new TikvError("connection", "Previous value is unknown: PD's first response was lost");
   }
   return { revision, previous: copyTree(previous[0]?.value) };
 }
 
-/** A key; an empty one is a `RangeError`, as etcd has none. */
+/** Converts a key. etcd does not allow an empty one. */
 export function storageKey(input: KeyInput): Uint8Array {
   const key = toOwnBytes(input);
   if (key.length > 0) return key;
   throw new RangeError("Cannot use an empty key in the storage of PD: expected at least one byte");
 }
 
-/** A range as callers write it. */
+/** Converts a range to etcd's convention. */
 export function storageRange(input: RangeInput): StorageRange {
   const { start, end } = toRange(input);
   return { key: start.length === 0 ? FIRST : start, rangeEnd: end.length === 0 ? FIRST : end };

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Changes of the storage of PD as they happen. One stream carries them; when it breaks, or another member
-// leads, the next one begins behind the last revision that was told.
+// MetaStorage watches. When the stream breaks or the PD leader changes, a new stream resumes after the last
+// delivered revision.
 
 import * as compact from "../../../gen/compact.ts";
 import { ErrorType, Event_EventType, type WatchResponse } from "../../../gen/meta_storagepb_pb.ts";
@@ -15,9 +15,8 @@ import type { PdLink } from "../connection/link.ts";
 import { waitBeforeRetry } from "../pd_wait.ts";
 import type { PdStorageChange, PdStorageRevision, StorageCalls, StorageRange } from "./storage_calls.ts";
 
-/** What is watched. */
 export interface StorageWatch {
-  /** Of the public call, such as `"pd.storage.watch"`. */
+  /** The name of the public call, such as `"pd.storage.watch"`. */
   readonly name: string;
   readonly range: StorageRange;
   readonly afterRevision: bigint | undefined;
@@ -25,7 +24,7 @@ export interface StorageWatch {
   readonly signal: AbortSignal | undefined;
 }
 
-/** The changes of a range, one revision after the other, until the signal is aborted or PD's client closes. */
+/** Yields a range's changes by revision, until the signal aborts or the client closes. */
 export async function* watchStorage(
   link: PdLink,
   calls: StorageCalls,
@@ -40,9 +39,9 @@ export async function* watchStorage(
     const deadline = new Deadline(clock, Infinity, held.signal);
     let after = watch.afterRevision;
     for (;;) {
-      // Each round is for itself: the waits of the last one are over.
+      // Reset the backoff for each stream.
       const operation = whole.fork({ deadline });
-      // Whoever answers this leads PD, and can be reached.
+      // This call also finds a reachable leader.
       const current = await calls.revision({ deadline, operation });
       const stream = new WatchStream(link, calls, { watch, deadline, after: after ?? current });
       try {
@@ -50,7 +49,7 @@ export async function* watchStorage(
           const reply = await next(stream, operation);
           if (reply === undefined) break;
           yield* revisionsOf(reply, watch.withPrevious);
-          // Only what the caller has come back from is behind it.
+          // Advance only after the caller has consumed the revisions.
           stream.after = reply.events.at(-1)?.kv?.modRevision ?? stream.after;
         }
       } finally {
@@ -66,14 +65,14 @@ export async function* watchStorage(
   }
 }
 
-/** The next answer; undefined when the stream is to be opened anew. */
+/** Returns the next response; undefined if the stream must be reopened. */
 async function next(stream: WatchStream, operation: Operation): Promise<WatchResponse | undefined> {
   try {
     return await stream.next();
   } catch (error) {
     operation.deadline.throwIfExpired(WHAT);
     if (!canGoOn(error)) throw error;
-    // A new leader may be asked at once; a stream that broke as soon as it was there may break again.
+    // Back off only if the stream broke before its first response and the leader is unchanged.
     if (stream.isMoved || stream.hasAnswered) return undefined;
     await waitBeforeRetry(operation, error);
     return undefined;
@@ -81,7 +80,7 @@ async function next(stream: WatchStream, operation: Operation): Promise<WatchRes
 }
 
 function canGoOn(error: unknown): boolean {
-  // The caller was too slow for what came in: PD has it still.
+  // The receive buffer overflowed because the consumer was slow; PD still has the revisions.
   if (TikvError.is(error) && error.kind === "overloaded") return true;
   return actionOf(error) !== "fail" || isUncoded(error);
 }
@@ -92,11 +91,11 @@ interface WatchStreamOptions {
   readonly after: bigint;
 }
 
-/** A stream to the member that leads PD when it is opened. */
+/** A watch stream to the PD leader at the time of opening. */
 class WatchStream {
-  /** Everything up to this revision has been told. */
+  /** The last delivered revision. */
   after: bigint;
-  /** Another member leads now. */
+  /** Whether the PD leader has changed. */
   isMoved = false;
   hasAnswered = false;
   readonly #link: PdLink;
@@ -115,7 +114,7 @@ class WatchStream {
     this.#deadline = new Deadline(deadline.clock, Infinity, this.#controller.signal);
     this.#stops = [
       deadline.onExpired(WHAT, (reason) => this.#controller.abort(reason)),
-      // A member that lost its lead may be cut off from the others, and tell nothing any more.
+      // A former leader may be partitioned, and would then stay silent.
       link.members.onLeader(({ address }) => {
         this.isMoved = true;
         this.#controller.abort(
@@ -126,7 +125,7 @@ class WatchStream {
     this.#replies = this.#open(watch);
   }
 
-  /** The next answer. It waits as long as nothing changes. */
+  /** Waits for the next response, without a timeout. */
   async next(): Promise<WatchResponse> {
     const reply = this.#deadline.race(this.#replies.next(), WHAT);
     const stopPulse = this.#pulse();
@@ -167,8 +166,8 @@ class WatchStream {
   }
 
   /**
-   * PD forgets old revisions, so a watch that is quiet for long has to know a newer one from which it could go
-   * on. What PD had reached a whole interval ago, and has told no change of since, is such a one.
+   * Advances the resume revision of a quiet watch, so that it is not compacted. PD's revision from a full
+   * interval ago is safe to resume from if no change has arrived since.
    */
   #pulse(): () => void {
     const { clock } = this.#link.environment;
@@ -180,7 +179,7 @@ class WatchStream {
         this.#calls.revision({ deadline: this.#deadline.within(QUIET_MS / 2) }).then((revision) => {
           asked = revision;
         }, () => {
-          // The next one may be answered. Until then the watch goes on from where it would have.
+          // Keep the old resume revision and retry in the next interval.
         });
         timer = beat();
       }, { background: true });
@@ -197,7 +196,7 @@ class WatchStream {
         `history before revision ${oldest} was compacted, but the watch needs everything after ${this.after}`;
       throw new PdCompactedError(`Cannot ${WHAT} at ${this.#address}: ${seen}`, oldest);
     }
-    // The watch of the member itself has failed, not what was asked.
+    // The member's etcd watch failed; the request itself is valid.
     throw this.#lost(`PD returned ${error.message}`);
   }
 
@@ -206,7 +205,7 @@ class WatchStream {
   }
 }
 
-/** An answer has whole revisions: all that was changed at once comes at once. */
+/** Groups events by revision. A revision never spans two responses. */
 function* revisionsOf({ events }: WatchResponse, withPrevious: boolean): Generator<PdStorageRevision, void> {
   let revision: bigint | undefined;
   let changes: PdStorageChange[] = [];

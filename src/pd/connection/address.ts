@@ -2,19 +2,19 @@
 
 import { TikvError } from "../../errors.ts";
 
-/** Addresses of PD as a caller wrote them, in the form in which they are dialled. */
+/** Parsed PD addresses. */
 export interface PdAddresses {
   /** `host:port`, without duplicates, in the given order. */
   readonly addresses: readonly string[];
-  /** What the scheme says about TLS; undefined when no address has one that does. */
+  /** Whether the schemes require TLS; undefined if no address has an http or https scheme. */
   readonly isTls: boolean | undefined;
 }
 
 /**
- * Reads the addresses of PD: one or more of `http://host:port`, `https://host:port`, `host:port`
- * or `tikv://host:port,host:port`. Without a port it is 2379.
+ * Parses one or more of `http://host:port`, `https://host:port`, `host:port` or `tikv://host:port,host:port`.
+ * The default port is 2379.
  *
- * A mistake is a `TypeError`. Credentials are one: TiKV and PD have no users.
+ * Throws a `TypeError` for an invalid address, including one with credentials: TiKV and PD have no users.
  */
 export function parsePdAddresses(endpoints: string | readonly string[]): PdAddresses {
   const list: readonly unknown[] = typeof endpoints === "string" ? [endpoints] : endpoints;
@@ -40,13 +40,13 @@ export function parsePdAddresses(endpoints: string | readonly string[]): PdAddre
   return { addresses: [...addresses], isTls };
 }
 
-/** One URL under which a member can be called. */
+/** A member's client URL and its `host:port`. */
 export interface MemberUrl {
   readonly url: string;
   readonly address: string;
 }
 
-/** The URL of a member whose scheme fits the connections of this client, if it has one. */
+/** Returns the member's URL whose scheme matches the client's TLS setting, if any. */
 export function memberUrl(
   member: { readonly clientUrls: readonly string[] },
   isTls: boolean,
@@ -57,18 +57,21 @@ export function memberUrl(
   return { url, address: parseHost(url.slice(wanted.length).replace(/\/$/, ""), url) };
 }
 
-/** Where a server of PD's services listens; undefined when it speaks TLS and this client does not, or the reverse. */
+/**
+ * Returns the `host:port` of a PD microservice; undefined if its scheme does not match the client's TLS
+ * setting.
+ */
 export function serverAddress(url: string, isTls: boolean): string | undefined {
   try {
     const { addresses: [address], isTls: says = isTls } = parsePdAddresses(url);
     return says === isTls ? address : undefined;
   } catch {
-    // What a server told of itself is no mistake of the caller.
+    // The URL came from the server, so it is not the caller's `TypeError`.
     return undefined;
   }
 }
 
-/** The error for a member that serves, but not under the scheme of this client. */
+/** The error for a member whose scheme does not match the client's TLS setting. */
 export function schemeError(
   member: { readonly name: string; readonly clientUrls: readonly string[] },
   isTls: boolean,
@@ -94,7 +97,7 @@ function splitScheme(endpoint: string): { scheme: string; hosts: string } {
 
 function parseHost(host: string, endpoint: string): string {
   if (host.includes("@")) {
-    // The text is not repeated: it holds a secret.
+    // Do not echo the address: it contains a secret.
     throw new TypeError(
       "Cannot use the PD address: it has a user name or password, but TiKV has no authentication; " +
         'give client certificates with "tls" instead',
@@ -121,7 +124,7 @@ const TLS_OF_SCHEME: Readonly<Record<string, boolean | undefined>> = {
   "": undefined,
   "http": false,
   "https": true,
-  // The scheme of TiDB's own configuration; it says nothing about TLS.
+  // Used in TiDB's configuration; it does not determine TLS.
   "tikv": undefined,
 };
 const HOST = /^(\[[0-9a-fA-F:.]+\]|[^\s:/?#@[\]]+)(?::(\d{1,5}))?$/;

@@ -4,7 +4,7 @@ import { onAborted } from "../../async/sync/abort.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import { TikvError } from "../../errors.ts";
 
-/** The calls under way, so that closing can end them. */
+/** Tracks in-flight PD calls, so that `close()` can cancel them. */
 export class CallScope {
   readonly #controllers = new Set<AbortController>();
   #isClosed = false;
@@ -13,19 +13,18 @@ export class CallScope {
     return this.#isClosed;
   }
 
-  /** How many calls run. */
+  /** Number of calls in flight. */
   get size(): number {
     return this.#controllers.size;
   }
 
-  /** Throws when the scope was closed. */
   throwIfClosed(): void {
     if (this.#isClosed) throw closedError();
   }
 
   /**
-   * Runs `work` under a deadline that also ends when the scope closes, and settles then at the
-   * latest, whatever the work does.
+   * Runs `work` with a deadline that is also aborted on close. Settles by that deadline even if the work
+   * ignores it.
    */
   async run<T>(deadline: Deadline, what: string, work: (deadline: Deadline) => Promise<T>): Promise<T> {
     this.throwIfClosed();
@@ -39,7 +38,7 @@ export class CallScope {
     }
   }
 
-  /** A signal for work of any length: aborted with that of the caller, or when the scope closes. */
+  /** Returns a signal for long-running work, which is aborted with the caller's signal or on close. */
   hold(signal: AbortSignal | undefined): { readonly signal: AbortSignal; readonly release: () => void } {
     this.throwIfClosed();
     const controller = new AbortController();
@@ -57,10 +56,10 @@ export class CallScope {
     };
   }
 
-  /** Ends every call with a `closed` error and refuses new ones. Idempotent. */
+  /** Fails all in-flight and future calls with `closed`. Idempotent. */
   close(): void {
     this.#isClosed = true;
-    // An error each: facts are added to it on its way out.
+    // Each call gets a separate error, because its context is added in place.
     for (const controller of [...this.#controllers]) controller.abort(closedError());
     this.#controllers.clear();
   }

@@ -22,35 +22,32 @@ import type { HttpRequest, Metadata, Transport } from "../../rpc/transport.ts";
 import { withGeneratedMethods } from "../control_transport.ts";
 import { answerOfHttp, errorOfRefusal, type PdRefusal, withPdKind } from "../errors.ts";
 
-/** Carries calls to PD: one transport for every address, or one for each. */
+/** A Connect transport for PD calls, or a function that returns one per address. */
 export type ControlTransport = ConnectTransport | ((address: string) => ConnectTransport);
 
-/** Options of a new {@linkcode PdChannel}. */
 export interface PdChannelOptions {
   readonly transport: Transport;
-  /** Used for everything instead of `transport` when given. */
+  /** Replaces `transport` for gRPC calls. */
   readonly controlTransport?: ControlTransport | undefined;
   readonly environment: Environment;
   readonly observe: Observer;
   readonly maxResponseBytes: number;
-  /** Shows each request. */
   readonly tracing?: Tracing | undefined;
 }
 
-/** Options of one call. */
 export interface PdUnaryOptions {
   readonly deadline: Deadline;
   readonly metadata?: Metadata | undefined;
 }
 
-/** What a Connect transport wants to know of a call. */
+/** The per-call arguments of a Connect transport. */
 interface ConnectCall {
   readonly signal: AbortSignal | undefined;
   readonly timeoutMs: number | undefined;
   readonly metadata: Metadata | undefined;
 }
 
-/** One request to one member of PD: no retries, no choice of member. */
+/** Sends single requests to a given PD member, without retries or routing. */
 export class PdChannel {
   readonly #options: PdChannelOptions;
   readonly #connects = new Map<string, ConnectTransport>();
@@ -60,8 +57,8 @@ export class PdChannel {
   }
 
   /**
-   * Calls a member. Rejects with the error of the status, with a `PdError` when the answer is a
-   * refusal, and with the signal's own reason after an abort.
+   * Makes a unary call. Rejects with the gRPC status error, a `PdError` if the response header has an error,
+   * or the abort reason.
    */
   unary<I extends DescMessage, O extends DescMessage>(
     address: string,
@@ -75,7 +72,7 @@ export class PdChannel {
     });
   }
 
-  /** Opens a stream for one message there and one back. It rejects as `unary()` does. */
+  /** Sends one message on a new stream and returns the first response. Rejects like `unary()`. */
   exchange<I extends DescMessage, O extends DescMessage>(
     address: string,
     method: DescMethodBiDiStreaming<I, O>,
@@ -90,7 +87,7 @@ export class PdChannel {
     });
   }
 
-  /** Sends a plain HTTP request, and reads the JSON of the answer. It rejects as `unary()` does. */
+  /** Sends an HTTP request and parses the JSON response. Rejects like `unary()`. */
   async http(address: string, request: HttpRequest, options: PdUnaryOptions): Promise<unknown> {
     const { transport, maxResponseBytes: maxMessageBytes } = this.#options;
     const method = nameOfHttp(request);
@@ -105,7 +102,7 @@ export class PdChannel {
     });
   }
 
-  /** One call over gRPC, with its refusals and errors in our own words. */
+  /** Makes a gRPC call, and converts Connect errors and header errors to `TikvError`s. */
   async #ask<T extends object>(
     address: string,
     method: { readonly name: string },
@@ -128,7 +125,7 @@ export class PdChannel {
     });
   }
 
-  /** Does a call that has time left, and tells how it ended. */
+  /** Checks the deadline, runs the call in a span and emits an `rpc` event. */
   async #told<T>(
     address: string,
     method: string,
@@ -153,7 +150,7 @@ export class PdChannel {
     }
   }
 
-  /** The Connect transport of a member. */
+  /** Returns the cached Connect transport of a member. */
   connect(address: string): ConnectTransport {
     const { controlTransport, transport, environment, maxResponseBytes } = this.#options;
     let connect = this.#connects.get(address);
@@ -178,8 +175,8 @@ export async function* once<T>(message: T): AsyncGenerator<T, void> {
 }
 
 /**
- * What events and errors call a plain HTTP request: without keys, which are in the query or behind `/key/`, and the
- * same for all regions, as what is measured is sorted by it.
+ * Names an HTTP request for events and errors. Keys (in the query or after `/key/`) and IDs are removed,
+ * because the name is a metric label.
  */
 export function nameOfHttp({ method, target }: HttpRequest): string {
   const path = target.replace(/\?.*/, "").replace(/\/key\/.*/, "/key/{key}").replace(
@@ -189,10 +186,10 @@ export function nameOfHttp({ method, target }: HttpRequest): string {
   return `${method} ${path}`;
 }
 
-/** Turns what a Connect transport of the caller rejects with into our own errors. */
+/** Converts a custom Connect transport's error to a `TikvError`. */
 export function errorOfConnect(error: unknown, method: { readonly name: string }, address: string): unknown {
   if (TikvError.is(error) || !(error instanceof ConnectError)) return error;
-  // Transports differ in how they name a lost connection (runtimes.md 1.1), so these are all one.
+  // Transports report a lost connection with any of these codes.
   const isLost = error.code === Code.Canceled || error.code === Code.Aborted ||
     error.code === Code.Unavailable;
   return errorOfStatus(
@@ -209,12 +206,12 @@ export function errorOfConnect(error: unknown, method: { readonly name: string }
   );
 }
 
-/** Most answers carry the refusal in a header; those about the configuration in a field of their own. */
+/** Most responses carry their error in the header; global config responses have a top-level field. */
 function refusalOf(message: object): PdRefusal | undefined {
   // The data mode probe goes to a store, whose `error` is a key error for the caller to read.
   if ("$typeName" in message && message.$typeName === "kvrpcpb.ScanResponse") return undefined;
   const refusal = headerErrorOf(message);
-  // The timestamp service numbers its errors in another way. Their texts say more than the numbers.
+  // The TSO microservice numbers its error types differently, so classify by message.
   const isOfService = "$typeName" in message && String(message.$typeName).startsWith("tsopb.");
   return isOfService && refusal !== undefined && refusal.type !== ErrorType.OK
     ? { type: ErrorType.UNKNOWN, message: refusal.message }

@@ -27,20 +27,19 @@ import { actionOf, isOverload, isPdText, isUnreachable, mayHaveHappened } from "
 import { waitBeforeRetry } from "../pd_wait.ts";
 import { withRequiredVersion } from "./rpc_versions.ts";
 
-/** Options of a new {@linkcode PdLink}. */
 export interface PdLinkOptions extends PdChannelOptions {
   readonly endpoints: PdAddresses;
   readonly idleness?: Idleness | undefined;
   readonly isTls: boolean;
-  /** Time for one request to one member. */
+  /** Timeout of one attempt. */
   readonly pdTimeoutMs: number;
-  /** When no questions about regions are asked; absent: they always are. */
+  /** The circuit breaker for region lookups; disabled if absent. */
   readonly circuitBreaker?: CircuitBreakerSettings | undefined;
-  /** Lets members that do not lead answer questions about regions. */
+  /** Lets followers serve region lookups. */
   readonly allowFollowers: boolean;
-  /** Sends calls through another member while the leader cannot be reached. */
+  /** Forwards calls through a follower while the leader is unreachable. */
   readonly allowForwarding: boolean;
-  /** Gets timestamps through any member. */
+  /** Lets followers proxy TSO requests. */
   readonly timestampsThroughFollowers: boolean;
   /** How long the first caller waits for others; 0 batches those of one event loop turn. */
   readonly tsoBatchWaitMs: number;
@@ -48,24 +47,26 @@ export interface PdLinkOptions extends PdChannelOptions {
   readonly parallelTimestampRequests: number;
 }
 
-/** Options of one call to PD, with all its attempts. */
+/** Options of one PD call, across all its attempts. */
 export interface PdCall {
   readonly deadline: Deadline;
-  /** Which attempts and waits these count for; a call without one is its own operation. */
+  /** The operation to charge attempts and backoffs to. If absent, the call creates one. */
   readonly operation?: Operation | undefined;
-  /** The answer may be lost after PD did what was asked: the error then says so. */
+  /** A lost response makes the operation undetermined. */
   readonly isWrite?: boolean | undefined;
-  /** Asks the leader of PD only: followers may be behind. */
+  /** Bypasses followers, which may be stale. */
   readonly leaderOnly?: boolean | undefined;
-  /** Time for one attempt when it is not the usual one. */
+  /** Overrides `pdTimeoutMs`. */
   readonly attemptTimeoutMs?: number | undefined;
-  /** Asked before each attempt. */
+  /** Checked before each attempt. */
   readonly breaker?: CircuitBreaker | undefined;
-  /** Rejects with the error of the first attempt. */
+  /** Disables retries. */
   readonly isOnce?: boolean | undefined;
 }
 
-/** Runs one public call: checks its options with `schema`, and gives its deadline and its errors their context. */
+/**
+ * Runs one public call: validates its options with `schema`, sets the deadline and adds context to errors.
+ */
 export type PdRun = <T, O extends CallOptions, S extends CallOptions = CallOptions>(
   name: string,
   options: O,
@@ -73,30 +74,30 @@ export type PdRun = <T, O extends CallOptions, S extends CallOptions = CallOptio
   schema?: Schema<O, S>,
 ) => Promise<T>;
 
-/** A call that a public one makes. */
+/** A PD call within an operation. */
 export interface PdOperationCall extends PdCall {
   readonly operation: Operation;
 }
 
-/** One kind of request, as it is sent to one member. */
+/** A request that can be sent to any member. */
 interface PdRequest<T> {
-  /** What errors call it. */
+  /** The method name, for errors. */
   readonly name: string;
-  /** Of a call that is no step of another one. */
+  /** The operation name, if the call has no parent operation. */
   readonly operation: string;
   readonly send: (route: PdRoute, deadline: Deadline) => Promise<T>;
 }
 
 interface Attempts {
   readonly allowFollower?: boolean;
-  /** Whether a request is under way that may be executed. */
+  /** Whether a request is in flight and may be executed. */
   readonly attempt: { isOpen: boolean };
 }
 
-/** Which member is called, and what it is told to do with the call. */
+/** The target member of a request, and its routing metadata. */
 export interface PdRoute {
   readonly address: string;
-  /** Who was taken for the leader. */
+  /** The address of the presumed leader. */
   readonly leader: string;
   readonly metadata?: Metadata | undefined;
   readonly isFollower: boolean;
@@ -104,20 +105,19 @@ export interface PdRoute {
   readonly isRandom?: boolean | undefined;
 }
 
-/** The fields of each request's header. */
+/** The fields of `pdpb.RequestHeader`. */
 export interface PdHeader {
   readonly clusterId: bigint;
   readonly callerId: string;
 }
 
-/** Returns the request header for a cluster. */
 export function headerOf(clusterId: bigint): PdHeader {
   return { clusterId, callerId: CALLER_ID };
 }
 
 /**
- * Calls whoever leads PD, through leader changes and lost connections, until the deadline. All
- * calls are repeatable: PD's writes set a value, they do not add to one.
+ * Calls the PD leader, retrying across leader changes and lost connections until the deadline. Every call is
+ * safe to retry, because PD's writes set absolute values.
  */
 export class PdLink {
   readonly channel: PdChannel;
@@ -128,12 +128,12 @@ export class PdLink {
   readonly observe: Observer;
   /** Replaced by `Pd.updateOptions()`, so read it for each request. */
   options: PdLinkOptions;
-  /** For questions about regions. */
+  /** Guards region lookups. */
   readonly regionBreaker: CircuitBreaker | undefined;
-  /** Until when followers are passed over, by address. */
+  /** The time until which each failed follower is skipped, by address. */
   readonly #avoided = new Map<string, number>();
   #turn = 0;
-  /** The next look at a leader that could not be reached; calls are forwarded until it answers. */
+  /** The timer of the next probe of an unreachable leader. Calls are forwarded while it is set. */
   #probe: Timer | undefined;
 
   constructor(options: PdLinkOptions) {
@@ -159,12 +159,11 @@ export class PdLink {
     }
   }
 
-  /** The header that a request carries. */
   get header(): PdHeader {
     return headerOf(this.members.current.clusterId);
   }
 
-  /** Calls a method of PD. Rejects when the deadline passes or trying again cannot help. */
+  /** Makes a unary call with retries. Rejects at the deadline or on a permanent error. */
   call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
@@ -180,10 +179,7 @@ export class PdLink {
     }, call);
   }
 
-  /**
-   * Asks these members and nobody else, one after the other until one answers, whether it leads or not. Rejects
-   * with the error of the last one.
-   */
+  /** Tries the given members in order, leader or not, until one responds. Rejects with the last error. */
   callMembers<I extends DescMessage, O extends DescMessage>(
     addresses: readonly string[],
     method: DescMethodUnary<I, O>,
@@ -211,7 +207,7 @@ export class PdLink {
     });
   }
 
-  /** Sends one message over a stream and takes the first answer. It rejects as {@linkcode PdLink.call} does. */
+  /** Sends one message on a stream and returns the first response. Retries like {@linkcode PdLink.call}. */
   exchange<I extends DescMessage, O extends DescMessage>(
     method: DescMethodBiDiStreaming<I, O>,
     request: MessageInitShape<I>,
@@ -225,9 +221,9 @@ export class PdLink {
     }, call);
   }
 
-  /** Sends a plain HTTP request, for what PD has no method for. It rejects as {@linkcode PdLink.call} does. */
+  /** Sends an HTTP request. Retries like {@linkcode PdLink.call}. */
   http(request: HttpRequest, call: PdCall): Promise<unknown> {
-    // A member that does not lead passes it on by itself.
+    // Followers proxy HTTP requests to the leader without a forwarding header.
     const send = ({ address }: PdRoute, deadline: Deadline) =>
       this.channel.http(address, request, { deadline, metadata: { "x-caller-id": CALLER_ID } });
     return this.#call({ name: nameOfHttp(request), operation: "pd.http", send }, call);
@@ -245,7 +241,7 @@ export class PdLink {
         (deadline) => this.#run(request, { ...call, deadline, attempt }),
       );
     } catch (error) {
-      // The scope does not wait for the attempt to hear that it was ended.
+      // The scope rejects on timeout or abort without waiting for the attempt in flight.
       if (attempt.isOpen && call.isWrite === true && call.operation !== undefined) {
         call.operation.markUndetermined("open");
       }
@@ -253,7 +249,7 @@ export class PdLink {
     }
   }
 
-  /** Asks the members who is in PD, and who leads it. */
+  /** Refreshes the membership, with retries. */
   askMembers({ deadline, operation: whole }: PdCall): Promise<Membership> {
     return this.scope.run(deadline, "load the PD members", async (deadline) => {
       const operation = whole?.fork({ deadline }) ?? this.operation("pd.members", deadline);
@@ -274,7 +270,7 @@ export class PdLink {
     return this.#probe !== undefined;
   }
 
-  /** Where a call to the leader goes: to it, or through a follower while it cannot be reached. */
+  /** Returns the route to the leader: direct, or through a follower while the leader is unreachable. */
   leaderRoute(): PdRoute {
     const { leader } = this.members.current;
     if (this.isForwarding) {
@@ -285,8 +281,8 @@ export class PdLink {
   }
 
   /**
-   * Where timestamps come from. PD-038: of all members one by chance, which the stream then stays with. That
-   * spreads the clients, and its member can join more of their requests than if each took another one each time.
+   * Returns the route of a TSO stream. With follower proxying it picks a random member for the life of the
+   * stream, which spreads clients and lets the member batch better than a choice per request would.
    */
   timestampRoute(): PdRoute {
     if (!this.options.timestampsThroughFollowers || this.isForwarding) return this.leaderRoute();
@@ -299,10 +295,10 @@ export class PdLink {
     };
   }
 
-  /** Notes that an attempt on this route failed, so that the next one takes another if there is one. */
+  /** Records a failed attempt, so that the next one can take another route. */
   noteFailure(route: PdRoute, error: unknown): void {
     if (route.isFollower) {
-      // It knows better who leads; that does not make it a bad one.
+      // The follower is healthy; the client's view of the leader is stale.
       if (isPdText(error, "leader-changed")) return;
       this.#avoided.set(route.address, this.environment.clock.now() + AVOID_FOLLOWER_MS);
     } else if (this.options.allowForwarding && isUnreachable(error)) {
@@ -310,7 +306,7 @@ export class PdLink {
     }
   }
 
-  /** Ends every call and the refresh of members. */
+  /** Cancels all calls and the membership refresh. */
   close(): void {
     this.#stopProbe();
     this.scope.close();
@@ -369,7 +365,7 @@ export class PdLink {
       if (deadline.isExpired()) throw deadline.timeoutError(what, error);
       if (call.isOnce === true) throw error;
       if (route.isFollower && mayAskFollower) {
-        // PD-012: whatever a follower cannot answer, the leader is asked once, without a wait.
+        // After any follower error, retry on the leader without backoff.
         mayAskFollower = false;
         continue;
       }
@@ -377,26 +373,27 @@ export class PdLink {
       if (action === "fail") throw withRequiredVersion(error, request.name, this.members.current);
       if (action === "follow" && await this.#hasAnswer(deadline, route.leader)) {
         const isNewLeader = this.members.current.leader.address !== route.leader;
-        // A first failure says little; a leader that only just took over may not serve at once.
+        // Retry without backoff once, or three times after a leader change: a new leader may not be ready
+        // yet.
         if (quickRetries++ < (isNewLeader ? 3 : 1)) continue;
       }
       await waitBeforeRetry(operation, error);
     }
   }
 
-  /** Tells whether PD could say who leads it. */
+  /** Refreshes the membership, and returns whether that succeeded. */
   async #hasAnswer(deadline: Deadline, suspect: string): Promise<boolean> {
     try {
       await this.members.refresh(deadline, suspect);
       return true;
     } catch (error) {
       if (deadline.isAborted) throw error;
-      // The wait that follows is for this as well.
+      // The caller's backoff also covers this failure.
       return false;
     }
   }
 
-  /** An operation of this client. */
+  /** Creates an operation with this client's environment and observer. */
   operation(name: string, deadline: Deadline): Operation {
     return new Operation(name, { deadline, environment: this.environment, observer: this.observe });
   }
@@ -408,7 +405,7 @@ export class PdLink {
     return { address, leader, metadata: ALLOWS_FOLLOWER, isFollower: true };
   }
 
-  /** Looks once a second whether the leader can be reached again. */
+  /** Probes an unreachable leader once a second until it responds. */
   #probeLeader(address: string): void {
     if (this.#probe !== undefined || this.scope.isClosed) return;
     const { clock } = this.environment;
@@ -421,7 +418,7 @@ export class PdLink {
       ).then(
         () => this.#stopProbe(),
         () => {
-          // Not yet.
+          // Still unreachable.
           this.#probe = undefined;
           if (this.members.current.leader.address === address) this.#probeLeader(address);
         },
@@ -434,7 +431,7 @@ export class PdLink {
     this.#probe = undefined;
   }
 
-  /** The next follower in turn that did not fail lately. */
+  /** Picks a follower round-robin, skipping those that failed recently. */
   #follower(): string | undefined {
     const usable = this.#usableFollowers();
     return usable.length === 0 ? undefined : usable[this.#turn++ % usable.length]?.address;
@@ -454,9 +451,9 @@ function forwardedRoute(follower: string, leader: MemberUrl): PdRoute {
 }
 
 const CALLER_ID = "tikv-client-js";
-/** A member that does not lead answers only those who say that they know. */
+/** A follower serves only requests that carry this header. */
 const ALLOWS_FOLLOWER = { "pd-allow-follower-handle": "" };
-/** As PD's own client: a follower that lacks a region is left alone for ten seconds. */
+/** As in PD's Go client, a follower that failed a region lookup is skipped for ten seconds. */
 const AVOID_FOLLOWER_MS = 10_000;
-/** How often a leader that cannot be reached is looked for, as PD's own client does. */
+/** The probe interval for an unreachable leader, as in PD's Go client. */
 const PROBE_MS = 1_000;

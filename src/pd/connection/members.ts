@@ -13,13 +13,13 @@ import type { PdChannel } from "./channel.ts";
 
 /** A member of PD. */
 export interface PdMember {
-  /** Never used for another member. */
+  /** The member ID, which is never reused. */
   readonly id: bigint;
-  /** As it was configured, such as `"pd-1"`. */
+  /** The configured name, such as `"pd-1"`. */
   readonly name: string;
-  /** The URLs at which it serves clients. */
+  /** The advertised client URLs. */
   readonly clientUrls: readonly string[];
-  /** The URLs at which the other members reach it. */
+  /** The advertised peer URLs. */
   readonly peerUrls: readonly string[];
   /** Whether this member is the PD leader. */
   readonly isLeader: boolean;
@@ -27,27 +27,25 @@ export interface PdMember {
   readonly version: string;
 }
 
-/** What one member said about all of them. */
+/** The PD membership, as reported by one member. */
 export interface Membership {
   readonly clusterId: bigint;
   readonly members: readonly PdMember[];
   readonly leader: MemberUrl;
-  /** Where members that do not lead can be called. */
   readonly followers: readonly MemberUrl[];
 }
 
-/** Options of new {@linkcode Members}. */
 export interface MembersOptions {
   readonly channel: PdChannel;
   readonly environment: Environment;
   readonly observe: Observer;
   readonly seeds: readonly string[];
   readonly isTls: boolean;
-  /** Time for one member to answer. */
+  /** Timeout of one `GetMembers` request. */
   readonly attemptTimeoutMs: number;
 }
 
-/** One seed's answer, or why there is none. */
+/** The response or error of one seed. */
 export interface SeedResult {
   readonly address: string;
   readonly clusterId?: bigint | undefined;
@@ -56,8 +54,8 @@ export interface SeedResult {
 }
 
 /**
- * Who is in PD and who leads it. Known after {@linkcode Members.start}; read again every minute
- * and whenever a call finds that its member does not serve.
+ * Tracks the PD members and leader. After {@linkcode Members.start}, it refreshes them every minute and
+ * whenever a call suggests a leader change.
  */
 export class Members {
   readonly #options: MembersOptions;
@@ -71,7 +69,6 @@ export class Members {
     this.#options = options;
   }
 
-  /** What is known now. */
   get current(): Membership {
     if (this.#current === undefined) {
       throw new TikvError("misuse", "Cannot use PD: member discovery has not run");
@@ -79,13 +76,15 @@ export class Members {
     return this.#current;
   }
 
-  /** Asks every seed at once. Once one has answered in full, the others get a short time to. */
+  /**
+   * Queries all seeds in parallel. After the first complete response, the others get a short grace period.
+   */
   async askSeeds(deadline: Deadline): Promise<SeedResult[]> {
     const { seeds, attemptTimeoutMs, environment: { clock } } = this.#options;
     const results = new Map<string, SeedResult>();
     const leaveAlone = new AbortController();
     let grace: Timer | undefined;
-    // Each attempt ends by itself and says why; a transport of the caller's may not.
+    // Attempts time out with a specific error, but a custom transport may ignore the deadline.
     const last = new Deadline(clock, deadline.at + LAST_WORD_MS, deadline.signal, deadline.startedAt);
     try {
       await last.race(
@@ -102,7 +101,7 @@ export class Members {
         "load the PD members",
       );
     } catch (error) {
-      // Time is up: what has come in tells why. An abort is the caller's.
+      // On timeout, return the results so far, which explain it. An abort propagates.
       if (deadline.isAborted) throw error;
     } finally {
       grace?.cancel();
@@ -113,15 +112,15 @@ export class Members {
     );
   }
 
-  /** Takes the membership that the seeds agreed on, and keeps it fresh from then on. */
+  /** Adopts the discovered membership and starts the periodic refresh. */
   start(membership: Membership): void {
     this.#apply(membership);
     this.#schedule();
   }
 
   /**
-   * Asks all members at once who leads, and takes the first answer. One that still names
-   * `suspect`, the member that did not serve, counts only when no other comes.
+   * Queries all members in parallel and adopts the first response. A response that still names `suspect`, the
+   * member that just failed, as leader is used only as a last resort.
    */
   async refresh(deadline: Deadline, suspect?: string): Promise<Membership> {
     return await this.#flights.run("members", {
@@ -131,13 +130,12 @@ export class Members {
     });
   }
 
-  /** Calls back when another member leads. The returned function stops it. */
+  /** Registers a listener for leader changes. Returns a function that removes it. */
   onLeader(listener: (leader: MemberUrl) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** Stops the refresh. */
   close(): void {
     this.#closing.abort();
     this.#timer?.cancel();
@@ -194,7 +192,7 @@ export class Members {
       throw schemeError(leader, isTls);
     }
     if (clusterId === 0n || leader === undefined || url === undefined) {
-      // Seen while PD elects its first leader.
+      // Happens while PD elects its first leader.
       const seen = clusterId === 0n ? "it has no cluster id yet" : "it has no leader yet";
       throw new TikvError("connection", `Cannot use PD at ${address}: ${seen}`);
     }
@@ -227,7 +225,7 @@ export class Members {
     this.#timer = clock.timer(REFRESH_INTERVAL_MS, () => {
       const deadline = Deadline.after(clock, REFRESH_TIMEOUT_MS, this.#closing.signal);
       this.refresh(deadline).catch((cause) => {
-        // Calls find out for themselves; nobody waits for this one.
+        // Only warn: calls refresh the membership on demand.
         if (!this.#closing.signal.aborted) {
           this.#options.observe({ type: "warning", message: "Failed to refresh the PD member list", cause });
         }
@@ -238,11 +236,10 @@ export class Members {
   }
 }
 
-// The figures of PD's own client (`servicediscovery/service_discovery.go` at a186e0cc): once a
-// minute, one second for a round.
+// The interval and timeout of PD's Go client (`servicediscovery/service_discovery.go` at a186e0cc).
 const REFRESH_INTERVAL_MS = 60_000;
 const REFRESH_TIMEOUT_MS = 1_000;
-/** Time for attempts to report their end. */
+/** Time after the deadline for attempts to report their errors. */
 const LAST_WORD_MS = 50;
-/** How much longer a seed may take than the first one that answered, to be compared with it. */
+/** How long after the first response to wait for the other seeds, to compare cluster IDs. */
 const SEED_GRACE_MS = 500;

@@ -29,7 +29,7 @@ export function withRequiredVersion(error: unknown, method: string, membership: 
   if (!(error instanceof RpcError) || !isUnimplemented(error)) return error;
   const capability = NEWER_PD_RPCS[method] ?? needs.PD_BASELINE;
   const leader = leaderOf(membership);
-  // Its version is no explanation: a proxy has rejected the call, or the build predates the RPC.
+  // If the version is recent enough, omit it: a proxy rejected the call, or the build predates the RPC.
   const actual = supports(leader.version, capability) ? undefined : leader;
   const named = capability === needs.PD_BASELINE ? { ...capability, name: "this RPC" } : capability;
   const { code, origin, isMaybeExecuted, context } = error;

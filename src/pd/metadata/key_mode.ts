@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Raw data and transactions encode region boundaries differently. In API V1 one raw boundary makes the adjacent
-// regions unreadable for every transactional client, so keys are not written to PD on a guess.
+// Raw data and transactions encode region boundaries differently. In API V1 one raw boundary makes the
+// adjacent regions unreadable for every transactional client, so keys are sent to PD only if the data mode is
+// known.
 
 import * as compact from "../../../gen/compact.ts";
 import { EMPTY } from "../../bytes/concat.ts";
@@ -34,7 +35,10 @@ export function isEncodedBoundary(key: Uint8Array): boolean {
   }
 }
 
-/** The first boundary that data has caused decides. Until then, each region's leader is asked for one key. */
+/**
+ * Decides by the first region boundary that is not a keyspace prefix. Regions before it are probed with a
+ * one-key scan.
+ */
 async function isTransactional(link: PdLink, meta: PdMeta, call: PdOperationCall): Promise<boolean> {
   for (let key: Uint8Array = EMPTY;;) {
     const region = await meta.regionByKey(key, call);
@@ -55,7 +59,10 @@ function isKeyspaceBoundary(key: Uint8Array): boolean {
   return (key[0] === 0x72 || key[0] === 0x78) && isEncodedBoundary(key) && decodeBytes(key).length === 4;
 }
 
-/** Asks the leader of a region, given with undecoded boundaries, once; undefined if it cannot serve the read. */
+/**
+ * Sends one `KvScan` to the leader of a region, whose boundaries must be undecoded. Returns undefined if the
+ * leader cannot serve it.
+ */
 export async function hasTransactionalKeys(
   { link, meta }: { readonly link: PdLink; readonly meta: PdMeta },
   { id: regionId, start, leader, version, confVer }: PdRegion,
@@ -74,7 +81,7 @@ export async function hasTransactionalKeys(
   );
   if (regionError !== undefined) return undefined;
   if (error === undefined) return pairs.length > 0;
-  // A store of API V2, where all boundaries are encoded, identifies itself only by this text.
+  // An API V2 store, where all boundaries are encoded, can be recognized only by this error message.
   return error.locked !== undefined ||
     /storage(_api_version)?: V2/.test(error.abort);
 }

@@ -11,35 +11,34 @@ import type { PdCall, PdLink } from "../connection/link.ts";
 import type { ServiceNodes } from "../microservices/service_nodes.ts";
 import { type PdRegion, type PdStore, readRegion, readStore, withReport } from "./region.ts";
 
-/** Options of a question about regions or stores. */
+/** Options of a region or store lookup. */
 export interface PdMetaCall extends PdCall {
-  /** Asks for the buckets of regions too. */
   readonly needBuckets?: boolean | undefined;
-  /** Addresses of the members to ask, and no others. */
+  /** Queries only the members at these addresses. */
   readonly members?: readonly string[] | undefined;
 }
 
-/** Which calls about regions this PD was found to have, and who else answers them. */
+/** The region RPCs that this PD is known to support, and its router microservice. */
 export interface PdSupport {
   /** See `BATCH_REGION_SCANS`. */
   hasBatchScan: boolean;
-  /** When several keys may be asked for at once (`BATCH_REGION_LOOKUPS`); `Infinity`: never. */
+  /** The earliest time to use `QueryRegion` (`BATCH_REGION_LOOKUPS`); `Infinity` if unsupported. */
   queryRegionAt: number;
   readonly routers: ServiceNodes;
 }
 
-/** What is asked of a scan over several ranges. */
+/** Options of `BatchScanRegions`. */
 export interface PdBatchScan {
-  /** The most regions to answer with; 0 is all. */
+  /** Maximum number of regions; 0 is unlimited. */
   readonly limit?: number | undefined;
   readonly needBuckets?: boolean | undefined;
-  /** PD waits with its answer until it has regions for every key; ignored by a PD before 8.3. */
+  /** PD returns a retryable error unless the regions cover every key. Ignored before PD 8.3. */
   readonly containAllKeyRange?: boolean | undefined;
 }
 
 /** The result of a split request. */
 export interface PdSplit {
-  /** Share of the keys at which regions were split, in percent. */
+  /** Percentage of the keys at which regions were split. */
   readonly finishedPercentage: number;
   /** IDs of the new regions. */
   readonly regionIds: readonly bigint[];
@@ -47,7 +46,7 @@ export interface PdSplit {
 
 /** Options of {@linkcode Pd.scatter}. */
 export interface PdScatterOptions extends CallOptions {
-  /** Name under which the leaders of these regions are spread. */
+  /** The scatter group, within which PD balances the leaders. */
   readonly group?: string | undefined;
   /**
    * Number of times PD retries failed moves, up to 30.
@@ -65,7 +64,7 @@ export interface PdScatterOptions extends CallOptions {
 
 /** The result of a scatter request. */
 export interface PdScatter {
-  /** Share of the regions for which moves were ordered, in percent. */
+  /** Percentage of the regions for which PD created operators. */
   readonly finishedPercentage: number;
   /** The regions that PD could not move. */
   readonly failedRegionIds: readonly bigint[];
@@ -73,7 +72,7 @@ export interface PdScatter {
 
 /** The current or most recent PD scheduling operator of a region. */
 export interface PdOperator {
-  /** The region. */
+  /** The region ID. */
   readonly regionId: bigint;
   /** The operator's name, such as `"scatter-region"`. */
   readonly description: string;
@@ -83,14 +82,11 @@ export interface PdOperator {
   readonly status: "success" | "timeout" | "cancel" | "replace" | "running";
 }
 
-/**
- * Regions and stores, seen through the keys of one API version and keyspace. Keys go in and come
- * out as the user knows them; each call ends by its deadline.
- */
+/** Region and store metadata for one API version and keyspace. Accepts and returns user keys. */
 export class PdMeta {
   readonly #link: PdLink;
   readonly #keys: ApiKeyCodec;
-  /** What an older PD has no calls for; asked once per client. */
+  /** Shared by all views, so that each RPC is probed once per client. */
   readonly #support: PdSupport;
 
   constructor(link: PdLink, keys: ApiKeyCodec, support: PdSupport) {
@@ -99,7 +95,7 @@ export class PdMeta {
     this.#support = support;
   }
 
-  /** The region that has the key; undefined while PD knows none. */
+  /** Returns the region that contains the key; undefined if PD has none yet. */
   async regionByKey(key: Uint8Array, call: PdMetaCall): Promise<PdRegion | undefined> {
     return this.#regionOf(
       await this.#askRegion(compact.PD_GetRegion, {
@@ -111,8 +107,9 @@ export class PdMeta {
   }
 
   /**
-   * The regions of many keys, each once and in no order, with one request. None come of a PD that cannot take
-   * several keys, and for a while after a failure. They may be a little behind: whatever member is asked answers, whether it leads or not.
+   * Looks up the regions of many keys with one `QueryRegion`. The result is deduplicated and unordered, and
+   * may be stale if a follower serves it. It is empty if PD lacks the RPC, and for `PAUSE_MS` after a
+   * failure.
    */
   async regionsByKeys(keys: readonly Uint8Array[], call: PdMetaCall): Promise<PdRegion[]> {
     const { clock } = this.#link.environment;
@@ -123,7 +120,7 @@ export class PdMeta {
     };
     const routed = await this.#support.routers.ask(compact.Router_QueryRegion, request, call);
     if (routed !== undefined) return this.#regionsOf(Object.values(routed.regionsById));
-    // A member that does not lead would not pass this on, as it does with other requests.
+    // Followers do not forward this RPC.
     if (clock.now() < this.#support.queryRegionAt || this.#link.isForwarding) return [];
     try {
       const options = { ...call, allowFollower: true, breaker: this.#link.regionBreaker, isOnce: true };
@@ -136,7 +133,7 @@ export class PdMeta {
     }
   }
 
-  /** The region before the one that has the key; undefined when there is none. */
+  /** Returns the region before the one that contains the key, if any. */
   async previousRegion(key: Uint8Array, call: PdMetaCall): Promise<PdRegion | undefined> {
     return this.#regionOf(
       await this.#askRegion(compact.PD_GetPrevRegion, {
@@ -147,7 +144,7 @@ export class PdMeta {
     );
   }
 
-  /** A region by its id; undefined when PD does not have it, or it is outside the keyspace. */
+  /** Returns undefined if the region does not exist or is outside the keyspace. */
   async regionById(id: bigint, call: PdMetaCall): Promise<PdRegion | undefined> {
     return this.#regionOf(
       await this.#askRegion(compact.PD_GetRegionByID, {
@@ -158,7 +155,7 @@ export class PdMeta {
     );
   }
 
-  /** The regions of a range, in order; `limit` 0 is all. There may be gaps. */
+  /** Returns the regions of a range in key order, possibly with gaps. A `limit` of 0 is unlimited. */
   async scanRegions(range: KeyRange, limit: number, call: PdMetaCall): Promise<PdRegion[]> {
     if (isEmptyRange(range)) return [];
     const { start, end } = this.#keys.encodeRegionRange(range);
@@ -172,8 +169,8 @@ export class PdMeta {
   }
 
   /**
-   * The regions of sorted ranges that do not overlap, in order, each once. There may be gaps. A PD
-   * that cannot take several ranges is asked for one after the other, from then on.
+   * Returns the regions of sorted, disjoint ranges in key order, without duplicates but possibly with gaps.
+   * Falls back permanently to one `ScanRegions` per range if PD lacks `BatchScanRegions`.
    */
   async batchScanRegions(
     ranges: readonly KeyRange[],
@@ -203,7 +200,7 @@ export class PdMeta {
     return await this.#scanOneByOne(wanted, scan.limit ?? 0, call);
   }
 
-  /** As {@linkcode PdMeta.batchScanRegions}, but loads the buckets separately from a PD whose scans lack them. */
+  /** Like {@linkcode PdMeta.batchScanRegions}, but loads buckets separately if PD's scans lack them. */
   async listRegions(ranges: readonly KeyRange[], scan: PdBatchScan, call: PdMetaCall): Promise<PdRegion[]> {
     const regions = await this.batchScanRegions(ranges, scan, call);
     if (scan.needBuckets !== true || this.#support.hasBatchScan) return regions;
@@ -215,7 +212,7 @@ export class PdMeta {
     return regions;
   }
 
-  /** A store; undefined when it was removed or never existed. */
+  /** Returns undefined if the store was removed or never existed. */
   async store(id: bigint, call: PdMetaCall): Promise<PdStore | undefined> {
     try {
       const request = { header: this.#link.header, storeId: id };
@@ -237,13 +234,13 @@ export class PdMeta {
     return reply.stores.map(readStore).filter(({ state }) => includeRemoved || state !== "tombstone");
   }
 
-  /** Splits regions at keys, and tells PD to move the new ones apart when `scatter` is set. */
+  /** Splits regions at the keys, and scatters the new regions if `scatter` is set. */
   async splitRegions(
     keys: readonly Uint8Array[],
     call: PdMetaCall & { readonly scatter?: boolean | undefined; readonly group?: string | undefined },
   ): Promise<PdSplit> {
-    // Trap 39: PD takes these keys as they are, so the call that scatters as well needs encoded
-    // ones too. client-go does not encode them there.
+    // PD uses split keys as given, so `SplitAndScatterRegions` needs encoded keys too, although client-go
+    // does not encode them for that RPC.
     const splitKeys = keys.map((key) => this.#keys.encodeRegionKey(key));
     const long = { ...call, attemptTimeoutMs: call.attemptTimeoutMs ?? SPLIT_TIMEOUT_MS };
     const header = this.#link.header;
@@ -262,7 +259,7 @@ export class PdMeta {
     return { finishedPercentage: Number(percentage), regionIds: reply.regionsId };
   }
 
-  /** Tells PD to move regions apart, so that each store leads about as many of the group. */
+  /** Scatters regions, so that the group's leaders are balanced across stores. */
   async scatterRegions(
     ids: readonly bigint[],
     call: PdMetaCall & Omit<PdScatterOptions, keyof CallOptions>,
@@ -279,7 +276,7 @@ export class PdMeta {
     return { finishedPercentage: Number(reply.finishedPercentage), failedRegionIds: reply.failedRegionsId };
   }
 
-  /** What PD does with a region, or did lately; undefined when it did nothing. */
+  /** Returns the region's current or most recent operator, if any. */
   async operator(regionId: bigint, call: PdMetaCall): Promise<PdOperator | undefined> {
     try {
       const reply = await this.#link.call(
@@ -305,7 +302,7 @@ export class PdMeta {
     call: PdMetaCall,
   ): Promise<MessageShape<O>> {
     if (call.members !== undefined) return await this.#link.callMembers(call.members, method, request, call);
-    // Those who can use an answer that is a little behind say so.
+    // Only callers that tolerate stale regions set `leaderOnly: false`.
     const routed = call.leaderOnly === false ? ROUTED.get(method) : undefined;
     if (routed !== undefined) {
       const answer = await this.#support.routers.ask(routed as DescMethodUnary<I, O>, request, call);
@@ -330,10 +327,10 @@ export class PdMeta {
     const regions: PdRegion[] = [];
     for (const range of ranges) {
       if (limit > 0 && regions.length >= limit) break;
-      // One more than is missing, because the first may be a repeat: a short page would skip regions.
+      // Request one extra region, because the first may be a duplicate and a short page would skip regions.
       const left = limit === 0 ? 0 : limit - regions.length + Math.min(regions.length, 1);
       for (const region of await this.scanRegions(range, left, call)) {
-        // A region that two ranges share comes at the end of one answer and the start of the next.
+        // A region that spans two ranges ends one response and starts the next.
         if (regions.at(-1)?.id !== region.id) regions.push(region);
       }
     }
@@ -341,7 +338,7 @@ export class PdMeta {
   }
 }
 
-/** Calls that routers have as well, with the same messages. */
+/** PD methods that the router microservice also serves, with the same messages. */
 const ROUTED: ReadonlyMap<DescMethodUnary, DescMethodUnary> = new Map<DescMethodUnary, DescMethodUnary>([
   [compact.PD_GetRegion, compact.Router_GetRegion],
   [compact.PD_GetPrevRegion, compact.Router_GetPrevRegion],
@@ -354,17 +351,17 @@ function hasRegion(answer: object): boolean {
   return "regions" in answer && (answer.regions as readonly unknown[]).length > 0;
 }
 
-/** Trap 48: PD tells a store that it never had by a text, one that was removed perhaps by a type. */
+/** PD reports an unknown store only by message, and a removed one possibly as `STORE_TOMBSTONE`. */
 function isStoreGone(error: unknown): boolean {
   return isPdText(error, "store-not-found") || (error instanceof PdError && error.code === "STORE_TOMBSTONE");
 }
 
-/** How long each region is asked for after a question for many has failed: each of those would cost its time. */
+/** How long to use single-key lookups after `QueryRegion` fails, since each failure adds latency. */
 const PAUSE_MS = 10_000;
 const MAX_INT32 = 0x7fff_ffff;
-/** PD answers when the regions have been split, which takes a Raft round in each. */
+/** PD responds only after the splits, which take a Raft round per region. */
 const SPLIT_TIMEOUT_MS = 30_000;
-/** Rounds that PD may take for keys or regions that it could not do at once; it allows no more. */
+/** How often PD retries failed splits or scatters; also its limit for splits. */
 const PD_RETRIES = 5n;
 const STATUS: Readonly<Record<number, PdOperator["status"]>> = {
   0: "success",

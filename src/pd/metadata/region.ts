@@ -6,15 +6,15 @@ import type { PeerStats, StoreStats } from "../../../gen/pdpb_pb.ts";
 import type { ApiKeyCodec } from "../../codec/keyspace.ts";
 import { TikvError } from "../../errors.ts";
 
-/** Part of a region's Raft group. */
+/** A replica in a region's Raft group. */
 export interface PdPeer {
-  /** Never used for another peer. */
+  /** The peer ID, which is never reused. */
   readonly id: bigint;
-  /** The store that has it. */
+  /** The store that hosts the peer. */
   readonly storeId: bigint;
   /** The Raft role; the last two occur during membership changes. */
   readonly role: "voter" | "learner" | "incoming-voter" | "demoting-voter";
-  /** It votes but holds no data. */
+  /** Whether the peer is a witness, which votes but holds no data. */
   readonly isWitness: boolean;
 }
 
@@ -22,15 +22,15 @@ export interface PdPeer {
 export interface PdRegion {
   /** The region ID, which one half of a split keeps. */
   readonly id: bigint;
-  /** Counts changes of the peers. */
+  /** The epoch's `conf_ver`, incremented by membership changes. */
   readonly confVer: bigint;
-  /** Counts splits and merges. */
+  /** The epoch's `version`, incremented by splits and merges. */
   readonly version: bigint;
   /** The start key, decoded as a user key. */
   readonly start: Uint8Array;
   /** The exclusive end key; empty for the last region visible to this client. */
   readonly end: Uint8Array;
-  /** All of its peers. */
+  /** The region's peers. */
   readonly peers: readonly PdPeer[];
   /** The leader last reported to PD; undefined if unknown. */
   readonly leader?: PdPeer | undefined;
@@ -44,19 +44,19 @@ export interface PdRegion {
 
 /** Store metadata from PD. */
 export interface PdStore {
-  /** Stays the same when the store moves to another address. */
+  /** The store ID, which survives address changes. */
   readonly id: bigint;
-  /** `host:port` at which it serves clients, as it advertises it. */
+  /** The advertised `host:port` for clients. */
   readonly address: string;
   /** `"offline"`: its data is being moved away. `"tombstone"`: it was removed. */
   readonly state: "up" | "offline" | "tombstone";
-  /** Where it is, such as `zone` and `host`. */
+  /** Topology labels, such as `zone` and `host`. */
   readonly labels: ReadonlyMap<string, string>;
   /** The TiKV version, such as `"8.5.0"`. */
   readonly version: string;
   /** The HTTP status address; empty if not reported. */
   readonly statusAddress: string;
-  /** Where the other stores reach it; empty when it is `address`. */
+  /** The address for Raft traffic; empty if the same as `address`. */
   readonly peerAddress: string;
   /** The latest heartbeat statistics. Returned only by `pd.store()`, and absent for a new store. */
   readonly report?: PdStoreReport | undefined;
@@ -68,21 +68,21 @@ export interface PdStoreReport {
   readonly at: Date;
   /** The interval that the counts cover; 0 if there are none yet. */
   readonly intervalMs: number;
-  /** Size of its disk. */
+  /** Disk capacity. */
   readonly capacityBytes: number;
   /** Free disk space. */
   readonly availableBytes: number;
-  /** Regions that it has a peer of. */
+  /** Number of regions with a peer on the store. */
   readonly regions: number;
   /** Bytes of keys and values that were read. */
   readonly readBytes: number;
   /** Bytes of keys and values that were written. */
   readonly writtenBytes: number;
-  /** Requests for data. */
+  /** Number of data requests. */
   readonly queries: number;
   /** Whether the store reports itself as busy. */
   readonly isBusy: boolean;
-  /** 1 is healthy, 100 is the slowest. */
+  /** The slow score, from 1 (healthy) to 100. */
   readonly slowScore: number;
   /** Regions whose files on this store are corrupt; absent if there are none. */
   readonly damagedRegionIds?: readonly bigint[];
@@ -92,7 +92,7 @@ export interface PdStoreReport {
   readonly isStopping?: true;
 }
 
-/** A region in any of the shapes in which PD sends it. */
+/** The fields common to PD's region responses. */
 export interface WireRegion {
   readonly region?: Region | undefined;
   readonly leader?: Peer | undefined;
@@ -102,8 +102,8 @@ export interface WireRegion {
 }
 
 /**
- * Reads a region. Undefined when PD sent none, or one that has no key of the codec's keyspace.
- * Borders that the codec cannot read are an error; asking again would not change them.
+ * Decodes a region; undefined if the response has none or it is outside the codec's keyspace. Undecodable
+ * boundaries are a permanent error.
  */
 export function readRegion(wire: WireRegion, keys: ApiKeyCodec): PdRegion | undefined {
   const { region, leader, buckets } = wire;
@@ -114,11 +114,11 @@ export function readRegion(wire: WireRegion, keys: ApiKeyCodec): PdRegion | unde
     id: region.id,
     confVer: region.regionEpoch?.confVer ?? 0n,
     version: region.regionEpoch?.version ?? 0n,
-    // Copies: the message they come in holds a whole page of regions.
+    // Copy the keys, which would otherwise retain the whole response.
     start: range.start.slice(),
     end: range.end.slice(),
     peers: region.peers.map(readPeer),
-    // PD sends an empty peer for a region whose leader it does not know.
+    // PD sends an empty peer if the leader is unknown.
     leader: leader === undefined || leader.id === 0n ? undefined : readPeer(leader),
     downPeers: wire.downPeers.map(({ peer }) => peer?.id ?? 0n).filter((id) => id !== 0n),
     pendingPeers: wire.pendingPeers.map(({ id }) => id),
@@ -129,13 +129,12 @@ export function readRegion(wire: WireRegion, keys: ApiKeyCodec): PdRegion | unde
   };
 }
 
-/** Tells a store of TiFlash, which has copies for analytics and takes none of the requests of TiKV. */
+/** Whether the store is a TiFlash node, which does not serve KV requests. */
 export function isTiFlash({ labels }: Pick<PdStore, "labels">): boolean {
   const engine = labels.get("engine");
   return engine === "tiflash" || engine === "tiflash_compute";
 }
 
-/** Reads a store. */
 export function readStore(store: Store): PdStore {
   return {
     id: store.id,
@@ -148,7 +147,7 @@ export function readStore(store: Store): PdStore {
   };
 }
 
-/** The store with what it has reported, if it has. */
+/** Adds the latest heartbeat statistics, if any. */
 export function withReport(store: PdStore, stats: StoreStats | undefined): PdStore {
   const { startTimestamp: start = 0n, endTimestamp: end = 0n } = stats?.interval ?? {};
   if (stats === undefined || end === 0n) return store;
@@ -186,7 +185,7 @@ function decodeBorders(
     if (!TikvError.is(cause)) throw cause;
     const what = `Cannot read the boundaries of region ${region.id}: ${cause.message}`;
     if (keys.apiVersion === "v1" && keys.mode === "txn") {
-      // Trap 38: raw data cuts regions at plain keys, transactional data at encoded ones.
+      // Raw data splits regions at plain keys, and transactional data at memcomparable-encoded keys.
       const advice = "raw and transactional data were mixed in one cluster of API version 1";
       throw new TikvError("mixed-mode", `${what}; ${advice}`, { cause, context: { regionId: region.id } });
     }

@@ -7,17 +7,17 @@ import { serverAddress } from "../connection/address.ts";
 import type { PdLink } from "../connection/link.ts";
 import { askClusterInfo } from "../services/cluster_info.ts";
 
-/** Who does what PD can leave to services of their own. */
+/** PD's deployment mode. */
 export interface ServiceState {
-  /** Timestamps come from a service of its own; so may more. */
+  /** Whether the TSO, and possibly other services, run as microservices. */
   readonly isSeparate: boolean;
-  /** Where that service listens. */
+  /** The addresses of the TSO microservice. */
   readonly tsoAddresses: readonly string[];
 }
 
 /**
- * Whether PD does everything itself, which can change while the client runs. It is asked again as long as there is
- * something to be done: a client that rests asks nothing.
+ * Caches whether PD runs in microservice mode, which can change at runtime. Refreshed on use only, so an idle
+ * client sends no requests.
  */
 export class ServiceMode {
   readonly #link: PdLink;
@@ -30,26 +30,25 @@ export class ServiceMode {
     this.#link = link;
   }
 
-  /** What PD said last; undefined before it was asked. */
+  /** The last known mode; undefined before the first response. */
   get current(): ServiceState | undefined {
     return this.#current;
   }
 
-  /** How long ago PD said so. */
+  /** Time since the last response. */
   get ageMs(): number {
     return this.#link.environment.clock.now() - this.#heardAt;
   }
 
-  /** Asks in the background when PD was not asked for this long. */
+  /** Refreshes in the background if the last request is older than `maxAgeMs`. */
   keepFresh(maxAgeMs: number): void {
     const { scope, environment: { clock }, options } = this.#link;
     if (clock.now() - this.#askedAt < maxAgeMs || scope.isClosed) return;
     outside(() => this.refresh(Deadline.after(clock, options.pdTimeoutMs))).catch(() => {
-      // What was known holds until the next look.
+      // Keep the cached mode until the next refresh.
     });
   }
 
-  /** Asks PD. */
   refresh(deadline: Deadline): Promise<ServiceState> {
     const { environment: { clock }, options } = this.#link;
     this.#askedAt = clock.now();

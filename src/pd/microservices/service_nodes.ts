@@ -18,24 +18,24 @@ import type { PdCall, PdLink } from "../connection/link.ts";
 import { type StorageCalls, storageKey, storageRange } from "../api/storage_calls.ts";
 import type { ServiceMode } from "./service_mode.ts";
 
-/** A part of PD's work whose servers have entered themselves in its storage. */
+/** A PD microservice whose servers register in MetaStorage. */
 export interface ServiceKind {
-  /** Behind what all services of the cluster have in common. */
+  /** The registry path, relative to `/ms/{clusterId}/`. */
   readonly path: string;
-  /** Whether the path is one entry; else it is what the entries begin with. */
+  /** Whether the path is a single key or a prefix. */
   readonly isOne: boolean;
-  /** The URL that an entry tells. */
+  /** Extracts the server's URL from a registry entry. */
   readonly urlOf: (value: Uint8Array) => string | undefined;
 }
 
-/** Servers that answer questions about regions; each can. */
+/** The router service. Any of its servers can serve region lookups. */
 export const ROUTERS: ServiceKind = {
   path: "router/registry/",
   isOne: false,
   urlOf: (value) => (JSON.parse(utf8Decode(value)) as { readonly "service-addr"?: string })["service-addr"],
 };
 
-/** Servers that hand out request units; one at a time does. */
+/** The resource manager service. Only its primary grants tokens. */
 export const RESOURCE_MANAGERS: ServiceKind = {
   path: "resource_manager/primary",
   isOne: true,
@@ -43,8 +43,8 @@ export const RESOURCE_MANAGERS: ServiceKind = {
 };
 
 /**
- * The servers of one kind, as PD's storage has them. They take work off PD: whatever they do not answer, PD does. So
- * nobody waits for the look at the storage, and a client that rests does not look.
+ * The servers of one microservice, discovered from MetaStorage. Callers fall back to PD, so discovery runs in
+ * the background, and only on use.
  */
 export class ServiceNodes {
   readonly #link: PdLink;
@@ -53,7 +53,7 @@ export class ServiceNodes {
   readonly #kind: ServiceKind;
   #addresses: readonly string[] = [];
   #lookedAt = -Infinity;
-  /** Until when those that failed are left alone, until they have answered again. */
+  /** The time until which each failed server is skipped. Cleared when the server responds. */
   readonly #avoided = new Map<string, number>();
   #turn = 0;
 
@@ -69,8 +69,8 @@ export class ServiceNodes {
   }
 
   /**
-   * Asks one of them, once. Undefined when there is none, or it cannot answer: then it is up to PD. Rejects only when
-   * the time is up.
+   * Sends one attempt to one server. Returns undefined if there is none or the attempt fails, so that the
+   * caller falls back to PD. Rejects only on timeout, abort or close.
    */
   async ask<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O> | DescMethodBiDiStreaming<I, O>,
@@ -82,11 +82,11 @@ export class ServiceNodes {
     const { channel, scope, options: { pdTimeoutMs } } = this.#link;
     const what = `call ${method.name} at ${address}`;
     if (operation !== undefined) operation.attempts++;
-    // One request finds out whether it is back; the others do not wait for that.
+    // This request probes the failed server; concurrent ones keep skipping it.
     if (this.#avoided.has(address)) this.#avoid(address);
     try {
       const answer = await scope.run(deadline, what, (whole) => {
-        // PD needs some of the time when it does not answer.
+        // Leave half of the remaining time for the fallback to PD.
         const options = { deadline: whole.within(Math.min(pdTimeoutMs, whole.remainingMs() / 2)) };
         return method.methodKind === "unary"
           ? channel.unary(address, method, request, options)
@@ -97,7 +97,7 @@ export class ServiceNodes {
     } catch (error) {
       if (deadline.isAborted || scope.isClosed) throw error;
       this.#avoid(address);
-      // Another one may have taken its place.
+      // The server may have been replaced, so reload the registry.
       this.#lookedAt = -Infinity;
       if (deadline.isExpired()) throw error;
       return undefined;
@@ -108,7 +108,7 @@ export class ServiceNodes {
     this.#avoided.set(address, this.#link.environment.clock.now() + AVOID_MS);
   }
 
-  /** The next one in turn that did not fail lately. */
+  /** Picks a server round-robin, skipping those that failed recently. */
   #next(): string | undefined {
     const now = this.#link.environment.clock.now();
     this.#mode.keepFresh(LOOK_MS);
@@ -118,7 +118,7 @@ export class ServiceNodes {
     return usable[this.#turn++ % usable.length];
   }
 
-  /** Reads the storage in the background. */
+  /** Reloads the registry in the background. */
   #look(): void {
     const { scope, environment: { clock }, options: { pdTimeoutMs } } = this.#link;
     if (scope.isClosed) return;
@@ -126,7 +126,7 @@ export class ServiceNodes {
     outside(() => this.#load(Deadline.after(clock, pdTimeoutMs))).then((addresses) => {
       this.#addresses = addresses;
     }, () => {
-      // Until the next look it is as it was.
+      // Keep the cached addresses until the next refresh.
     });
   }
 
@@ -140,14 +140,14 @@ export class ServiceNodes {
       try {
         return serverAddress(urlOf(value) ?? "", isTls) ?? [];
       } catch {
-        // One that writes nonsense does not hide the others.
+        // Skip a malformed entry.
         return [];
       }
     });
   }
 }
 
-/** As PD's own client (`MemberUpdateInterval` in `servicediscovery/service_discovery.go`). */
+/** As in PD's Go client (`MemberUpdateInterval` in `servicediscovery/service_discovery.go`). */
 const LOOK_MS = 60_000;
-/** As followers of PD. */
+/** The same as for PD followers. */
 const AVOID_MS = 10_000;

@@ -8,8 +8,8 @@ import type { PdLink } from "../connection/link.ts";
 import type { ServiceNodes } from "../microservices/service_nodes.ts";
 
 /**
- * Asks for request units: the servers that hand them out, where there are any, and PD for groups that those do not
- * know. A server of before 2026 hears of new groups only when it takes over.
+ * Requests tokens from the resource manager microservice, if deployed, and from PD for the groups that it
+ * omits. Before 2026, the microservice loads new groups only when it becomes primary.
  */
 export async function acquireTokens(
   { link, managers }: { readonly link: PdLink; readonly managers: ServiceNodes },

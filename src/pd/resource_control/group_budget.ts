@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The request units that one resource group has in this client: PD grants some, requests use them up, and wait
-// while there are none.
+// The client-side token bucket of one resource group. PD grants request units (RUs), and requests consume
+// them or wait for them.
 
 import type { Clock, Timer } from "../../async/time/clock.ts";
 import type { Operation } from "../../async/operation/operation.ts";
@@ -8,19 +8,19 @@ import { TikvError } from "../../errors.ts";
 import type { PdResourceGroup } from "../api/resource_groups.ts";
 import { type Consumption, noConsumption } from "./request_units.ts";
 
-/** What PD grants. */
+/** Tokens granted by PD. */
 export interface UnitGrant {
   readonly units: number;
-  /** Over which they come in; 0: at once. */
+  /** The period over which the tokens become available; 0 is immediately. */
   readonly trickleMs: number;
   readonly isUnlimited: boolean;
 }
 
-/** What a budget tells PD. */
+/** A token request to PD. */
 export interface BudgetReport {
-  /** Units that are needed until the next time. */
+  /** RUs needed for the next period. */
   readonly units: number;
-  /** What was used since the last report that arrived. */
+  /** Consumption since the last acknowledged report. */
   readonly used: Consumption;
 }
 
@@ -30,14 +30,15 @@ interface Waiter {
   readonly refuse: (error: unknown) => void;
 }
 
-/** How a {@linkcode GroupBudget} reaches the others. */
 export interface BudgetOptions {
   readonly clock: Clock;
-  /** Called when there is little left. */
+  /** Called when the bucket runs low. */
   readonly onLow: () => void;
 }
 
-/** The units of one group. A request may go as soon as there are any, and then owes what it costs. */
+/**
+ * The token bucket of one group. A request is admitted while the balance is positive, and may overdraw it.
+ */
 export class GroupBudget {
   readonly #options: BudgetOptions;
   #group: PdResourceGroup;
@@ -45,9 +46,9 @@ export class GroupBudget {
   #units: number;
   #unitsPerMs = 0;
   #filledAt: number;
-  /** Fewer than that are few. */
+  /** The balance below which more tokens are requested. */
   #few: number;
-  /** When what comes in over time is over; 0: nothing does. */
+  /** The end of the current trickle; 0 if there is none. */
   #trickleUntil = 0;
   readonly #waiters: Waiter[] = [];
   #timer: Timer | undefined;
@@ -56,11 +57,11 @@ export class GroupBudget {
   #reportedAt = -Infinity;
   /** When consumption was last reported. */
   #usedAt: number;
-  /** Units per millisecond lately, and how far they were counted. */
+  /** The moving average of RUs per millisecond, and the total and time of its last sample. */
   #speed = 0;
   #countedUnits = 0;
   #countedAt: number;
-  /** What stores have answered for, and how much of it each of them knew of when it was asked last. */
+  /** The cost of all completed requests, and its value at the last request to each store. */
   readonly #answered = noConsumption();
   readonly #knownTo = new Map<bigint, Consumption>();
 
@@ -72,12 +73,11 @@ export class GroupBudget {
     this.#usedAt = now;
     this.#countedAt = now;
     this.#isUnlimited = typeof group.burst === "string";
-    // A second of the group's own, until PD has said what this client gets.
+    // Start with one second of the group's fill rate, until PD's first grant.
     this.#units = group.unitsPerSecond;
     this.#few = group.unitsPerSecond * FIRST_FEW;
   }
 
-  /** Its settings. */
   get group(): PdResourceGroup {
     return this.#group;
   }
@@ -86,19 +86,19 @@ export class GroupBudget {
     this.#group = group;
   }
 
-  /** Whether requests wait, or soon will. */
+  /** Whether requests are being throttled, or soon will be. */
   get isLow(): boolean {
     if (this.#isUnlimited) return false;
     if (this.#options.clock.now() < this.#trickleUntil - TRICKLE_RESERVE_MS) return false;
     return this.#waiters.length > 0 || this.#fill() < this.#few;
   }
 
-  /** Nobody has used it for so long that it can be forgotten. */
+  /** Whether the bucket has been unused long enough to be dropped. */
   isIdle(now: number): boolean {
     return this.#waiters.length === 0 && this.#openUnits() < LEAST_UNITS && now - this.#usedAt > IDLE_MS;
   }
 
-  /** Takes units for a request; a promise where it has to wait for them. */
+  /** Acquires tokens for a request. Returns a promise only if the request must wait. */
   take(cost: Consumption, operation: Operation): Promise<void> | undefined {
     const units = unitsOf(cost);
     addTo(this.#used, cost);
@@ -110,15 +110,16 @@ export class GroupBudget {
     return this.#wait(cost, units, operation);
   }
 
-  /** Takes units without a wait, for what was done already or must not be held up. */
+  /** Consumes tokens without waiting, for completed work or requests that must not be throttled. */
   charge(cost: Consumption): void {
     addTo(this.#used, cost);
     if (!this.#isUnlimited) this.#spend(unitsOf(cost));
   }
 
   /**
-   * What the group has used at other stores since this one was asked last, which the request tells it: a store sees
-   * its own part only, and lets those wait that use much elsewhere (`onRequestWaitImpl()` of PD's client).
+   * Returns the group's consumption at other stores since the last request to this one. A store sees only
+   * local usage, and uses this penalty to deprioritize heavy groups (`onRequestWaitImpl()` of PD's Go
+   * client).
    */
   penaltyAt(storeId: bigint): Consumption | undefined {
     const known = this.#knownTo.get(storeId);
@@ -129,20 +130,20 @@ export class GroupBudget {
     return unitsOf(penalty) > 0 ? penalty : undefined;
   }
 
-  /** A store has answered a request that cost this much in all. */
+  /** Records the total cost of a request that a store has served. */
   noteAnswer(storeId: bigint, cost: Consumption): void {
     addTo(this.#answered, cost);
     const known = this.#knownTo.get(storeId);
     if (known !== undefined) addTo(known, cost);
   }
 
-  /** Gives back what was taken for something that nobody did. */
+  /** Refunds the tokens of a request that was not executed. */
   giveBack(cost: Consumption): void {
     addTo(this.#used, cost, -1);
     if (!this.#isUnlimited) this.#units += unitsOf(cost);
   }
 
-  /** What PD has to hear; undefined as long as it can wait. */
+  /** Returns the next token request; undefined if none is due. */
   report(now: number): BudgetReport | undefined {
     this.#count(now);
     const open = this.#openUnits();
@@ -150,17 +151,17 @@ export class GroupBudget {
     const isDue = sinceMs >= PERIOD_MS * MOST_PERIODS || (sinceMs >= PERIOD_MS && open >= MANY_UNITS);
     if (!this.isLow && !isDue) return undefined;
     const used = noConsumption();
-    // What was given back after a report is made up for by what follows: PD cannot count down.
+    // PD's counters cannot decrease, so a refund after a report is offset against later consumption.
     for (const name of Object.keys(used) as (keyof Consumption)[]) {
       used[name] = Math.max(0, this.#used[name] - this.#reported[name]);
     }
     const waiting = this.#waiters.reduce((sum, { units }) => sum + units, 0);
-    // Some more than lately: what is granted decides how fast it can become.
+    // Request slightly more than the recent rate, since the grant limits how fast usage can grow.
     const wanted = Math.max(this.#speed * PERIOD_MS * GROWTH, waiting) - this.#fill();
     return { units: this.#isUnlimited ? 0 : Math.max(0, wanted), used };
   }
 
-  /** PD has heard of it, and said what the client gets. */
+  /** Applies PD's response to a token request. */
   grant({ units, trickleMs, isUnlimited }: UnitGrant, { used }: BudgetReport): void {
     const now = this.#options.clock.now();
     this.#reportedAt = now;
@@ -169,7 +170,7 @@ export class GroupBudget {
     addTo(reported, used);
     this.#reported = reported;
     this.#fill();
-    // What was still to come in comes with the new ones.
+    // The rest of the previous trickle is added to the new grant.
     const rest = Math.max(0, this.#trickleUntil - now) * this.#unitsPerMs;
     this.#isUnlimited = isUnlimited;
     if (trickleMs > 0) {
@@ -185,7 +186,7 @@ export class GroupBudget {
     this.#admit();
   }
 
-  /** PD cannot be asked: the client goes on with what the group gets each second. */
+  /** Falls back to the group's configured fill rate while PD is unavailable. */
   goAlone(): void {
     if (this.#isUnlimited) return;
     this.#fill();
@@ -193,13 +194,13 @@ export class GroupBudget {
     this.#admit();
   }
 
-  /** Lets all that wait go on, as nothing limits them any more. */
+  /** Removes the limit and admits all waiters. */
   release(): void {
     this.#isUnlimited = true;
     this.#admit();
   }
 
-  /** Ends all waits with this error. */
+  /** Rejects all waiters with the error. */
   close(error: unknown): void {
     this.#timer?.cancel();
     for (const waiter of [...this.#waiters]) waiter.refuse(error);
@@ -210,7 +211,7 @@ export class GroupBudget {
     const what = `get request units of resource group "${this.#group.name}"`;
     const ahead = this.#waiters.reduce((sum, waiter) => sum + waiter.units, 0) - this.#units;
     const waitMs = ahead / this.#bestUnitsPerMs;
-    // One that cannot get its turn in time, though all of the group's units came here, need not wait for it.
+    // Fail fast if the deadline would expire even at the group's full rate.
     if (waitMs > deadline.remainingMs()) {
       addTo(this.#used, cost, -1);
       throw new TikvError(
@@ -244,14 +245,14 @@ export class GroupBudget {
     });
   }
 
-  /** The most that can come in; a group that saves up units may get them all at once. */
+  /** The highest possible fill rate. A group with burst capacity may get all its tokens in one grant. */
   get #bestUnitsPerMs(): number {
     const { burst, unitsPerSecond } = this.#group;
     if (typeof burst === "string" || burst > unitsPerSecond) return Infinity;
     return Math.max(this.#unitsPerMs, unitsPerSecond / 1_000);
   }
 
-  /** Lets those who wait go on, first come, first served. */
+  /** Admits waiters in FIFO order while tokens last. */
   #admit(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
@@ -271,7 +272,7 @@ export class GroupBudget {
     if (this.isLow) this.#options.onLow();
   }
 
-  /** The units that there are, with those that came in meanwhile. */
+  /** Adds the tokens accrued since the last call, and returns the balance. */
   #fill(): number {
     const now = this.#options.clock.now();
     this.#units += this.#unitsPerMs * (now - this.#filledAt);
@@ -286,7 +287,7 @@ export class GroupBudget {
   #count(now: number): void {
     const sinceMs = Math.max(LEAST_COUNT_MS, now - this.#countedAt);
     const speed = (unitsOf(this.#used) - this.#countedUnits) / sinceMs;
-    // What has just begun must not look as if it were half as fast.
+    // Do not average the first sample with zero, which would halve it.
     this.#speed = this.#speed === 0 ? speed : (this.#speed + speed) / 2;
     if (now - this.#countedAt < LEAST_COUNT_MS) return;
     this.#countedUnits = unitsOf(this.#used);
@@ -302,14 +303,14 @@ function addTo(sum: Consumption, more: Consumption, sign: 1 | -1 = 1): void {
   for (const name of Object.keys(sum) as (keyof Consumption)[]) sum[name] += sign * more[name];
 }
 
-/** How long granted units are to last, as PD's own client has it (`group_controller.go` at a186e0cc). */
+/** The target period of a grant, as in PD's Go client (`group_controller.go` at a186e0cc). */
 export const PERIOD_MS = 5_000;
 const MOST_PERIODS = 4;
 const MANY_UNITS = 100;
 const GROWTH = 1.1;
 const FEW = 0.1;
 const FIRST_FEW = 0.8;
-/** Before a trickle ends, the next one is asked for. */
+/** How long before the end of a trickle the next one is requested. */
 const TRICKLE_RESERVE_MS = 1_250;
 const LEAST_COUNT_MS = 900;
 const LEAST_UNITS = 0.001;

@@ -1,19 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-// What requests cost, in request units (`client/resource_group/controller/model.go` of PD at a186e0cc). Part of it
-// is known before a request is sent, the rest by its answer.
+// The request unit (RU) cost model (`client/resource_group/controller/model.go` of PD at a186e0cc). Part of
+// the cost is charged before a request is sent, and the rest from its response.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ConsumptionSchema } from "../../../gen/resource_manager_pb.ts";
 
-/** Request units, as PD counts them. */
+/** Consumption in request units (RUs). */
 export interface RequestUnits {
-  /** Of reading, also while something is written. */
+  /** Read RUs, including those of reads that a write performs. */
   readonly read: number;
-  /** Of writing. */
+  /** Write RUs. */
   readonly write: number;
 }
 
-/** What one thing costs; PD keeps these weights for all clients. */
+/** The RU cost coefficients, which PD configures for all clients. */
 export interface UnitWeights {
   readonly read: number;
   readonly readBatch: number;
@@ -24,29 +24,29 @@ export interface UnitWeights {
   readonly cpuMs: number;
 }
 
-/** What is known of a request before it is sent. */
+/** The cost inputs that are known before a request is sent. */
 export interface RequestSize {
   readonly isWrite: boolean;
-  /** Of keys and values that are written. */
+  /** Size of the written keys and values. */
   readonly writtenBytes: number;
-  /** Each of them writes. */
+  /** Each replica is charged for the write. */
   readonly replicas: number;
-  /** The client and the store have zones, so that what goes to other ones is known. */
+  /** Whether both client and store have a zone, so that cross-zone traffic can be counted. */
   readonly hasZone: boolean;
 }
 
-/** What the answer tells. */
+/** The cost inputs from a response. */
 export interface AnswerSize {
   readonly readBytes: number;
-  /** Time that the store worked. */
+  /** The store's processing time. */
   readonly processMs: number;
-  /** Of the request and its answer, when the store is in another zone. */
+  /** Request plus response size, if the store is in another zone. */
   readonly otherZoneBytes: number;
-  /** Units of version 2. */
+  /** Version 2 RUs. */
   readonly version2: number;
 }
 
-/** What clients report to PD; it only grows. The names are those of the message. */
+/** Cumulative consumption as reported to PD, with the field names of `resource_manager.Consumption`. */
 export interface Consumption {
   rRU: number;
   wRU: number;
@@ -57,11 +57,10 @@ export interface Consumption {
   kvWriteRpcCount: number;
   readCrossAzTrafficBytes: number;
   writeCrossAzTrafficBytes: number;
-  /** Nothing is charged by it: PD puts it beside the others. */
+  /** Informational; not used for throttling. */
   tikvRUV2: number;
 }
 
-/** As it is sent. */
 export function wireConsumption(used: Consumption): MessageInitShape<typeof ConsumptionSchema> {
   return {
     ...used,
@@ -70,7 +69,6 @@ export function wireConsumption(used: Consumption): MessageInitShape<typeof Cons
   };
 }
 
-/** Nothing yet. */
 export function noConsumption(): Consumption {
   return {
     rRU: 0,
@@ -86,7 +84,7 @@ export function noConsumption(): Consumption {
   };
 }
 
-/** What a request costs whatever comes of it. */
+/** Returns the cost charged before a request is sent. */
 export function costOfRequest(
   weights: UnitWeights,
   { isWrite, writtenBytes, replicas, hasZone }: RequestSize,
@@ -101,12 +99,12 @@ export function costOfRequest(
   cost.writeBytes = writtenBytes;
   const once = weights.write + weights.writeBatch * BATCH_SHARE + weights.writeByte * writtenBytes;
   cost.wRU = once * Math.max(1, replicas);
-  // PD takes each copy for one in another zone.
+  // PD's model counts each follower's copy as cross-zone traffic.
   if (hasZone) cost.writeCrossAzTrafficBytes = writtenBytes * Math.max(0, replicas - 1);
   return cost;
 }
 
-/** What comes on top of it with the answer. */
+/** Returns the additional cost charged from the response. */
 export function costOfAnswer(
   weights: UnitWeights,
   { isWrite }: Pick<RequestSize, "isWrite">,
@@ -117,31 +115,30 @@ export function costOfAnswer(
   cost.rRU = weights.readByte * readBytes;
   cost.tikvRUV2 = version2;
   cost[isWrite ? "writeCrossAzTrafficBytes" : "readCrossAzTrafficBytes"] = otherZoneBytes;
-  // PD counts no time for writes: most of it is waiting for the log.
+  // Writes are not charged for CPU time, since most of their time is spent waiting for the Raft log.
   if (isWrite) return cost;
   cost.totalCpuTimeMs = processMs;
   cost.rRU += weights.cpuMs * processMs;
   return cost;
 }
 
-/** What both cost together. */
 export function sumOfCosts(a: Consumption, b: Consumption): Consumption {
   const sum = { ...a };
   for (const name of Object.keys(sum) as (keyof Consumption)[]) sum[name] += b[name];
   return sum;
 }
 
-/** Where PD keeps its configuration of resource groups. */
+/** The MetaStorage key of the resource controller's configuration. */
 export const CONTROLLER_KEY = "resource_group/controller";
 
-/** Which version of the units PD adds up for a keyspace (`ru-version-policy` of its configuration). */
+/** Returns the RU version that PD accounts a keyspace in (`ru-version-policy` in its configuration). */
 export function unitVersionOf(config: unknown, keyspaceId: number): number {
   const policy = fieldOf(config, "ru-version-policy");
   const version = fieldOf(fieldOf(policy, "overrides"), `${keyspaceId}`) ?? fieldOf(policy, "default");
   return typeof version === "number" && version > 0 ? version : 1;
 }
 
-/** The weights in PD's configuration; what it does not have is as always. */
+/** Reads the coefficients from PD's configuration, with defaults for missing ones. */
 export function weightsOf(config: unknown): UnitWeights {
   const units = fieldOf(config, "request-unit");
   const weights: Record<string, number> = { ...DEFAULT_WEIGHTS };
@@ -166,7 +163,7 @@ const WEIGHT_FIELDS = {
   cpuMs: "read-cpu-ms-cost",
 } satisfies Record<keyof UnitWeights, string>;
 
-/** The weights of a PD that was not told others. */
+/** PD's default coefficients. */
 export const DEFAULT_WEIGHTS: UnitWeights = {
   read: 1 / 8,
   readBatch: 1 / 2,
@@ -177,5 +174,5 @@ export const DEFAULT_WEIGHTS: UnitWeights = {
   cpuMs: 1 / 3,
 };
 
-/** Which share of a batch a request is taken for, on average. */
+/** The average share of the per-batch cost that one request pays. */
 const BATCH_SHARE = 0.7;

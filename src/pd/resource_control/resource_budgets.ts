@@ -13,7 +13,6 @@ import { DEFAULT_WEIGHTS, type UnitWeights, weightsOf, wireConsumption } from ".
 import type { PdService } from "../pd_service.ts";
 import { groupCallsOf } from "../api/resource_groups.ts";
 
-/** What {@linkcode ResourceBudgets} are made of. */
 export interface BudgetsOptions {
   readonly link: PdLink;
   readonly calls: ResourceGroupCalls;
@@ -28,8 +27,8 @@ export function budgetsOf({ core, keys: { keyspaceId } }: PdService): ResourceBu
 }
 
 /**
- * The request units of the resource groups that a client uses. PD is asked for them about every five seconds, and
- * sooner when a group runs low; a group that nobody uses costs nothing.
+ * The token buckets of the resource groups that a client uses. Requests tokens from PD about every five
+ * seconds, and sooner when a bucket runs low. Unused groups cause no traffic.
  */
 export class ResourceBudgets {
   readonly #options: BudgetsOptions;
@@ -37,16 +36,16 @@ export class ResourceBudgets {
   readonly #budgets = new Map<string, GroupBudget>();
   readonly #loading = new Map<string, Promise<GroupBudget | undefined>>();
   #weights: UnitWeights = DEFAULT_WEIGHTS;
-  /** Background work of the groups that name none. */
+  /** The default group's background job types, for groups that define none. */
   #backgroundJobs: readonly string[] = [];
   #isClosed = false;
   #timer: { readonly timer: Timer; readonly at: number } | undefined;
   #isAsking = false;
-  /** PD did not answer the last time. */
+  /** The last token request failed. */
   #isAlone = false;
   #askedAt = -Infinity;
   #checkedAt = -Infinity;
-  /** Until when groups are not looked up, because PD did not answer. */
+  /** Group lookups are suspended until this time after a failure. */
   #pausedUntil = -Infinity;
 
   constructor(options: BudgetsOptions) {
@@ -55,28 +54,27 @@ export class ResourceBudgets {
       1n;
   }
 
-  /** What one thing costs. */
   get weights(): UnitWeights {
     return this.#weights;
   }
 
-  /** The budget of a group that was used before. */
+  /** Returns the bucket of a group that is already loaded. */
   find(name: string): GroupBudget | undefined {
     return this.#budgets.get(name);
   }
 
   /**
-   * The budget of a group, which has to exist. Undefined while PD does not say what it may use: that is no reason
-   * to do nothing.
+   * Loads a group's bucket; throws if the group does not exist. Returns undefined while PD is unavailable, so
+   * that requests proceed unthrottled.
    */
   async load(name: string, operation: Operation): Promise<GroupBudget | undefined> {
     const { scope, environment: { clock } } = this.#options.link;
-    // What goes on while the client is being closed is not held up.
+    // Requests during shutdown are not throttled.
     if (this.#isClosed || clock.now() < this.#pausedUntil) return undefined;
     let loading = this.#loading.get(name);
     if (loading === undefined) {
       loading = this.#load(name).finally(() => this.#loading.delete(name));
-      // Those who wait hear of it, if they still do.
+      // Avoid an unhandled rejection if all waiters have left.
       loading.catch(() => {});
       this.#loading.set(name, loading);
     }
@@ -85,8 +83,8 @@ export class ResourceBudgets {
   }
 
   /**
-   * Tells whether requests of this source are not held up: stores keep account of background work by themselves,
-   * and TiDB has some requests that must not wait.
+   * Whether requests from this source bypass throttling. Stores account for background jobs themselves, and
+   * some internal TiDB requests must not wait.
    */
   isExempt({ group }: GroupBudget, source: string | undefined): boolean {
     if (source === undefined) return false;
@@ -95,7 +93,7 @@ export class ResourceBudgets {
     return jobs.includes(source.slice(source.lastIndexOf("_") + 1));
   }
 
-  /** Ends the waits of requests with this error, and all timers. */
+  /** Rejects throttled requests with the error, and cancels all timers. */
   close(error: unknown): void {
     this.#isClosed = true;
     this.#timer?.timer.cancel();
@@ -145,7 +143,7 @@ export class ResourceBudgets {
     return await calls.get(name, { keyspaceId }, { deadline, operation });
   }
 
-  /** What holds for all groups. */
+  /** Loads the settings that apply to all groups. */
   async #loadCommon(): Promise<void> {
     this.#backgroundJobs = (await this.#groupOf("default"))?.backgroundJobs ?? [];
     await this.#loadWeights();
@@ -167,7 +165,7 @@ export class ResourceBudgets {
     }
   }
 
-  /** Looks at the budgets in `ms`, or sooner if that is planned; not at all when nobody uses any. */
+  /** Schedules a tick in `ms`, unless an earlier one is scheduled or no group is in use. */
   #schedule(ms: number): void {
     const { environment: { clock }, scope } = this.#options.link;
     if (this.#isClosed || scope.isClosed || this.#budgets.size === 0) return;
@@ -229,7 +227,7 @@ export class ResourceBudgets {
           isUnlimited: (granted?.grantedTokens?.settings?.burstLimit ?? 0n) < 0n,
         }, one.report);
       }
-      // PD leaves out what it does not know any more.
+      // PD omits groups that no longer exist, so reload the settings.
       if (asked.size > 0) this.#checkedAt = 0;
     } catch (cause) {
       if (link.scope.isClosed) return;
@@ -244,7 +242,7 @@ export class ResourceBudgets {
     }
   }
 
-  /** Reads the settings again, now and then. */
+  /** Reloads the group settings periodically. */
   async #check(): Promise<void> {
     const { link } = this.#options;
     if (link.environment.clock.now() - this.#checkedAt < CHECK_MS || link.scope.isClosed) return;
@@ -254,13 +252,13 @@ export class ResourceBudgets {
         const group = await this.#groupOf(name);
         if (group !== undefined) budget.group = group;
         else {
-          // Requests that have begun go on; the next one is told.
+          // Admit the waiting requests; the next request fails its lookup.
           this.#budgets.delete(name);
           budget.release();
         }
       }
     } catch {
-      // Asked again with the next look; until then it is as it was.
+      // Keep the old settings and retry on the next tick.
     }
   }
 }
@@ -268,6 +266,6 @@ export class ResourceBudgets {
 /** `alter user` and the like (`shouldBypass()` in client-go's `internal/resourcecontrol`). */
 const EXEMPT_SOURCE = "internal_others";
 const TICK_MS = 1_000;
-/** A group that is low is not asked for more often. */
+/** The minimum interval between token requests. */
 const LEAST_ASK_MS = 100;
 const CHECK_MS = 30_000;

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// Request units of version 2: stores count what a request did, and clients weigh that (`config/ruv2.go` of client-go).
-// PD keeps them beside those of version 1, by which requests are held back.
 
 import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
 import type { Version2Weights } from "../../config/client_options.ts";
 
-/** What a request cost, by what its store counted; 0 when that tells nothing. */
+/**
+ * Returns a request's cost in version 2 RUs, weighted from the store's counters (`config/ruv2.go` of
+ * client-go); 0 without counters. PD records them, but throttling uses version 1.
+ */
 export function version2Of(
   { ruV2: counted }: Pick<ExecDetailsV2, "ruV2">,
   weights: Version2Weights,

@@ -13,7 +13,7 @@ export interface PdClusterInfo {
   readonly tsoUrls: readonly string[];
 }
 
-/** Asks how PD's services are deployed. PD-014: a PD that cannot tell does everything itself. */
+/** Calls `GetClusterInfo`. A PD that lacks the RPC has no microservices. */
 export async function askClusterInfo(link: PdLink, call: PdCall): Promise<PdClusterInfo> {
   try {
     const reply = await link.call(compact.PD_GetClusterInfo, {}, call);

@@ -7,20 +7,20 @@ import { TikvError } from "../../errors.ts";
 import { serverAddress } from "../connection/address.ts";
 import type { PdLink } from "../connection/link.ts";
 
-/** The servers that hand out the timestamps of some keyspaces. One does at a time: their primary. */
+/** A keyspace group of the TSO microservice. Only its primary allocates timestamps. */
 export interface TsoGroup {
   readonly id: number;
-  /** Undefined when the server that was asked is none of the group, which cannot tell. */
+  /** Undefined if the queried server is not a member of the group. */
   readonly primary: string | undefined;
   readonly members: readonly string[];
-  /** Larger with each change of the groups; 0 from servers before 8.5. */
+  /** Increases with each change to the groups; 0 before PD 8.5. */
   readonly revision: bigint;
 }
 
-/** One whose primary is known. */
+/** A group with a known primary. */
 export type ServedGroup = TsoGroup & { readonly primary: string };
 
-/** Asks servers of the timestamp service who serves a keyspace. */
+/** Finds a keyspace's group with `FindGroupByKeyspaceID`. */
 export class TsoGroupFinder {
   readonly #link: PdLink;
   readonly #keyspaceId: number;
@@ -32,8 +32,8 @@ export class TsoGroupFinder {
   }
 
   /**
-   * Asks all of the servers at once. One that still names `suspect`, the primary that did not serve, counts only
-   * when no other comes. Rejects when none names a primary.
+   * Queries all servers in parallel. A response that still names `suspect`, the primary that just failed, is
+   * used only as a last resort. Rejects if no server reports a primary.
    */
   async find(
     addresses: readonly string[],

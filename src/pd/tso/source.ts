@@ -9,15 +9,15 @@ import type { PdLink, PdRoute } from "../connection/link.ts";
 import type { ServiceMode } from "../microservices/service_mode.ts";
 import { type ServedGroup, TsoGroupFinder } from "../services/tso_group.ts";
 
-/** Whom requests for timestamps go to. */
+/** The target of a TSO stream. */
 export interface TsoRoute extends PdRoute {
-  /** What servers of the timestamp service want to know; PD itself does not. */
+  /** Request header fields for the TSO microservice; absent for PD. */
   readonly service?: { readonly keyspaceId: number; readonly groupId: number } | undefined;
 }
 
 /**
- * Who hands out the timestamps of a keyspace: PD, or the primary of a group of servers that do nothing else. Each
- * can take the place of the other while the client runs.
+ * Routes a keyspace's TSO requests to PD or to the primary of its keyspace group, and follows switches
+ * between the two modes at runtime.
  */
 export class TsoSource {
   readonly #link: PdLink;
@@ -26,9 +26,11 @@ export class TsoSource {
   readonly #finder: TsoGroupFinder;
   #group: ServedGroup | undefined;
   #isLooking = false;
-  /** The primary that did not serve the last time, although it was one. */
+  /** The primary whose last request failed. */
   #suspect: string | undefined;
-  /** Until when PD passes requests on, because no server of the service can be reached from here. */
+  /**
+   * Until this time requests are proxied by PD, because the TSO microservice is unreachable from this client.
+   */
   #throughPdUntil = -Infinity;
 
   constructor(link: PdLink, mode: ServiceMode, keyspaceId: number) {
@@ -39,8 +41,8 @@ export class TsoSource {
   }
 
   /**
-   * Whether it is known whom to ask. PD passes on requests as if they were for the first group, so a client that has
-   * rested asks whether PD still does it itself before it takes a timestamp for another one.
+   * Whether the route is known. PD proxies all requests to the default group, so for any other keyspace the
+   * service mode must be recent before PD is used.
    */
   get isKnown(): boolean {
     if (this.#isCommon) return true;
@@ -48,14 +50,13 @@ export class TsoSource {
     return current?.isSeparate === true ? this.#group !== undefined : ageMs < 2 * KEYSPACE_LOOK_MS;
   }
 
-  /** Looks now and then whether what is known still holds, which nobody waits for. */
+  /** Refreshes the service mode and the group in the background, if they are stale. */
   keepFresh(): void {
     this.#mode.keepFresh(this.#isCommon ? LOOK_MS : KEYSPACE_LOOK_MS);
     const isThroughPd = this.#link.environment.clock.now() < this.#throughPdUntil;
     if (this.#mode.current?.isSeparate === true && this.#group === undefined && !isThroughPd) this.#look();
   }
 
-  /** Whom to ask now. */
   route(): TsoRoute {
     const group = this.#usableGroup();
     if (group === undefined) return this.#link.timestampRoute();
@@ -64,7 +65,7 @@ export class TsoSource {
     return { address: primary, leader: primary, isFollower: false, service };
   }
 
-  /** Tells whether others than the one of this route are to be asked by now. */
+  /** Whether new requests should take a different route. */
   isOutdated({ service, address, isFollower, isRandom = false }: TsoRoute): boolean {
     const group = this.#usableGroup();
     if (group !== undefined) return service?.groupId !== group.id || address !== group.primary;
@@ -72,26 +73,25 @@ export class TsoSource {
     return service !== undefined || (!isForwarding && (timestampsThroughFollowers ? !isRandom : isFollower));
   }
 
-  /** Notes an answer of the service, which tells the group that the keyspace is in by now. */
+  /** Records a response from the microservice, which names the keyspace's current group. */
   noteAnswer(groupId: number): void {
     this.#suspect = undefined;
     if (this.#group !== undefined && groupId !== this.#group.id) this.#look();
   }
 
-  /** Notes that an attempt on this route failed. */
   noteFailure(route: TsoRoute, error: unknown): void {
     if (route.service === undefined) this.#link.noteFailure(route, error);
-    // The next connection goes to whoever has the name then.
+    // Reconnect, so that the address is resolved again.
     else if (isPdText(error, "wrong-server")) this.#link.options.transport.closeAddress(route.address);
-    // To find that out a second time takes too long.
+    // A second timeout would take too long, so count this one as the first failure.
     else if (TikvError.is(error) && error.kind === "timeout") this.#suspect = route.address;
   }
 
-  /** Finds out who is to be asked after a failure, and tells whether that is someone else. */
+  /** Refreshes the route after a failure, and returns whether it changed. */
   async refresh(deadline: Deadline, failed: TsoRoute | undefined): Promise<boolean> {
     if (failed?.service !== undefined) return await this.#findAnother(deadline, failed.address);
     if (failed !== undefined) await this.#link.members.refresh(deadline, failed.leader);
-    // Whoever passes on what PD does not do itself finds the new primary without help.
+    // For the default group, PD finds the new primary when it proxies the request.
     if (!this.#isCommon) {
       const { isSeparate } = await this.#mode.refresh(deadline);
       if (isSeparate) await this.#find(deadline);
@@ -99,18 +99,18 @@ export class TsoSource {
     return failed === undefined || this.#link.members.current.leader.address !== failed.leader;
   }
 
-  /** The servers to ask; undefined: PD. */
+  /** The group to send to; undefined means PD. */
   #usableGroup(): ServedGroup | undefined {
     return this.#mode.current?.isSeparate === true ? this.#group : undefined;
   }
 
   async #findAnother(deadline: Deadline, suspect: string): Promise<boolean> {
-    // PD may do it itself again. What it says also has the servers that came since.
+    // PD may have left microservice mode. Its response also lists any new TSO servers.
     const mode = this.#mode.refresh(deadline);
     const find = this.#find(deadline, suspect).then(({ primary }) =>
       primary !== suspect || this.#isOutOfReach(primary)
     );
-    // Of no interest once PD has said that there are no such servers.
+    // Irrelevant if PD has left microservice mode.
     find.catch(() => {});
     try {
       return await Promise.race([find, mode.then(({ isSeparate }) => isSeparate ? find : true, () => find)]);
@@ -120,14 +120,16 @@ export class TsoSource {
     }
   }
 
-  /** A primary that fails twice in a row, and is one still, may be out of reach for this client alone. */
+  /** A server that fails twice in a row but remains primary may be unreachable only from this client. */
   #isOutOfReach(primary: string): boolean {
     if (this.#suspect === primary) return this.#goThroughPd();
     this.#suspect = primary;
     return false;
   }
 
-  /** Lets PD pass requests on for a while, if it can for this keyspace. Then the group is looked for anew. */
+  /**
+   * Routes through PD for `THROUGH_PD_MS`, if PD can proxy this keyspace. The group is then discovered again.
+   */
   #goThroughPd(): boolean {
     if (!this.#isCommon) return false;
     this.#throughPdUntil = this.#link.environment.clock.now() + THROUGH_PD_MS;
@@ -138,13 +140,13 @@ export class TsoSource {
   async #find(deadline: Deadline, suspect?: string): Promise<ServedGroup> {
     const servers = [...this.#group?.members ?? [], ...this.#mode.current?.tsoAddresses ?? []];
     const group = await this.#finder.find([...new Set(servers)], { deadline, suspect });
-    // Others name a primary also when it is out of reach from here.
+    // Other servers report the primary even if this client cannot reach it, so query it directly.
     const isInDoubt = suspect === undefined && group.primary === this.#suspect;
     if (isInDoubt) await this.#finder.find([group.primary], { deadline, suspect });
     return this.#group = group;
   }
 
-  /** Looks for the group in the background. */
+  /** Discovers the group in the background. */
   #look(): void {
     const { scope, environment: { clock }, options } = this.#link;
     if (this.#isLooking || scope.isClosed) return;
@@ -156,16 +158,16 @@ export class TsoSource {
   }
 
   /**
-   * Keyspaces that nobody has given to another group are in the first one, which is also the one whose timestamps PD
-   * passes on (`forwardTSORequest` in `server/forward.go` at a186e0cc).
+   * Whether the keyspace is in the default group, the only one that PD proxies (`forwardTSORequest` in
+   * `server/forward.go` at a186e0cc).
    */
   get #isCommon(): boolean {
     return this.#keyspaceId === NULL_KEYSPACE_ID || this.#keyspaceId === DEFAULT_KEYSPACE_ID;
   }
 }
 
-/** As PD's own client asks for its members. */
+/** The member refresh interval of PD's Go client. */
 const LOOK_MS = 60_000;
-/** As PD's own client asks for this (`serviceModeUpdateInterval` in `servicediscovery/service_discovery.go`). */
+/** As in PD's Go client (`serviceModeUpdateInterval` in `servicediscovery/service_discovery.go`). */
 const KEYSPACE_LOOK_MS = 3_000;
 const THROUGH_PD_MS = 10_000;

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The stream that timestamps come over: framed by hand on our own transport, or through the
-// Connect transport that the caller gave for PD.
+// The TSO stream, over the client's transport with handwritten codecs, or over the user's `controlTransport`.
 
 import type {
   DescMessage,
@@ -21,23 +20,22 @@ import type { PdLink } from "../connection/link.ts";
 import type { TsoRoute } from "./source.ts";
 import { decodeTsoResponse, encodeServiceTsoRequest, encodeTsoRequest, type TsoReply } from "../tso_codec.ts";
 
-/** What the opener of a stream gets to hear; after `onClose`, or its own `cancel`, nothing more. */
+/** Stream callbacks. None is called after `onClose` or `cancel()`. */
 export interface TsoHandlers {
   onReply(reply: TsoReply): void;
-  /** The stream ended, also when PD ended it properly. */
+  /** Called when the stream ends, even with an OK status. */
   onClose(error: unknown): void;
 }
 
-/** An open stream for timestamps. */
 export interface TsoStream {
-  /** Asks for `count` timestamps; answers come in the order of the requests. */
+  /** Requests `count` timestamps. Responses arrive in request order. */
   request(count: number): void;
-  /** Half-closes it, when there is nothing to wait for: it ends by itself, and `cancel` does nothing more. */
+  /** Half-closes a stream with no pending requests. A later `cancel()` does nothing. */
   end(): void;
   cancel(cause: unknown): void;
 }
 
-/** Opens a stream to a member. It has no deadline of its own: those who wait have. */
+/** Opens a TSO stream. It has no deadline; each waiter has one. */
 export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
   let isOver = false;
   let isEnded = false;
@@ -89,7 +87,7 @@ function openFramed(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoSt
       handlers.onClose(status.code === GRPC.OK ? endedError(address) : errorOfStatus(status, path, address)),
   }, { deadline: Deadline.never(link.environment.clock), metadata });
   return {
-    // A few small messages are in flight at most, so there is nothing to hold back.
+    // Only a few small messages are in flight, so no flow control is needed.
     request: (count) => {
       const { header } = link;
       wire.send(
@@ -129,7 +127,7 @@ function openConnect(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoS
   });
 }
 
-/** How one of the two kinds of server is spoken to. */
+/** The method and message conversions for PD or the TSO microservice. */
 interface Speech<I extends DescMessage, O extends DescMessage> extends TsoHandlers {
   readonly method: DescMethodBiDiStreaming<I, O>;
   readonly request: (count: number) => MessageInitShape<I>;

@@ -23,9 +23,9 @@ interface Waiter extends InLine {
   readonly startedAt: number;
   stop: () => void;
   isDone: boolean;
-  /** Its request is under way. */
+  /** Whether its batch is in flight. */
   isAsked: boolean;
-  /** Why it still waits. */
+  /** The latest failure, reported as the cause of a timeout. */
   lastError: unknown;
 }
 
@@ -41,13 +41,7 @@ interface OpenStream {
   hasAnswered: boolean;
 }
 
-/**
- * Timestamps of the cluster. Callers that wait at the same time share one request; one request is
- * under way at a time unless more are allowed, so that under load the batches grow by themselves. When the stream breaks,
- * those who wait are asked for anew, within the deadline of each: an answer is used once or never.
- *
- * No timestamp is handed out that is not larger than all before it.
- */
+/** Allocates strictly increasing timestamps, batching concurrent callers into one request. */
 export class Tso {
   readonly #link: PdLink;
   readonly #source: TsoSource;
@@ -55,17 +49,19 @@ export class Tso {
   readonly #times: TimestampTimes;
   readonly #deadlines: SharedDeadlines;
   readonly #waiting = new WaitingLine<Waiter>();
-  /** Those under way, in the order in which they are answered. */
+  /** In-flight batches, in response order. */
   #batches: Batch[] = [];
   #stream: OpenStream | undefined;
   #flush: Timer | "microtask" | undefined;
   #isRecovering = false;
-  /** Failures in a row. */
+  /** Consecutive failures. */
   #failures = 0;
-  /** Answers in a row that went backwards. */
+  /** Consecutive responses whose timestamps went backwards. */
   #backwards = 0;
   #last = 0n;
-  /** Who answered last, and whether a timestamp service of its own did: another one may be behind for a moment. */
+  /**
+   * The allocator of the last response: PD or a keyspace group. After a switch, the new one may lag briefly.
+   */
   #lastSource = "";
   #isClosed = false;
 
@@ -78,12 +74,12 @@ export class Tso {
     link.options.idleness?.onIdle(() => this.#suspend());
   }
 
-  /** The largest timestamp that was handed out; 0 before the first. */
+  /** The largest timestamp returned so far; 0 before the first. */
   get last(): bigint {
     return this.#last;
   }
 
-  /** One timestamp, larger than every one before. */
+  /** Returns a timestamp larger than all earlier ones. */
   timestamp(deadline: Deadline, operation?: Operation): Promise<Timestamp> {
     const { tracing } = this.#link.options;
     if (tracing === undefined) return this.#wait(deadline, operation);
@@ -124,7 +120,7 @@ export class Tso {
     });
   }
 
-  /** Ends every wait with a `closed` error. Idempotent. */
+  /** Rejects all waiters with `closed`. Idempotent. */
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -152,10 +148,11 @@ export class Tso {
   }
 
   #schedule(): void {
-    // A stream that is to be left gets its answers first.
+    // Drain an outdated stream before switching routes.
     const isLeaving = this.#stream !== undefined && this.#source.isOutdated(this.#stream.route);
     const { tsoBatchWaitMs, timestampsThroughFollowers, parallelTimestampRequests } = this.#link.options;
-    // Both options aim at fewer requests (`checkTSORPCConcurrency` of PD's own client).
+    // Batch waiting and follower proxying both aim at fewer requests (`checkTSORPCConcurrency` of PD's Go
+    // client).
     const isSerial = isLeaving || tsoBatchWaitMs > 0 || timestampsThroughFollowers;
     if (this.#batches.length >= (isSerial ? 1 : parallelTimestampRequests) || this.#flush !== undefined) {
       return;
@@ -192,9 +189,9 @@ export class Tso {
     this.#schedule();
   }
 
-  /** The stream that is open, unless others are to be asked by now. */
+  /** Returns the open stream, after dropping it if its route is outdated. */
   #straightStream(): OpenStream | undefined {
-    // Not while something is to come over it.
+    // Keep it while responses are pending.
     if (
       this.#stream !== undefined && this.#batches.length === 0 && this.#source.isOutdated(this.#stream.route)
     ) {
@@ -237,8 +234,7 @@ export class Tso {
     const step = 1n << BigInt(reply.suffixBits);
     const first = reply.logical - BigInt(count - 1) * step;
     if (reply.count !== count || first < 0n || reply.logical > MAX_LOGICAL || reply.physicalMs <= 0n) {
-      // PD-032: which of the callers a wrong answer belongs to cannot be told, and so neither can
-      // what the next answer on this stream belongs to.
+      // Responses are matched by order, so after an invalid one the stream cannot be trusted.
       const seen = `it returned ${reply.count} of ${count} timestamps with logical counter ${reply.logical}`;
       return this.#refuseBatch(batch, protocolError(stream, seen));
     }
@@ -264,9 +260,9 @@ export class Tso {
   }
 
   /**
-   * PD-039: a timestamp from before one that was handed out would break every reader's snapshot.
-   * It is refused, and asked for again: the member may have lost its lead. client-go ends the
-   * process instead. PD-043: who has only just taken over from another service catches up with it.
+   * Handles a timestamp that is not above the last one, which would break snapshot isolation. The member may
+   * have lost its leadership, so the batch is retried; client-go panics instead. After a switch of allocator
+   * the retries are unlimited, since the new one catches up.
    */
   #goneBackwards(batch: Batch, stream: OpenStream, error: TikvError): void {
     this.#link.observe({ type: "warning", message: error.message, cause: error });
@@ -280,7 +276,7 @@ export class Tso {
   #refuseBatch(batch: Batch, error: TikvError): void {
     batch.timer.cancel();
     this.#batches.shift();
-    // Those behind it are asked for anew: what is still to come on this stream cannot be told apart.
+    // Requeue the later batches, whose responses can no longer be matched.
     this.#takeBack();
     this.#dropStream(error);
     for (const waiter of batch.waiters) {
@@ -289,11 +285,11 @@ export class Tso {
     this.#schedule();
   }
 
-  /** The stream is of no use any more. Whoever waits on it waits for the next one, or gives up. */
+  /** Drops a failed stream. Its waiters are requeued, or rejected if the error is permanent. */
   #broken(error: unknown, route: TsoRoute | undefined = this.#stream?.route, isRepeatable = false): void {
     this.#takeBack();
     this.#dropStream(error);
-    // PD reports whatever keeps it from making a timestamp without a code, a lost lead above all.
+    // PD reports allocation failures, above all a lost leadership, without a specific code, so retry those.
     if (!isRepeatable && actionOf(error) === "fail" && !isUncoded(error)) {
       return this.#rejectAll(() =>
         TikvError.is(error) ? new TikvError(error.kind, error.message, { cause: error }) : error
@@ -303,7 +299,9 @@ export class Tso {
     if (this.#waiting.size > 0 && !this.#isRecovering) this.#recover(route);
   }
 
-  /** Finds out who is to be asked, waits unless that is news, and goes on. */
+  /**
+   * Refreshes the route and resumes sending. Backs off unless this is the first failure or the route changed.
+   */
   #recover(failed: TsoRoute | undefined): void {
     this.#isRecovering = true;
     const { environment, scope, observe } = this.#link;
@@ -319,14 +317,14 @@ export class Tso {
       }
       const state = { attempts: attempt - 1, lastMs: 0, random: environment.random };
       const waitMs = isNews && attempt <= MAX_QUICK_RETRIES ? 0 : nextWaitMs(RETRY, state);
-      // The first look is no retry.
+      // The initial discovery is not a retry.
       if (failed !== undefined || waitMs > 0) {
         observe({ type: "retry", operation: "pd.timestamp", reason: "tso", attempt, waitMs });
       }
       if (waitMs > 0) await deadline.sleep(waitMs, WHAT);
     };
     scope.run(Deadline.never(environment.clock), WHAT, refresh).catch(() => {
-      // Only closing ends it, which rejects everybody by itself.
+      // Fails only on close, which rejects the waiters.
     }).then(() => {
       this.#isRecovering = false;
       this.#schedule();
@@ -336,13 +334,13 @@ export class Tso {
   #follow(leader: string): void {
     const stream = this.#stream;
     if (stream === undefined || stream.route.service !== undefined || stream.route.leader === leader) return;
-    // What is under way at a member that does not lead any more is asked for again at the new one.
+    // Resend the in-flight batches to the new leader.
     this.#takeBack();
     this.#dropStream(new TikvError("connection", `the PD leader is now ${leader}`));
     this.#schedule();
   }
 
-  /** Puts those whose request is under way before those who came later. */
+  /** Moves the waiters of all in-flight batches to the front of the queue. */
   #takeBack(): void {
     if (this.#batches.length === 0) return;
     const waiters = this.#batches.flatMap((batch) => batch.waiters);
@@ -363,7 +361,7 @@ export class Tso {
   }
 }
 
-/** Marks a waiter as served; false when it was, or its caller has left. */
+/** Marks a waiter as done. Returns false if it already was, for example after a timeout. */
 function settle(waiter: Waiter): boolean {
   if (waiter.isDone) return false;
   waiter.isDone = true;
@@ -371,7 +369,7 @@ function settle(waiter: Waiter): boolean {
   return true;
 }
 
-/** Names whose clock the timestamps of a stream follow. */
+/** Identifies the allocator behind a stream. */
 function nameOf({ route: { service } }: OpenStream): string {
   return service === undefined ? "pd" : `group ${service.groupId}`;
 }
@@ -385,7 +383,7 @@ function closedError(): TikvError {
 }
 
 const WHAT = "get a timestamp";
-/** As PD's own client (`clients/tso/dispatcher.go` at a186e0cc). */
+/** As in PD's Go client (`clients/tso/dispatcher.go` at a186e0cc). */
 const MAX_BATCH = 10_000;
 /** 18 bits. */
 const MAX_LOGICAL = 0x3ffffn;
@@ -393,7 +391,7 @@ const MAX_BACKWARDS = 3;
 const MAX_QUICK_RETRIES = 3;
 const REFRESH_MS = 1_000;
 /**
- * PD-036 waits 100 ms each time; it grows here, so that an outage is not met with a storm, but not far: callers
- * with little time join at any moment.
+ * PD's Go client retries every 100 ms. This backoff grows to avoid a retry storm, but stays short, because
+ * callers with short deadlines can join at any time.
  */
 const RETRY: BackoffKind = { baseMs: 100, capMs: 500, jitter: "equal", exhausted: "connection" };
