@@ -5,7 +5,6 @@ import { formatBigJson, parseBigJson } from "../../bytes/big_json.ts";
 import type { Reader } from "../../bytes/reader.ts";
 import type { Writer } from "../../bytes/writer.ts";
 
-/** Encodes and decodes one type. */
 export interface Codec<T> {
   readonly write: (writer: Writer, value: T) => void;
   readonly read: (reader: Reader) => T;
@@ -31,7 +30,7 @@ export const BYTES: Codec<Uint8Array> = {
   read: (reader) => reader.ownBytes(),
 };
 
-/** Like `BYTES`, but returns a view, which loads faster but keeps its part of the file in memory. */
+/** Like `BYTES`, but returns a view, which loads faster but retains its file chunk. */
 export const VALUE: Codec<Uint8Array> = { ...BYTES, read: (reader) => reader.bytes() };
 
 /** The key of a table that has one row. */

@@ -17,14 +17,17 @@ export const IDENTITY: Codec<Identity> = struct<Identity>({
   replicas: UINT,
 });
 
-/** The plan for a new directory. */
+/** Resolves the options for a new directory. */
 export function newPlan(options: PlaygroundOptions): PlaygroundPlan {
   // Not the playground's RNG: directories that share a seed must not share an ID.
   const clusterId = options.clusterId ?? (7n << 60n) + BigInt(Math.floor(systemRandom.next() * 2 ** 53));
   return planOf({ ...options, clusterId });
 }
 
-/** The plan for an existing directory. Omitted options take the stored value; others must equal it. */
+/**
+ * Resolves the options for an existing directory. Omitted options take the stored value; others must equal
+ * it.
+ */
 export function resumedPlan(options: PlaygroundOptions, stored: Identity): PlaygroundPlan {
   const asked = { ...options, apiVersion: checkApiVersion(options.apiVersion) };
   for (const [name, label] of Object.entries(LABELS) as [keyof Identity, string][]) {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Changes are applied in memory and collected, and are appended to the log as one atomic record before any
-// server sends its next message. A client therefore never observes state that a crash could lose.
+// Changes are applied in memory and buffered, then appended to the write-ahead log as one atomic record
+// before any server sends its next message. A client therefore never observes state that a crash could lose.
 
 import { Reader } from "../../bytes/reader.ts";
 import { Writer } from "../../bytes/writer.ts";
@@ -16,12 +16,12 @@ import type { Log, Table } from "./table.ts";
 
 type Phase =
   | { readonly kind: "starting" | "open" | "closed" }
-  /** Memory is ahead of the log, so nothing may be served any more. */
+  /** Memory is ahead of the log, so no further request may be served. */
   | { readonly kind: "failed"; readonly error: Error };
 
-/** Keeps a cluster in a data directory. */
+/** Persists a cluster in a data directory. */
 export class Persistence {
-  /** The options, completed by those stored in the directory. */
+  /** The options, merged with the ones stored in the directory. */
   readonly plan: PlaygroundPlan;
   readonly #directory: DataDirectory;
   /** The records after the identity. */
@@ -78,7 +78,10 @@ export class Persistence {
     return isNew ? undefined : stored.stores;
   }
 
-  /** Starts serving. Until now no file was modified, so a start that fails earlier leaves no trace. */
+  /**
+   * Starts serving. No file is modified before this call, so an earlier startup failure leaves the directory
+   * unchanged.
+   */
   start(): void {
     this.#attempt(() => {
       this.#directory.claim();
@@ -97,7 +100,7 @@ export class Persistence {
     if (this.#phase.kind === "failed") throw this.#phase.error;
   }
 
-  /** Makes a service log all changes before each message that it sends. */
+  /** Wraps a service so that pending changes are logged before each message it sends. */
   guard(service: Service): Service {
     return (call) => {
       // Clients do not retry this code on PD, so the caller sees the cause instead of a timeout.
@@ -185,7 +188,7 @@ export class Persistence {
     if (writer.length > 0) yield writer.finish();
   }
 
-  /** Runs a step of writing the log. The first one that throws fails the playground permanently. */
+  /** Runs one write to the log. The first failure disables the playground permanently. */
   #attempt(step: () => void): void {
     const { kind } = this.#phase;
     if (kind === "failed" || kind === "closed") return;
@@ -207,7 +210,7 @@ function directoryError(action: "open" | "write to", dataDir: string | undefined
   return new Error(message, { cause });
 }
 
-/** The frequent calls, which cannot change the tables of PD. */
+/** The frequent RPCs, which cannot change PD's tables and so skip polling them. */
 const DATA_PATH = /^\/(tikvpb|cdcpb)\.|\/Tso$/;
 const PENDING_CHUNK_BYTES = 64 * 1024;
 const SNAPSHOT_RECORD_BYTES = 256 * 1024;

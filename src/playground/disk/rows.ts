@@ -26,7 +26,7 @@ export interface Counters {
   readonly oldestMetaRevision: bigint;
 }
 
-/** What a store keeps across a restart. */
+/** The persistent state of a store. */
 export type StoredStore = Pick<StoreState, "nodeState" | "labels">;
 
 /** Identifies a GC barrier. A global one has no keyspace. */

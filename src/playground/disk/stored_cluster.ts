@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Which state of a cluster is stored, and in which table. Faults, lag, statistics and whatever real servers
-// keep only in memory are not.
+// Maps the persistent state of a cluster to log tables. Faults, lag, statistics and state that real servers
+// keep only in memory are not persisted.
 
 import { EMPTY } from "../../bytes/concat.ts";
 import { prefixEnd } from "../../bytes/key_range.ts";
@@ -18,7 +18,6 @@ import * as rows from "./rows.ts";
 import type { Rows, Table } from "./table.ts";
 import { table } from "./table.ts";
 
-/** The tables of a cluster. */
 export class StoredCluster {
   /** The tables that any request can change. */
   readonly dataTables: readonly Table[];
@@ -27,7 +26,7 @@ export class StoredCluster {
   /** The stores that the log lists. The playground starts them. */
   readonly stores: Map<bigint, StoredStore> = new Map();
   readonly #cluster: Cluster;
-  /** Earlier releases kept the keys of the etcd API apart from PD's storage. */
+  /** Earlier releases stored the keys of the etcd API separately from PD's meta storage. */
   readonly #oldEtcd = new SortedMap<Uint8Array>();
   #restored: Counters | undefined;
   #physicalMs = 0n;
@@ -99,7 +98,7 @@ export class StoredCluster {
     meta.write(meta.range({ start, end: prefixEnd(start) }).map(({ key }) => ({ key })));
   }
 
-  /** Moves the etcd keys of an earlier release into PD's storage, unless that has the key. */
+  /** Moves the etcd keys of an earlier release into meta storage; existing keys win. */
   migrateEtcd(): void {
     const { meta } = this.#cluster;
     const entries = [...this.#oldEtcd.ascending(ALL_KEYS)];

@@ -6,10 +6,13 @@ import { ChangeDataEventSchema } from "../../../gen/cdcpb_pb.ts";
 import type { ReplyStream } from "../service/table.ts";
 import type { EventInit, Subscription } from "./subscription.ts";
 
-/** The stream of one client. What its first request says decides what it gets. */
+/**
+ * One EventFeed stream (`Conn` in TiKV's `components/cdc/src/service.rs`). The TiCDC version in its first
+ * request selects its features.
+ */
 export class FeedConnection {
   readonly #stream: ReplyStream<ChangeDataEvent>;
-  /** Whether a region may be subscribed to under several requests. */
+  /** Whether a region may be subscribed under several request IDs (`stream-multiplexing`). */
   readonly isMultiplexed: boolean;
   #subscriptions = new Map<string, Subscription>();
   #version: Version | undefined;
@@ -19,17 +22,20 @@ export class FeedConnection {
     this.isMultiplexed = isMultiplexed;
   }
 
-  /** Takes the version of the client from its first request; a bad one is the oldest. */
+  /** Records the TiCDC version of the first request; an invalid one counts as 0.0.0. */
   see(version: string): void {
     this.#version ??= parseVersion(version);
   }
 
-  /** Whether the cluster of each request has to be the right one. */
+  /** Whether the cluster ID of each request is validated. */
   get checksCluster(): boolean {
     return isAtLeast(this.#version, [5, 3, 0]);
   }
 
-  /** Whether it understands one timestamp for several regions. A multiplexed one has no other way to be told. */
+  /**
+   * Whether the client accepts batched `ResolvedTs` messages. A multiplexed stream gets resolved timestamps
+   * in no other form.
+   */
   get takesBatches(): boolean {
     return isAtLeast(this.#version, [4, 0, 8]);
   }
@@ -38,7 +44,7 @@ export class FeedConnection {
     return [...this.#subscriptions.values()];
   }
 
-  /** Takes a subscription, or returns false if there is one for this region and request. */
+  /** Adds a downstream; returns false if one exists for this region and request ID. */
   add(subscription: Subscription): boolean {
     const { requestId, regionId } = subscription.options;
     const id = `${requestId}/${regionId}`;
@@ -59,7 +65,7 @@ export class FeedConnection {
     }
   }
 
-  /** Tells how far some regions are complete: the slowest of them. */
+  /** Sends one resolved timestamp for a group of regions: their minimum. */
   resolve(requestId: bigint, regions: readonly Subscription[], ts: bigint): void {
     const ids = regions.map(({ options }) => options.regionId);
     if (this.takesBatches) {

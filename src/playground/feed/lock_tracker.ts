@@ -5,9 +5,9 @@ import type { Change, Tables } from "../mvcc/tables.ts";
 import { SortedMap, type SortedRange } from "../sorted_map.ts";
 
 /**
- * The locks of a region as its change feeds see them (`LockTracker` in `components/cdc/src/delegate.rs`). It is
- * built for the first subscription and lives until the last one ends. Only a commit or rollback record removes
- * an entry, so a lock that is deleted without one stays here and blocks the resolved timestamp.
+ * Tracks the locks of a region for its resolved timestamp (`LockTracker` in
+ * `components/cdc/src/delegate.rs`). It lives from the first downstream to the last. Only a commit or
+ * rollback record removes an entry, so a lock that is deleted without one blocks the resolved timestamp.
  */
 export class LockTracker {
   readonly #startTs = new SortedMap<bigint>();

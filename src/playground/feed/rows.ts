@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What feeds tell of data (`components/cdc/src/delegate.rs` and `initializer.rs` of TiKV).
+// Converts writes to CDC event rows (`components/cdc/src/delegate.rs` and `initializer.rs` of TiKV).
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Event_RowSchema } from "../../../gen/cdcpb_pb.ts";
@@ -16,30 +16,32 @@ import { latestPut, valueOf } from "../mvcc/versions.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import type { RawChange } from "../state/raw_log.ts";
 
-/** A row of the protocol. */
 export type RowInit = MessageInitShape<typeof Event_RowSchema>;
 
-/** A row with the key by which the tables know it; empty for one that says nothing. */
+/** An event row with its encoded key, which is empty for a row without a change. */
 export interface FeedRow {
   readonly key: Uint8Array;
   readonly row: RowInit;
 }
 
-/** Which rows a feed wants. */
+/** The filter of a downstream. */
 export interface RowFilter {
   readonly range: SortedRange;
-  /** Nothing of transactions that say that they come from a feed. */
+  /** `filter_loop`: drops the rows of transactions with a `txn_source`, such as TiCDC's own writes. */
   readonly filtersLoop: boolean;
 }
 
-/** Whether a feed is told of a row. Imports and reorganisations mark theirs above the lowest 8 bits. */
+/**
+ * Whether a row passes the filter. Imports and DDL reorganizations, marked above the low 8 bits of
+ * `txn_source`, never do.
+ */
 export function wants({ range, filtersLoop }: RowFilter, { key, row }: FeedRow): boolean {
   const source = row.txnSource ?? 0n;
   if (source >> 8n !== 0n || (filtersLoop && source !== 0n)) return false;
   return contains(range, key);
 }
 
-/** The rows for what a command has written. The tables have it already. */
+/** Builds the event rows for a command's writes, which must already be applied. */
 export function liveRows(
   tables: Tables,
   changes: readonly Change[],
@@ -73,7 +75,7 @@ export function liveRows(
   }
   const rows: FeedRow[] = [];
   for (const [key, { hasValue, oldValueTs, ...row }] of building) {
-    // A lock that was only written again does not carry its long value.
+    // Skip a rewritten lock, which does not carry its long value.
     const isIncomplete = row.type === Event_LogType.PREWRITE && row.opType === Event_Row_OpType.PUT &&
       !hasValue;
     if (isIncomplete) continue;
@@ -83,7 +85,7 @@ export function liveRows(
   return rows;
 }
 
-/** The rows of a scan: locks, and what was committed after a moment; by key, the newest first. */
+/** The incremental scan: locks, and versions committed after `checkpointTs`. Sorted by key, newest first. */
 export function scanRows(tables: Tables, range: SortedRange, checkpointTs: bigint): readonly FeedRow[] {
   const rows = new KeyMap<FeedRow[]>();
   for (const { key, value: lock } of tables.locks.ascending(range)) {
@@ -112,7 +114,7 @@ export function scanRows(tables: Tables, range: SortedRange, checkpointTs: bigin
   return [...rows].sort(([a], [b]) => compareBytes(a, b)).flatMap(([, ofKey]) => ofKey);
 }
 
-/** A change of raw data, which is whole by itself. */
+/** A raw write needs no prewrite, so it is a single COMMITTED row. */
 export function rawRow({ key, value, ts, expiresAt }: RawChange): FeedRow {
   const row: RowInit = {
     type: Event_LogType.COMMITTED,
@@ -126,7 +128,7 @@ export function rawRow({ key, value, ts, expiresAt }: RawChange): FeedRow {
   return { key, row };
 }
 
-/** How many bytes of a message a row is counted for. */
+/** The size of a row, for splitting events. */
 export function rowBytes({ key = EMPTY, value = EMPTY, oldValue = EMPTY }: RowInit): number {
   return key.length + value.length + oldValue.length;
 }
@@ -146,7 +148,7 @@ interface RowFields {
   txnSource?: bigint;
 }
 
-/** Everything that a command writes under one key becomes one row. */
+/** All writes of a command to one key are merged into one row. */
 function rowOf(building: KeyMap<Building>, key: Uint8Array): Building {
   let row = building.get(key);
   if (row === undefined) {
@@ -167,9 +169,9 @@ function prewriteRow(key: Uint8Array, lock: Lock): RowFields {
   };
 }
 
-/** Undefined for what changed nothing: the row then goes out without a key or type. */
+/** Returns undefined for a Lock record: the row is then sent without a key or type. */
 function writeRow(key: Uint8Array, commitTs: bigint, write: Write): RowFields | undefined {
-  // Written again only to show that the transaction of this start timestamp was rolled back.
+  // The record was rewritten to mark an overlapped rollback of the transaction that started at `commitTs`.
   if (write.gcFence !== undefined) return rollbackRow(key, commitTs);
   if (write.kind === "rollback") return rollbackRow(key, write.startTs);
   return write.kind === "lock" ? undefined : changeRow(key, commitTs, write);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The change feeds of one store (`components/cdc/src/endpoint.rs` and `service.rs` of TiKV).
+// The CDC service of one store (`components/cdc/src/endpoint.rs` and `service.rs` of TiKV).
 
 import { create } from "@bufbuild/protobuf";
 import type { ChangeDataEvent, ChangeDataRequest } from "../../../gen/cdcpb_pb.ts";
@@ -26,15 +26,14 @@ import { liveRows, rawRow, scanRows } from "./rows.ts";
 import type { FeedErrorInit } from "./subscription.ts";
 import { Subscription } from "./subscription.ts";
 
-/** Where feeds are served. */
 export interface FeedPlace {
   readonly cluster: Cluster;
   readonly storeId: bigint;
-  /** Loses the connections to the store. */
+  /** Drops the store's connections. */
   cut(): void;
 }
 
-/** Adds the service of the change feed. */
+/** Registers EventFeed and EventFeedV2. */
 export function addFeeds(table: ServiceTable, place: FeedPlace): void {
   const feeds = new StoreFeeds(place);
   const { eventFeed, eventFeedV2 } = ChangeData.method;
@@ -92,7 +91,7 @@ class StoreFeeds {
     };
   }
 
-  /** What a rule says about the stream as a whole. */
+  /** Applies the fault rules to the opening of a stream. */
   #faultOf(method: string): { readonly code: number; readonly message: string } | undefined {
     const { cluster, storeId, cut } = this.#place;
     const effect = cluster.faults.plan(() => ({
@@ -152,14 +151,14 @@ class StoreFeeds {
       this.#trackers.set(regionId, new LockTracker(cluster.mvcc.tables, region));
     }
     const range = clampToRegion(region, subscription.options.range);
-    // A scan of raw data goes over the whole region, whatever keys are asked for (`initializer.rs`).
+    // A raw incremental scan covers the whole region, regardless of the requested range (`initializer.rs`).
     const rows = isRaw
       ? cluster.rawLog.after(region, checkpointTs).map(rawRow)
       : scanRows(cluster.mvcc.tables, range, checkpointTs);
     this.#scan(subscription, rows);
   }
 
-  /** Sends what a scan has found at once, or in pieces that take their time. */
+  /** Sends the incremental scan immediately, or in pieces spread over `scanMs`. */
   #scan(subscription: Subscription, rows: readonly FeedRow[]): void {
     const { cluster } = this.#place;
     const { scanMs = 0 } = cluster.feedTrouble;
@@ -191,7 +190,10 @@ class StoreFeeds {
     subscription.end(error);
   }
 
-  /** Hears of writes and regions, and tells how far feeds are complete, as long as there is a client. */
+  /**
+   * While a connection is open, observes writes and region changes, and advances the resolved timestamp
+   * periodically.
+   */
   #watch(): void {
     if (this.#endWatching !== undefined) return;
     const { cluster } = this.#place;
@@ -222,7 +224,7 @@ class StoreFeeds {
     if (!isOnePc) this.#trackers.get(region.id)?.apply(changes);
     const found = this.#subscriptionsOf(region.id).filter(({ subscription }) => !subscription.options.isRaw);
     if (found.length === 0) return;
-    // Judged by the first byte in every version (`sink_put`), and then it does not decode.
+    // `sink_put` treats a key that starts with `r` as raw in every API version, and then fails to decode it.
     if (changes.some(({ key }) => key[0] === RAW_MODE)) {
       return this.#failRegion(region.id, notFound(region.id));
     }
@@ -239,7 +241,10 @@ class StoreFeeds {
     }
   }
 
-  /** In version 1, raw data is taken for that of transactions: its last bytes would be a timestamp. */
+  /**
+   * On API V1, CDC parses a raw write as transactional, and takes the last 8 bytes of its key for a
+   * timestamp.
+   */
   #onRawWrite(region: Region, changes: readonly RawChange[]): void {
     const found = this.#subscriptionsOf(region.id);
     if (found.length === 0) return;
@@ -286,8 +291,8 @@ class StoreFeeds {
   }
 
   /**
-   * Tells how far each region is complete: to the oldest lock that may still become data, or to a
-   * timestamp of now, below which nothing commits any more once the store has seen it.
+   * Advances each region's resolved timestamp to the start timestamp of its oldest put or delete lock, or to
+   * the current timestamp. Raising max_ts first guarantees that nothing commits below it later.
    */
   #resolve(): void {
     const { cluster, storeId } = this.#place;
@@ -316,7 +321,9 @@ class StoreFeeds {
     }
   }
 
-  /** The slowest regions first, in groups that get larger; each is told what holds for all of them. */
+  /**
+   * Sends resolved timestamps in groups of growing size, slowest regions first. Each group gets its minimum.
+   */
   #tellResolved(connection: FeedConnection, requestId: bigint, subscriptions: Subscription[]): void {
     subscriptions.sort((a, b) => (a.resolvedTs < b.resolvedTs ? -1 : 1));
     for (let from = 0, size = FIRST_GROUP; from < subscriptions.length; from += size, size *= GROUP_GROWTH) {
@@ -332,14 +339,17 @@ class StoreFeeds {
   }
 }
 
-/** The feed skips deletes, and takes the commit of an `r` key for raw data if its last byte is valid as flags. */
+/**
+ * CDC ignores CF deletes, and decodes the write record of an `r` key as raw data if its last byte is valid
+ * raw flags.
+ */
 function isUnseenRawKey(change: AppliedWrite["changes"][number]): boolean {
   if (change.key[0] !== RAW_MODE) return false;
   if (change.column === "lock") return change.lock === undefined;
   return change.column === "write" && (change.write?.shortValue?.at(-1) ?? Infinity) <= RAW_FLAGS;
 }
 
-/** The keys of a request; if a bound does not decode, as an empty one does not, the whole region. */
+/** The range of a request, or the whole region if a bound does not decode (an empty one does not). */
 function observedRange({ startKey, endKey }: ChangeDataRequest): SortedRange {
   try {
     for (const key of [startKey, endKey]) decodeBytes(key);
@@ -349,7 +359,9 @@ function observedRange({ startKey, endKey }: ChangeDataRequest): SortedRange {
   }
 }
 
-/** There are few errors in a feed: everything else is a region that was not found (`into_error_event`). */
+/**
+ * CDC reports only NotLeader and EpochNotMatch; any other error becomes RegionNotFound (`into_error_event`).
+ */
 function feedErrorOf({ error }: RegionRefusal, regionId: bigint): FeedErrorInit {
   if (error.notLeader !== undefined) return { notLeader: error.notLeader };
   if (error.epochNotMatch !== undefined) return { epochNotMatch: error.epochNotMatch };

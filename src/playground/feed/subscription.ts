@@ -6,28 +6,27 @@ import { Event_LogType } from "../../../gen/cdcpb_pb.ts";
 import type { FeedRow, RowFilter, RowInit } from "./rows.ts";
 import { rowBytes, wants } from "./rows.ts";
 
-/** An event of the protocol. */
 export type EventInit = MessageInitShape<typeof EventSchema>;
-/** Why a region's feed ended. */
 export type FeedErrorInit = MessageInitShape<typeof ErrorSchema>;
 
-/** What a {@linkcode Subscription} is for. */
 export interface SubscriptionOptions extends RowFilter {
   readonly requestId: bigint;
   readonly regionId: bigint;
-  /** It is about raw data, and not about that of transactions. */
+  /** Subscribes to raw data instead of transactional data. */
   readonly isRaw: boolean;
   readonly send: (events: readonly EventInit[]) => void;
 }
 
-/** One region that a connection is told about, under one request. */
+/**
+ * The subscription of one request ID to one region (`Downstream` in TiKV's `components/cdc/src/delegate.rs`).
+ */
 export class Subscription {
   readonly options: SubscriptionOptions;
-  /** Its scan is over, so that resolved timestamps may come. */
+  /** The incremental scan has finished, so resolved timestamps may be sent. */
   isInitialized = false;
-  /** It says nothing any more, and nobody knows. */
+  /** Injected fault: sends nothing more, without an error. */
   isFrozen = false;
-  /** No timestamp that it was told of is behind an earlier one. */
+  /** Never decreases. */
   resolvedTs = 0n;
   #hasEnded = false;
 
@@ -35,26 +34,25 @@ export class Subscription {
     this.options = options;
   }
 
-  /** Whether it was ended. */
   get hasEnded(): boolean {
     return this.#hasEnded;
   }
 
-  /** Tells of changes that it wants to know. */
+  /** Sends the rows that pass the filter. */
   tell(rows: readonly FeedRow[], { isScan = false }: { readonly isScan?: boolean } = {}): void {
     if (this.#hasEnded || this.isFrozen) return;
     const wanted = isScan && this.options.isRaw ? rows : rows.filter((row) => wants(this.options, row));
     if (wanted.length > 0) this.options.send(this.#eventsOf(wanted.map(({ row }) => row)));
   }
 
-  /** Tells that the scan is over. */
+  /** Sends INITIALIZED, which ends the incremental scan. */
   initialize(): void {
     if (this.#hasEnded || this.isFrozen) return;
     this.isInitialized = true;
     this.options.send(this.#eventsOf([{ type: Event_LogType.INITIALIZED }]));
   }
 
-  /** Ends it; nothing comes after the error. */
+  /** Stops the downstream. The error, if any, is its last event. */
   end(error: FeedErrorInit | undefined): void {
     if (this.#hasEnded) return;
     this.#hasEnded = true;

@@ -18,7 +18,7 @@ export interface FeedFaults {
   readonly busy?: number | undefined;
 }
 
-/** Checks what was asked for, so that a test cannot pass for nothing. */
+/** Validates the options, so that a typo cannot make a test pass vacuously. */
 export function checkTrouble(trouble: FeedFaults): FeedFaults {
   checkNames("the trouble of feeds", trouble, NAMES);
   for (const [name, value = 0] of Object.entries(trouble)) {

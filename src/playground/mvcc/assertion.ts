@@ -9,16 +9,16 @@ import type { Version } from "./records.ts";
 import { MAX_TS } from "./records.ts";
 import { latestPut } from "./versions.ts";
 
-/** What the check of a key has found so far. */
+/** The result of the constraint check, which the assertion check reuses. */
 export interface AssertionInput {
-  /** The newest version, when it was looked for. */
+  /** The newest version, if `isLoaded`. */
   readonly newest: Version | undefined;
   readonly isLoaded: boolean;
-  /** Makes the check for conflicts that was skipped: a conflict explains more than a failed assertion. */
+  /** Runs the skipped constraint check, because a write conflict takes precedence over a failed assertion. */
   readonly checkNewer: () => void;
 }
 
-/** Throws when what the client believes about the key is wrong. */
+/** Throws AssertionFailed if the key contradicts the mutation's assertion (`check_assertion`). */
 export function checkAssertion(
   txn: MvccTxn,
   { startTs, assertionLevel }: PrewriteProperties,

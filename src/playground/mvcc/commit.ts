@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Committing (`actions/commit.rs`) and the commands that commit or roll back what others left
-// (`commands/resolve_lock*.rs`, `commands/rollback.rs`).
+// Commit, BatchRollback and ResolveLock (`actions/commit.rs`, `commands/rollback.rs`,
+// `commands/resolve_lock*.rs`).
 
 import type { SortedRange } from "../sorted_map.ts";
 import { isPrimary, mvccInfoOf, rawKey } from "./lock_info.ts";
@@ -10,10 +10,9 @@ import { isShared, lockOf, withoutSharedLock, writeOfLock } from "./records.ts";
 import { cleanup } from "./rollback.ts";
 import { commitRecordOf } from "./versions.ts";
 
-/** Which keys the client says it commits; only used for what is told about an error. */
+/** The `commit_role` of the request. It only selects whether an error carries MVCC debug info. */
 export type CommitRole = "primary" | "secondary" | undefined;
 
-/** Commits some keys of a transaction. */
 export function commitKeys(
   txn: MvccTxn,
   keys: readonly Uint8Array[],
@@ -24,19 +23,19 @@ export function commitKeys(
   for (const key of keys) commitKey(txn, key, commitTs, role);
 }
 
-/** Rolls some keys of a transaction back. */
 export function rollbackKeys(txn: MvccTxn, keys: readonly Uint8Array[]): void {
   for (const key of keys) cleanup(txn, key, 0n, false);
 }
 
-/** Commits (`commitTs` > 0) or rolls back the keys of one transaction. */
+/** ResolveLockLite: commits the keys, or rolls them back if `commitTs` is 0. */
 export function resolveKeys(txn: MvccTxn, keys: readonly Uint8Array[], commitTs: bigint): void {
   if (commitTs === 0n) return rollbackKeys(txn, keys);
   for (const key of keys) commitKey(txn, key, commitTs, undefined);
 }
 
 /**
- * Commits or rolls back every lock of some transactions in a range.
+ * ResolveLock: resolves every lock of the given transactions in a range. `txnStatus` maps start to commit
+ * timestamps, where 0 rolls back. Returns the transactions that had a key committed.
  *
  * @param ends commit timestamps by start timestamp; 0 rolls back
  * @returns the transactions of which it committed something
@@ -89,7 +88,9 @@ function commitKey(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: Commit
   txn.putSharedLocks(key, rest, commitTs);
 }
 
-/** A commit of a key without lock is right when the key is committed already. */
+/**
+ * Without the lock, a commit succeeds only if the key is already committed. Otherwise throws TxnLockNotFound.
+ */
 function checkCommitted(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: CommitRole): void {
   const { startTs, tables } = txn;
   const record = commitRecordOf(tables, key, startTs);

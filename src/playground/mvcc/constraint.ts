@@ -7,7 +7,10 @@ import { previousTs } from "./records.ts";
 import type { Tables } from "./tables.ts";
 import { latestPut } from "./versions.ts";
 
-/** Throws when a key that should not exist does, given its newest version (`check_data_constraint`). */
+/**
+ * Throws AlreadyExist if `shouldNotExist` and the key exists as of its newest version
+ * (`check_data_constraint`).
+ */
 export function checkNotExists(
   tables: Tables,
   key: Uint8Array,

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-// Who waits for whom, over all stores (`src/server/lock_manager/deadlock.rs`).
+// The cluster-wide deadlock detector (`src/server/lock_manager/deadlock.rs`).
 
 import type { WaitForEntryInit } from "./mvcc_error.ts";
 
-/** One transaction that waits for another on a key. */
+/** An edge of the wait-for graph: `txn` waits for `waitFor` on a key. */
 export interface WaitEdge {
   readonly txn: bigint;
   readonly waitFor: bigint;
@@ -12,9 +12,12 @@ export interface WaitEdge {
   readonly resourceGroupTag: Uint8Array;
 }
 
-/** A circle that one more edge would close. */
+/** The cycle that a new edge would close. */
 export interface DeadlockFound {
-  /** Of the key for which the last in the chain waits; clients know by it whether it is one of theirs. */
+  /**
+   * `deadlock_key_hash`: the hash of the key that the cycle waits for in the requesting transaction. Clients
+   * compare it with their own keys.
+   */
   readonly keyHash: bigint;
   readonly waitChain: readonly WaitForEntryInit[];
 }
@@ -26,7 +29,7 @@ interface Edge {
   seenAt: number;
 }
 
-/** The wait-for graph. Edges that nobody renews expire. */
+/** The wait-for graph. An edge expires unless it is renewed within the TTL. */
 export class DetectTable {
   readonly #ttlMs: number;
   readonly #waits = new Map<bigint, Map<bigint, Edge>>();
@@ -35,7 +38,7 @@ export class DetectTable {
     this.#ttlMs = ttlMs;
   }
 
-  /** Adds the edge, unless it would close a circle: then it returns that. */
+  /** Adds the edge, or returns the cycle that it would close. */
   detect(edge: WaitEdge, now: number): DeadlockFound | undefined {
     const known = this.#waits.get(edge.txn)?.get(edge.waitFor);
     if (known !== undefined) {
@@ -61,7 +64,7 @@ export class DetectTable {
     return undefined;
   }
 
-  /** Takes one key of an edge away. */
+  /** Removes one key of an edge, and the edge with its last key. */
   remove(txn: bigint, waitFor: bigint, keyHash: bigint): void {
     const waits = this.#waits.get(txn);
     const edge = waits?.get(waitFor);
@@ -77,7 +80,7 @@ export class DetectTable {
     this.#waits.clear();
   }
 
-  /** Walks from the transaction that would be waited for, until it comes back or to an end. */
+  /** Depth-first search from `edge.waitFor` for a path back to `edge.txn`. */
   #circle(edge: WaitEdge, now: number): DeadlockFound | undefined {
     const stack = [edge.waitFor];
     const waiterOf = new Map<bigint, bigint | undefined>([[edge.waitFor, undefined]]);
@@ -106,7 +109,7 @@ export class DetectTable {
     return [...waits];
   }
 
-  /** The edges from the start of the walk to `end`. */
+  /** The edges from the start of the search to `end`. */
   #chain(end: bigint, waiterOf: ReadonlyMap<bigint, bigint | undefined>): WaitForEntryInit[] {
     const chain: WaitForEntryInit[] = [];
     let current = end;
@@ -119,7 +122,6 @@ export class DetectTable {
   }
 }
 
-/** An edge as the protocol shows it. */
 export function shown({ txn, waitFor, key, keyHash, resourceGroupTag }: WaitEdge): WaitForEntryInit {
   return { txn, waitForTxn: waitFor, key, keyHash, resourceGroupTag };
 }

@@ -13,40 +13,39 @@ import { oldestLock } from "./scan_locks.ts";
 import { Tables } from "./tables.ts";
 import { TxnStatusCache } from "./txn_status_cache.ts";
 
-/** What the engine needs to know of the cluster. */
 export interface MvccEngineOptions {
   readonly clock: Clock;
-  /** Takes the next timestamp of PD. */
+  /** Allocates a timestamp from the TSO. */
   readonly nextTs: () => bigint;
-  /** See {@linkcode LockWaits}. */
+  /** See `LockManagerOptions.detector`. */
   readonly detector: () => string | undefined;
-  /** Throws when a store must not take a timestamp of a request; by default it takes every one. */
+  /** Validates a max_ts update; by default every update is accepted. */
   readonly checkMaxTs?: CheckMaxTs | undefined;
 }
 
-/** What makes the leader of a region another one. */
+/** Identifies a leader term of a region. max_ts must be synced again when it changes. */
 export interface Leadership {
   readonly id: bigint;
   readonly version: bigint;
   readonly term: bigint;
 }
 
-/** What only one store knows. */
+/** The in-memory state of one store. */
 interface StoreState {
   readonly maxTs: MaxTimestamp;
   readonly statuses: TxnStatusCache;
-  /** For which leaderships of regions `maxTs` has been brought up to date. */
+  /** The leader term of each region for which `maxTs` was last synced. */
   readonly synced: Map<bigint, Leadership>;
 }
 
 /**
- * The transactional data of the cluster. All stores share it, since replicas never lag; what a
- * store only has in memory is kept apart for each.
+ * The transactional storage of the cluster. All stores share the column families, so replicas never differ;
+ * in-memory state such as max_ts is per store.
  */
 export class MvccEngine {
   readonly tables: Tables = new Tables();
   readonly waits: LockWaits;
-  /** Regions that are being flashed back, with the start timestamp of that. */
+  /** The start timestamps of the flashbacks in progress, by region ID. */
   readonly flashbacks: WatchedMap<bigint, bigint> = new WatchedMap();
   readonly #clock: Clock;
   readonly #nextTs: () => bigint;
@@ -60,31 +59,31 @@ export class MvccEngine {
     this.waits = new LockWaits({ clock, detector });
   }
 
-  /** Starts a command of a store. The timestamps of some must not be ahead of PD at all. */
+  /** Starts a command on a store. With `isExact`, its timestamps get no drift allowance ahead of PD. */
   begin(storeId: bigint, startTs: bigint, { isExact = false }: { readonly isExact?: boolean } = {}): MvccTxn {
     return new MvccTxn(this.tables, this.#storeOf(storeId).maxTs, startTs, isExact);
   }
 
-  /** Writes what a command wants written, and wakes whoever waits for it. */
+  /** Applies a command's writes and wakes the lock waiters. */
   apply(storeId: bigint, txn: MvccTxn): void {
     this.tables.apply(txn.changes);
     this.waits.onAcquired(storeId, txn.newLocks);
     this.waits.onReleased(storeId, txn.released);
   }
 
-  /** Makes sure that nothing commits on the store at or below the timestamp of a read without being locked now. */
+  /** Updates max_ts for a read, so that a later async commit or 1PC commits above the read timestamp. */
   updateMaxTs(storeId: bigint, update: MaxTsUpdate): void {
     this.#storeOf(storeId).maxTs.update(update);
   }
 
-  /** The same for a timestamp of PD. */
+  /** Updates max_ts with a timestamp from PD, which needs no validation. */
   raiseMaxTs(storeId: bigint, ts: bigint): void {
     this.#storeOf(storeId).maxTs.raise(ts);
   }
 
   /**
-   * Brings the store up to date that has become leader: other stores have served reads before. Must
-   * come before a commit timestamp is derived from what the store knows.
+   * Syncs max_ts from PD after a leader or epoch change, because another store may have served reads. Must
+   * precede any commit timestamp that is derived from max_ts.
    */
   syncMaxTs(storeId: bigint, { id, version, term }: Leadership): void {
     const { synced, maxTs } = this.#storeOf(storeId);
@@ -94,29 +93,28 @@ export class MvccEngine {
     maxTs.raise(this.#nextTs());
   }
 
-  /** What the store knows of transactions that have ended. */
   statuses(storeId: bigint): TxnStatusCache {
     return this.#storeOf(storeId).statuses;
   }
 
-  /** The next timestamp of PD. */
+  /** Allocates a timestamp from the TSO. */
   nextTs(): bigint {
     return this.#nextTs();
   }
 
-  /** The largest timestamp at which a range can be read at any replica. */
+  /** The largest timestamp at which any replica can serve a stale read of the range. */
   resolvedTs(range: SortedRange): bigint {
     const now = this.#nextTs();
     const oldest = oldestLock(this.tables, range);
     return oldest === undefined || oldest > now ? now : oldest - 1n;
   }
 
-  /** Collects what no snapshot at or after the safe point sees. Returns how many versions went. */
+  /** Removes the versions that no snapshot at or after the safe point can read, and returns their number. */
   collectGarbage(range: SortedRange, safePoint: bigint): number {
     return collectGarbage(this.tables, range, safePoint);
   }
 
-  /** Loses the pessimistic locks of a range, as when their leader dies. */
+  /** Drops the in-memory pessimistic locks of a range, as a leader crash does. */
   losePessimisticLocks(range: SortedRange): void {
     losePessimisticLocks(this.tables, range);
   }

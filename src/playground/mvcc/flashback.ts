@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Bringing a range back to an older version (`actions/flashback_to_version.rs`). The preparation
-// locks the first key that will change, so that nothing is committed below; the second step writes
-// the old values again and commits that key last.
+// Flashback of a range to an earlier version (`actions/flashback_to_version.rs`). The prepare phase locks the
+// first key that will change, which blocks the resolved timestamp. The second phase rewrites the old values
+// and commits that key last.
 
 import { equalBytes } from "../../bytes/compare.ts";
 import type { SortedRange } from "../sorted_map.ts";
@@ -14,10 +14,9 @@ import { isShared, lockOf, makeLock, makeWrite, MAX_TS, writeOfLock } from "./re
 import { rollbackLock, rollbackSharedLock } from "./rollback.ts";
 import { latestPut, valueOf } from "./versions.ts";
 
-/** A flashback of a range. */
 export interface FlashbackRequest {
   readonly range: SortedRange;
-  /** What the data shall be like again. */
+  /** The timestamp to flash back to. */
   readonly version: bigint;
   readonly startTs: bigint;
 }
@@ -56,7 +55,10 @@ export function prepareFlashback(txn: MvccTxn, { range, version, startTs }: Flas
   );
 }
 
-/** Writes the old version of every key that changed since. Returns false when it was not prepared. */
+/**
+ * Rewrites the old version of every key that has changed since. Returns false if the flashback was not
+ * prepared.
+ */
 export function finishFlashback(
   txn: MvccTxn,
   { range, version, startTs }: FlashbackRequest,
@@ -104,7 +106,7 @@ function firstChangedKey(txn: MvccTxn, range: SortedRange, version: bigint): Uin
   return undefined;
 }
 
-/** When the data of a key last changed. */
+/** The commit timestamp of the key's newest put or delete. */
 function latestChange({ tables }: MvccTxn, key: Uint8Array): bigint | undefined {
   let version = tables.seek(key, MAX_TS);
   while (version !== undefined && version.write.kind !== "put" && version.write.kind !== "delete") {

@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-// Collecting versions that nobody may read any more (`actions/gc.rs`).
 
 import type { SortedRange } from "../sorted_map.ts";
 import type { Write } from "./records.ts";
 import type { Change, Tables } from "./tables.ts";
 
 /**
- * Removes what no snapshot at or after the safe point sees: of each key, everything below the
- * newest version that is not after it, and that version too if it deletes. Locks must have been
- * resolved before.
+ * MVCC GC (`actions/gc.rs`): for each key, removes everything older than the newest put or delete at or
+ * before the safe point, and that version too if it is a delete. Locks must be resolved first. Returns the
+ * number of versions removed.
  *
  * @returns how many versions were removed
  */

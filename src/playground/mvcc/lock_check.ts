@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Which locks stand in the way of a reader (`check_ts_conflict` in `components/txn_types`). There
-// are no locks that are only in memory here: a command of the engine is one step, so a reader finds
-// all of a prewrite or nothing.
+// Checks whether a lock blocks a read (`check_ts_conflict` in `components/txn_types`). Reads need not check
+// memory locks: a command is atomic here, so a reader sees all of a prewrite or none of it.
 
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";
@@ -10,20 +9,20 @@ import { MvccError } from "./mvcc_error.ts";
 import type { LockRecord } from "./records.ts";
 import { isShared, MAX_TS } from "./records.ts";
 
-/** How much a reader wants to be kept from (`IsolationLevel`). */
+/** `kvrpcpb.IsolationLevel`. */
 export type Isolation = "snapshot" | "read-committed" | "read-committed-check-ts";
 
-/** What a reader sees and which locks it knows about. */
+/** The timestamp and lock hints of a read. */
 export interface ReadView {
   readonly ts: bigint;
   readonly isolation: Isolation;
-  /** Start timestamps of transactions that are rolled back, or that commit after `ts`. */
+  /** `resolved_locks`: start timestamps of transactions that are rolled back or commit after `ts`. */
   readonly bypass: ReadonlySet<bigint>;
-  /** Start timestamps of transactions that have committed at or before `ts`. */
+  /** `committed_locks`: start timestamps of transactions that committed at or before `ts`. */
   readonly access: ReadonlySet<bigint>;
 }
 
-/** Throws when the lock stands in the way of the reader. */
+/** Throws KeyIsLocked, or WriteConflict under RcCheckTs, if the lock blocks the read. */
 export function checkLock(key: Uint8Array, record: LockRecord, view: ReadView): void {
   const { ts, isolation, bypass } = view;
   if (isolation === "read-committed" || isShared(record)) return;
@@ -41,8 +40,8 @@ export function checkLock(key: Uint8Array, record: LockRecord, view: ReadView): 
     });
   }
   if (record.startTs > ts || record.minCommitTs > ts || bypass.has(record.startTs)) return;
-  // A read of the latest data may be ordered before a commit that has not got its timestamp yet.
-  // The primary decides that; an async commit may already have decided.
+  // A read at MAX_TS may ignore a 2PC primary lock, because the transaction has not committed yet. An async
+  // commit or 1PC transaction may already be committed.
   const isUndecidedPrimary = equalBytes(rawKey(key), record.primary) && !record.usesAsyncCommit &&
     !record.usesOnePc;
   if (ts === MAX_TS && isUndecidedPrimary) return;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Locks and versions as the protocol shows them.
+// Converts locks and versions to `kvrpcpb` messages.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { MvccInfoSchema, MvccLockSchema, MvccWriteSchema } from "../../../gen/kvrpcpb_pb.ts";
@@ -25,7 +25,7 @@ const WRITE_OPS: Readonly<Record<WriteKind, Op>> = {
   rollback: Op.Rollback,
 };
 
-/** A key as clients know it. */
+/** Decodes a memcomparable key to the user key. */
 export function rawKey(encoded: Uint8Array): Uint8Array {
   return decodeBytes(encoded);
 }
@@ -35,7 +35,7 @@ export function isPrimary(encoded: Uint8Array, primary: Uint8Array): boolean {
   return equalBytes(rawKey(encoded), primary);
 }
 
-/** A lock record for an answer. Shared locks are wrapped in one that has no start timestamp. */
+/** Converts a lock record to `LockInfo`. Shared locks are nested in one that has no start timestamp. */
 export function lockInfoOf(key: Uint8Array, record: LockRecord): LockInfoInit {
   if (!isShared(record)) return ownLockInfo(rawKey(key), record);
   const raw = rawKey(key);
@@ -61,7 +61,7 @@ function ownLockInfo(key: Uint8Array, lock: Lock): LockInfoInit {
   };
 }
 
-/** Everything about one key, for debugging (`MvccInfo::into_proto`). */
+/** The lock, writes and values of a key, for debugging (`MvccInfo::into_proto`). */
 export function mvccInfoOf(tables: Tables, key: Uint8Array): MessageInitShape<typeof MvccInfoSchema> {
   const record = tables.lock(key);
   const lock = record !== undefined && isShared(record) ? [...record.locks.values()][0] : record;
@@ -72,7 +72,7 @@ export function mvccInfoOf(tables: Tables, key: Uint8Array): MessageInitShape<ty
   };
 }
 
-/** TiKV shows only these fields of a lock. */
+/** TiKV reports only these fields of a lock. */
 function mvccLock(lock: Lock): MessageInitShape<typeof MvccLockSchema> {
   return {
     type: LOCK_OPS[lock.kind],
@@ -83,7 +83,7 @@ function mvccLock(lock: Lock): MessageInitShape<typeof MvccLockSchema> {
   };
 }
 
-/** TiKV shows the last change of a write only when it is unknown, which is to say, as zeros. */
+/** TiKV reports the last change of a write only when it is unknown, so those fields are always zero. */
 function mvccWrite({ commitTs, write }: Version): MessageInitShape<typeof MvccWriteSchema> {
   return {
     type: WRITE_OPS[write.kind],

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Requests that wait for a lock (`src/storage/lock_manager/`, `src/server/lock_manager/`). This is
-// the only part of the engine in which time passes.
+// Pessimistic lock waiting (`src/storage/lock_manager/`, `src/server/lock_manager/`). It is the only
+// asynchronous part of the engine.
 
 import type { Clock } from "../../async/time/clock.ts";
 import { farmFingerprint64 } from "../../bytes/farm_hash.ts";
@@ -17,23 +17,24 @@ import type { LockResult } from "./pessimistic_lock.ts";
 import type { Waiter, WaitRequest } from "./wait_queue.ts";
 import { WaitQueue } from "./wait_queue.ts";
 
-/** `pessimistic-txn.wait-for-lock-timeout`: the longest that one request waits, and how long edges live. */
+/**
+ * `pessimistic-txn.wait-for-lock-timeout`: the maximum wait of one request, and the TTL of wait-for edges.
+ */
 export const WAIT_FOR_LOCK_TIMEOUT_MS = 1_000;
 
 /** `pessimistic-txn.wake-up-delay-duration`. */
 const WAKE_UP_DELAY_MS = 20;
 
-/** What the waits need to know of the cluster. */
 export interface LockWaitsOptions {
   readonly clock: Clock;
   /**
-   * Names the store that looks for deadlocks (it leads the first region) and its term; undefined
-   * while there is none, when nobody looks.
+   * Identifies the deadlock detector (the leader of the first region) and its term. While it is undefined,
+   * deadlocks are not detected.
    */
   readonly detector: () => string | undefined;
 }
 
-/** All waiting requests of the cluster. A store only wakes requests that wait at itself. */
+/** The lock waiters of all stores. A store wakes only the requests that wait on it. */
 export class LockWaits {
   readonly #clock: Clock;
   readonly #detector: () => string | undefined;
@@ -47,8 +48,8 @@ export class LockWaits {
   }
 
   /**
-   * Waits until the request has its lock (fair locking), or should come again, or the time is up.
-   * Rejects with what the client is to be told.
+   * Resolves when the request acquires the lock (fair locking only). Otherwise rejects: with WriteConflict
+   * when woken to retry, KeyIsLocked on timeout, or Deadlock.
    */
   wait(request: WaitRequest, lock: LockInfoInit): Promise<LockResult> {
     return new Promise((resolve, reject) => {
@@ -74,7 +75,7 @@ export class LockWaits {
     });
   }
 
-  /** Tells waiters of a store that locks are gone. */
+  /** Wakes the waiters of released locks. */
   onReleased(storeId: bigint, released: readonly ReleasedLock[]): void {
     const queues = this.#stores.get(storeId);
     if (queues === undefined || queues.size === 0) return;
@@ -94,7 +95,7 @@ export class LockWaits {
     for (const waiter of resumed) this.#resume(waiter);
   }
 
-  /** Tells waiters of a store that other transactions have taken keys. */
+  /** Updates the waiters of keys that another transaction has just locked. */
   onAcquired(storeId: bigint, locks: readonly LockInfoInit[]): void {
     const queues = this.#stores.get(storeId);
     if (queues === undefined || queues.size === 0) return;
@@ -104,7 +105,7 @@ export class LockWaits {
     }
   }
 
-  /** Everything that waits at a store, as `GetLockWaitInfo` shows it. */
+  /** The wait-for entries of a store, for GetLockWaitInfo. */
   entries(storeId: bigint): WaitForEntryInit[] {
     const entries: WaitForEntryInit[] = [];
     for (const queue of this.#stores.get(storeId)?.values() ?? []) {
@@ -113,7 +114,7 @@ export class LockWaits {
     return entries;
   }
 
-  /** How many requests wait. */
+  /** The number of waiting requests. */
   get size(): number {
     let size = 0;
     for (const queues of this.#stores.values()) {
@@ -122,7 +123,7 @@ export class LockWaits {
     return size;
   }
 
-  /** Forgets all waiting requests, for when the cluster stops. */
+  /** Drops all waiters without settling them, on shutdown. */
   clear(): void {
     for (const queues of this.#stores.values()) {
       for (const queue of queues.values()) {
@@ -154,7 +155,7 @@ export class LockWaits {
     this.#stores.get(storeId)?.delete(key);
   }
 
-  /** Ends a wait: it is in no queue and no graph any more. */
+  /** Removes a waiter from its queue and from the wait-for graph, then settles it. */
   #finish(waiter: Waiter, settle: () => void): void {
     const { storeId, target } = waiter.request;
     waiter.timer?.cancel();
@@ -191,8 +192,8 @@ export class LockWaits {
   }
 
   /**
-   * The request that was woken may not come back for the key, so the others are woken a little
-   * later too. Each further wake-up of the key puts that off.
+   * A woken legacy waiter may never retry, so the others are woken after `wake-up-delay-duration`. Each
+   * further wake-up on the key restarts the delay.
    */
   #delay(queue: WaitQueue, storeId: bigint, key: Uint8Array): void {
     queue.delayed?.cancel();
@@ -248,7 +249,7 @@ function isSharedInfo({ sharedLockInfos }: LockInfoInit): boolean {
   return sharedLockInfos !== undefined && sharedLockInfos.length > 0;
 }
 
-/** Who waits for whom: for all of them, when the lock is shared. */
+/** The wait-for edges of a waiter: one per holder if the lock is shared. */
 function edgesOf(waiter: Waiter, lock: LockInfoInit): WaitEdge[] {
   return isSharedInfo(lock)
     ? (lock.sharedLockInfos ?? []).map((inner) => edgeOf(waiter, inner))

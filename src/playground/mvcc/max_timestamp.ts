@@ -2,19 +2,22 @@
 
 import { MAX_TS } from "./records.ts";
 
-/** A timestamp that a request brings to a store. */
+/** A max_ts update from a request. */
 export interface MaxTsUpdate {
   readonly ts: bigint;
-  /** Which command it came with. */
+  /** The command, for the panic message. */
   readonly source: string;
-  /** It must not be ahead of PD at all; others have some tolerance. */
+  /** The timestamp gets no drift allowance ahead of PD. */
   readonly isExact: boolean;
 }
 
-/** Throws when a store must not take a timestamp. */
+/** Throws if a store must reject the update. */
 export type CheckMaxTs = (update: MaxTsUpdate) => void;
 
-/** The largest timestamp at which a store has read, as far as commits must stay above it. */
+/**
+ * The max_ts of a store: the largest timestamp that it has read at. Async commit and 1PC must commit above
+ * it.
+ */
 export class MaxTimestamp {
   readonly #check: CheckMaxTs;
   #value = 0n;
@@ -27,14 +30,14 @@ export class MaxTimestamp {
     return this.#value;
   }
 
-  /** Takes what a request brought. The largest of all numbers stands for "the newest" and changes nothing. */
+  /** Validates and applies a request's timestamp. MAX_TS means "latest" and is ignored. */
   update(update: MaxTsUpdate): void {
     if (update.ts === MAX_TS) return;
     this.#check(update);
     this.raise(update.ts);
   }
 
-  /** Takes a timestamp of PD. */
+  /** Applies a timestamp from PD, without validation. */
   raise(ts: bigint): void {
     if (ts > this.#value) this.#value = ts;
   }

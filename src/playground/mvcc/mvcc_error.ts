@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a transactional command fails with, and how TiKV tells it (`extract_key_error` in
+// The errors of transactional commands, and their conversion to `KeyError` (`extract_key_error` in
 // `src/storage/errors.rs`).
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
@@ -8,16 +8,13 @@ import type { KeyErrorSchema, LockInfoSchema, MvccInfoSchema } from "../../../ge
 import type { Assertion } from "../../../gen/kvrpcpb_pb.ts";
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 
-/** A lock as the protocol shows it. */
 export type LockInfoInit = MessageInitShape<typeof LockInfoSchema>;
 
-/** A key error as the protocol shows it. */
 export type KeyErrorInit = MessageInitShape<typeof KeyErrorSchema>;
 
-/** One edge of the wait-for graph as the protocol shows it. */
 export type WaitForEntryInit = MessageInitShape<typeof WaitForEntrySchema>;
 
-/** What went wrong. Keys are as clients know them. */
+/** The variants of TiKV's `mvcc::ErrorInner`. Keys are user keys. */
 export type Fault =
   | { readonly kind: "locked"; readonly lock: LockInfoInit }
   | {
@@ -76,10 +73,9 @@ export type Fault =
     readonly key: Uint8Array;
     readonly reason: string;
   }
-  /** Everything that the protocol has no field for. */
+  /** Any error for which `KeyError` has no field. */
   | { readonly kind: "abort"; readonly debug: string };
 
-/** A command that failed. */
 export class MvccError extends Error {
   readonly fault: Fault;
 
@@ -90,12 +86,12 @@ export class MvccError extends Error {
   }
 }
 
-/** An error of the storage in Rust's debug form, which is what TiKV puts into `abort`. */
+/** An MVCC error in Rust's `Debug` format, which TiKV returns in `KeyError.abort`. */
 export function mvccAbort(variant: string, fields: Readonly<Record<string, DebugValue>>): MvccError {
   return new MvccError({ kind: "abort", debug: txnDebug(`Mvcc(Error(${debugOf(variant, fields)}))`) });
 }
 
-/** An error that TiKV has no kind for either. */
+/** TiKV's `ErrorInner::Other`. */
 export function otherAbort(text: string): MvccError {
   return new MvccError({ kind: "abort", debug: txnDebug(`Mvcc(Error(Other("${text}")))`) });
 }
@@ -105,7 +101,6 @@ export function invalidTso(startTs: bigint, commitTs: bigint): MvccError {
   return new MvccError({ kind: "abort", debug: txnDebug(debug) });
 }
 
-/** The key error of a fault. */
 export function keyErrorOf(fault: Fault): KeyErrorInit {
   switch (fault.kind) {
     case "locked":
@@ -173,7 +168,7 @@ export function keyErrorOf(fault: Fault): KeyErrorInit {
   }
 }
 
-/** The fault of an error that the engine threw; anything else is thrown on. */
+/** Unwraps an {@linkcode MvccError}; rethrows any other error. */
 export function faultOf(error: unknown): Fault {
   if (error instanceof MvccError) return error.fault;
   throw error;
@@ -205,7 +200,7 @@ function debugValue(value: DebugValue): string {
   return String(value);
 }
 
-/** TiKV leaves the values out of what it shows of a key. */
+/** TiKV omits the values from the debug info. */
 function debugInfo(
   key: Uint8Array,
   mvcc: MessageInitShape<typeof MvccInfoSchema> | undefined,

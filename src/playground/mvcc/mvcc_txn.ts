@@ -8,44 +8,45 @@ import type { MaxTimestamp } from "./max_timestamp.ts";
 import type { Lock, LockRecord, SharedLocks, Write } from "./records.ts";
 import type { Change, Tables } from "./tables.ts";
 
-/** A lock that is gone; waiters of the key may go on. */
+/** A released lock, whose waiters must be woken. */
 export interface ReleasedLock {
   readonly key: Uint8Array;
   readonly startTs: bigint;
-  /** 0 when it was rolled back. */
+  /** 0 for a rollback. */
   readonly commitTs: bigint;
 }
 
-/** A lock of a one-phase commit, which only becomes a lock when the commit falls back. */
+/** A pending 1PC lock. It is written as a lock only if the commit falls back to 2PC. */
 export interface OnePcLock {
   readonly key: Uint8Array;
   readonly lock: Lock;
   readonly hadPessimisticLock: boolean;
 }
 
-/** About what an entry of the raft log needs besides key and value. */
+/** The approximate Raft entry overhead besides keys and values. */
 const CHANGE_OVERHEAD_BYTES = 24;
 const LOCK_OVERHEAD_BYTES = 64;
 
-/**
- * The changes of one command. It reads the tables as they are and collects what is to be written,
- * so that a command that fails half-way writes nothing.
- */
+/** Buffers the writes of one command, so that a command that fails midway writes nothing. */
 export class MvccTxn {
   readonly tables: Tables;
   readonly maxTs: MaxTimestamp;
-  /** Whose command it is. Commands over locks of many transactions set it for each. */
+  /** The current transaction. Commands that handle the locks of several transactions reassign it. */
   startTs: bigint;
   readonly #isExact: boolean;
   #changes: Change[] = [];
-  /** The last change of the lock column by key. */
+  /** The buffered lock CF change of each key. */
   #pendingLocks = new KeyMap<{ readonly lock: LockRecord | undefined }>();
   #onePcLocks: OnePcLock[] = [];
   #memoryLocks = new KeyMap<true>();
   #newLocks: LockInfoInit[] = [];
   #released: ReleasedLock[] = [];
 
-  /** @param isExact its timestamps must not be ahead of PD at all */
+  /**
+   * With `isExact`, the command's timestamps get no drift allowance ahead of PD.
+   *
+   * @param isExact its timestamps must not be ahead of PD at all
+   */
   constructor(tables: Tables, maxTs: MaxTimestamp, startTs: bigint, isExact: boolean) {
     this.tables = tables;
     this.maxTs = maxTs;
@@ -53,7 +54,7 @@ export class MvccTxn {
     this.#isExact = isExact;
   }
 
-  /** Makes sure that nothing commits at or below a timestamp that the command was sent with. */
+  /** Updates max_ts with a timestamp of the request, so that later async commits and 1PC commit above it. */
   raiseMaxTs(ts: bigint, command: string): void {
     this.maxTs.update({ ts, source: `${command}-${ts}`, isExact: this.#isExact });
   }
@@ -62,7 +63,7 @@ export class MvccTxn {
     return this.#changes;
   }
 
-  /** Locks on keys that had none of this transaction before. */
+  /** Locks on keys that the transaction had not locked before. */
   get newLocks(): readonly LockInfoInit[] {
     return this.#newLocks;
   }
@@ -71,7 +72,7 @@ export class MvccTxn {
     return this.#released;
   }
 
-  /** The lock column as it will be after the changes so far. */
+  /** Reads the lock CF, including buffered changes. */
   lock(key: Uint8Array): LockRecord | undefined {
     const pending = this.#pendingLocks.get(key);
     return pending === undefined ? this.tables.lock(key) : pending.lock;
@@ -82,7 +83,7 @@ export class MvccTxn {
     this.#setLock(key, lock);
   }
 
-  /** Writes what is left of shared locks; the key is free when that is nothing. */
+  /** Writes the remaining shared locks, or unlocks the key if there are none. */
   putSharedLocks(key: Uint8Array, shared: SharedLocks | undefined, commitTs: bigint = 0n): void {
     if (shared === undefined) this.unlock(key, commitTs);
     else this.putLock(key, shared, false);
@@ -109,7 +110,10 @@ export class MvccTxn {
     this.#changes.push({ column: "default", key, startTs, value: undefined });
   }
 
-  /** Waits for the lock that keeps readers away while a commit timestamp is chosen; for its own one for ever. */
+  /**
+   * Throws {@linkcode Hang} if the command already holds the key's memory lock, which blocks readers while
+   * min_commit_ts is chosen. TiKV deadlocks on such a duplicate key.
+   */
   assertMemoryLock(key: Uint8Array): void {
     if (this.#memoryLocks.has(key)) throw new Hang("the command waits for a lock of its own");
   }
@@ -126,14 +130,14 @@ export class MvccTxn {
     this.#onePcLocks.push(lock);
   }
 
-  /** Takes the locks of a one-phase commit out, to commit them or to write them as locks. */
+  /** Removes and returns the pending 1PC locks, to commit them or write them as locks. */
   takeOnePcLocks(): readonly OnePcLock[] {
     const locks = this.#onePcLocks;
     this.#onePcLocks = [];
     return locks;
   }
 
-  /** Forgets everything that was to be written. */
+  /** Discards all buffered writes. */
   clear(): void {
     this.#changes = [];
     this.#pendingLocks = new KeyMap();
@@ -142,7 +146,7 @@ export class MvccTxn {
     this.#released = [];
   }
 
-  /** About how large the entry of the raft log is. */
+  /** The approximate size of the Raft entry. */
   sizeBytes(): number {
     let bytes = 0;
     for (const change of this.#changes) {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Locking keys before they are written (`actions/acquire_pessimistic_lock.rs` and
-// `commands/acquire_pessimistic_lock.rs`).
+// Acquires and rolls back pessimistic locks (`actions/acquire_pessimistic_lock.rs`,
+// `commands/acquire_pessimistic_lock.rs` and `commands/pessimistic_rollback*.rs`).
 
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { checkNotExists } from "./constraint.ts";
@@ -12,7 +12,7 @@ import type { Lock, SharedLocks, Version } from "./records.ts";
 import { isBeforeGcFence, isShared, makeLock, MAX_TS, previousTs, withSharedLock } from "./records.ts";
 import { lastChangeAfter, latestPut, valueOf } from "./versions.ts";
 
-/** What all keys of a request have in common. */
+/** The parameters shared by all keys of a request. */
 export interface LockParameters {
   readonly primary: Uint8Array;
   readonly startTs: bigint;
@@ -22,20 +22,22 @@ export interface LockParameters {
   readonly returnsValues: boolean;
   readonly checksExistence: boolean;
   readonly locksOnlyIfExists: boolean;
-  /** Locks a key even if it was written after `forUpdateTs`, and says so (fair locking). */
+  /**
+   * `allow_lock_with_conflict` (fair locking): locks a key even if it was written after `forUpdateTs`, and
+   * reports the conflict.
+   */
   readonly allowsConflict: boolean;
   /** The transaction has no lock yet, so it cannot be part of a deadlock. */
   readonly isFirstLock: boolean;
 }
 
-/** A key to lock. */
 export interface LockKey {
   readonly key: Uint8Array;
   readonly shouldNotExist: boolean;
   readonly isShared: boolean;
 }
 
-/** What is told about a key that was locked. */
+/** The result for one locked key. */
 export type LockResult =
   | { readonly kind: "empty" }
   | { readonly kind: "value"; readonly value: Uint8Array | undefined }
@@ -46,12 +48,14 @@ export type LockResult =
     readonly conflictTs: bigint;
   };
 
-/** What came of a request. */
+/** The result of a request. */
 export type LockOutcome =
   | { readonly kind: "locked"; readonly results: readonly LockResult[] }
-  /** Another transaction has one of the keys. Nothing was locked. */
+  /** Another transaction holds one of the keys. Nothing was locked. */
   | { readonly kind: "blocked"; readonly key: LockKey; readonly lock: LockInfoInit }
-  /** Shared locks were told to let nobody join; that is to be written, and the client has to come again. */
+  /**
+   * The key's shared locks were marked shrink-only. That change must be written, and the client must retry.
+   */
   | { readonly kind: "shrunk"; readonly lock: LockInfoInit };
 
 /** Locks all keys, or none. */
@@ -80,7 +84,7 @@ export function lockKeys(txn: MvccTxn, keys: readonly LockKey[], params: LockPar
   return { kind: "locked", results };
 }
 
-/** Shared locks are in the way and still let others join. */
+/** An exclusive request is blocked by shared locks that are not yet shrink-only. */
 class NotShrinking extends Error {
   readonly shared: SharedLocks;
 
@@ -150,7 +154,7 @@ function lockFreeKey(
     try {
       checkNotExists(tables, key, newest, startTs, target.shouldNotExist);
     } catch (error) {
-      // The client must look again at the newer version before it says that the key exists.
+      // Report the conflict instead of AlreadyExist: the client must retry at a newer for_update_ts first.
       throw conflict === undefined ? error : conflictError(params, key, conflict);
     }
     if (params.returnsValues || params.checksExistence || conflict !== undefined) {
@@ -175,7 +179,7 @@ function newestValue(txn: MvccTxn, key: Uint8Array, newest: Version, startTs: bi
   return kind === "delete" ? undefined : latestPut(txn.tables, key, previousTs(newest.commitTs), startTs);
 }
 
-/** A key that already has an exclusive lock of the transaction. */
+/** Handles a key on which the transaction already holds an exclusive lock. */
 function lockOwnKey(txn: MvccTxn, target: LockKey, params: LockParameters, own: Lock): LockResult {
   const { tables } = txn;
   const { key, shouldNotExist } = target;
@@ -213,7 +217,7 @@ function lockOwnKey(txn: MvccTxn, target: LockKey, params: LockParameters, own: 
   return resultOf(params, conflictTs, value);
 }
 
-/** Refuses a late request of a transaction that was rolled back on the key. */
+/** Rejects a late request from a transaction that was already rolled back on the key. */
 function checkRolledBack({ tables }: MvccTxn, key: Uint8Array, newest: Version, startTs: bigint): void {
   const version = newest.commitTs > startTs ? tables.seek(key, startTs) : newest;
   if (version?.commitTs !== startTs) return;

@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-// Giving pessimistic locks up (`commands/pessimistic_rollback*.rs`). Nothing is recorded: the
-// transaction may lock the key again.
 
 import type { SortedRange } from "../sorted_map.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
 import { isShared, lockOf, withoutSharedLock } from "./records.ts";
 import type { Tables } from "./tables.ts";
 
-/** Takes the pessimistic locks of the transaction away that are not newer than `forUpdateTs`. */
+/**
+ * Releases the transaction's pessimistic locks up to `forUpdateTs`. No rollback record is written, so the
+ * transaction may lock the keys again.
+ */
 export function rollbackPessimistic(txn: MvccTxn, keys: readonly Uint8Array[], forUpdateTs: bigint): void {
   for (const key of keys) {
     const record = txn.tables.lock(key);
@@ -17,15 +18,15 @@ export function rollbackPessimistic(txn: MvccTxn, keys: readonly Uint8Array[], f
   }
 }
 
-/** The same for all keys of a range. */
+/** Like {@linkcode rollbackPessimistic}, for all locks in a range. */
 export function rollbackPessimisticRange(txn: MvccTxn, range: SortedRange, forUpdateTs: bigint): void {
   const keys = [...txn.tables.locks.ascending(range)].map(({ key }) => key);
   rollbackPessimistic(txn, keys, forUpdateTs);
 }
 
 /**
- * Loses the pessimistic locks of a range, as when their leader dies: they are kept in its memory
- * only. Transactions that had them find out at prewrite.
+ * Drops the pessimistic locks of a range, as a leader crash does: TiKV keeps them only in memory. Their
+ * transactions detect the loss at prewrite.
  */
 export function losePessimisticLocks(tables: Tables, range: SortedRange): void {
   const keys = [...tables.locks.ascending(range)].flatMap(({ key, value }) =>

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The commands prewrite and flush (`src/storage/txn/commands/prewrite.rs` and `flush.rs`).
+// The Prewrite and Flush commands (`src/storage/txn/commands/prewrite.rs` and `flush.rs`).
 
 import { compareBytes } from "../../bytes/compare.ts";
 import { concatBytes } from "../../bytes/concat.ts";
@@ -12,29 +12,28 @@ import type { PrewriteMutation, PrewriteProperties } from "./prewrite_types.ts";
 import { writeOfLock } from "./records.ts";
 import { commitRecordOf } from "./versions.ts";
 
-/** A prewrite of some keys of a transaction. */
 export interface PrewriteRequest {
   readonly props: PrewriteProperties;
   readonly mutations: readonly PrewriteMutation[];
-  /** Undefined when it is no async commit. */
+  /** Undefined unless the transaction uses async commit. */
   readonly secondaries: readonly Uint8Array[] | undefined;
 }
 
-/** What came of a prewrite. Nothing is to be written when there are locks. */
+/** If `locks` is not empty, nothing is written. */
 export interface PrewriteResult {
   readonly locks: readonly Fault[];
-  /** 0 when it is not, or not any more, an async commit. */
+  /** 0 without async commit, or after a fallback to 2PC. */
   readonly minCommitTs: bigint;
-  /** 0 when it was not committed at once. */
+  /** 0 unless the transaction committed with 1PC. */
   readonly onePcCommitTs: bigint;
 }
 
-/** With more keys than this, TiKV first looks whether there is anything at all in their range. */
+/** Above this many mutations, TiKV skips the constraint checks if their key range has no versions. */
 const FORWARD_MIN_MUTATIONS = 12;
 
 const ZERO_TS: Uint8Array = new Uint8Array(8).fill(0xff);
 
-/** Checks and locks the keys of a transaction, or commits them in one phase. */
+/** Checks and locks the keys of a transaction, or commits them with 1PC. */
 export function prewrite(txn: MvccTxn, request: PrewriteRequest): PrewriteResult {
   let { props, mutations } = request;
   if (props.mode.kind === "optimistic" && mutations.length > FORWARD_MIN_MUTATIONS) {
@@ -52,7 +51,7 @@ export function prewrite(txn: MvccTxn, request: PrewriteRequest): PrewriteResult
   return { locks, minCommitTs: run.asyncCommitTs(), onePcCommitTs: run.commitOnePc() };
 }
 
-/** Writes the locks of one flush of a pipelined transaction. Returns locks that stand in the way. */
+/** Writes the locks of one flush of a pipelined transaction. Returns the conflicting locks. */
 export function flush(
   txn: MvccTxn,
   props: PrewriteProperties,
@@ -83,7 +82,7 @@ export function flush(
   return locks;
 }
 
-/** One prewrite on its way through the keys. It may fall back from async or one-phase commit. */
+/** The state of one Prewrite request, which may fall back from async commit or 1PC to 2PC. */
 class PrewriteRun {
   readonly #txn: MvccTxn;
   #props: PrewriteProperties;
@@ -119,7 +118,7 @@ class PrewriteRun {
         const mayBeDone = isNewerConflict(fault) || fault.kind === "pessimistic-lock-not-found" ||
           fault.kind === "commit-ts-too-large" || fault.kind === "locked";
         if (!mayBeDone) throw error;
-        // The request may be a late copy of one whose transaction has been committed since.
+        // The request may be a delayed duplicate whose transaction has already committed.
         const commitTs = committedTs(this.#txn, mutation.key);
         if (commitTs !== undefined) {
           this.#txn.clear();
@@ -139,7 +138,7 @@ class PrewriteRun {
     return this.#secondaries === undefined ? 0n : this.#minCommitTs;
   }
 
-  /** Commits what is left of a one-phase commit. Returns its timestamp, or 0. */
+  /** Commits the pending 1PC locks and returns the commit timestamp; 0 if 1PC is not in use. */
   commitOnePc(): bigint {
     if (!this.#triesOnePc) return 0n;
     const commitTs = this.#minCommitTs;
@@ -155,7 +154,7 @@ class PrewriteRun {
     return isPrimary(key, this.#props.primary) ? this.#secondaries : [];
   }
 
-  /** Goes on as a plain two-phase commit. Locks of an async commit that were written stay what they are. */
+  /** Falls back to 2PC. Async commit locks that are already buffered stay unchanged. */
   #fallBack(): void {
     this.#props = { ...this.#props, commit: { kind: "2pc" } };
     this.#secondaries = undefined;
@@ -172,7 +171,7 @@ function isNewerConflict(fault: Fault): boolean {
   return fault.kind === "write-conflict" && fault.conflictCommitTs > fault.startTs;
 }
 
-/** When this transaction committed on the key; undefined when it did not. */
+/** The transaction's commit timestamp on the key; undefined if it has not committed. */
 function committedTs(txn: MvccTxn, key: Uint8Array): bigint | undefined {
   const record = commitRecordOf(txn.tables, key, txn.startTs);
   return record.kind === "own" && record.write.kind !== "rollback" ? record.commitTs : undefined;

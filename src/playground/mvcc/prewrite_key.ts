@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Prewriting one key (`src/storage/txn/actions/prewrite.rs`).
+// Prewrites one key (`src/storage/txn/actions/prewrite.rs`).
 
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { checkAssertion } from "./assertion.ts";
@@ -13,17 +13,16 @@ import type { LastChange, Lock, SharedLocks, Version } from "./records.ts";
 import { isShared, makeLock, MAX_TS, nextTs, SHORT_VALUE_MAX_BYTES, withSharedLock } from "./records.ts";
 import { lastChangeAfter } from "./versions.ts";
 
-/** What a prewrite of a key depends on. */
 export interface PrewriteContext {
   readonly txn: MvccTxn;
   readonly props: PrewriteProperties;
-  /** Of the lock, when it is to be an async commit's; only the primary gets a list that is not empty. */
+  /** Defined for async commit; only the primary's list is non-empty. */
   readonly secondaries: readonly Uint8Array[] | undefined;
-  /** The flush it is part of; 0 for a prewrite. */
+  /** The flush generation; 0 for a prewrite. */
   readonly generation: bigint;
 }
 
-/** What is known of the lock that is to be written. */
+/** The fields of the new lock that the checks may update. */
 interface Draft {
   ttlMs: bigint;
   minCommitTs: bigint;
@@ -32,14 +31,14 @@ interface Draft {
 
 type LockStatus =
   | { readonly kind: "none" }
-  /** Already prewritten; `minCommitTs` is 0 when it is no async commit's. */
+  /** Already prewritten; `minCommitTs` is 0 unless the lock uses async commit. */
   | { readonly kind: "locked"; readonly minCommitTs: bigint }
   | { readonly kind: "pessimistic"; readonly forUpdateTs: bigint };
 
 const NONE: LockStatus = { kind: "none" };
 
 /**
- * Checks the key and adds its lock to the changes.
+ * Checks the key and buffers its lock. Returns min_commit_ts for async commit or 1PC, otherwise 0.
  *
  * @returns the smallest timestamp to commit at; 0 when that is not for the store to say
  */
@@ -73,7 +72,7 @@ export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation
 
   const skipsChecks = skipsConstraintCheck(props, mutation);
   const newest = skipsChecks ? undefined : checkNewerVersions(context, mutation, draft);
-  // A key that an earlier flush has written was checked then.
+  // The assertion of a key from an earlier flush was checked by that flush.
   if (!isAmended && !(generation > 0n && status.kind === "locked")) {
     checkAssertion(txn, props, mutation, {
       newest,
@@ -91,7 +90,7 @@ export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation
   return writeLock(context, mutation, { draft, status, shared, isNew });
 }
 
-/** The lock of this transaction among shared ones, or the error for not having it. */
+/** Returns this transaction's lock among the shared locks, or throws. */
 function sharedLockOf({ props }: PrewriteContext, { op, key }: PrewriteMutation, record: SharedLocks): Lock {
   const own = record.locks.get(props.startTs);
   if (own !== undefined && op !== "shared-lock") {
@@ -112,8 +111,8 @@ function checkOwnLock(
   if (lock.startTs !== props.startTs) {
     if (mutation.action === "pessimistic-check") throw lockLost(props, key, "LockTsMismatch");
     const info = lockInfoOf(key, lock);
-    // Tells the client that it need not wait: a pessimistic transaction that gets this far holds all
-    // locks that it needs, so this one is a leftover.
+    // TTL 0 makes the client resolve the lock without waiting: a pessimistic transaction already holds its
+    // locks at prewrite, so this one is stale.
     throw new MvccError({ kind: "locked", lock: isPessimistic(props) ? { ...info, lockTtl: 0n } : info });
   }
   draft.lastChange = lock.lastChange;
@@ -140,10 +139,13 @@ function checkOwnLock(
   return { kind: "locked", minCommitTs: lock.usesAsyncCommit ? lock.minCommitTs : 0n };
 }
 
-/** A later flush of the same transaction has already written the key, so this one has nothing to do. */
+/** The key was already written by the same or a later flush generation, so this flush skips it. */
 export class FlushedLater extends Error {}
 
-/** Looks at what was committed since the transaction started. Returns the newest version. */
+/**
+ * Checks for write conflicts and constraint violations (`check_for_newer_version`). Returns the newest
+ * version.
+ */
 function checkNewerVersions(
   { txn, props }: PrewriteContext,
   mutation: PrewriteMutation,
@@ -188,7 +190,10 @@ function checkNewerVersions(
   return undefined;
 }
 
-/** A pessimistic lock may be lost with its leader; it is as good as there if nothing was written since. */
+/**
+ * A pessimistic lock can be lost with its leader. Prewrite may proceed if the key was not written since the
+ * transaction started (`amend_pessimistic_lock`).
+ */
 function amendLostLock({ txn, props }: PrewriteContext, mutation: PrewriteMutation, draft: Draft): void {
   const newest = txn.tables.seek(mutation.key, MAX_TS);
   if (newest !== undefined && newest.commitTs >= props.startTs) {
@@ -240,7 +245,7 @@ function writeLock(context: PrewriteContext, mutation: PrewriteMutation, write: 
     minCommitTs = max(lock.minCommitTs, nextTs(max(max(txn.maxTs.value, props.startTs), requested)));
     const maxCommitTs = props.commit.kind === "2pc" ? 0n : props.commit.maxCommitTs;
     if (maxCommitTs !== 0n && minCommitTs > maxCommitTs) {
-      // The lock is written all the same, as one of a plain two-phase commit.
+      // The lock is still written, as a 2PC lock.
       tooLarge = new MvccError({ kind: "commit-ts-too-large", minCommitTs });
       triesOnePc = false;
     } else {
@@ -276,7 +281,7 @@ function putShared(
   txn.putLock(key, withSharedLock(shared, lock), false);
 }
 
-/** Whether the versions of the key need not be looked at. */
+/** Whether the check for newer versions can be skipped. */
 function skipsConstraintCheck({ mode, isRetry }: PrewriteProperties, { action }: PrewriteMutation): boolean {
   if (mode.kind === "optimistic") return mode.skipsConstraintCheck;
   if (action === "pessimistic-check") return true;

@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** What a prewrite does to a key. */
+/** The `Op` of a prewrite mutation. */
 export type PrewriteOp = "put" | "delete" | "lock" | "shared-lock" | "insert" | "check-not-exists";
 
-/** What a key of a pessimistic transaction must show. */
+/** `PrewriteRequest.PessimisticAction`: the check for a key of a pessimistic transaction. */
 export type PessimisticAction = "skip" | "pessimistic-check" | "constraint-check";
 
-/** What the client believes about a key. */
+/** `kvrpcpb.Assertion`. */
 export type AssertionKind = "none" | "exist" | "not-exist";
 
-/** One key of a prewrite. */
 export interface PrewriteMutation {
   readonly op: PrewriteOp;
   readonly key: Uint8Array;
@@ -20,17 +19,16 @@ export interface PrewriteMutation {
   readonly expectedForUpdateTs?: bigint | undefined;
 }
 
-/** How the transaction is to be committed. */
+/** The commit protocol. */
 export type CommitPlan =
   | { readonly kind: "2pc" }
   | { readonly kind: "1pc" | "async"; readonly maxCommitTs: bigint };
 
-/** How the transaction finds conflicts. */
 export type TxnMode =
   | { readonly kind: "optimistic"; readonly skipsConstraintCheck: boolean }
   | { readonly kind: "pessimistic"; readonly forUpdateTs: bigint };
 
-/** What all keys of a prewrite have in common. */
+/** The properties shared by all mutations of a prewrite. */
 export interface PrewriteProperties {
   readonly startTs: bigint;
   readonly mode: TxnMode;

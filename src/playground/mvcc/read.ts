@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reading at a timestamp (`mvcc/reader/point_getter.rs`, `mvcc/reader/scanner/`).
+// Snapshot reads and lock scans (`mvcc/reader/point_getter.rs`, `mvcc/reader/scanner/`).
 
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
@@ -16,30 +16,29 @@ import { isShared, MAX_TS } from "./records.ts";
 import type { Tables } from "./tables.ts";
 import { latestPut, valueOf } from "./versions.ts";
 
-/** A value that was read. */
 export interface ReadValue {
   readonly value: Uint8Array;
-  /** Undefined when it was read through a lock. */
+  /** Undefined if the value came from a committed transaction's lock. */
   readonly commitTs: bigint | undefined;
 }
 
-/** A pair of a scan, or what stands in its way. */
+/** A scanned pair, or the error for a locked key. */
 export type ScanItem =
   | { readonly kind: "pair"; readonly key: Uint8Array; readonly value: Uint8Array }
   | { readonly kind: "fault"; readonly fault: Fault };
 
-/** What one scan asks for. */
 export interface ScanRequest {
   readonly range: SortedRange;
   readonly limit: number;
   readonly isReverse: boolean;
   readonly keysOnly: boolean;
-  /** Takes only every n-th pair; 0 for all. */
+  /** Returns only every n-th pair; 0 returns all. */
   readonly sampleStep: number;
 }
 
 /**
- * Reads one key.
+ * Reads one key. With `needsCommitTs`, even a lock in `committed_locks` blocks the read, because a lock has
+ * no commit timestamp.
  *
  * @param needsCommitTs a lock of a committed transaction then stands in the way, since the timestamp
  * is not in it
@@ -55,7 +54,7 @@ export function readKey(
   return through === undefined ? readCommitted(tables, key, view) : readLock(tables, key, through);
 }
 
-/** Reads the keys of a range in order. A locked key takes its place in the limit. */
+/** Scans a range in order. A locked key counts toward the limit. */
 export function scanKeys(tables: Tables, request: ScanRequest, view: ReadView): ScanItem[] {
   const items: ScanItem[] = [];
   let rows = 0;
@@ -80,7 +79,7 @@ export function scanKeys(tables: Tables, request: ScanRequest, view: ReadView): 
   return items;
 }
 
-/** What a pipelined transaction has flushed of a key: empty when it deletes it. */
+/** BufferBatchGet: the value that a pipelined transaction has flushed for a key; empty for a delete. */
 export function readFlushed(tables: Tables, key: Uint8Array, startTs: bigint): Uint8Array | undefined {
   const lock = tables.lock(key);
   if (lock === undefined || isShared(lock) || lock.startTs !== startTs) return undefined;
@@ -91,7 +90,10 @@ export function readFlushed(tables: Tables, key: Uint8Array, startTs: bigint): U
   );
 }
 
-/** The lock through which the reader looks; undefined when it looks past it. */
+/**
+ * Returns the lock if its value must be read (`committed_locks`), or undefined if it can be ignored. Throws
+ * if it blocks the read.
+ */
 function lockToReadThrough(
   key: Uint8Array,
   record: LockRecord,
@@ -137,7 +139,7 @@ function checkNothingNewer(tables: Tables, key: Uint8Array, ts: bigint): void {
   });
 }
 
-/** Keys with versions or locks, each once, in the order of the scan. */
+/** Merges the keys of the write and lock CFs in scan order. */
 function* mergedKeys(
   tables: Tables,
   range: SortedRange,

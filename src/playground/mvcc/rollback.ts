@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Rolling a transaction back on one key (`actions/check_txn_status.rs` and `actions/cleanup.rs`).
+// Rolls back a transaction on one key (`actions/check_txn_status.rs` and `actions/cleanup.rs`).
 
 import { Panic } from "../panic.ts";
 import { isPrimary, lockInfoOf, rawKey } from "./lock_info.ts";
@@ -10,25 +10,28 @@ import { isProtectedRollback, isShared, makeRollback, physicalOf, withoutSharedL
 import type { CommitRecord } from "./versions.ts";
 import { commitRecordOf } from "./versions.ts";
 
-/** How a transaction has ended on a key that has no lock of it. */
+/** The status of a transaction on a key where it holds no lock. */
 export type EndStatus =
   | { readonly kind: "committed"; readonly commitTs: bigint }
   | { readonly kind: "rolled-back" }
-  /** It was not known, and is rolled back from now on. */
+  /** No record was found, and a rollback has now been written. */
   | { readonly kind: "lock-not-exist" }
-  /** It is not known, and nothing was done about it. */
+  /** No record was found, and nothing was written. */
   | { readonly kind: "do-nothing" };
 
-/** What to do about a transaction of which a key shows nothing. */
+/** The action if a key has neither a lock nor a write record of the transaction. */
 export type MissingLockAction = "rollback" | "protected-rollback" | "error";
 
-/** Takes the lock away and leaves a record of the rollback. Whoever calls has seen the lock. */
+/**
+ * Removes the lock and writes a rollback record. The caller must have checked that the lock is the
+ * transaction's.
+ */
 export function rollbackLock(txn: MvccTxn, key: Uint8Array, lock: Lock, collapses: boolean): void {
   const record = commitRecordOf(txn.tables, key, txn.startTs);
   assertNotCommitted(record, key, txn.startTs);
   if (record.kind === "none") {
     if (lock.kind === "put" && lock.shortValue === undefined) txn.deleteValue(key, lock.startTs);
-    // The rollback of a primary decides about the transaction, so it must not be lost.
+    // The primary's rollback decides the transaction, so it must not be collapsed.
     const isProtected = isPrimary(key, lock.primary) || lock.generation > 0n;
     putRollback(txn, key, isProtected, record);
     if (collapses) collapseRollback(txn, key);
@@ -36,7 +39,7 @@ export function rollbackLock(txn: MvccTxn, key: Uint8Array, lock: Lock, collapse
   txn.unlock(key);
 }
 
-/** The same for one of the shared locks on a key. */
+/** Like {@linkcode rollbackLock}, for one of the shared locks on a key. */
 export function rollbackSharedLock(
   txn: MvccTxn,
   key: Uint8Array,
@@ -54,7 +57,7 @@ export function rollbackSharedLock(
 }
 
 /**
- * Rolls the transaction back on a key, whether it has its lock or not.
+ * Rolls back the transaction on a key, with or without its lock. A `currentTs` of 0 skips the TTL check.
  *
  * @param currentTs 0 to do it even before the lock has expired
  */
@@ -84,7 +87,10 @@ function checkExpired(key: Uint8Array, lock: Lock, record: Lock | SharedLocks, c
   throw new MvccError({ kind: "locked", lock: lockInfoOf(key, record) });
 }
 
-/** Finds out how the transaction ended on a key without its lock, and ends it if need be. */
+/**
+ * Determines the status from the write CF, and applies `action` if there is no record
+ * (`check_txn_status_missing_lock`).
+ */
 export function endWithoutLock(
   txn: MvccTxn,
   key: Uint8Array,
@@ -109,7 +115,6 @@ export function endWithoutLock(
   return { kind: "lock-not-exist" };
 }
 
-/** How a transaction ended that has a record of it. */
 export function endOf(record: Exclude<CommitRecord, { readonly kind: "none" }>): EndStatus {
   return record.kind === "own" && record.write.kind !== "rollback"
     ? { kind: "committed", commitTs: record.commitTs }
@@ -117,8 +122,8 @@ export function endOf(record: Exclude<CommitRecord, { readonly kind: "none" }>):
 }
 
 /**
- * Tells the lock of an async commit that another transaction was rolled back under it. If it then
- * commits at just that timestamp, its record would otherwise hide the rollback.
+ * Records the rollback in another transaction's async commit lock. Otherwise a commit at exactly this
+ * timestamp would overwrite the rollback record.
  */
 export function markRollbackOnLock(
   txn: MvccTxn,
@@ -130,7 +135,10 @@ export function markRollbackOnLock(
   txn.putLock(key, { ...lock, rollbackTs: [...lock.rollbackTs, txn.startTs] }, false);
 }
 
-/** Writes the record of the rollback, inside another transaction's if that one has its place. */
+/**
+ * Writes the rollback record. If another transaction committed at that timestamp, a protected rollback marks
+ * its record as overlapped instead.
+ */
 export function putRollback(
   txn: MvccTxn,
   key: Uint8Array,
@@ -146,7 +154,7 @@ export function putRollback(
   }
 }
 
-/** Forgets the rollback before this one, unless it is protected: only the last one is needed. */
+/** Deletes the previous rollback record unless it is protected; only the latest is needed. */
 export function collapseRollback(txn: MvccTxn, key: Uint8Array): void {
   const before = txn.tables.seek(key, txn.startTs);
   if (before === undefined || before.write.kind !== "rollback" || isProtectedRollback(before.write)) return;
@@ -154,8 +162,8 @@ export function collapseRollback(txn: MvccTxn, key: Uint8Array): void {
 }
 
 /**
- * A transaction cannot be committed on a key that has its lock. Two with one start timestamp can make that
- * happen, and so can a request for a lock that arrives after its transaction has committed.
+ * TiKV panics if a key has both a lock and a commit record of one transaction. Two transactions with the same
+ * start timestamp can cause that, as can a lock request that arrives after the commit.
  */
 function assertNotCommitted(record: CommitRecord, key: Uint8Array, startTs: bigint): void {
   if (record.kind !== "own" || record.write.kind === "rollback") return;

@@ -32,7 +32,7 @@ export function scanLocks(tables: Tables, range: SortedRange, maxTs: bigint, lim
   return found;
 }
 
-/** The oldest transaction that has a lock in the range that may still become data. */
+/** The smallest start timestamp among the put and delete locks in the range. */
 export function oldestLock(tables: Tables, range: SortedRange): bigint | undefined {
   let oldest: bigint | undefined;
   const see = (lock: Lock): void => {

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Asking secondaries whether an async commit is complete (`commands/check_secondary_locks.rs`).
 
 import { lockInfoOf } from "./lock_info.ts";
 import type { LockInfoInit } from "./mvcc_error.ts";
@@ -11,13 +10,16 @@ import { collapseRollback, endOf, markRollbackOnLock, putRollback } from "./roll
 import type { CommitRecord } from "./versions.ts";
 import { commitRecordOf } from "./versions.ts";
 
-/** All keys are locked, or one of them tells how the transaction ended. */
+/** Either all keys are locked, or one of them determines the outcome of the transaction. */
 export type SecondaryStatus =
   | { readonly kind: "locked"; readonly locks: readonly LockInfoInit[] }
   | { readonly kind: "committed"; readonly commitTs: bigint }
   | { readonly kind: "rolled-back" };
 
-/** Looks at the keys until one is not locked. A key that shows nothing of the transaction rolls it back. */
+/**
+ * CheckSecondaryLocks for async commit recovery. Stops at the first key that is not prewritten, and rolls it
+ * back unless it has a record of the transaction.
+ */
 export function checkSecondaryLocks(txn: MvccTxn, keys: readonly Uint8Array[]): SecondaryStatus {
   txn.raiseMaxTs(txn.startTs, "check_secondary_locks");
   const locks: LockInfoInit[] = [];

@@ -5,7 +5,7 @@ import { SortedMap } from "../sorted_map.ts";
 import type { ChangeListener } from "../watched_map.ts";
 import type { LockRecord, Version, Write } from "./records.ts";
 
-/** One change of one column; undefined takes the record away. */
+/** A put to one column family, or a delete if the record is undefined. */
 export type Change =
   | { readonly column: "lock"; readonly key: Uint8Array; readonly lock: LockRecord | undefined }
   | {
@@ -21,7 +21,7 @@ export type Change =
     readonly value: Uint8Array | undefined;
   };
 
-/** A key with its commit timestamp in the write column, or its start timestamp in the default column. */
+/** A key with its commit timestamp in the write CF, or its start timestamp in the default CF. */
 export interface VersionKey {
   readonly key: Uint8Array;
   readonly ts: bigint;
@@ -30,8 +30,8 @@ export interface VersionKey {
 const NO_VERSIONS: readonly Version[] = [];
 
 /**
- * The three columns of all transactional data of the cluster. Keys are encoded as region bounds
- * are (memcomparable), so a region is a range of them.
+ * The lock, write and default column families of the whole cluster. Keys are memcomparable-encoded like
+ * region boundaries, so a region is a range of them.
  */
 export class Tables {
   readonly locks: SortedMap<LockRecord> = new SortedMap();
@@ -39,7 +39,7 @@ export class Tables {
   readonly #versions = new SortedMap<Version[]>();
   /** Long values of each key by start timestamp. */
   readonly #values = new SortedMap<Map<bigint, Uint8Array>>();
-  /** Called for each change of the write column and the default column. */
+  /** Called for each change to the write CF and the default CF. */
   onWrite: ChangeListener<VersionKey, Write> | undefined;
   onValue: ChangeListener<VersionKey, Uint8Array> | undefined;
 
@@ -52,7 +52,7 @@ export class Tables {
     return this.#versions.get(key) ?? NO_VERSIONS;
   }
 
-  /** The newest version that is not after `ts`. */
+  /** The newest version at or before `ts`. */
   seek(key: Uint8Array, ts: bigint): Version | undefined {
     const versions = this.#versions.get(key);
     return versions === undefined ? undefined : versions[countUpTo(versions, ts) - 1];
@@ -67,7 +67,7 @@ export class Tables {
     return [...this.#values.get(key) ?? []].sort(([a], [b]) => (a < b ? 1 : -1));
   }
 
-  /** Keys that have versions, in order. The tables must not change during the walk. */
+  /** Iterates over the keys that have versions. The data must not change during the iteration. */
   *versionedKeys(range: SortedRange, isReverse: boolean = false): Generator<Uint8Array, void> {
     const walk = isReverse ? this.#versions.descending(range) : this.#versions.ascending(range);
     for (const { key } of walk) yield key;
@@ -77,14 +77,14 @@ export class Tables {
     return this.versionedKeys(range).next().done !== true;
   }
 
-  /** The records of the write column in a range. */
+  /** The write CF records in a range. */
   *writesIn(range: SortedRange): Generator<readonly [VersionKey, Write], void> {
     for (const { key, value: versions } of this.#versions.ascending(range)) {
       for (const { commitTs, write } of versions) yield [{ key, ts: commitTs }, write];
     }
   }
 
-  /** The records of the default column in a range. */
+  /** The default CF records in a range. */
   *valuesIn(range: SortedRange): Generator<readonly [VersionKey, Uint8Array], void> {
     for (const { key, value: values } of this.#values.ascending(range)) {
       for (const [ts, value] of values) yield [{ key, ts }, value];
@@ -99,7 +99,7 @@ export class Tables {
     }
   }
 
-  /** Takes everything in the range away, whatever its version. */
+  /** Deletes all locks, versions and values in the range. */
   deleteRange(range: SortedRange): void {
     if (this.onWrite !== undefined) {
       for (const [key] of this.writesIn(range)) {
@@ -148,7 +148,7 @@ export class Tables {
   }
 }
 
-/** How many versions have a commit timestamp that is not after `ts`. */
+/** The number of versions at or before `ts`. */
 function countUpTo(versions: readonly Version[], ts: bigint): number {
   let low = 0;
   let high = versions.length;

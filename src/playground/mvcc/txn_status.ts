@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Asking a primary about its transaction, and keeping it alive (`commands/check_txn_status.rs`,
-// `commands/txn_heart_beat.rs`).
+// CheckTxnStatus, CheckSecondaryLocks and TxnHeartBeat (`commands/check_txn_status.rs`,
+// `check_secondary_locks.rs` and `txn_heart_beat.rs`).
 
 import { isPrimary, lockInfoOf, rawKey } from "./lock_info.ts";
 import { MvccError } from "./mvcc_error.ts";
@@ -11,27 +11,29 @@ import type { EndStatus } from "./rollback.ts";
 import { endOf, endWithoutLock, rollbackLock } from "./rollback.ts";
 import { commitRecordOf } from "./versions.ts";
 
-/** What the primary says. */
+/** The status of a transaction according to its primary key. */
 export type TxnStatus =
   | EndStatus
   | { readonly kind: "alive"; readonly lock: Lock; readonly isMinCommitTsPushed: boolean }
-  /** It had expired and was rolled back by this question. */
+  /** The lock had expired, and this request rolled it back. */
   | { readonly kind: "expired" }
-  /** Its pessimistic lock had expired and was taken away; the transaction itself may go on. */
+  /** The expired pessimistic lock was released; the transaction itself may continue. */
   | { readonly kind: "pessimistic-rolled-back" };
 
-/** How the question is asked. */
 export interface StatusRequest {
   readonly callerStartTs: bigint;
   readonly currentTs: bigint;
   readonly rollsBackIfMissing: boolean;
-  /** Takes an async commit for a plain one. */
+  /** `force_sync_commit`: treats an async commit lock as a 2PC lock. */
   readonly forcesSyncCommit: boolean;
   readonly isResolvingPessimisticLock: boolean;
   readonly verifiesPrimary: boolean;
 }
 
-/** Tells how the transaction `txn.startTs` is doing by its primary, and ends it when it has expired. */
+/**
+ * Returns the status of the transaction `txn.startTs` from its primary key, and rolls it back if its lock has
+ * expired.
+ */
 export function checkTxnStatus(txn: MvccTxn, key: Uint8Array, request: StatusRequest): TxnStatus {
   const { currentTs, callerStartTs } = request;
   for (const ts of [txn.startTs, currentTs, callerStartTs]) txn.raiseMaxTs(ts, "check_txn_status");
@@ -56,7 +58,7 @@ function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: Status
   const isExpired = physicalOf(lock.startTs) + lock.ttlMs < physicalOf(currentTs);
   if (lock.kind === "pessimistic") {
     if (lock.isLockedWithConflict) {
-      // Such a lock may have been made by a late request of a transaction that is over.
+      // Such a lock may come from a late request of a transaction that has already finished.
       const record = commitRecordOf(txn.tables, key, txn.startTs);
       if (record.kind !== "none") {
         txn.unlock(key);
@@ -74,7 +76,7 @@ function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: Status
   }
   let shown = lock;
   if (lock.minCommitTs !== 0n && callerStartTs !== MAX_TS && callerStartTs >= lock.minCommitTs) {
-    // The reader may go on as if the transaction was not there: it will commit later.
+    // Push min_commit_ts, so that the reader can ignore the lock: the transaction must commit after the read.
     const minCommitTs = callerStartTs + 1n < currentTs ? currentTs : callerStartTs + 1n;
     shown = { ...lock, minCommitTs };
     txn.putLock(key, shown, false);
@@ -84,7 +86,7 @@ function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: Status
   return { kind: "alive", lock: shown, isMinCommitTsPushed };
 }
 
-/** The question came to a key that is not the primary, or not any more. */
+/** Handles a lock whose primary is another key, as after a primary change. */
 function mismatch(txn: MvccTxn, key: Uint8Array, lock: Lock, request: StatusRequest): TxnStatus {
   if (request.isResolvingPessimisticLock || lock.kind !== "pessimistic") {
     throw new MvccError({ kind: "primary-mismatch", lock: lockInfoOf(key, lock) });
@@ -98,7 +100,7 @@ function mismatch(txn: MvccTxn, key: Uint8Array, lock: Lock, request: StatusRequ
   return status;
 }
 
-/** Makes the primary live longer. Returns its lock. */
+/** Extends the TTL of the primary lock and returns the lock. */
 export function heartBeat(
   txn: MvccTxn,
   key: Uint8Array,
@@ -114,7 +116,7 @@ export function heartBeat(
   }
   let lock = record;
   if (lock.ttlMs < adviseTtlMs) lock = { ...lock, ttlMs: adviseTtlMs };
-  // Only pipelined transactions live long enough for readers to need this.
+  // Only pipelined transactions run long enough for readers to need an updated min_commit_ts.
   const isPipelined = !lock.usesAsyncCommit && lock.generation > 0n;
   if (isPipelined && minCommitTs > 0n && lock.minCommitTs < minCommitTs) lock = { ...lock, minCommitTs };
   if (lock !== record) txn.putLock(key, lock, false);

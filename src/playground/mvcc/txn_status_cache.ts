@@ -6,8 +6,8 @@ import type { Clock } from "../../async/time/clock.ts";
 const KEEP_MS = 30_000;
 
 /**
- * Which transactions a store has seen commit, for as long as a late copy of a prewrite may arrive:
- * of such a one the store must not believe that its keys need no checks.
+ * The transactions that a store has recently seen commit. A late duplicate prewrite of one is treated as a
+ * retry, so that it does not skip the constraint check.
  */
 export class TxnStatusCache {
   readonly #clock: Clock;

@@ -1,23 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-// Looking things up among the versions of a key (`src/storage/mvcc/reader/reader.rs`).
+// Lookups in the versions of a key (`src/storage/mvcc/reader/reader.rs`).
 
 import { mvccAbort } from "./mvcc_error.ts";
 import type { LastChange, Version, Write } from "./records.ts";
 import { isBeforeGcFence, MAX_TS } from "./records.ts";
 import type { Tables } from "./tables.ts";
 
-/** How a transaction ended on a key, as the write column tells. */
+/** The outcome of a transaction on a key according to the write CF. */
 export type CommitRecord =
   | { readonly kind: "own"; readonly commitTs: bigint; readonly write: Write }
-  /** Rolled back; the record of it is part of another transaction's. */
+  /** Rolled back, as marked in another transaction's record. */
   | { readonly kind: "overlapped-rollback"; readonly commitTs: bigint }
-  /** Not there. Another transaction may have committed at the very start timestamp. */
+  /** No record. `overlapped` is set if another transaction committed at exactly this start timestamp. */
   | {
     readonly kind: "none";
     readonly overlapped: { readonly write: Write; readonly gcFence: bigint } | undefined;
   };
 
-/** The newest `put` that is not after `ts` and not deleted; undefined when there is none. */
+/** The put that is visible at `ts`; undefined if the key is absent or deleted. */
 export function latestPut(
   tables: Tables,
   key: Uint8Array,
@@ -35,14 +35,14 @@ export function latestPut(
   return undefined;
 }
 
-/** The value of a `put`, from the record or from the default column. */
+/** The value of a put: inlined, or from the default CF. */
 export function valueOf(tables: Tables, key: Uint8Array, write: Write): Uint8Array {
   const value = write.shortValue ?? tables.value(key, write.startTs);
   if (value === undefined) throw mvccAbort("DefaultNotFound", { key });
   return value;
 }
 
-/** Looks for the record of a transaction on a key. */
+/** Finds the commit or rollback record of a transaction on a key (`get_txn_commit_record`). */
 export function commitRecordOf(tables: Tables, key: Uint8Array, startTs: bigint): CommitRecord {
   let seekTs = MAX_TS;
   let gcFence = 0n;
@@ -63,7 +63,7 @@ export function commitRecordOf(tables: Tables, key: Uint8Array, startTs: bigint)
   return { kind: "none", overlapped: undefined };
 }
 
-/** Where the last change is, seen from a record on top of the given one. */
+/** The `last_change` for a new record that follows `version`. */
 export function lastChangeAfter(tables: Tables, key: Uint8Array, version: Version): LastChange {
   const { commitTs, write } = version;
   if (write.kind === "put" || write.kind === "delete") return { kind: "exists", ts: commitTs, versions: 1n };

@@ -4,45 +4,47 @@ import type { Timer } from "../../async/time/clock.ts";
 import type { LockInfoInit } from "./mvcc_error.ts";
 import type { LockKey, LockParameters, LockResult } from "./pessimistic_lock.ts";
 
-/** What came of running a request again whose key became free. */
+/** The result of retrying a waiting request after its key was released. */
 export type ResumeOutcome =
   | { readonly kind: "locked"; readonly result: LockResult }
   | { readonly kind: "blocked"; readonly lock: LockInfoInit };
 
-/** A request that waits for a key. */
+/** A pessimistic lock request that waits for a key. */
 export interface WaitRequest {
   readonly storeId: bigint;
   readonly target: LockKey;
   readonly params: LockParameters;
   readonly resourceGroupTag: Uint8Array;
   readonly timeoutMs: number;
-  /** Runs the request again, allowing conflicts. Only asked of requests of fair locking. */
+  /** Retries the request. Called only for fair locking requests. */
   readonly resume: () => ResumeOutcome;
 }
 
-/** A request while it waits. */
 export interface Waiter {
   readonly request: WaitRequest;
   readonly keyHash: bigint;
   readonly resolve: (result: LockResult) => void;
   readonly reject: (error: unknown) => void;
-  /** The lock that stands in the way. */
+  /** The blocking lock. */
   lock: LockInfoInit;
-  /** When another transaction last took the lock; undefined if none did since it waits. */
+  /** When another transaction last acquired the lock during the wait; undefined if none has. */
   updatedAt: number | undefined;
   timer: Timer | undefined;
-  /** How many requests of the old kind had been woken when this one came. */
+  /** The queue's `legacy_wake_up_index` when this waiter was added. */
   wakeUpIndex: number | undefined;
 }
 
-/** Who waits for one key, and what happened to it. */
+/**
+ * The waiters of one key (`KeyLockWaitState`). Legacy waiters, which do not use fair locking, are woken with
+ * a WriteConflict and must retry.
+ */
 export class WaitQueue {
   readonly #waiters: Waiter[] = [];
-  /** How many requests of the old kind were woken so far. */
+  /** `legacy_wake_up_index`: the number of legacy waiters woken so far. */
   #wakeUpIndex = 0;
   conflictStartTs = 0n;
   conflictCommitTs = 0n;
-  /** Wakes those that should have been woken by a request that then did not take the key. */
+  /** The delayed wake-up, in case a woken legacy waiter never locks the key. */
   delayed: Timer | undefined;
 
   get isEmpty(): boolean {
@@ -67,7 +69,7 @@ export class WaitQueue {
     return index >= 0;
   }
 
-  /** The next to be woken: one, or all that share when the first of them does. */
+  /** Pops the first waiter; if it requests a shared lock, also the shared waiters that directly follow it. */
   pop(): Waiter[] {
     const first = this.#shift();
     if (first === undefined) return [];
@@ -80,8 +82,8 @@ export class WaitQueue {
   }
 
   /**
-   * All of the old kind that came before the last one that was woken. A request of fair locking
-   * among them ends the list: it will take the key and wake the rest when it gives it back.
+   * Pops the legacy waiters that arrived before the last wake-up. Stops after a fair locking waiter, which
+   * will acquire the key and wake the rest on release.
    */
   popOverdue(): Waiter[] {
     const overdue: Waiter[] = [];

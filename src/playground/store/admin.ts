@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The commands of a store that are about regions and the store itself.
+// Store RPCs for region splits, health feedback and the safe timestamp, and RPCs that TiKV does not
+// implement.
 
 import { create } from "@bufbuild/protobuf";
 import type { MessageInitShape } from "@bufbuild/protobuf";
@@ -24,7 +25,6 @@ import type { StoreCommand, StoreScope } from "./command.ts";
 import { storeCommand } from "./command.ts";
 import { checkFlashback } from "./txn_access.ts";
 
-/** The commands that are not about data. */
 export const ADMIN_COMMANDS: readonly StoreCommand[] = [
   storeCommand(Tikv.method.splitRegion, undefined, (scope, request) => {
     const { cluster, storeId } = scope;
@@ -74,7 +74,7 @@ export const ADMIN_COMMANDS: readonly StoreCommand[] = [
     return create(StoreSafeTSResponseSchema, { safeTs: storeSafeTs(cluster, storeId, range) });
   }),
 
-  // Old clients collected garbage with it, region by region.
+  // Old clients ran GC region by region with this RPC.
   storeCommand(Tikv.method.kvGC, "GC", () => {
     throw new FailedInside({ code: GRPC.UNIMPLEMENTED, message: "" });
   }),
@@ -83,12 +83,12 @@ export const ADMIN_COMMANDS: readonly StoreCommand[] = [
   storeCommand(Tikv.method.cancelMPPTask, undefined, notImplemented),
 ];
 
-/** Methods that TiKV has to have and nobody is expected to call. */
+/** TiKV declares these RPCs but panics if they are called. */
 function notImplemented(): never {
   throw new Panic("not implemented");
 }
 
-/** What a store says about its own speed. */
+/** The store's slow score, with the next sequence number. */
 export function healthFeedback(
   { cluster, storeId }: StoreScope,
 ): MessageInitShape<typeof HealthFeedbackSchema> {

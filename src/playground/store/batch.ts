@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The BatchCommands stream: many commands with ids in, many answers with the same ids out.
+// The BatchCommands stream, which multiplexes requests and responses by request ID.
 
 import type { Message, MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -18,12 +18,12 @@ import type { StoreCommand, StoreScope } from "./command.ts";
 import { isForOther } from "./command.ts";
 import { isUndecodable, lacksCommand } from "./release.ts";
 
-/** What the stream needs from the service of its store. */
+/** The store that serves a stream. */
 export interface BatchHost {
   readonly scope: StoreScope;
   /** Commands by their name in a batch. */
   readonly commands: ReadonlyMap<string, StoreCommand>;
-  /** Runs a command and turns what it throws into its answer. */
+  /** Runs a command and converts a thrown error to its response. */
   run(command: StoreCommand, request: Message): Message | Promise<Message>;
   target(command: StoreCommand, request: Message): Parameters<typeof deliver>[1]["target"];
   cut(): void;
@@ -34,22 +34,21 @@ interface Answer {
   readonly response: MessageInitShape<typeof BatchCommandsResponse_ResponseSchema>;
 }
 
-/** What TiKV waits at least before it sends the next feedback about its health. */
+/** TiKV's minimum interval between health feedback messages. */
 const FEEDBACK_INTERVAL_MS = 1_000;
 
-/** What is added to the id of an answer that must find nobody. */
+/** Added to a request ID so that the response matches no request. */
 const WRONG_ID_OFFSET = 1_000_000_000n;
 
-/** `delay_time` below this is not waited for (`future_handle_empty`). */
+/** A `delay_time` below this is ignored (`future_handle_empty`). */
 const MIN_EMPTY_DELAY_MS = 10n;
 
-/** Serves one stream. */
 export function serveBatch(
   host: BatchHost,
   stream: ReplyStream<BatchCommandsResponse>,
 ): RequestSink<BatchCommandsRequest> {
   const { cluster } = host.scope;
-  // Answers that are ready while a message is being handled go out together.
+  // Responses that become ready while a message is being handled are sent in one batch.
   let ready: Answer[] = [];
   let isHandling = false;
   let lastFeedbackAt = -Infinity;
@@ -94,7 +93,8 @@ export function serveBatch(
         flush();
         stream.end(status);
       },
-      // Nobody is told (`response_batch_commands_request` in TiKV's `src/server/service/kv.rs`).
+      // TiKV sends no response for a failed command (`response_batch_commands_request` in
+      // `src/server/service/kv.rs`).
       fail: settle,
       cut: () => {
         host.cut();
@@ -107,7 +107,7 @@ export function serveBatch(
     pending++;
     const command = host.commands.get(cmd.case ?? "");
     if (cmd.case === undefined || (command !== undefined && lacksCommand(host.scope, command))) {
-      // A command of a later version is answered with nothing in it.
+      // A command that the release lacks gets an empty response.
       push({ id, response: {} });
       return settle();
     }
@@ -128,7 +128,7 @@ export function serveBatch(
     }
     const request: Message = cmd.value;
     if (isForOther(cluster, request)) {
-      // TiKV has a status and a text for it, and loses both on the way out.
+      // TiKV builds a status and message for a cluster ID mismatch, but drops both and cancels the stream.
       return stream.end(NOBODY_ANSWERED);
     }
     cluster.counts.add(command.method.name, `store-${host.scope.storeId}`);

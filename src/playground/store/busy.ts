@@ -5,7 +5,9 @@ import { RegionRefusal } from "../state/region_refusal.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
 import { contextOf } from "./command.ts";
 
-/** Refuses a read that is not willing to wait for as long as the reads of a store have to. */
+/**
+ * Rejects a read with ServerIsBusy if the store's estimated wait exceeds the request's `busy_threshold_ms`.
+ */
 export function checkBusy(
   { cluster, storeId }: StoreScope,
   { usesReadPool }: StoreCommand,

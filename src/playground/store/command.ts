@@ -11,17 +11,16 @@ export interface StoreScope {
   readonly storeId: bigint;
 }
 
-/** A command of the Tikv service, the same alone and in a batch. */
+/** An RPC of the Tikv service. Unary and batched requests share the handler. */
 export interface StoreCommand {
   readonly method: DescMethodUnary;
-  /** Its name in the `cmd` of a batch; undefined when it cannot be batched. */
+  /** Its `cmd` case in BatchCommands; undefined if it cannot be batched. */
   readonly batchCase: string | undefined;
   /** TiKV runs it in the read pool, whose queue can make the store busy. */
   readonly usesReadPool?: boolean;
   run(scope: StoreScope, request: Message): Message | Promise<Message>;
 }
 
-/** Ties a method to the function that runs it. */
 export function storeCommand<I extends DescMessage, O extends DescMessage>(
   method: DescMethodUnary<I, O>,
   batchCase: string | undefined,
@@ -41,7 +40,7 @@ export const readPoolCommand: typeof storeCommand = (method, batchCase, run) => 
   usesReadPool: true,
 });
 
-/** The Context of a request, of which every command of a region has one. */
+/** The `kvrpcpb.Context` of a request, if it has one. */
 export function contextOf(request: Message): Context | undefined {
   return "context" in request ? request.context as Context | undefined : undefined;
 }
@@ -50,7 +49,7 @@ export function contextOf(request: Message): Context | undefined {
 const KEY_FIELDS = ["key", "startKey", "splitKey", "regionKey", "primaryLock"] as const;
 const KEY_LIST_FIELDS = ["keys", "splitKeys", "prevKeys"] as const;
 
-/** The keys that a request names, for rules that look for one. */
+/** The keys of a request, for matching fault rules. */
 export function keysOf(request: Message): Uint8Array[] {
   const fields = request as unknown as Readonly<Record<string, unknown>>;
   const keys: Uint8Array[] = [];
@@ -67,7 +66,7 @@ export function keysOf(request: Message): Uint8Array[] {
   return keys;
 }
 
-/** Refuses keys that are too long to be written. Their encoded form counts. */
+/** Throws KeyTooLarge if a key exceeds `storage.max-key-size`. The limit applies to the encoded key. */
 export function checkKeySizes({ cluster: { limits } }: StoreScope, keys: readonly Uint8Array[]): void {
   for (const { length } of keys) {
     if (length <= limits.maxKeyBytes) continue;
@@ -78,7 +77,7 @@ export function checkKeySizes({ cluster: { limits } }: StoreScope, keys: readonl
   }
 }
 
-/** Whether a request says that it is meant for another cluster. */
+/** Whether the request carries the ID of another cluster. */
 export function isForOther({ clusterId }: Cluster, request: Message): boolean {
   const wanted = contextOf(request)?.clusterId ?? 0n;
   return wanted !== 0n && wanted !== clusterId;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The coprocessor, as far as it is of use without TiDB: checksums (`src/coprocessor/checksum.rs`). Queries and
-// their statistics speak of columns, which this cluster knows nothing of.
+// The coprocessor's checksum request (`src/coprocessor/checksum.rs`). DAG and analyze requests need TiDB's
+// table schemas and are not emulated.
 
 import { create } from "@bufbuild/protobuf";
 import { type Response, ResponseSchema } from "../../../gen/coprocessor_pb.ts";
@@ -21,7 +21,6 @@ import { readPoolCommand } from "./command.ts";
 import { openForRead, viewOf } from "./txn_access.ts";
 import { scanRange } from "./txn_read.ts";
 
-/** The commands of the coprocessor. */
 export const COPROCESSOR: readonly StoreCommand[] = [
   readPoolCommand(Tikv.method.coprocessor, "Coprocessor", (scope, { context, tp, data, ranges, startTs }) => {
     if (tp !== CHECKSUM) {
@@ -32,7 +31,7 @@ export const COPROCESSOR: readonly StoreCommand[] = [
   }),
 ];
 
-/** Which prefix keys count with, in the place of the one that they have. */
+/** `tipb.ChecksumRewriteRule`: keys with `newPrefix` are checksummed as if they had `oldPrefix`. */
 interface Rule {
   readonly oldPrefix: Uint8Array;
   readonly newPrefix: Uint8Array;
@@ -52,7 +51,8 @@ function checksum(
   const buckets = scope.cluster.bucketsOf(region);
   const known = context?.bucketsVersion ?? 0n;
   if (buckets !== undefined && known !== 0n && known < buckets.version) {
-    // `handle_unary_request_impl` in `src/coprocessor/endpoint.rs`; one that knows of no buckets is served.
+    // As in `handle_unary_request_impl` (`src/coprocessor/endpoint.rs`), a request without a buckets version
+    // is served.
     const keys = [...buckets.keys];
     throw new RegionRefusal({ bucketVersionNotMatch: { version: buckets.version, keys } });
   }
@@ -60,7 +60,7 @@ function checksum(
   let [sum, entries, size] = [0n, 0, 0];
   try {
     for (const { start, end } of ranges) {
-      // An empty end is the first key here, and not unbounded.
+      // Here an empty end is the smallest key, not unbounded.
       const range = scanRange(region, encodeBytes(start), encodeBytes(end));
       const all = { range, limit: Infinity, isReverse: false, keysOnly: false, sampleStep: 0 };
       for (const item of scanKeys(scope.cluster.mvcc.tables, all, viewOf(context, startTs))) {

@@ -31,7 +31,6 @@ import { TXN_READS } from "./txn_read.ts";
 import { TXN_WRITES } from "./txn_write.ts";
 import { isTiFlash, tiflashService } from "../service/tiflash.ts";
 
-/** Every command that stores have. */
 const COMMANDS: readonly StoreCommand[] = [
   ...RAW_READS,
   ...RAW_WRITES,
@@ -49,7 +48,7 @@ const BATCHED: ReadonlyMap<string, StoreCommand> = new Map(
   ),
 );
 
-/** TiKV does not ask which cluster these are meant for (`src/server/service/kv.rs`). */
+/** TiKV does not check the cluster ID of these RPCs (`src/server/service/kv.rs`). */
 const OF_ANY_CLUSTER: ReadonlySet<string> = new Set([
   "SplitRegion",
   "UnsafeDestroyRange",
@@ -57,14 +56,14 @@ const OF_ANY_CLUSTER: ReadonlySet<string> = new Set([
   "GetStoreSafeTS",
 ]);
 
-/** Metadata by which a client asks a store to hand a call on to another. */
+/** The metadata key with which a client has a store forward a call to another store. */
 const FORWARDED_HOST = "tikv-forwarded-host";
 
-/** The processes of the stores. */
+/** Controls the store processes. */
 export interface StoreProcesses {
-  /** Loses the connections to a store. */
+  /** Drops a store's connections. */
   cut(storeId: bigint): void;
-  /** Ends the process of a store. */
+  /** Stops a store. */
   stop(storeId: bigint): void;
 }
 
@@ -113,7 +112,7 @@ function hostOf(scope: StoreScope, processes: StoreProcesses): BatchHost {
       };
       const stopped = (error: unknown): Message | Promise<Message> =>
         error instanceof Hang ? new Promise(() => {}) : failed(error);
-      // What was still to be done when the process ended is not done.
+      // A delayed command does not run after the store has stopped.
       if (cluster.stores.get(storeId)?.isRunning === false) throw new CallStatus(LOST.code, LOST.message);
       try {
         checkBusy(scope, command, request);
@@ -135,7 +134,10 @@ function hostOf(scope: StoreScope, processes: StoreProcesses): BatchHost {
   };
 }
 
-/** Does with a store what a panic does, and returns how the call that caused it ends; undefined if it is refused. */
+/**
+ * Applies `crashAction` after a panic. Returns the status that fails the call, or undefined if only the
+ * request is rejected.
+ */
 function crash(
   { cluster, storeId }: StoreScope,
   processes: StoreProcesses,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The raw commands that read. Each makes the checks of TiKV's `src/storage/mod.rs` in its order.
+// The RawKV reads. Each runs the checks of TiKV's `src/storage/mod.rs` in the same order.
 
 import { create } from "@bufbuild/protobuf";
 import {
@@ -33,7 +33,6 @@ import type { StoreCommand, StoreScope } from "./command.ts";
 import { readPoolCommand, storeCommand } from "./command.ts";
 import { abortOf } from "../service/refusal.ts";
 
-/** The raw commands that do not write. */
 export const RAW_READS: readonly StoreCommand[] = [
   readPoolCommand(Tikv.method.rawGet, "RawGet", (scope, { context, cf, key }) => {
     const { rules, raw } = scope.cluster;
@@ -57,7 +56,7 @@ export const RAW_READS: readonly StoreCommand[] = [
       try {
         checkRawReadInRegion(rules, region, encoded);
       } catch (error) {
-        // TiKV reports this inside the pair, not as a region error of the whole.
+        // TiKV reports this in the pair, not as a region error of the response.
         pairs.push({ error: { abort: abortOf(error) } });
         continue;
       }
@@ -85,7 +84,7 @@ export const RAW_READS: readonly StoreCommand[] = [
     const scan = { family: rules.columnFamily(cf), limit: eachLimit, keysOnly: keyOnly, isReverse: reverse };
     checkBatchRanges(ranges, reverse);
     const kvs = ranges.flatMap((range, index) => {
-      // An absent end reaches to the start of the next range.
+      // A missing end key defaults to the start of the next range.
       const end = range.endKey.length > 0 ? range.endKey : ranges[index + 1]?.startKey;
       return scanRange(scope, region, { start: range.startKey, end }, scan);
     });
@@ -127,7 +126,7 @@ export const RAW_READS: readonly StoreCommand[] = [
     return create(RawChecksumResponseSchema, total);
   }),
 
-  // The answer of a store that was started without plugins, which is the default.
+  // The response of a store without coprocessor plugins, which is the default.
   storeCommand(
     Tikv.method.rawCoprocessor,
     "RawCoprocessor",
@@ -148,7 +147,10 @@ interface ScanShape {
   readonly isReverse: boolean;
 }
 
-/** In V2 a read looks for the newest version, and that it must not look there is found out before. */
+/**
+ * On API V2 a get seeks to the newest version, and the seek fails with KeyNotInRegion. On V1 the error is
+ * only a string.
+ */
 export function checkRawReadInRegion({ version }: ApiRules, region: Region, key: Uint8Array): void {
   if (version === "v2") checkKeyInRegion(region, key);
   else checkReadInRegion(region, key);
@@ -158,14 +160,14 @@ function read(scope: StoreScope, context: Context | undefined): Region {
   return checkRegion(scope.cluster, scope.storeId, context, { isWrite: false });
 }
 
-/** One scan, cut at the bounds of the region. A reverse scan goes from `start` down to `end`. */
+/** Scans one range, clamped to the region. A reverse scan goes from `start` down to `end`. */
 function scanRange(scope: StoreScope, region: Region, range: RequestRange, scan: ScanShape): RawPair[] {
   const { rules, raw } = scope.cluster;
   if (scan.limit === 0) return [];
   const start = rules.encodeRawKey(range.start);
   checkSeekInRegion(region, start);
   const bound = range.end === undefined ? EMPTY : rules.encodeRawKey(range.end);
-  // Nothing is before the empty key, so a reverse scan from there finds nothing.
+  // No key precedes the empty key, so a reverse scan from it is empty.
   if (scan.isReverse && start.length === 0) return [];
   const span = clampToRegion(region, scan.isReverse ? { start: bound, end: start } : { start, end: bound });
   if (span.end.length > 0 && compareBytes(span.start, span.end) >= 0) return [];
@@ -173,7 +175,7 @@ function scanRange(scope: StoreScope, region: Region, range: RequestRange, scan:
   return pairs.map(({ key, value }) => ({ key: rules.decodeRawKey(key), value }));
 }
 
-/** Ranges of a batch scan must not be empty or overlap at the place where an end is left out. */
+/** Rejects an empty or inverted range. A missing end key defaults to the start of the next range. */
 function checkBatchRanges(ranges: readonly KeyRange[], isReverse: boolean): void {
   ranges.forEach(({ startKey, endKey }, index) => {
     const end = endKey.length === 0 ? ranges[index + 1]?.startKey ?? EMPTY : endKey;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The raw commands that write. Each makes the checks of TiKV's `src/storage/mod.rs` in its order,
-// which differs from command to command.
+// The RawKV writes. Each runs the checks of TiKV's `src/storage/mod.rs` in the same order, which differs
+// between commands.
 
 import { create } from "@bufbuild/protobuf";
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
@@ -25,12 +25,11 @@ import { checkRawReadInRegion } from "./raw_read.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
 import { checkKeySizes, storeCommand } from "./command.ts";
 
-/** The raw commands that write. */
 export const RAW_WRITES: readonly StoreCommand[] = [
   storeCommand(Tikv.method.rawPut, "RawPut", (scope, { context, cf, key, value, ttl, forCas }) => {
     const { cluster } = scope;
     cluster.rules.checkKeys(forCas ? "raw_atomic_store" : "raw_put", "raw", context?.apiVersion ?? 0, [key]);
-    // Atomic writes go through the scheduler, where TiKV does not look at the size of keys.
+    // Atomic writes go through the scheduler, which does not check the key size.
     if (!forCas) checkKeySizes(scope, [key]);
     checkTtlAllowed(cluster, [ttl]);
     const family = cluster.rules.columnFamily(cf);
@@ -105,7 +104,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     const start = rules.encodeRawKey(startKey);
     const end = endKey.length === 0 ? endKey : rules.encodeRawKey(endKey);
     if (end.length > 0 && compareBytes(start, end) >= 0) {
-      // Refused while the entry is applied, where the text becomes a region error without a kind.
+      // TiKV rejects this when applying the Raft entry, so it becomes a region error with only a message.
       throw new RegionRefusal({ message: "invalid delete range command, start_key is not before end_key" });
     }
     checkRangeInRegion(region, { start, end });
@@ -125,7 +124,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     const encoded = rules.encodeRawKey(key);
     checkRawReadInRegion(rules, region, encoded);
     checkEntrySize(cluster, region, entryBytes(cluster, [{ key: encoded, value }]));
-    // TiKV 8.5 does not know the flag, and writes the value.
+    // TiKV 8.5 ignores the `delete` flag and writes the value.
     const deletes = request.delete && cluster.version !== "8.5";
     const { previous, hasSwapped } = cluster.raw.compareAndSwap(family, { key: encoded, value }, {
       expected: request.previousNotExist ? undefined : request.previousValue,
@@ -148,17 +147,17 @@ interface Written {
   readonly ttl: bigint;
 }
 
-/** About what protobuf adds to each pair, and to the whole, in an entry of the raft log. */
+/** The approximate protobuf overhead of a Raft entry, per pair and in total. */
 const PAIR_OVERHEAD_BYTES = 19;
 const ENTRY_OVERHEAD_BYTES = 16;
-/** What a store appends to each pair: an expiry time, or a timestamp and flags. */
+/** The bytes that a store appends to each pair: an expiry time, or a timestamp and flags. */
 const SUFFIX_BYTES = { v1: 0, v1ttl: 8, v2: 9 } as const;
 
 function write(scope: StoreScope, context: Context | undefined): Region {
   return checkRegion(scope.cluster, scope.storeId, context, { isWrite: true });
 }
 
-/** All pairs of one request are written or none: they are one entry of the raft log. */
+/** The pairs of a request are one Raft entry, so they are written atomically. */
 function put(
   scope: StoreScope,
   context: Context | undefined,
@@ -174,7 +173,7 @@ function put(
   if (family === "default") note(cluster, region, encoded);
 }
 
-/** In API version 2 each write of a key has a place of its own, the newest one first. */
+/** On API V2, the key in a KeyNotInRegion error includes its inverted timestamp suffix. */
 function checkWritten({ rules, mvcc }: Cluster, region: Region, key: Uint8Array): void {
   checkKeyInRegion(region, key, () => {
     if (rules.version !== "v2") return key;
@@ -185,7 +184,7 @@ function checkWritten({ rules, mvcc }: Cluster, region: Region, key: Uint8Array)
   });
 }
 
-/** Tells whoever follows the changes of a region. In version 2 they have a timestamp, one for each request. */
+/** Notifies the CDC observers. On API V2, all changes of a request share one causal timestamp. */
 function note(
   cluster: Cluster,
   region: Region,
@@ -225,7 +224,10 @@ function remove(
   }
 }
 
-/** A request that writes nothing is refused; an atomic one ends TiKV, which wants a key to lock. */
+/**
+ * An empty request is rejected. An empty atomic request panics, because the scheduler requires a key to
+ * latch.
+ */
 function assertPairs({ length }: { readonly length: number }, isAtomic: boolean): void {
   if (length > 0) return;
   if (isAtomic) throw new Panic("write lock is expected for command kv::command::atomic_store");
@@ -246,7 +248,7 @@ function checkTtlAllowed({ rules }: Cluster, ttls: readonly bigint[]): void {
   throw new StorageError("ttl is not enabled, but get put request with ttl", "TtlNotEnabled");
 }
 
-/** No TTL stands for zeros, and a single one for all pairs (`future_raw_batch_put`). */
+/** An empty list means no TTL, and a single TTL applies to all pairs (`future_raw_batch_put`). */
 function spreadTtls(ttls: readonly bigint[], pairs: number): readonly bigint[] {
   const first = ttls[0];
   if (first === undefined) return new Array<bigint>(pairs).fill(0n);

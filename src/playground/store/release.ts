@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// How a store of an older TiKV release treats requests that are newer than it. Written from the sources of the
-// releases, independently of the client's capability table.
+// Emulates how older TiKV releases handle newer requests. Derived from the sources of those releases,
+// independently of the client's capability table.
 
 import type { Message } from "@bufbuild/protobuf";
 import { Op } from "../../../gen/kvrpcpb_pb.ts";
@@ -12,7 +12,9 @@ export function lacksCommand(scope: StoreScope, { method }: StoreCommand): boole
   return releaseOf(scope) < (FIRST_RELEASE[method.name] ?? 0);
 }
 
-/** Whether the request has an enum value that the release does not know, which fails the whole message. */
+/**
+ * Whether the request has an enum value that the release lacks, which makes the whole message fail to decode.
+ */
 export function isUndecodable(scope: StoreScope, request: Message): boolean {
   const { mutations } = request as { readonly mutations?: readonly { readonly op: Op }[] };
   return mutations !== undefined && lacksFeaturesOf856(scope) &&

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What all transactional commands of a store have in common: checks, keys, errors.
+// The region checks, key checks and error handling shared by the transactional commands.
 
 import type {
   DescMessage,
@@ -29,13 +29,13 @@ import type { StoreCommand, StoreScope } from "./command.ts";
 import { contextOf, storeCommand } from "./command.ts";
 import { build } from "../service/refusal.ts";
 
-/** A command that found its region. */
+/** The store and region of a command that has passed the region checks. */
 export interface RegionScope extends StoreScope {
   readonly region: Region;
   readonly context: Context | undefined;
 }
 
-/** Ties a method to the function that runs it; what that throws becomes a key error of the answer. */
+/** Like {@linkcode storeCommand}, but converts a thrown error to the response's `KeyError`. */
 export function txnCommand<I extends DescMessage, O extends DescMessage>(
   method: DescMethodUnary<I, O>,
   batchCase: string | undefined,
@@ -52,7 +52,7 @@ export function txnCommand<I extends DescMessage, O extends DescMessage>(
   });
 }
 
-/** As {@linkcode txnCommand}, for what a replica may answer: it may have to catch up before. */
+/** Like {@linkcode txnCommand}, for a read that a follower may serve after waiting for its read index. */
 export function readCommand<
   I extends DescMessage,
   O extends DescMessage,
@@ -75,18 +75,18 @@ export function readCommand<
   return { ...command, usesReadPool: true };
 }
 
-/** Keys as the engine has them. */
 export function encodeKeys(keys: readonly Uint8Array[]): Uint8Array[] {
   return keys.map((key) => encodeBytes(key));
 }
 
-/** What a command that reads begins with. */
 export interface ReadStart extends MaxTsUpdate {
-  /** It works while its region is flashed back, too. */
+  /** The read is allowed during a flashback. */
   readonly isAllowedInFlashback?: boolean | undefined;
 }
 
-/** Finds the region of a command that reads, and makes sure that what it sees stays as it is. */
+/**
+ * Checks the region for a read, and updates max_ts so that the snapshot is repeatable (`prepare_snap_ctx`).
+ */
 export function openForRead(
   scope: StoreScope,
   context: Context | undefined,
@@ -94,14 +94,15 @@ export function openForRead(
 ): RegionScope {
   const { cluster, storeId } = scope;
   const { ts } = read;
-  // Before the region is looked at: what comes with a timestamp of the future ends the wrong store as well.
+  // TiKV updates max_ts before the region check, so a future timestamp also crashes a store that is not the
+  // leader.
   if (context?.staleRead !== true) cluster.mvcc.updateMaxTs(storeId, read);
   const region = checkRegion(cluster, storeId, context, { isWrite: false });
   if (read.isAllowedInFlashback !== true) checkFlashback(scope, region, ts);
   if (context?.staleRead === true) {
     checkResolved(scope, region, ts);
   } else {
-    // A replica asks the leader whether it may read, and so the leader gets to know of the read.
+    // A follower read sends ReadIndex to the leader, which updates the leader's max_ts.
     const leaderId = region.leader?.storeId ?? storeId;
     if (leaderId !== storeId) cluster.mvcc.updateMaxTs(leaderId, read);
     cluster.mvcc.syncMaxTs(leaderId, region);
@@ -109,42 +110,42 @@ export function openForRead(
   return { ...scope, region, context };
 }
 
-/** Finds the region of a command that writes, and refuses keys that are not in it. */
+/** Checks the region for a write command, and rejects keys outside it. */
 export function openForWrite(
   scope: StoreScope,
   context: Context | undefined,
   keys: readonly Uint8Array[],
 ): RegionScope {
-  // Whether the disk is full matters only once there is something to write.
+  // The disk-full check is deferred until there is something to write.
   const region = checkRegion(scope.cluster, scope.storeId, context, { isWrite: false });
   checkFlashback(scope, region, 0n);
   for (const key of keys) checkTxnReadInRegion(region, key);
-  // A real store does that in the background as soon as it leads; here with the first request.
+  // TiKV syncs max_ts in the background on becoming leader; the emulator does so on the first request.
   scope.cluster.mvcc.syncMaxTs(scope.storeId, region);
   return { ...scope, region, context };
 }
 
-/** Refuses a key outside the region: every command on keys looks at their locks first. */
+/**
+ * Rejects a key outside the region with the error of the lock CF read, which every keyed command does first.
+ */
 export function checkTxnReadInRegion(region: Region, key: Uint8Array): void {
   checkReadInRegion(region, key, (debug) => `Txn(Error(Mvcc(Error(${debug}))))`);
 }
 
-/** How the changes of a command are written. */
 export interface FinishOptions {
-  /** Written in as many entries of the raft log as it takes. */
+  /** Split across several Raft entries, so the entry size limit does not apply. */
   readonly isSplit?: boolean | undefined;
-  /** Kept in the memory of the leader. */
+  /** Kept in the leader's memory (pessimistic locks). */
   readonly isInMemory?: boolean | undefined;
-  /** It commits in one phase. */
   readonly isOnePc?: boolean | undefined;
   /** A flashback: its writes count as 1PC, except the last two, which commit the key that it locked. */
   readonly isFlashback?: boolean | undefined;
 }
 
-/** What a Raft entry has besides its changes. */
+/** The size of a Raft entry without its changes. */
 const ENTRY_OVERHEAD_BYTES = 32;
 
-/** Writes the changes of a command. */
+/** Applies the buffered writes of a command and notifies the observers. */
 export function finish(scope: RegionScope, txn: MvccTxn, options: FinishOptions = {}): void {
   const { cluster, storeId, region, context } = scope;
   if (txn.changes.length === 0) return;
@@ -161,12 +162,11 @@ export function finish(scope: RegionScope, txn: MvccTxn, options: FinishOptions 
   }
 }
 
-/** What a write tells of its cost: what it has given to the log, as version 2 of request units has it. */
+/** The execution details of a write: its Raft entry size, for RU v2 accounting. */
 export function writeDetailsOf(txn: MvccTxn): MessageInitShape<typeof ExecDetailsV2Schema> {
   return { ruV2: { raftstoreStoreWriteTriggerWbBytes: BigInt(txn.sizeBytes()) } };
 }
 
-/** What a reader sees. */
 export function viewOf(context: Context | undefined, ts: bigint): ReadView {
   return {
     ts,
@@ -182,7 +182,7 @@ const ISOLATIONS: Readonly<Record<number, Isolation>> = {
   [IsolationLevel.RCCheckTS]: "read-committed-check-ts",
 };
 
-/** Refuses keys that a command of this version must not touch, and keys that are too long. */
+/** Rejects keys whose mode does not match the API version. */
 export function checkTxnKeys(
   { cluster }: StoreScope,
   command: string,
@@ -192,17 +192,20 @@ export function checkTxnKeys(
   cluster.rules.checkKeys(command, "txn", context?.apiVersion ?? 0, keys);
 }
 
-/** The scheduler of TiKV knows commands that write by the keys that they lock, and does not survive one without. */
+/** TiKV's scheduler latches a write command by its keys, and panics if it has none. */
 export function assertKeys(command: string, { length }: { readonly length: number }): void {
   if (length === 0) throw new Panic(`write lock is expected for command kv::command::${command}`);
 }
 
-/** Whether the timestamps of a question about locks must not be ahead of PD: only TiDB's may, a little. */
+/**
+ * Whether the timestamps of a lock-resolution request get no drift allowance ahead of PD. Only TiDB's
+ * requests get one.
+ */
 export function needsExactTs(context: Context | undefined): boolean {
   return context?.requestOrigin !== RequestOrigin.RequestOriginTiDB;
 }
 
-/** While a region is flashed back, only what is older than that may be read. */
+/** During a flashback, only reads before its start timestamp are allowed. */
 export function checkFlashback({ cluster }: StoreScope, region: Region, readTs: bigint): void {
   const startTs = cluster.mvcc.flashbacks.get(region.id);
   if (startTs === undefined || (readTs !== 0n && readTs < startTs)) return;
@@ -212,7 +215,10 @@ export function checkFlashback({ cluster }: StoreScope, region: Region, readTs: 
   });
 }
 
-/** A replica refuses a stale read of what it need not have. Its leader answers as for any other read. */
+/**
+ * A follower rejects a stale read above its safe timestamp with DataIsNotReady. The leader serves it as a
+ * normal read.
+ */
 function checkResolved({ cluster, storeId }: StoreScope, region: Region, ts: bigint): void {
   if (region.leader?.storeId === storeId) return;
   const safeTs = safeTsOf(cluster, region, storeId);
@@ -223,7 +229,7 @@ function checkResolved({ cluster, storeId }: StoreScope, region: Region, ts: big
   });
 }
 
-/** The answer that carries an error in whatever place the message has for one. */
+/** Builds a response with the error in whichever field the message type has for it. */
 function refusal(output: DescMessage, error: unknown): Message {
   if (!(error instanceof MvccError) && !(error instanceof StorageError)) throw error;
   const keyError: KeyErrorInit = error instanceof MvccError
@@ -232,7 +238,7 @@ function refusal(output: DescMessage, error: unknown): Message {
   const fields = new Map(output.fields.map((field) => [field.name, field]));
   if (fields.has("errors")) return build(output, { errors: [keyError] });
   if (fields.get("error")?.fieldKind !== "message") return build(output, { error: error.message });
-  // Old clients look for the error in the first pair.
+  // Old clients read the error from the first pair.
   const isOldForm = output.name === "ScanResponse" || output.name === "BatchGetResponse";
   return build(output, { error: keyError, ...(isOldForm ? { pairs: [{ error: keyError }] } : {}) });
 }

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Stores collect garbage when PD's safe point has moved. Here they do it at once.
 
 import { prefixEnd } from "../../bytes/key_range.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
@@ -9,8 +8,8 @@ import { NULL_KEYSPACE } from "../state/gc_states.ts";
 import type { SortedRange } from "../sorted_map.ts";
 
 /**
- * Collects what the safe point of a keyspace allows. TiKV applies that of the null keyspace to all keys, including
- * those of keyspaces with a safe point of their own.
+ * Runs GC immediately when a GC safe point advances. TiKV applies the null keyspace's safe point to all keys,
+ * even in keyspaces with keyspace-level GC.
  */
 export function collectKeyspace(cluster: Cluster, keyspaceId: number, safePoint: bigint): void {
   const range = keyspaceId === NULL_KEYSPACE ? { start: EMPTY, end: EMPTY } : rangeOf(cluster, keyspaceId);

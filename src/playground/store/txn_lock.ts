@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The transactional commands about locks: taking them, giving them up, asking about them.
+// The RPCs for pessimistic locks, heartbeats and transaction status.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -49,7 +49,6 @@ import {
   txnCommand,
 } from "./txn_access.ts";
 
-/** The transactional commands about locks. */
 export const TXN_LOCKS: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kvPessimisticLock, "PessimisticLock", (scope, request) => {
     const { context, startVersion, waitTimeout } = request;
@@ -66,7 +65,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
     finish(region, txn, { isInMemory: true });
     if (outcome.kind === "locked") return lockReply(params, outcome.results);
     if (outcome.kind === "shrunk") throw locked(outcome.lock);
-    // Negative: not at all; 0: as long as the store likes.
+    // A negative timeout means no wait, and 0 means the store's default.
     if (waitTimeout < 0n) return failedReply(params, locked(outcome.lock));
     const timeoutMs = waitTimeout === 0n ? WAIT_FOR_LOCK_TIMEOUT_MS : Number(waitTimeout);
     const target = outcome.key;
@@ -152,7 +151,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
   ),
 ];
 
-/** Runs a waiting request of fair locking again, whose key has become free. */
+/** Retries a fair locking request after its key was released. */
 function resumeLock(
   scope: StoreScope,
   { context, startVersion }: PessimisticLockRequest,
@@ -162,7 +161,7 @@ function resumeLock(
   const region = openForWrite(scope, context, [target.key]);
   const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
   const outcome = lockKeys(txn, [target], params);
-  // A waiter does not keep others from sharing: the client has to come again for that.
+  // A resumed request does not mark shared locks shrink-only; the client must retry for that.
   if (outcome.kind === "shrunk") throw locked(outcome.lock);
   if (outcome.kind === "blocked") {
     if ((outcome.lock.sharedLockInfos ?? []).length > 0) throw locked(outcome.lock);
@@ -204,7 +203,7 @@ function locked(lock: LockInfoInit): MvccError {
   return new MvccError({ kind: "locked", lock });
 }
 
-/** Requests of fair locking are answered key by key, others in lists that are as long as the keys. */
+/** Fair locking returns per-key `results`; otherwise `values` and `not_founds` are parallel to the keys. */
 function lockReply(params: LockParameters, results: readonly LockResult[]): PessimisticLockResponse {
   if (params.allowsConflict) {
     return create(PessimisticLockResponseSchema, { results: results.map(resultMessage) });
@@ -240,7 +239,7 @@ function resultMessage(result: LockResult): MessageInitShape<typeof PessimisticL
   }
 }
 
-/** The error of a request that waited. In fair locking it stands beside a result. */
+/** Builds the response to a failed wait. With fair locking, the error is accompanied by a failed result. */
 function failedReply({ allowsConflict }: LockParameters, error: unknown): PessimisticLockResponse {
   if (!allowsConflict) throw error;
   const results = [{ type: PessimisticLockKeyResultType.LockResultFailed }];
@@ -257,7 +256,7 @@ function statusReply(status: TxnStatus): CheckTxnStatusResponse {
       return create(CheckTxnStatusResponseSchema, { commitVersion: status.commitTs });
     case "alive": {
       const { lock, isMinCommitTsPushed } = status;
-      // Shown under the key that it calls its primary.
+      // TiKV reports the lock under its primary key.
       const lockInfo = lockInfoOf(encodeBytes(lock.primary), lock);
       const action = isMinCommitTsPushed ? Action.MinCommitTSPushed : Action.NoAction;
       return create(CheckTxnStatusResponseSchema, { action, lockTtl: lock.ttlMs, lockInfo });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Commands that change ranges at once, and what stores tell each other about transactions.
+// DeleteRange, UnsafeDestroyRange, flashback and BroadcastTxnStatus.
 
 import { create } from "@bufbuild/protobuf";
 import {
@@ -23,7 +23,6 @@ import { clampToRegion } from "../state/regions.ts";
 import type { StoreCommand } from "./command.ts";
 import { finish, openForWrite, txnCommand } from "./txn_access.ts";
 
-/** Commands over ranges, and the broadcast. */
 export const TXN_RANGES: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kvDeleteRange, "DeleteRange", (scope, { context, startKey, endKey, notifyOnly }) => {
     const { rules } = scope.cluster;
@@ -40,10 +39,10 @@ export const TXN_RANGES: readonly StoreCommand[] = [
   }),
 
   txnCommand(Tikv.method.unsafeDestroyRange, undefined, ({ cluster }, { startKey, endKey }) => {
-    // So that nobody destroys everything by leaving a bound out.
+    // TiKV asserts both bounds, so that an omitted one cannot destroy all data.
     if (startKey.length === 0) throw new Panic("assertion failed: !req.get_start_key().is_empty()");
     if (endKey.length === 0) throw new Panic("assertion failed: !req.get_end_key().is_empty()");
-    // Below the regions: whatever the store has of the range, transactional or raw.
+    // Bypasses Raft and region checks, and deletes both transactional and raw data.
     const range = { start: encodeBytes(startKey), end: encodeBytes(endKey) };
     if (compareBytes(range.start, range.end) < 0) deleteStored(cluster, range);
     return create(UnsafeDestroyRangeResponseSchema);
@@ -69,7 +68,7 @@ export const TXN_RANGES: readonly StoreCommand[] = [
     const end = endKey.length === 0 ? EMPTY : encodeBytes(endKey);
     const range = clampToRegion(region, { start: encodeBytes(startKey), end });
     const txn = cluster.mvcc.begin(storeId, startTs);
-    // Sent again after it was done, it finds nothing to do; what writes needs a region that is prepared.
+    // A retry after completion has nothing to write and succeeds. Any write requires a prepared region.
     const isDone = finishFlashback(txn, { range, version, startTs }, commitTs) &&
       (txn.changes.length === 0 || cluster.mvcc.flashbacks.has(region.id));
     if (!isDone) {

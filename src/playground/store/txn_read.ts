@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The transactional commands that read.
+// The transactional reads.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -43,7 +43,6 @@ import {
 
 type PairInit = MessageInitShape<typeof KvPairSchema>;
 
-/** The transactional commands that read. */
 export const TXN_READS: readonly StoreCommand[] = [
   readCommand(Tikv.method.kvGet, "Get", {
     tsOf: ({ version }) => version,
@@ -138,7 +137,7 @@ export const TXN_READS: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kvScanLock, "ScanLock", (scope, request) => {
     const { context, maxVersion, startKey, endKey, limit } = request;
     const read = { ts: maxVersion, source: "scan_lock", isExact: needsExactTs(context) };
-    // Only leaders know of all locks, whatever the request says.
+    // ScanLock ignores `replica_read`, because only the leader has all locks.
     const ofLeader = context && { ...context, replicaRead: false };
     const { region } = openForRead(scope, ofLeader, read);
     const start = startKey.length === 0 ? region.start : encodeBytes(startKey);
@@ -167,7 +166,7 @@ function readAt(ts: bigint, command: string): MaxTsUpdate {
   return { ts, source: `prepare_snap_ctx-${command}-${ts}`, isExact: false };
 }
 
-/** TiKV refuses ranges that leave the region; clients cut them at its bounds. */
+/** TiKV rejects a range that extends beyond the region; clients must clamp it. */
 export function scanRange(
   region: Region,
   lower: Uint8Array | undefined,
@@ -214,11 +213,11 @@ function uniqueSorted(keys: readonly Uint8Array[]): Uint8Array[] {
   return sorted.filter((key, index) => index === 0 || compareBytes(key, sorted[index - 1] ?? EMPTY) !== 0);
 }
 
-/** What the read took. A clock that only tests move stands still inside a command. */
+/** The execution details of a read. With a manual clock the durations are zero. */
 function detailsOf(
   { cluster }: StoreScope,
   { pairs, versions, startedAt, asked }: {
-    /** Keys of a batch. */
+    /** The number of keys in a BatchGet. */
     readonly asked?: number;
     readonly pairs: readonly (readonly [Uint8Array, Uint8Array | undefined])[];
     readonly versions: number;
@@ -240,7 +239,7 @@ function detailsOf(
       processedVersionsSize: BigInt(size),
       totalVersions: BigInt(versions),
     },
-    // Whether they are there or not (`get` and `batch_get` in `src/storage/mod.rs`).
+    // Keys count whether or not they exist (`get` and `batch_get` in `src/storage/mod.rs`).
     ruV2: asked === undefined
       ? { storageProcessedKeysGet: 1n }
       : { storageProcessedKeysBatchGet: BigInt(asked) },

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The transactional commands that write and commit data.
+// The RPCs that prewrite, commit, roll back and resolve locks.
 
 import { create } from "@bufbuild/protobuf";
 import type { Mutation, PrewriteRequest } from "../../../gen/kvrpcpb_pb.ts";
@@ -46,7 +46,6 @@ import {
   writeDetailsOf,
 } from "./txn_access.ts";
 
-/** The transactional commands that write and commit data. */
 export const TXN_WRITES: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kvPrewrite, "Prewrite", (scope, request) => {
     const { context, startVersion, useAsyncCommit } = request;
@@ -96,7 +95,7 @@ export const TXN_WRITES: readonly StoreCommand[] = [
       mutations,
       generation,
     );
-    // Unlike a prewrite, a flush writes the locks that it could take.
+    // Unlike a prewrite, a flush that encounters locks still writes its other keys.
     finish(target, txn);
     return create(FlushResponseSchema, { errors: locks.map(keyErrorOf) });
   }),
@@ -189,7 +188,7 @@ function mutationOf({ op, key, value, assertion }: Mutation, action: Pessimistic
   return {
     op: kind,
     key: encodeBytes(key),
-    // A copy: the request is part of a larger message, and may still be the client's.
+    // Copy: the value is a view of a larger message, which the client may still own.
     value: kind === "put" || kind === "insert" ? copyBytes(value) : undefined,
     assertion: ASSERTIONS[assertion] ?? "none",
     action,
@@ -198,7 +197,7 @@ function mutationOf({ op, key, value, assertion }: Mutation, action: Pessimistic
 
 function mutationsOf(request: PrewriteRequest, isPessimistic: boolean): PrewriteMutation[] {
   if (!isPessimistic) return request.mutations.map((mutation) => mutationOf(mutation, "skip"));
-  // TiKV pairs mutations with actions and drops what has no partner.
+  // TiKV zips mutations with actions, and drops mutations without one.
   const mutations = request.mutations.slice(0, request.pessimisticActions.length).map((mutation, index) =>
     mutationOf(mutation, ACTIONS[request.pessimisticActions[index] ?? 0] ?? "skip")
   );
