@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Generated services over the seam: `createClient(PD, createConnectTransport(...))`.
+// Runs generated Connect clients over a `Transport`: `createClient(PD, createConnectTransport(...))`.
 
 import type {
   DescMessage,
@@ -16,29 +16,26 @@ import { TikvError } from "../errors.ts";
 import { errorOfStatus, GRPC } from "./grpc_status.ts";
 import type { Endpoint, Metadata, Transport, WireOptions, WireStatus, WireStream } from "./transport.ts";
 
-/** Options of {@linkcode createConnectTransport}. */
 export interface ConnectTransportOptions {
   /** Measures the `timeoutMs` of a call. */
   readonly clock: Clock;
-  /** The largest message taken from the peer. */
+  /** Maximum size of a received message. */
   readonly maxMessageBytes?: number | undefined;
   /**
-   * Bytes of a stream that may wait for its reader. The seam cannot hold a peer back, so a reader
-   * that stays behind further loses the stream with an `overloaded` error.
-   *
-   * @default {67108864} 64 MiB, as much as one answer may have
+   * Maximum unread bytes per stream. `Transport` has no receive backpressure, so a reader that lags further
+   * fails with `overloaded`.
+   * @default {67108864}
    */
   readonly maxQueuedBytes?: number | undefined;
 }
 
 /**
- * A Connect transport over our own.
+ * Adapts a `Transport` to Connect's transport interface.
  *
- * It rejects as the seam does: with `RpcError`, and with the signal's own reason after an abort.
- * The iterable of a stream cancels the call when its reader leaves early; clients made by
- * `createClient` hide that, so their callers must abort by signal.
- *
- * @param endpoint asked for each call, so that a service can move between calls
+ * Calls reject with an `RpcError`, or with the signal's reason after an abort. Returning early from a
+ * stream's iterator cancels the call, but `createClient` clients do not forward that, so their callers must
+ * abort the signal.
+ * @param endpoint called for each RPC, so that the service can change address
  */
 export function createConnectTransport(
   transport: Transport,
@@ -106,8 +103,8 @@ export function createConnectTransport(
 }
 
 /**
- * One stream. It ends by the peer's status, by the reader's `return()`, by an input that throws,
- * or by its deadline; whichever comes first stops the input and cancels the call.
+ * One streaming call. It ends on the peer's status, the reader's `return()`, an input error or the deadline;
+ * the first of these stops the input and cancels the call.
  */
 class StreamCall<I extends DescMessage, O extends DescMessage> {
   readonly response: Promise<StreamResponse<I, O>>;
@@ -163,12 +160,12 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
     }, options);
   }
 
-  /** Sends what the input gives, as fast as the peer takes it. */
+  /** Sends the input's messages, with backpressure. */
   pump(input: AsyncIterable<MessageInitShape<I>>): void {
     const iterator = input[Symbol.asyncIterator]();
     this.#stopInput = () => {
       this.#onDrain?.();
-      // What the input does with the end of the call is its own business.
+      // Errors from the input's cleanup do not affect the call.
       iterator.return?.().then(undefined, () => {});
     };
     const run = async (): Promise<void> => {
@@ -194,7 +191,7 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
         `${this.#queuedBytes} bytes are queued for the reader, ${this.#maxQueuedBytes} are allowed`;
       return this.#fail(new TikvError("overloaded", `Cannot read ${this.#method.name}: ${what}`));
     }
-    // A view would pin the buffer it came in for as long as the reader takes.
+    // Copy, because a queued view would retain its whole receive buffer.
     this.#queue.push(bytes.slice());
     this.#reader?.();
   }

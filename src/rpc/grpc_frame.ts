@@ -5,26 +5,24 @@ import { briefArray } from "../bytes/brief_bytes.ts";
 import { TikvError } from "../errors.ts";
 import type { Gzip } from "./grpc_gzip.ts";
 
-/** Bytes in front of every message. */
 export const FRAME_HEADER_BYTES = 5;
 
 /** Flag bit of a compressed message. */
 const COMPRESSED = 1;
 
 /**
- * A compressed message is decompressed whole. Where the receiver takes messages over its limit piece by piece,
- * such as a batch of many large responses, this is how far over it they may be.
+ * How far a compressed message may exceed the limit if the receiver streams large messages. Decompression
+ * needs the whole message in memory.
  */
 const LARGE_COMPRESSED_BYTES = 256 * 1024 * 1024;
 
-/** The header of a frame for a message of `length` bytes. */
 export function frameHeader(length: number): Uint8Array {
   const header = new Uint8Array(FRAME_HEADER_BYTES);
   writeLength(header, length);
   return header;
 }
 
-/** One frame: the header and the message in one piece, compressed if `gzip` makes it smaller. */
+/** Encodes a header and message into one array, compressed if `gzip` makes it smaller. */
 export function encodeFrame(message: Uint8Array, gzip?: Gzip): Uint8Array {
   const body = gzip?.compress(message) ?? message;
   const frame = briefArray(FRAME_HEADER_BYTES + body.byteLength);
@@ -34,12 +32,12 @@ export function encodeFrame(message: Uint8Array, gzip?: Gzip): Uint8Array {
   return frame;
 }
 
-/** Begins a message of this size; what is returned takes its bytes. */
+/** Returns a sink for the bytes of an oversized message. */
 export type LargeHandler = (size: number) => (chunk: Uint8Array) => void;
 
 /**
- * Cuts a stream of bytes into messages. The length is checked when the header is there, before
- * anything of the message is buffered, so it never holds more than one message within the limit.
+ * Splits a byte stream into messages. Checks the length in the header before buffering, so it holds at most
+ * one message within the limit.
  */
 export class FrameDecoder {
   /** Provides the memory for a message that spans chunks. */
@@ -49,20 +47,20 @@ export class FrameDecoder {
   readonly #onLarge: LargeHandler | undefined;
   readonly #gzip: Gzip | undefined;
   #isCompressed = false;
-  // The header is collected here when a chunk ends in the middle of it.
+  // Buffers a header that spans chunks.
   readonly #header = new Uint8Array(FRAME_HEADER_BYTES);
   #headerBytes = 0;
-  // The message that is being filled, when a chunk ends in the middle of it.
+  // Buffers a message that spans chunks.
   #body: Uint8Array | undefined;
   #bodyBytes = 0;
-  // What takes the message that is too large to be filled, and what is left of it.
+  // The sink and remaining length of an oversized message.
   #takeLarge: ((chunk: Uint8Array) => void) | undefined;
   #largeBytesLeft = 0;
 
   /**
-   * @param onMessage gets a view on the chunk, or a buffer of its own when chunks had to be joined
-   * @param onLarge takes messages over the limit piece by piece; without it they are refused
-   * @param gzip decompresses messages; without it compressed ones are refused
+   * @param onMessage receives a view into the chunk, or a buffer from `allocate` if the message spans chunks
+   * @param onLarge streams messages over the limit; without it they are rejected
+   * @param gzip decompresses messages; without it compressed ones are rejected
    */
   constructor(
     maxMessageBytes: number,
@@ -76,12 +74,12 @@ export class FrameDecoder {
     this.#gzip = gzip;
   }
 
-  /** Bytes that wait for the rest of their frame. */
+  /** Buffered bytes of an incomplete frame. */
   get pendingBytes(): number {
     return this.#headerBytes + this.#bodyBytes;
   }
 
-  /** Takes the next bytes; throws a {@linkcode TikvError} for a frame that cannot be taken. */
+  /** Consumes a chunk. Throws a {@linkcode TikvError} for an invalid or oversized frame. */
   push(chunk: Uint8Array): void {
     let offset = 0;
     const end = chunk.byteLength;
@@ -117,7 +115,7 @@ export class FrameDecoder {
     }
   }
 
-  /** Throws a {@linkcode TikvError} when the bytes ended in the middle of a frame. */
+  /** Throws a {@linkcode TikvError} if the stream ended inside a frame. */
   finish(): void {
     if (this.#takeLarge !== undefined) {
       throw new TikvError(

@@ -7,7 +7,7 @@ import { TikvError } from "../errors.ts";
 
 /** Compresses and decompresses single messages. */
 export interface Gzip {
-  /** Returns undefined if the message is better sent as it is. */
+  /** Returns undefined if compression is not worthwhile. */
   compress(message: Uint8Array): Uint8Array | undefined;
   /** Stops with a `too-large` error as soon as the output exceeds `maxBytes`. */
   decompress(message: Uint8Array, maxBytes: number): Uint8Array;

@@ -1,34 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
-// What gRPC puts into HTTP/2 headers: metadata, the time limit, the status and its message.
+// gRPC's use of HTTP/2 headers: metadata, timeout, status and status message.
 
 import type { Metadata } from "./transport.ts";
 import { GRPC } from "./grpc_status.ts";
 
-/** Header fields as an HTTP/2 implementation hands them out. */
+/** Header fields as `node:http2` represents them. */
 export type HeaderFields = Readonly<Record<string, string | readonly string[] | number | undefined>>;
 
-/** What a peer said about the end of a call. */
 export interface GrpcStatus {
   readonly code: number;
   readonly message: string;
 }
 
-/** The metadata in a block of header fields: everything but the pseudo fields, as sent. */
+/** Converts headers to metadata, omitting pseudo-headers. */
 export function metadataOfHeaders(fields: HeaderFields): Metadata {
   const metadata: Record<string, string> = {};
   for (const name of Object.keys(fields)) {
     const value = fields[name];
     if (value === undefined || name.charCodeAt(0) === COLON) continue;
-    // RFC 9110 5.3: the values of a repeated field are one list, in their order.
+    // RFC 9110 5.3: a repeated field is equivalent to a comma-separated list.
     metadata[name] = typeof value === "object" ? value.join(", ") : String(value);
   }
   return metadata;
 }
 
 /**
- * Checks metadata before it is sent. Throws a `TypeError` for a name that is not lower-case, is
- * not allowed in a header or belongs to gRPC or HTTP/2 itself, and for a value that is not
- * printable ASCII.
+ * Throws a `TypeError` for a name that is not lowercase, is invalid or is reserved by gRPC or HTTP/2, and for
+ * a value that is not printable ASCII.
  */
 export function assertMetadata(metadata: Metadata): void {
   for (const name of Object.keys(metadata)) {
@@ -45,7 +43,7 @@ export function assertMetadata(metadata: Metadata): void {
   }
 }
 
-/** The status in trailers or in the headers of a trailers-only answer; undefined when it has none. */
+/** Returns the status in trailers or in a trailers-only response, if any. */
 export function statusOfHeaders(fields: HeaderFields): GrpcStatus | undefined {
   const text = fields["grpc-status"];
   if (text === undefined) return undefined;
@@ -54,7 +52,7 @@ export function statusOfHeaders(fields: HeaderFields): GrpcStatus | undefined {
   return { code, message: message === undefined ? "" : decodeGrpcMessage(String(message)) };
 }
 
-/** Undoes the percent-encoding of `grpc-message`; what is not well-formed stays as it is. */
+/** Percent-decodes `grpc-message`, keeping malformed escapes unchanged. */
 export function decodeGrpcMessage(text: string): string {
   if (!text.includes("%")) return text;
   const bytes: number[] = [];
@@ -64,7 +62,7 @@ export function decodeGrpcMessage(text: string): string {
       bytes.push(parseInt(hex, 16));
       index += 2;
     } else {
-      // A header is ASCII; anything else is one unit that the replacement character stands for.
+      // Headers must be ASCII; replace anything else with "?".
       const unit = text.charCodeAt(index);
       bytes.push(unit < 0x80 ? unit : 0x3f);
     }
@@ -72,7 +70,7 @@ export function decodeGrpcMessage(text: string): string {
   return new TextDecoder().decode(Uint8Array.from(bytes));
 }
 
-/** Percent-encodes a message for `grpc-message`: everything but printable ASCII, and "%". */
+/** Percent-encodes "%" and all bytes outside printable ASCII, for `grpc-message`. */
 export function encodeGrpcMessage(message: string): string {
   if (PLAIN.test(message)) return message;
   let text = "";
@@ -84,7 +82,7 @@ export function encodeGrpcMessage(message: string): string {
   return text;
 }
 
-/** Formats a time limit for `grpc-timeout`: at most eight digits and a unit, rounded up. */
+/** Formats `grpc-timeout`: at most eight digits and a unit, rounded up. */
 export function formatGrpcTimeout(ms: number): string {
   let value = Math.max(1, Math.ceil(ms));
   if (value <= MAX_TIMEOUT_VALUE) return `${value}m`;
@@ -93,7 +91,7 @@ export function formatGrpcTimeout(ms: number): string {
   return `${Math.min(Math.ceil(value / 3600), MAX_TIMEOUT_VALUE)}H`;
 }
 
-/** Parses `grpc-timeout` into milliseconds; undefined when the peer sent none, or nonsense. */
+/** Parses `grpc-timeout` into milliseconds; undefined if it is absent or invalid. */
 export function parseGrpcTimeout(text: string | undefined): number | undefined {
   if (text === undefined || !TIMEOUT.test(text)) return undefined;
   const unit = UNIT_MS[text.slice(-1)];

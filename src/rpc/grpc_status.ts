@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The one table from gRPC status to error kind. Nothing else interprets a status code.
+// The only mapping from gRPC status codes to error kinds.
 
 import type { ErrorKind, TikvErrorOptions } from "../errors.ts";
 import { TikvError } from "../errors.ts";
@@ -26,7 +26,7 @@ export const GRPC = {
   UNAUTHENTICATED: 16,
 } as const;
 
-/** What the peer's own status means. A status that the transport made up is always `connection`. */
+/** For statuses sent by the peer. One that the transport synthesized is always `connection`. */
 const KIND_OF_CODE: Readonly<Record<number, ErrorKind>> = {
   [GRPC.CANCELLED]: "connection",
   [GRPC.UNKNOWN]: "server",
@@ -46,7 +46,7 @@ const KIND_OF_CODE: Readonly<Record<number, ErrorKind>> = {
   [GRPC.UNAUTHENTICATED]: "server",
 };
 
-/** Options of a new {@linkcode RpcError}. */
+/** Options of {@linkcode RpcError}. */
 export interface RpcErrorOptions extends TikvErrorOptions {
   readonly code: number;
   readonly origin: WireStatus["origin"];
@@ -55,14 +55,14 @@ export interface RpcErrorOptions extends TikvErrorOptions {
   readonly connection?: ConnectionId | undefined;
 }
 
-/** A call to one server failed below the level of its protocol. */
+/** A gRPC or transport failure of a call to one server. */
 export class RpcError extends TikvError {
   /** The gRPC status code. */
   readonly code: number;
   readonly origin: WireStatus["origin"];
-  /** False only when the peer certainly never saw the request. */
+  /** False only if the peer certainly did not execute the request. */
   readonly isMaybeExecuted: boolean;
-  /** Nobody is there; see {@linkcode WireStatus.isAbsent}. */
+  /** The server is not listening or cannot be dialed; see {@linkcode WireStatus.isAbsent}. */
   readonly isAbsent: boolean;
   readonly connection: ConnectionId | undefined;
 
@@ -77,9 +77,9 @@ export class RpcError extends TikvError {
   }
 }
 
-/** Turns the end of a call into the error that its caller gets. */
+/** Converts a call's final status to an error. */
 export function errorOfStatus(status: WireStatus, path: string, address: string): RpcError {
-  // That of a plain HTTP request has its method in front, and a query that may hold keys.
+  // A plain HTTP path starts with the method, and its query may contain keys.
   const method = path.startsWith("/") ? path.slice(path.lastIndexOf("/") + 1) : path.replace(/\?.*/, "");
   const seen = status.message === "" ? `status ${status.code}` : status.message;
   const kind = kindOfStatus(status);
@@ -95,7 +95,7 @@ export function errorOfStatus(status: WireStatus, path: string, address: string)
   });
 }
 
-/** Tells whether the peer says that it did not take the call on. */
+/** Returns whether the peer rejected the call without executing it. */
 function isRefusedUnread(status: WireStatus): boolean {
   return status.origin === "peer" && (NEVER_EXECUTED.has(status.code) || isOfOtherCluster(status));
 }
@@ -106,7 +106,7 @@ function isOfOtherCluster({ code, message }: WireStatus): boolean {
   return code === GRPC.INVALID_ARGUMENT && message.includes(OTHER_CLUSTER);
 }
 
-/** What a store says to a request of another cluster (`reject_if_cluster_id_mismatch` in TiKV's `kv.rs`). */
+/** TiKV's message for a cluster ID mismatch (`reject_if_cluster_id_mismatch` in `kv.rs`). */
 const OTHER_CLUSTER = "cluster id of the request does not match";
 
 function kindOfStatus(status: WireStatus): ErrorKind {

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Compares the versions that servers report with the rows of `capabilities.ts`.
 
-/** Something that only some releases of TiKV or PD can do. */
+/** A feature that only some releases of TiKV or PD support. */
 export interface Capability {
   readonly server: "TiKV" | "PD";
-  /** What errors and the manual call it. */
+  /** Its name in errors and in the manual. */
   readonly name: string;
   /**
    * The first release that has it. A backported feature lists one release per major version, in ascending

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-// The seam between the client and the network: whole gRPC messages as bytes, in and out. It knows
-// nothing of protobuf. Two implementations: HTTP/2 (`http2/`) and in memory (`memory/transport.ts`).
+// The interface between the client and the network. It exchanges whole gRPC messages as bytes, independently
+// of protobuf. Implemented over HTTP/2 (`http2/`, `edge/`) and in memory (`memory/`).
 
 import type { Deadline } from "../async/time/deadline.ts";
 
-/** gRPC metadata with lower-case names; a value of a name that ends in `-bin` is base64 text. */
+/** gRPC metadata with lowercase names. Values of names that end in `-bin` are base64-encoded. */
 export type Metadata = Readonly<Record<string, string>>;
 
 /** The target of a call, which the transport resolves to a network address. */
 export interface Endpoint {
-  /** `host:port` as the cluster advertises it; also the key under which connections are kept. */
+  /** `host:port` as the cluster advertises it. Connections are pooled by this key. */
   readonly address: string;
   readonly kind: "pd" | "store";
   /** Which of several connections to the address to use; 0 when absent. */
@@ -22,7 +22,7 @@ export interface ConnectionId {
   readonly version: number;
 }
 
-/** How a call ended. */
+/** The final status of a call. */
 export interface WireStatus {
   /** The gRPC status code; 0 is success. */
   readonly code: number;
@@ -30,7 +30,7 @@ export interface WireStatus {
   readonly trailers: Metadata;
   /** What ended the call: a status from the peer, a transport failure, or the caller. */
   readonly origin: "peer" | "transport" | "caller";
-  /** False only when the peer certainly never saw the request. */
+  /** False only if the peer certainly did not execute the request. */
   readonly isMaybeExecuted: boolean;
   /** The TLS handshake failed: trying the same endpoint again cannot help. */
   readonly isTlsFailure?: boolean | undefined;
@@ -66,9 +66,9 @@ export interface StreamHandlers {
 /** The sending side of a stream. */
 export interface WireStream {
   /**
-   * Sends one message; the transport owns the bytes from then on. Returns false when the peer does
-   * not keep up: the message was taken, and the caller should wait for `onDrain`.
-   * After the close it does nothing and returns false.
+   * Sends one message, whose bytes the transport then owns. Returns false if the send buffer is full: the
+   * message was accepted, but the caller should wait for `onDrain`. On a closed stream, does nothing and
+   * returns false.
    */
   send(message: Uint8Array): boolean;
   /**
@@ -87,7 +87,7 @@ export interface WireOptions {
   /** Timeout and cancellation of the call. The timeout is sent to the peer as `grpc-timeout`. */
   readonly deadline: Deadline;
   readonly metadata?: Metadata | undefined;
-  /** The largest message taken from the peer as a whole; see {@linkcode StreamHandlers.onLargeMessage}. */
+  /** Maximum size of a buffered message from the peer; see {@linkcode StreamHandlers.onLargeMessage}. */
   readonly maxMessageBytes?: number | undefined;
 }
 
@@ -99,13 +99,13 @@ export interface UnaryReply {
   readonly message: Uint8Array;
 }
 
-/** A plain HTTP request, for what a server has no gRPC method for. */
+/** A plain HTTP request, for APIs without a gRPC method. */
 export interface HttpRequest {
   /** Such as `"GET"`. */
   readonly method: string;
   /** The path and the query, encoded. */
   readonly target: string;
-  /** JSON, encoded. */
+  /** A UTF-8 JSON body. */
   readonly body?: Uint8Array | undefined;
 }
 
@@ -117,14 +117,14 @@ export interface HttpReply {
   readonly body: Uint8Array;
 }
 
-/** A way to reach the servers of a cluster. */
+/** Carries gRPC calls to the servers of a cluster. */
 export interface Transport {
   /**
    * Makes a unary call. Rejects with an `RpcError` (see `grpc_status.ts`) unless the status is 0, and with
    * the signal's own reason when the caller aborted.
    */
   unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryReply>;
-  /** Opens a stream at once; connecting, and failing to, is reported through the handlers. */
+  /** Returns a stream immediately. Connection failures are reported through the handlers. */
   stream(endpoint: Endpoint, path: string, handlers: StreamHandlers, options: WireOptions): WireStream;
   /**
    * Sends a plain HTTP request. Resolves for any status, and rejects like `unary` if there is no response.
@@ -134,8 +134,8 @@ export interface Transport {
   /** Connects and resolves when the endpoint can serve calls. */
   connect(endpoint: Endpoint, deadline: Deadline): Promise<void>;
   /**
-   * Closes the connections to an address: all of them, or with a version only those that are not
-   * newer. Calls on them end with `origin: "transport"`.
+   * Closes the connections to an address, or only those up to `version`. Their calls end with `origin:
+   * "transport"`.
    */
   closeAddress(address: string, version?: number): void;
   /**
@@ -147,7 +147,7 @@ export interface Transport {
   drain?(): void;
   /** Whether an open connection keeps the process alive. An idle client then does so in its place. */
   keepsProcessAlive?(): boolean;
-  /** Ends every call and connection; resolves when nothing is left. Idempotent. */
+  /** Ends every call and resolves when all connections are closed. Idempotent. */
   close(): Promise<void>;
   /**
    * Whether `close()` gives the peer a grace period to finish half-closed streams. Otherwise they are

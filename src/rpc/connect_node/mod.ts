@@ -43,8 +43,8 @@ export type { Transport } from "../transport.ts";
  *
  * It rejects with `unsupported` as well when `@connectrpc/connect-node` is not installed.
  *
- * @param options what `connect()` fills in; to be given where several clients share one transport, which its
- * creator must close
+ * @param options supplied by `connect()`. Pass them to share one transport between clients; its creator must
+ * then close it.
  */
 export async function createConnectNodeTransport(options: Http2TransportOptions = {}): Promise<Transport> {
   return createHttp2Transport(options, await loadSessionKeeper());

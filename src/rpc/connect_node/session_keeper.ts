@@ -7,18 +7,20 @@ import type { ConnectionKeeper } from "../http2/transport.ts";
 
 type ManagedStream = Awaited<ReturnType<Http2SessionManager["request"]>>;
 
-/** Lets the session managers of `@connectrpc/connect-node` speak HTTP/2, one for each connection. */
+/**
+ * Returns a link factory that uses one `Http2SessionManager` of `@connectrpc/connect-node` per connection.
+ */
 export async function loadSessionKeeper(): Promise<ConnectionKeeper> {
   const { Http2SessionManager } = await loadLibrary();
   return ({ pingIntervalMs, pingTimeoutMs }) => (authority, { createConnection, ...http2Options }) => {
     let isUsed = false;
-    // Idle connections are closed by the transport, which says so; the manager would end them without a word.
+    // The transport closes idle connections and emits an event; the manager would close them silently.
     const keepAlive = { pingIntervalMs, pingTimeoutMs, idleConnectionTimeoutMs: Infinity };
     const manager = new Http2SessionManager(authority, keepAlive, {
       ...http2Options,
       createConnection: (...about) => {
-        // The manager would go on with a second connection behind our back. What is said of a connection, such
-        // as "close this one", has to mean one only; so the next one gets a manager of its own.
+        // Keep the manager from reconnecting: a `ConnectionId` must identify exactly one connection, so each
+        // gets a new manager.
         if (isUsed || createConnection === undefined) throw new Error("The connection is closed");
         isUsed = true;
         return createConnection(...about);
@@ -33,7 +35,7 @@ export async function loadSessionKeeper(): Promise<ConnectionKeeper> {
   };
 }
 
-/** Loaded only here: who does not use it does not need to have it. */
+/** Imported lazily, because the package is an optional dependency. */
 async function loadLibrary(): Promise<{ readonly Http2SessionManager: typeof Http2SessionManager }> {
   if ("Deno" in globalThis) {
     throw new TikvError(
@@ -55,8 +57,8 @@ async function loadLibrary(): Promise<{ readonly Http2SessionManager: typeof Htt
 }
 
 /**
- * The session of a manager, which shows it by a stream only. The first call of a user cannot be that stream: it
- * would be sent before it is known that the peer speaks HTTP/2, and be in doubt when it does not.
+ * Obtains a manager's session, which is exposed only through a stream. Uses a throwaway call: a real one
+ * would be sent before the peer is known to speak HTTP/2, and be undetermined if it does not.
  */
 async function sessionOf(manager: Http2SessionManager): Promise<Awaited<Http2Link["session"]>> {
   const headers = { "content-type": "application/grpc", "te": "trailers" };

@@ -129,7 +129,7 @@ export class Connection implements Http2Peer, StreamOwner {
     this.#control = [];
     this.#queuedReplies = 0;
     let budget = WRITE_BYTES;
-    // A stream that is added again is visited again, after the others.
+    // Re-adding a stream moves it to the end of this iteration.
     for (const stream of this.#sending) {
       if (budget <= 0) break;
       this.#sending.delete(stream);
@@ -226,7 +226,7 @@ export class Connection implements Http2Peer, StreamOwner {
       part = part.subarray(skipped);
     }
     const block = this.#block ??= { first: frame, parts: [], bytes: 0 };
-    // Heads count too, which bounds a run of empty frames.
+    // Frame headers count too, which bounds a run of empty frames.
     assertHeadersWithin(block.bytes += HEAD_BYTES + part.length);
     block.parts.push(part.slice());
     if ((frame.flags & FLAG.END_HEADERS) === 0) return;
@@ -278,7 +278,10 @@ export class Connection implements Http2Peer, StreamOwner {
     if (code !== H2_ERROR.NO_ERROR) throw new Error(`the peer sent GOAWAY with code ${code}`);
   }
 
-  /** Queues a frame that the peer caused, which a peer that does not read could do without end. */
+  /**
+   * Queues an acknowledgement. The count is bounded, since a peer could otherwise request them without ever
+   * reading.
+   */
   #reply(frame: Frame): void {
     if (++this.#queuedReplies > MAX_QUEUED_REPLIES) {
       throw new ProtocolViolation(
@@ -323,7 +326,7 @@ const RULES: Readonly<Record<number, Rule>> = {
 const MAX_31_BITS = 0x7fff_ffff;
 const INITIAL_WINDOW_BYTES = 65_535;
 const MAX_QUEUED_REPLIES = 10_000;
-/** The DATA of one write. It is well below the 1 MiB to which platforms limit a WebSocket message. */
+/** Maximum DATA per write, well below the 1 MiB to which platforms limit a WebSocket message. */
 const WRITE_BYTES = 256 * 1024;
 
 // RFC 9113 6.5.2.

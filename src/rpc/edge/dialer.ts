@@ -5,7 +5,7 @@ import { TikvError } from "../../errors.ts";
 import { lossOfError } from "../http2/connection_lost.ts";
 import type { PemMaterial } from "../http2/tls.ts";
 
-/** A byte stream in both directions, such as a TCP socket. */
+/** A bidirectional byte stream, such as a TCP socket. */
 export interface Duplex {
   /** Bytes from the server. The transport keeps the chunks, so they must not be reused. */
   readonly readable: ReadableStream<Uint8Array>;
@@ -46,7 +46,6 @@ export interface DialTls {
 /** Opens a connection to `host:port`, after `addressMap` and `resolveAddress` were applied. */
 export type Dialer = (address: string, options: DialOptions) => Duplex | Promise<Duplex>;
 
-/** What {@linkcode openChannel} connects to. */
 export interface ChannelPlan extends Pick<DialOptions, "protocol" | "signal"> {
   readonly target: DialTarget;
   readonly material: PemMaterial | undefined;
@@ -59,7 +58,7 @@ export interface Channel {
   write(chunk: Uint8Array): Promise<void>;
 }
 
-/** Dials. Every failure, also of reads and writes, is a `ConnectionLost`. */
+/** Dials a connection. Every failure, including those of later reads and writes, is a `ConnectionLost`. */
 export async function openChannel(dial: Dialer, plan: ChannelPlan): Promise<Channel> {
   const { target: { host, port, serverName }, material, protocol, signal } = plan;
   const tls = material && { ...material, serverName: material.serverName ?? serverName };

@@ -3,7 +3,6 @@
 
 import { H2_ERROR } from "../http2/connector.ts";
 
-/** One received frame. */
 export interface Frame {
   readonly type: number;
   readonly flags: number;
@@ -28,7 +27,7 @@ export const FRAME = {
 /** Frame flags other than END_STREAM. */
 export const FLAG = { ACK: 1, END_HEADERS: 4, PADDED: 8, PRIORITY: 32 } as const;
 
-/** Bytes in front of each payload. */
+/** Size of a frame header. */
 export const HEAD_BYTES = 9;
 
 /** The initial SETTINGS_MAX_FRAME_SIZE. Every peer accepts it, and the client neither sends nor allows more. */
@@ -48,7 +47,7 @@ export class ProtocolViolation extends Error {
 
 /** Splits bytes into frames. It buffers at most one frame. */
 export class FrameReader {
-  /** The frame that the last chunk ended in: first its head alone, then room for all of it. */
+  /** The incomplete frame: a buffer for its header, then one for the whole frame. */
   #partial: Uint8Array | undefined;
   #filled = 0;
 
@@ -80,7 +79,7 @@ export class FrameReader {
   }
 }
 
-/** Encodes the head of a frame whose payload has `length` bytes. */
+/** Encodes the header of a frame whose payload has `length` bytes. */
 export function frameHead({ type, flags, streamId }: Omit<Frame, "payload">, length: number): Uint8Array {
   return Uint8Array.of(length >>> 16, length >>> 8, length, type, flags, ...uint32Bytes(streamId));
 }
@@ -93,7 +92,6 @@ export function unpadded({ flags, payload }: Frame): Uint8Array {
   return payload.subarray(1, payload.length - padding);
 }
 
-/** Reads a big-endian 32-bit integer. */
 export function uint32At(bytes: Uint8Array, at: number): number {
   return ((bytes[at] ?? 0) << 24 | (bytes[at + 1] ?? 0) << 16 | (bytes[at + 2] ?? 0) << 8 |
     (bytes[at + 3] ?? 0)) >>> 0;
@@ -104,7 +102,6 @@ export function uint31At(bytes: Uint8Array, at: number): number {
   return uint32At(bytes, at) & 0x7fff_ffff;
 }
 
-/** Encodes a big-endian 32-bit integer. */
 export function uint32Bytes(value: number): Uint8Array {
   return Uint8Array.of(value >>> 24, value >>> 16, value >>> 8, value);
 }

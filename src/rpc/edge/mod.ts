@@ -41,7 +41,7 @@ export { streamTransport } from "./transport.ts";
 export { webSocketDialer, type WebSocketDialerOptions } from "./websocket.ts";
 export type { Http2TransportOptions } from "../http2/transport.ts";
 
-// What a custom `Transport` needs.
+// For implementing a custom `Transport`.
 export type { Deadline } from "../../async/time/deadline.ts";
 export { errorOfStatus, GRPC, RpcError, type RpcErrorOptions } from "../grpc_status.ts";
 export type {

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-// What `webSocketDialer()` and `tikv relay` agree on.
+// The protocol between `webSocketDialer()` and `tikv relay`.
 //
-// One WebSocket carries one TCP connection as binary messages, whose boundaries mean nothing. The query has
-// `address` and `protocol`. The token is a subprotocol, because the WebSocket API cannot set headers and URLs are
-// logged. A refusal is a close frame after the upgrade, because that API hides the HTTP status.
+// One WebSocket carries one TCP connection as binary messages with arbitrary boundaries. The query has
+// `address` and `protocol`. The token is a subprotocol, because the WebSocket API cannot set headers and URLs
+// are logged. A rejection is a close frame after the upgrade, because that API hides the HTTP status.
 
 /** The subprotocol that the relay selects. */
 export const RELAY_PROTOCOL = "tikv-relay.v1";
@@ -28,7 +28,7 @@ export const RELAY_CLOSE = {
 /** Describes a valid token. */
 export const RELAY_TOKEN_FORM = '16 to 512 characters of A-Z, a-z, 0-9, ".", "_", "~" and "-"';
 
-/** Whether a value can be the token. */
+/** Returns whether a value is a well-formed token. */
 export function isRelayToken(value: unknown): value is string {
   return typeof value === "string" && /^[\w.~-]{16,512}$/.test(value);
 }

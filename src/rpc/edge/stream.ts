@@ -5,9 +5,8 @@ import { END_STREAM, H2_ERROR, type Http2Stream, type ResponseHeaders } from "..
 import { FRAME, frameHead, MAX_PAYLOAD_BYTES } from "./frames.ts";
 import type { Field } from "./hpack.ts";
 
-/** What a stream needs from its connection. */
 export interface StreamOwner {
-  /** The stream may have something to send. */
+  /** The stream may have data to send. */
   wake(stream: Stream): void;
   /** The stream has closed. A `resetCode` must be sent to the peer. */
   remove(stream: Stream, resetCode: number | undefined): void;

@@ -21,7 +21,7 @@ export class StreamDial implements Dialing {
   #stage: keyof typeof WAITING_FOR = "preparing";
   #channel: Channel | undefined;
   #isFlushing = false;
-  /** The first received bytes, to name a peer that does not speak HTTP/2. */
+  /** The first received bytes, to identify a peer that does not speak HTTP/2. */
   #greeting: Uint8Array = new Uint8Array(0);
 
   constructor(
@@ -84,7 +84,7 @@ export class StreamDial implements Dialing {
     microtask(() => void this.#flush(channel));
   }
 
-  /** One write at a time: what the channel cannot take yet stays in the streams, whose callers see it. */
+  /** Keeps one write in flight. Unsent data stays in the streams, which propagates backpressure. */
   async #flush(channel: Channel): Promise<void> {
     try {
       for (let bytes; !this.#ending.signal.aborted && (bytes = this.#connection.takeOutput());) {
@@ -109,12 +109,12 @@ export class StreamDial implements Dialing {
 
   #end(code: number): void {
     if (this.#stage === "over") return;
-    // A server opens no streams, so a GOAWAY without an error would tell it nothing.
+    // A server opens no streams, so it has no use for a graceful GOAWAY.
     const canSend = this.#stage === "connected" && code !== H2_ERROR.NO_ERROR;
     this.#stage = "over";
     this.#connection.destroy(code);
     const farewell = canSend ? this.#connection.takeOutput() : undefined;
-    // The GOAWAY is a courtesy: the connection closes whether or not it is delivered.
+    // Best effort: the connection closes whether or not the GOAWAY is delivered.
     if (farewell !== undefined) this.#channel?.write(farewell).catch(() => {});
     this.#ending.abort();
   }

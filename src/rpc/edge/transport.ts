@@ -20,7 +20,6 @@ export function streamTransport(dial: Dialer): (options?: Http2TransportOptions)
   return (options = {}) => createStreamTransport(dial, options);
 }
 
-/** Creates one transport. */
 export function createStreamTransport(dial: Dialer, options: Http2TransportOptions): Http2Transport {
   return createTransportOver({
     dial: (plan, listener) => new StreamDial(dial, { plan, listener }),

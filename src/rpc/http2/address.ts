@@ -3,7 +3,7 @@
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 
-/** Splits `host:port`; an IPv6 address stands in brackets. */
+/** Parses `host:port`, with an IPv6 host in brackets. */
 export function parseAddress(address: string): DialTarget {
   const match = ADDRESS.exec(address);
   const host = match?.[1] ?? match?.[2];

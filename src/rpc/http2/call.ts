@@ -22,19 +22,18 @@ import { END_STREAM, H2_ERROR, type Http2Stream, type ResponseHeaders } from "./
 import type { Lane, Waiter } from "./lane.ts";
 import type { Session, SessionCall } from "./session.ts";
 
-/** What a call is made of. */
 export interface CallPlan {
   readonly path: string;
   readonly scheme: "http" | "https";
   readonly userAgent: string;
   readonly maxMessageBytes: number;
-  /** `send` returns false while more than this waits to be sent. */
+  /** `send` returns false while more than this is buffered. */
   readonly sendBufferBytes: number;
   /** Compresses requests, and lets the peer compress responses. */
   readonly gzip?: Gzip | undefined;
 }
 
-/** One gRPC call: waits in its lane, then is one HTTP/2 stream. */
+/** One gRPC call. It waits in its lane for a session, then runs on one HTTP/2 stream. */
 export class Http2Call implements WireStream, Waiter, SessionCall {
   readonly #lane: Lane;
   readonly #plan: CallPlan;
@@ -42,7 +41,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   readonly #options: WireOptions;
   readonly #decoder: FrameDecoder;
   readonly #stopDeadline: () => void;
-  /** Messages from before there was a stream. */
+  /** Messages sent before the stream opened. */
   #backlog: Encoding[] = [];
   #backlogBytes = 0;
   #session: Session | undefined;
@@ -53,11 +52,11 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   #hasHeaders = false;
   /** Deno can deliver data before the headers, whose HTTP status explains a body that is not gRPC. */
   #earlyError: unknown;
-  /** The header block that has the status: the trailers, or the headers of a trailers-only answer. */
+  /** The header block with the gRPC status: the trailers, or the headers of a trailers-only response. */
   #final: ResponseHeaders | undefined;
   #hasEnded = false;
   #isOver = false;
-  /** Where its stream belongs, if not to whoever opens it. */
+  /** The async context in which to open the stream; by default the current one. */
   #callFrom: CallFrom | undefined;
 
   constructor(lane: Lane, plan: CallPlan, handlers: StreamHandlers, options: WireOptions) {
@@ -65,7 +64,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     this.#plan = plan;
     this.#handlers = handlers;
     this.#options = options;
-    // What has no end outlives the call that happened to need it first.
+    // A stream without a deadline outlives the operation that opened it.
     if (options.deadline.at === Infinity) this.#callFrom = outside;
     const onMessage = (message: Uint8Array): void => {
       if (!this.#isOver) handlers.onMessage(message);
@@ -80,7 +79,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     if (handlers.allocate !== undefined) this.#decoder.allocate = handlers.allocate.bind(handlers);
     let isBuilt = false;
     const stop = options.deadline.onExpired(`call ${plan.path}`, (reason) => {
-      // An operation that is over before it begins is reported later, like everything else.
+      // Report an already expired deadline asynchronously, like every other status.
       if (isBuilt) this.#abandon(reason);
       else microtask(() => this.#abandon(reason));
     });
@@ -104,7 +103,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
       this.#backlogBytes += message.length + FRAME_HEADER_BYTES;
       if (this.#backlogBytes <= this.#plan.sendBufferBytes) return true;
     } else {
-      // The stream says "drain" only after a write to which it said no, which it does early.
+      // Node emits "drain" only after a write() that returned false, which happens well below this limit.
       if (
         writeFrame(stream, message, this.#plan.gzip) || stream.writableLength <= this.#plan.sendBufferBytes
       ) return true;
@@ -156,10 +155,10 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
       this.#hasEnded = true;
       if (this.#final !== undefined) this.#finishByPeer();
     });
-    // Every end, with or without an error, is followed by "close"; there it is judged.
+    // "close" follows every end, with or without an error, and determines the status.
     stream.on("error", () => {});
     stream.on("close", () => this.#closed(session, stream));
-    // It was given up while the stream was opened.
+    // The call was cancelled while the stream was opening.
     if (this.#isOver) stream.close(H2_ERROR.CANCEL);
     else this.#flushBacklog(stream);
   }
@@ -203,7 +202,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     let hasRoom = true;
     const first = backlog[0];
     if (backlog.length === 1 && first !== undefined && this.#isHalfClosed) {
-      // A unary call: headers, message and end in one turn.
+      // A unary call: send headers, message and END_STREAM together.
       if (first.length <= COALESCE_BYTES) stream.end(encodeFrame(flatten(first), this.#plan.gzip));
       else {
         writeFrame(stream, first, this.#plan.gzip);
@@ -277,7 +276,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     }
     const stream = this.#stream;
     if (stream !== undefined && !this.#isHalfClosed) {
-      // What still waits to be sent would keep the stream open as long as the peer does not read.
+      // Unsent data would keep the stream open until the peer reads it.
       stream.close(stream.writableLength > 0 ? H2_ERROR.CANCEL : H2_ERROR.NO_ERROR);
     }
     this.#finish({
@@ -290,10 +289,10 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     });
   }
 
-  /** The stream is gone. Whoever ended it, this is the last that is heard of it. */
+  /** Handles the stream's final event. */
   #closed(session: Session, stream: Http2Stream): void {
     if (!this.#isOver && this.#final === undefined) {
-      // The end of the connection may be known only a moment after that of its streams.
+      // The session may report a lost connection just after its streams close.
       this.#options.deadline.clock.timer(0, () => {
         if (!this.#isOver) this.#judge(session, stream);
         session.release(this);
@@ -313,7 +312,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     this.lost(lossOfError(`the peer reset the stream with ${nameOfReset(code)}`));
   }
 
-  /** False only when the peer said, or it is certain otherwise, that it did not see the request. */
+  /** False only if the peer certainly did not process the request. */
   #isMaybeExecuted(): boolean {
     const stream = this.#stream;
     if (stream === undefined) return false;
@@ -323,7 +322,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     return this.#session?.isBeyondGoaway(stream.id) !== true;
   }
 
-  /** The answer makes no sense. */
+  /** Fails the call with a `protocol` error. */
   #fail(code: number, text: string): void {
     this.#broken(new TikvError("protocol", text), code);
   }
@@ -341,7 +340,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     });
   }
 
-  /** The caller does not want the call any more, or its time is up. */
+  /** Cancels the call after an abort or an expired deadline. */
   #abandon(cause: unknown): void {
     if (this.#isOver) return;
     const { deadline } = this.#options;
@@ -366,7 +365,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     else this.#stream.close(H2_ERROR.CANCEL);
   }
 
-  /** Says the last word, once, and never while the caller is still inside a call of ours. */
+  /** Calls `onClose` exactly once, in a microtask to prevent reentrancy. */
   #finish(status: WireStatus): void {
     if (this.#isOver) return;
     this.#isOver = true;
@@ -376,7 +375,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   }
 }
 
-/** Small messages go out in one write with their header; large ones are not copied for it. */
+/** Writes a small message together with its header, and a large one without copying it. */
 function writeFrame(stream: Http2Stream, message: Encoding, gzip: Gzip | undefined): boolean {
   if (message.length <= COALESCE_BYTES || gzip !== undefined) {
     return stream.write(encodeFrame(flatten(message), gzip));
@@ -414,7 +413,7 @@ const RESET_NAMES: readonly string[] = [
   "HTTP_1_1_REQUIRED",
 ];
 
-/** gRPC's own table for answers without a status (doc/http-grpc-status-mapping.md of grpc). */
+/** gRPC's mapping for responses without a gRPC status (doc/http-grpc-status-mapping.md of grpc). */
 const CODE_OF_HTTP_STATUS: Readonly<Record<number, number>> = {
   400: GRPC.INTERNAL,
   401: GRPC.UNAUTHENTICATED,

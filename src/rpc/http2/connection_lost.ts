@@ -4,11 +4,11 @@ import { TikvError } from "../../errors.ts";
 import { GRPC } from "../grpc_status.ts";
 import type { ConnectionId, WireStatus } from "../transport.ts";
 
-/** The one form of "there is no connection, or not any more", whatever the runtime called it. */
+/** A failed dial or a lost connection, normalized across runtimes. */
 export class ConnectionLost extends Error {
-  /** The TLS handshake failed: the same endpoint will refuse the next attempt too. */
+  /** The TLS handshake failed, so a retry on the same endpoint would fail too. */
   readonly isTlsFailure: boolean;
-  /** Nobody is at the address, or this program may not call it. */
+  /** The connection was refused, the host name does not resolve, or access is not permitted. */
   readonly isAbsent: boolean;
 
   constructor(
@@ -21,7 +21,7 @@ export class ConnectionLost extends Error {
     this.isAbsent = options.isAbsent === true;
   }
 
-  /** The end of a call that was on this connection, or waited for it. */
+  /** Returns the status of a call that used or waited for this connection. */
   status(connection: ConnectionId | undefined, isMaybeExecuted: boolean): WireStatus {
     return {
       code: GRPC.UNAVAILABLE,
@@ -37,7 +37,7 @@ export class ConnectionLost extends Error {
   }
 }
 
-/** Wraps what a socket, a session or a stream reported, with what it means in words. */
+/** Wraps an error from a socket, session or stream, with a readable message. */
 export function lossOfError(error: unknown): ConnectionLost {
   if (error instanceof ConnectionLost) return error;
   if (TikvError.is(error)) return new ConnectionLost(error.message, { cause: error });
@@ -47,12 +47,12 @@ export function lossOfError(error: unknown): ConnectionLost {
   return new ConnectionLost(meaning === undefined ? text : `${meaning} (${code})`, {
     cause: error,
     isAbsent: code === "ECONNREFUSED" || code === "ENOTFOUND" ||
-      // Where programs need a permission for the network, this is the only mark of its lack.
+      // Deno's error for a missing network permission has no code, only this name.
       (error instanceof Error && error.name === "NotCapable"),
   });
 }
 
-/** The `code` of a system error, also when it is inside an `AggregateError` or a cause. */
+/** Returns a system error's `code`, also from inside an `AggregateError` or a cause. */
 export function codeOf(error: unknown): string | undefined {
   let current: unknown = error;
   for (let depth = 0; depth < 4 && typeof current === "object" && current !== null; depth++) {
@@ -66,7 +66,7 @@ export function codeOf(error: unknown): string | undefined {
   return undefined;
 }
 
-/** Tells whether the code of an error is one of the network, and not of what is spoken over it. */
+/** Returns whether the code is a network error, as opposed to a TLS or HTTP error. */
 export function isNetworkCode(code: string | undefined): boolean {
   return code !== undefined && Object.hasOwn(MEANING, code);
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What lanes, sessions and calls need from an HTTP/2 implementation. The types are the part of `node:http2` that
-// they use; `rpc/edge/` implements them over web streams.
+// The interface to an HTTP/2 implementation: the subset of `node:http2` that lanes, sessions and calls use.
+// `rpc/edge/` implements it over web streams.
 
 import type { Clock } from "../../async/time/clock.ts";
 import type { DialTarget } from "../../config/client_options.ts";
@@ -14,13 +14,12 @@ import type { PemMaterial, TlsSource } from "./tls.ts";
 export interface Connector {
   /** Starts an HTTP/2 connection. The listener is never called synchronously. */
   dial(plan: DialPlan, listener: DialListener): Dialing;
-  /** Sends one HTTP/1.1 request on a connection of its own. */
+  /** Sends one HTTP/1.1 request on a new connection. */
   exchange(plan: ExchangePlan, request: HttpRequest): Promise<HttpReply>;
   /** The connector pings its connections, so the session must not. */
   readonly sendsPings?: boolean | undefined;
 }
 
-/** Time limits of a connection. */
 export interface SessionLimits {
   readonly connectTimeoutMs: number;
   readonly pingIntervalMs: number;
@@ -30,12 +29,10 @@ export interface SessionLimits {
   readonly windowBytes: number;
 }
 
-/** What there is to dial. */
 export interface DialPlan {
   /** The advertised address, for `:authority`. */
   readonly address: string;
   readonly clock: Clock;
-  /** Counts what is open. */
   readonly sockets: SocketCount;
   readonly target: () => DialTarget | Promise<DialTarget>;
   readonly tls: TlsSource | undefined;
@@ -46,23 +43,23 @@ export interface DialPlan {
 export interface ExchangePlan {
   readonly target: DialTarget;
   readonly material: PemMaterial | undefined;
-  /** All request headers, in lower case. */
+  /** All request headers, with lowercase names. */
   readonly headers: Metadata;
   readonly maxBodyBytes: number;
   readonly signal: AbortSignal;
 }
 
-/** Is told how the dial went, and later once or more often that the connection is gone. */
+/** Receives the outcome of a dial. `lost` may also be called later, and more than once. */
 export interface DialListener {
   connected(connected: Connected): void;
   lost(loss: ConnectionLost): void;
 }
 
-/** A dial that is under way. */
+/** A dial in progress. */
 export interface Dialing {
-  /** Gives up: nothing is reported after that. */
+  /** Cancels the dial. The listener is not called afterwards. */
   cancel(): void;
-  /** What has not happened yet, as the beginning of a sentence. */
+  /** Describes the pending step, as the start of an error message. */
   describeStage(): string;
 }
 
@@ -73,7 +70,7 @@ export interface Connected {
   readonly socket: { readonly destroyed: boolean; destroy(): void };
 }
 
-/** The connection-level frames of the peer. */
+/** The peer's connection-level state and events. */
 export interface Http2Peer {
   readonly destroyed: boolean;
   readonly remoteSettings: {
@@ -87,9 +84,9 @@ export interface Http2Peer {
 
 /** Opens and ends the streams of a connection. */
 export interface Http2Streams {
-  /** Opens a stream. When it fails, nothing was sent. */
+  /** Opens a stream. If this fails, nothing was sent. */
   request(headers: Metadata): Http2Stream | Promise<Http2Stream>;
-  /** Something arrived on the stream. */
+  /** Records activity on the stream, for keepalive. */
   noteRead(stream: Http2Stream): void;
   /** Ends the session and its streams. */
   destroy(loss: ConnectionLost): void;
@@ -108,7 +105,7 @@ export interface Http2Stream {
   readonly id?: number | undefined;
   /** The error code of the RST_STREAM that closed it. */
   readonly rstCode: number | undefined;
-  /** Bytes that were written and are not sent yet. */
+  /** Bytes written but not yet sent. */
   readonly writableLength: number;
   /** Returns false if `drain` will follow. */
   write(chunk: Uint8Array): boolean;

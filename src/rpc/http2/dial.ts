@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// From an address to a connection that may carry calls: resolve, socket, TLS, HTTP/2, SETTINGS.
+// Establishes a connection: address resolution, TCP, TLS, then HTTP/2 up to the peer's SETTINGS.
 //
-// The socket is ours and is handed to node:http2. Only so is every end of it seen: a TLS alert
-// after the handshake destroys a session of Node without any event, and Deno has no
-// `session.socket` when it says "connect". Listeners stay for the life of the socket: an error
-// that arrives when nobody listens ends the process (or, in Deno, spins its event loop).
+// The socket is created here and passed to node:http2, which is the only way to observe every failure: in
+// Node, a TLS alert after the handshake destroys the session without an event, and Deno has no
+// `session.socket` on "connect". Listeners stay attached for the socket's lifetime, because an unhandled
+// error event crashes the process (or, in Deno, spins the event loop).
 
 import type { ClientHttp2Session } from "node:http2";
 import type { Socket } from "node:net";
@@ -20,13 +20,10 @@ import { sniffPeer } from "./sniff.ts";
 import type { PemMaterial } from "./tls.ts";
 import { describeTlsFailure, describeValidity, tlsConnectOptions } from "./tls.ts";
 
-/** A dial over the runtime's sockets. */
 export interface SocketDialPlan extends DialPlan {
-  /** Who speaks HTTP/2. */
   readonly link: LinkMaker;
 }
 
-/** Starts to dial. */
 export function dial(plan: SocketDialPlan, listener: DialListener): Dialing {
   const attempt = new DialAttempt(plan, listener);
   attempt.start();
@@ -35,7 +32,7 @@ export function dial(plan: SocketDialPlan, listener: DialListener): Dialing {
 
 type Stage = "preparing" | "socket" | "handshake" | "settings" | "connected" | "over";
 
-/** What a dial waits for in each stage. */
+/** The timeout message for each stage. */
 export const WAITING_FOR: Readonly<Record<Stage, string>> = {
   preparing: "the address was not resolved or the TLS material not loaded",
   socket: "no TCP connection was made",
@@ -91,7 +88,7 @@ class DialAttempt implements Dialing {
         ? builtin("node:net").connect({ host: target.host, port: target.port })
         : builtin("node:tls").connect(tlsConnectOptions(target, material));
     } catch (error) {
-      // Material that cannot be parsed is found out here.
+      // Invalid TLS material throws here.
       this.#fail(
         material === undefined
           ? lossOfError(error)
@@ -124,10 +121,12 @@ class DialAttempt implements Dialing {
     try {
       link = this.#plan.link(`${scheme}://${this.#plan.address}`, {
         createConnection: () => socket,
-        // The same as for the connection: Bun uses that window for its streams, and never refills a smaller one.
+        // Must equal the connection window: Bun applies that to its streams, and never replenishes a smaller
+        // one.
         settings: { enablePush: false, initialWindowSize: this.#plan.limits.windowBytes },
         maxSessionMemory: SESSION_MEMORY_MB,
-        // Otherwise a `grpc-message` that begins or ends with a space, as some of PD do, is dropped unseen.
+        // Otherwise a `grpc-message` with leading or trailing space, which PD sometimes sends, is silently
+        // dropped.
         strictFieldWhitespaceValidation: false,
       });
     } catch (error) {
@@ -148,7 +147,7 @@ class DialAttempt implements Dialing {
     else link.session.then(listen, (error) => this.#broken(error, target, material));
   }
 
-  /** The socket or the session ended, with or without an error. */
+  /** Handles the end of the socket or the session, with or without an error. */
   #broken(error: unknown, target: DialTarget, material: PemMaterial | undefined): void {
     const stage = this.#stage;
     if (stage === "over") return;
@@ -162,14 +161,14 @@ class DialAttempt implements Dialing {
       this.#explain(error, target, material);
     } else {
       const seen = error === undefined ? closedByPeer() : lossOfError(error);
-      // PD and stores without TLS end the connection when a handshake begins, and say nothing.
+      // PD and TiKV without TLS close the connection on a ClientHello, without an alert.
       const isEnded = material !== undefined && (error === undefined || codeOf(error) === "ECONNRESET");
       const message = `${seen.message} during the TLS handshake (does it speak TLS?)`;
       this.#fail(isEnded ? new ConnectionLost(message, { cause: seen.cause }) : seen);
     }
   }
 
-  /** The peer took the connection but did not speak HTTP/2: finds out what it speaks instead. */
+  /** The peer accepted the connection but sent no SETTINGS. Identifies its protocol for the error message. */
   #explain(error: unknown, target: DialTarget, material: PemMaterial | undefined): void {
     this.#stage = "over";
     const seen = error === undefined ? closedByPeer() : lossOfError(error);
@@ -181,7 +180,7 @@ class DialAttempt implements Dialing {
     });
   }
 
-  /** What to look at when a peer closes without a word; it may as well have been stopped. */
+  /** Suggests a likely cause when the peer closes silently, though it may simply have stopped. */
   #hint(material: PemMaterial | undefined): string {
     if (material === undefined) return " (does it expect TLS?)";
     if (material.cert === undefined) return "";
@@ -198,7 +197,7 @@ class DialAttempt implements Dialing {
 
   #discard(loss: ConnectionLost): void {
     this.#stopSniff?.();
-    // Not from within an event of the session, there it takes Deno's process down.
+    // Deferred: destroying a session from one of its event handlers crashes Deno.
     this.#plan.clock.timer(0, () => {
       this.#link?.destroy(loss);
       this.#socket?.destroy();
@@ -211,10 +210,9 @@ function lossOfLink(error: unknown): ConnectionLost {
   return lossOfError(/not implemented/i.test(String(error)) ? missingBuiltin("node:http2", error) : error);
 }
 
-/** The loss of a connection that ended without an error. */
 export function closedByPeer(): ConnectionLost {
   return new ConnectionLost("the peer closed the connection");
 }
 
-/** Memory of a session in MB. The default of 10 resets streams with ENHANCE_YOUR_CALM under load. */
+/** The default of 10 MB resets streams with ENHANCE_YOUR_CALM under load. */
 const SESSION_MEMORY_MB = 4096;

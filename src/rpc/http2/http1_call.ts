@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Plain HTTP/1.1, for what PD serves beside gRPC. Not by `fetch()`, which takes certificates in another
-// way in each runtime, or not at all. Each request has a connection of its own: they are rare.
+// Plain HTTP/1.1 for PD's HTTP API. Avoids `fetch()`, whose certificate options differ between runtimes or
+// are missing. Requests are rare, so each opens a new connection.
 
 import type { IncomingMessage } from "node:http";
 import type { Clock } from "../../async/time/clock.ts";
@@ -16,16 +16,15 @@ import type { Connector, ExchangePlan } from "./connector.ts";
 import type { PemMaterial, TlsSource } from "./tls.ts";
 import { describeTlsFailure, isLateRejection, tlsConnectOptions } from "./tls.ts";
 
-/** Whom to ask, and what of the transport applies. */
 export interface HttpPlan {
   readonly address: string;
   readonly clock: Clock;
   readonly target: () => DialTarget | Promise<DialTarget>;
   readonly tls: TlsSource | undefined;
-  /** In lower case. */
+  /** With lowercase names. */
   readonly headers: Metadata;
   readonly maxBodyBytes: number;
-  /** Aborted, with a loss, when the transport closes. */
+  /** Aborted with a `ConnectionLost` when the transport closes. */
   readonly closing: AbortSignal;
   readonly connector: Connector;
 }
@@ -35,7 +34,7 @@ interface Dialled {
   readonly material: PemMaterial | undefined;
 }
 
-/** Sends a request and resolves with the whole answer. */
+/** Sends a request and reads the whole response. */
 export async function callHttp(plan: HttpPlan, request: HttpRequest, deadline: Deadline): Promise<HttpReply> {
   const { address, clock, closing } = plan;
   const name = `${request.method} ${request.target}`;
@@ -79,7 +78,7 @@ export async function callHttp(plan: HttpPlan, request: HttpRequest, deadline: D
   }
 }
 
-/** What a connection needs, from functions of the user that may take their time. */
+/** Resolves the address and loads the TLS material. Both may call slow user callbacks. */
 async function prepare(plan: HttpPlan): Promise<Dialled> {
   return { target: await plan.target(), material: await plan.tls?.() };
 }
@@ -137,7 +136,7 @@ export function assertBodyWithin(size: number, maxBytes: number): void {
   throw new ConnectionLost(message, { cause: new TikvError("too-large", `Cannot receive: ${message}`) });
 }
 
-/** What is neither an error of this library, nor of the network, nor of HTTP itself. */
+/** Treats any error that is not from this library, the network or the HTTP parser as a TLS error. */
 function isOfTls(error: unknown): boolean {
   const code = codeOf(error);
   return !(error instanceof ConnectionLost) && !isNetworkCode(code) && code?.startsWith("HPE_") !== true;

@@ -8,51 +8,48 @@ import { ConnectionLost } from "./connection_lost.ts";
 import type { SessionOwner, SessionPlan } from "./session.ts";
 import { Session } from "./session.ts";
 
-/** Waits for a connection on which it may open a stream. */
+/** A call that is waiting for a session. */
 export interface Waiter {
-  /** It cannot start yet: somebody else will call `start()`, or `refuse()`. */
+  /** Called when it is queued. `start()` or `reject()` follows later. */
   waits?(): void;
-  /** Opens its stream; false when the session did not take it and another has to be found. */
+  /** Opens its stream. Returns false if the session cannot accept it, so that another must be dialed. */
   start(session: Session): boolean;
-  /** There will be no connection. */
+  /** No connection is available. */
   refuse(loss: ConnectionLost, connection: ConnectionId | undefined): void;
 }
 
-/** What a lane is made of. */
 export interface LanePlan {
   readonly address: string;
   readonly clock: Clock;
   readonly random: Random;
   readonly observer: Observer;
   readonly maxWaitingCalls: number;
-  /** Hears that there is a dial, and then how it went. */
+  /** Called when a dial starts; the returned callback receives its outcome. */
   readonly watchDial?: ((address: string) => (failure: Error | undefined) => void) | undefined;
-  /** Everything a session needs, with a version of its own. */
+  /** Returns the options of a new session, with a new connection version. */
   readonly sessionPlan: () => SessionPlan;
 }
 
 /**
- * One of the connections to an address: the session in use, the older ones that drain, and the
- * calls that wait.
+ * One connection slot to an address: its current session, older draining sessions, and the waiting calls.
  *
- * Any number of callers share one dial. When it fails they all get its error at once. Failed dials
- * are spaced out: after the first the next call dials at once, then the pause grows from 100 ms to
- * 3 s. A call that comes during the pause fails with the error of the last dial instead of waiting:
- * its caller knows better than we whether to wait or to ask another store.
+ * Waiting calls share one dial and fail together if it fails. The first redial is immediate; later ones back
+ * off from 100 ms to 3 s. A call during the backoff fails fast with the last dial's error, so that its caller
+ * can decide whether to wait or try another store.
  */
 export class Lane implements SessionOwner {
   readonly #plan: LanePlan;
-  /** In the order in which they came. */
+  /** In FIFO order. */
   readonly #waiting: Set<Waiter> = new Set();
   readonly #sessions: Set<Session> = new Set();
-  /** Who hears how a dial goes. */
+  /** Callbacks from `watchDial`. */
   readonly #dials = new Map<Session, (failure: Error | undefined) => void>();
   #current: Session | undefined;
   #failures = 0;
   #retryAt = 0;
   #dialedAt = 0;
   #lostAt: number | undefined;
-  // What ends because nobody wants it any more is no failure.
+  // Set while closing deliberately, so that events do not report an error.
   #isEnding = false;
   readonly #drained = new WeakSet<Session>();
   #lastFailure: { readonly loss: ConnectionLost; readonly id: ConnectionId } | undefined;
@@ -67,7 +64,7 @@ export class Lane implements SessionOwner {
     return this.#sessions;
   }
 
-  /** Why calls wait, as far as that is the connection that is being made. */
+  /** The pending step of the current dial, if any. */
   get waitsFor(): string | undefined {
     return this.#current?.waitsFor;
   }
@@ -76,12 +73,12 @@ export class Lane implements SessionOwner {
     return this.#waiting.size;
   }
 
-  /** Nothing is here that would be missed. */
+  /** Returns whether the lane has no sessions, waiters or backoff state. */
   isDisposable(): boolean {
     return this.#sessions.size === 0 && this.#waiting.size === 0 && this.#failures === 0;
   }
 
-  /** Starts the call on the session in use, or as soon as there is one. */
+  /** Starts the call on the current session, or queues it until one is ready. */
   submit(waiter: Waiter): void {
     const session = this.#current;
     if (session !== undefined && this.#waiting.size === 0 && session.canOpen() && waiter.start(session)) {
@@ -107,12 +104,12 @@ export class Lane implements SessionOwner {
     }
   }
 
-  /** The call does not wait any more. */
+  /** Removes a cancelled call from the queue. */
   leave(waiter: Waiter): void {
     this.#waiting.delete(waiter);
   }
 
-  /** Closes the sessions up to a version. Calls that still wait get a new one. */
+  /** Closes the sessions up to a version. Waiting calls trigger a new dial. */
   closeSessions(version: number, loss: ConnectionLost): void {
     const wasEnding = this.#isEnding;
     this.#isEnding = true;
@@ -120,7 +117,7 @@ export class Lane implements SessionOwner {
     this.#isEnding = wasEnding;
   }
 
-  /** Refuses what waits and closes everything. */
+  /** Rejects the waiting calls and closes all sessions. */
   close(loss: ConnectionLost): void {
     this.#isEnding = true;
     this.#refuseAll(loss, undefined);
@@ -200,14 +197,14 @@ export class Lane implements SessionOwner {
   }
 }
 
-/** The pause before the next dial: none after the first failure, then growing, ± 20 %. */
+/** Returns the redial backoff: 0 after the first failure, then exponential with ±20% jitter. */
 export function pauseMs(failures: number, random: Random): number {
   if (failures <= 1) return 0;
   const base = Math.min(MAX_PAUSE_MS, FIRST_PAUSE_MS * PAUSE_FACTOR ** (failures - 2));
   return base * (0.8 + 0.4 * random.next());
 }
 
-// The constants of client-go (RPC-004), except that the first retry does not wait.
+// client-go's values, except that the first retry is immediate.
 const FIRST_PAUSE_MS = 100;
 const PAUSE_FACTOR = 1.6;
 const MAX_PAUSE_MS = 3000;

@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reads PEM (RFC 7468) as people have it, and says what is wrong with it. The runtimes are given what is
-// written anew: each of them takes other deviations, and finds other words for what it does not take.
+// Parses PEM (RFC 7468) leniently, with specific error messages, and re-encodes it canonically. Runtimes
+// differ in the deviations they accept and in the errors they report.
 
 import { asBytes, nameOf } from "../../bytes/utf8.ts";
 
-/** What a PEM text has to have. */
 export type PemContent = "certificates" | "private key";
 
 /**
- * The certificates or the private key in a text, as PEM that every runtime reads. Anything else is a
- * `TypeError` that begins with the name of the option and never shows its content.
+ * Extracts the certificates or the private key as canonical PEM. Otherwise throws a `TypeError` that names
+ * the option and never includes its content.
  */
 export function readPem(name: string, value: unknown, wanted: PemContent): string {
   const refuse: Refuse = (seen) => {
@@ -26,7 +25,7 @@ export function readPem(name: string, value: unknown, wanted: PemContent): strin
     const seen = blocks.map(({ label }) => `"${label}"`).join(", ");
     refuse(`it has ${seen}, expected "${expected}"`);
   }
-  // Of keys the first one counts, as for OpenSSL.
+  // Like OpenSSL, use the first key.
   const used = wanted === "private key" ? found.slice(0, 1) : found;
   return used.map((block, index) => {
     const what = wanted === "private key" ? "its key" : `certificate ${index + 1} of ${used.length}`;
@@ -40,7 +39,7 @@ export function readPem(name: string, value: unknown, wanted: PemContent): strin
 
 const BEGIN = "-----BEGIN ";
 const WANTED = {
-  // OpenSSL has two more names for the same, one of them with data behind the certificate.
+  // OpenSSL accepts two more labels; TRUSTED has extra data after the certificate.
   "certificates": { label: "CERTIFICATE", fitting: /^(X509 |TRUSTED )?CERTIFICATE$/ },
   "private key": { label: "PRIVATE KEY", fitting: /^((RSA|EC|DSA|ENCRYPTED) )?PRIVATE KEY$/ },
 } as const;
@@ -51,13 +50,13 @@ function textOf(name: string, value: unknown): string {
   if (bytes === undefined) {
     throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected PEM text or bytes`);
   }
-  // Editors of Windows begin a text with a mark that says how it is encoded; the decoder takes it off.
+  // Windows editors may write a byte order mark, which the decoder strips.
   const mark = bytes.length < 2 ? 0 : (bytes[0] as number) << 8 | (bytes[1] as number);
   const encoding = mark === 0xfffe ? "utf-16le" : mark === 0xfeff ? "utf-16be" : "utf-8";
   return new TextDecoder(encoding).decode(bytes);
 }
 
-/** What a text is instead of PEM, as far as it shows. */
+/** Diagnoses input that has no PEM header. */
 function withoutPem(text: string): string {
   const whole = text.trim();
   // deno-lint-ignore no-control-regex
@@ -75,12 +74,12 @@ type Refuse = (seen: string) => never;
 
 interface Block {
   readonly label: string;
-  /** Of the old form of encrypted keys. */
+  /** Present in legacy encrypted keys. */
   readonly headers: string;
   readonly body: string;
 }
 
-/** The blocks of a text; what is between them is for people. */
+/** Parses the PEM blocks, ignoring explanatory text between them. */
 function blocksOf(text: string, refuse: Refuse): Block[] {
   const blocks: Block[] = [];
   let open: { readonly label: string; readonly headers: string[]; readonly body: string[] } | undefined;
@@ -102,7 +101,7 @@ function blocksOf(text: string, refuse: Refuse): Block[] {
   return blocks;
 }
 
-/** The base64 of the one structure that a block has; undefined when it is not base64, or not all there. */
+/** Returns the base64 of a block's first DER structure; undefined if it is invalid or truncated. */
 function structureOf(base64: string): string | undefined {
   let binary: string;
   try {
@@ -110,7 +109,7 @@ function structureOf(base64: string): string | undefined {
   } catch {
     return undefined;
   }
-  // X.690 8.1: the tag of a sequence, and the length of what follows, itself in one or more bytes.
+  // X.690 8.1: a SEQUENCE tag, then the length in short or long form.
   const first = binary.charCodeAt(1);
   const sizeBytes = first < 0x80 ? 0 : first & 0x7f;
   let length = sizeBytes === 0 ? first : 0;

@@ -6,7 +6,6 @@ import type { ConnectionId, Metadata } from "../transport.ts";
 import { ConnectionLost } from "./connection_lost.ts";
 import type { Connected, Dialing, DialListener, Http2Peer, Http2Stream, SessionLimits } from "./connector.ts";
 
-/** What a session is made of. */
 export interface SessionPlan {
   readonly id: ConnectionId;
   readonly clock: Clock;
@@ -16,44 +15,42 @@ export interface SessionPlan {
 
 /** A call that has a stream on a session. */
 export interface SessionCall {
-  /** Here is its stream, perhaps while it still asks for it. */
+  /** Delivers the stream, possibly synchronously from `Session.open()`. */
   opened(stream: Http2Stream): void;
-  /** There is none, and nothing was sent: the session was about to end. */
+  /** The stream could not be opened because the session was closing. Nothing was sent. */
   notOpened(): void;
-  /** The connection is gone; nothing comes from the stream any more. */
+  /** The connection was lost; the stream delivers nothing more. */
   lost(loss: ConnectionLost): void;
-  /** The peer takes more on new streams than on this one. */
+  /** The peer raised its initial window after this stream opened. */
   windowGrew(): void;
-  /** A stream without a time limit that this side has ended: the peer is about to end it too. */
+  /** Whether it is a half-closed stream without a deadline, which the peer is about to end too. */
   readonly isEnding: boolean;
 }
 
-/** Hears what happens to a session. */
 export interface SessionOwner {
-  /** The session changed its state. */
   sessionMoved(session: Session, reason: string | undefined): void;
-  /** A stream can be opened where before there was no room, or no certainty. */
+  /** A stream can be opened again: below the stream limit, or after a successful ping. */
   sessionHasRoom(session: Session): void;
 }
 
-/** Dialling. Ends by SETTINGS of the peer, by a failure or by the connect timeout. */
+/** Dialing, until the peer's SETTINGS, a failure or the connect timeout. */
 interface Connecting {
   readonly t: "connecting";
   readonly dialing: Dialing;
   readonly timer: Timer;
 }
 
-/** Takes streams. Ends by GOAWAY or idleness (draining), or by a loss. */
+/** Accepts new streams. GOAWAY or idleness leads to draining, a lost connection to closed. */
 interface Ready extends Connected {
   readonly t: "ready";
 }
 
-/** Takes no new streams, those that are open go on. Ends with the last of them, or by a loss. */
+/** Rejects new streams while open ones continue. Closes after the last one, or if the connection is lost. */
 interface Draining extends Connected {
   readonly t: "draining";
 }
 
-/** Over, for good. */
+/** Terminal. */
 interface Closed {
   readonly t: "closed";
   readonly loss: ConnectionLost;
@@ -61,10 +58,8 @@ interface Closed {
 
 type State = Connecting | Ready | Draining | Closed;
 
-/** The names of the states. */
 export type SessionState = State["t"];
 
-/** From each state, where a session may go. */
 export const SESSION_MOVES: Readonly<Record<SessionState, readonly SessionState[]>> = {
   connecting: ["ready", "closed"],
   ready: ["draining", "closed"],
@@ -72,7 +67,7 @@ export const SESSION_MOVES: Readonly<Record<SessionState, readonly SessionState[
   closed: [],
 };
 
-/** One HTTP/2 connection, from the dial to its end. */
+/** One HTTP/2 connection, from dial to close. */
 export class Session {
   readonly id: ConnectionId;
   readonly #plan: SessionPlan;
@@ -82,20 +77,20 @@ export class Session {
   #state: State;
   /** Negative before the SETTINGS. */
   #maxStreams = -1;
-  /** Bytes that the peer takes on a new stream before it makes room. */
+  /** The peer's initial flow-control window for streams. */
   #windowBytes = Infinity;
-  /** Streams above it were never seen by the peer (RFC 9113 6.8). */
+  /** From GOAWAY: the peer did not process streams with a higher ID (RFC 9113 6.8). */
   #lastStreamId = Infinity;
   #lastReadAt = 0;
   #lastUsedAt = 0;
-  /** Waits for an answer to a ping before the next stream. */
+  /** New streams wait for a ping acknowledgement. */
   #isVerifying = false;
   #pingTimer: Timer | undefined;
   #wakeTimer: Timer | undefined;
   #farewellTimer: Timer | undefined;
   #wakeAt = Infinity;
 
-  /** Starts to dial; `owner` hears how it goes, never before the constructor has returned. */
+  /** Starts dialing. `owner` is never called before the constructor returns. */
   constructor(plan: SessionPlan, owner: SessionOwner) {
     this.id = plan.id;
     this.#plan = plan;
@@ -108,35 +103,34 @@ export class Session {
     return this.#state.t;
   }
 
-  /** What a session that is not connected yet waits for. */
+  /** The pending step of the dial, if any. */
   get waitsFor(): string | undefined {
     return this.#state.t === "connecting" ? this.#state.dialing.describeStage() : undefined;
   }
 
-  /** Streams that are open. */
+  /** Number of open streams. */
   get streams(): number {
     return this.#calls.size;
   }
 
-  /** The peer's flow-control window for a new stream. */
   get windowBytes(): number {
     return this.#windowBytes;
   }
 
-  /** True from the peer's SETTINGS on. */
+  /** Whether the peer's SETTINGS ever arrived. */
   get wasReady(): boolean {
     return this.#maxStreams >= 0;
   }
 
-  /** Why the session ended; undefined before. */
+  /** Why the session closed, if it has. */
   get loss(): ConnectionLost | undefined {
     return this.#state.t === "closed" ? this.#state.loss : undefined;
   }
 
   /**
-   * Whether a stream may be opened. On a connection that was silent for long it starts a ping
-   * instead and says no; the owner hears of the room when the answer is there. So the first call
-   * after a pause does not fail on a connection that died meanwhile.
+   * Returns whether a stream may be opened. After a long silence, sends a ping instead and returns false;
+   * `sessionHasRoom()` follows the acknowledgement. This keeps a call from failing on a connection that died
+   * while idle.
    */
   canOpen(): boolean {
     if (this.#state.t !== "ready" || this.#isVerifying) return false;
@@ -148,14 +142,14 @@ export class Session {
     return false;
   }
 
-  /** Opens a stream for a call after `canOpen()`; false when the session turned out to be ending. */
+  /** Opens a stream, after `canOpen()`. Returns false if the session turns out to be closing. */
   open(call: SessionCall, headers: Metadata): boolean {
     if (this.#state.t !== "ready") return false;
     let stream: Http2Stream | Promise<Http2Stream>;
     try {
       stream = this.#state.link.request(headers);
     } catch {
-      // The runtime knew of the end, or of a GOAWAY, before its event came.
+      // The runtime detected the close or a GOAWAY before emitting its event.
       this.drain("the connection was about to close");
       return false;
     }
@@ -166,7 +160,7 @@ export class Session {
     return true;
   }
 
-  /** The stream of the call has closed. */
+  /** Called when a call's stream has closed. */
   release(call: SessionCall): void {
     const wasFull = this.#calls.size >= this.#maxStreams;
     if (!this.#calls.delete(call)) return;
@@ -178,31 +172,33 @@ export class Session {
     if (wasFull && this.#state.t === "ready") this.#owner.sessionHasRoom(this);
   }
 
-  /** Something arrived on a stream. */
+  /** Records activity, which postpones the next ping. */
   noteRead(stream: Http2Stream): void {
     this.#lastReadAt = this.#clock.now();
     if (this.#state.t === "ready" || this.#state.t === "draining") this.#state.link.noteRead(stream);
   }
 
-  /** True when the peer said that it never looked at this stream. */
+  /** Returns whether the peer's GOAWAY shows that it did not process this stream. */
   isBeyondGoaway(streamId: number | undefined): boolean {
     return streamId === undefined || streamId > this.#lastStreamId;
   }
 
-  /** False once the connection is known to be unusable, also before its end was reported. */
+  /** Returns false once the connection is unusable, even before its close event. */
   isIntact(): boolean {
     const state = this.#state;
     return (state.t === "ready" || state.t === "draining") && !state.h2.destroyed && !state.socket.destroyed;
   }
 
-  /** Takes no more streams and closes after the last of those that are open. */
+  /** Rejects new streams and closes after the last open one. */
   drain(reason: string): void {
     if (this.#state.t !== "ready") return;
     this.#move({ ...this.#state, t: "draining" }, reason);
     if (this.#calls.size === 0) this.close(drained());
   }
 
-  /** Ends the connection: at once, or when the peer has ended streams on which nothing is to come any more. */
+  /**
+   * Closes the connection, after a grace period if all remaining streams are half-closed and about to end.
+   */
   finish(loss: ConnectionLost): void {
     const isEnding = this.#calls.size > 0 && [...this.#calls].every((call) => call.isEnding);
     if (this.#state.t !== "ready" || !isEnding) return this.close(loss);
@@ -210,14 +206,14 @@ export class Session {
     this.#farewellTimer = this.#clock.timer(FAREWELL_MS, () => this.close(loss), { background: true });
   }
 
-  /** Ends the connection and every call on it. */
+  /** Closes the connection and fails its calls. */
   close(loss: ConnectionLost): void {
     const state = this.#state;
     if (state.t === "closed") return;
     this.#wakeTimer?.cancel();
     this.#pingTimer?.cancel();
     this.#farewellTimer?.cancel();
-    // Moved first: Bun reports the end from within destroy().
+    // Transition first: Bun emits the close event synchronously from destroy().
     this.#move({ t: "closed", loss }, loss.message);
     if (state.t === "connecting") {
       state.timer.cancel();
@@ -230,7 +226,7 @@ export class Session {
       for (const call of [...this.#calls]) call.lost(loss);
       this.#calls.clear();
     };
-    // Not from within an event of the session, there it takes Deno's process down.
+    // Deferred: destroying a session from one of its event handlers crashes Deno.
     if (state.link.isDestroyedSoon) microtask(destroy);
     else this.#clock.timer(0, destroy);
   }
@@ -249,7 +245,7 @@ export class Session {
 
   #openSoon(call: SessionCall, opening: Promise<Http2Stream>): void {
     opening.then((stream) => call.opened(stream), () => {
-      // After a loss the call has heard of it already.
+      // If the connection was lost, the call has already been notified.
       if (!this.#calls.has(call)) return;
       this.drain("the connection was about to close");
       this.release(call);
@@ -280,7 +276,7 @@ export class Session {
     if (!hadRoom && this.#state.t === "ready") this.#owner.sessionHasRoom(this);
   }
 
-  /** The one function that moves. */
+  /** All state changes happen here. */
   #move(next: State, reason: string | undefined): void {
     const from = this.#state.t;
     if (!SESSION_MOVES[from].includes(next.t)) throw new Error(`Cannot move from ${from} to ${next.t}`);
@@ -289,8 +285,8 @@ export class Session {
   }
 
   /**
-   * One timer serves the pings and the idle close. It is not moved on every call: when it fires
-   * it looks how long the silence was, and sleeps again for the rest.
+   * One timer drives both pings and the idle close. To avoid resetting it on every call, it checks the
+   * elapsed time when it fires and re-arms for the remainder.
    */
   #wakeWithin(ms: number): void {
     const at = this.#clock.now() + ms;
@@ -313,7 +309,7 @@ export class Session {
       return;
     }
     const left = this.#lastUsedAt + idleCloseMs - now;
-    // A call that waits for the ping is about to use it.
+    // A call is waiting for the ping, so the connection is not idle.
     if (this.#isVerifying) return this.#wakeWithin(pingIntervalMs);
     if (left > 0) return this.#wakeWithin(left);
     this.drain(`it was idle for ${idleCloseMs} ms`);
@@ -325,8 +321,8 @@ export class Session {
     const expire = (): void => {
       this.close(new ConnectionLost(`the peer did not respond to a ping within ${pingTimeoutMs} ms`));
     };
-    // When the program kept the event loop busy for that long, the answer may lie in the socket
-    // unread: timers fire before input is read, so the verdict waits for one more turn.
+    // If the event loop was blocked, the acknowledgement may be unread in the socket. Timers run before I/O,
+    // so wait one more turn before failing.
     this.#pingTimer = this.#clock.timer(pingTimeoutMs, () => {
       this.#pingTimer = this.#clock.timer(GRACE_MS, expire, { background: true });
     }, { background: true });
@@ -338,7 +334,7 @@ export class Session {
   }
 
   #pinged(error: Error | null): void {
-    // An error means that the session is being destroyed; its own events tell why.
+    // An error means that the session is being destroyed; its events report the cause.
     if (error !== null && error !== undefined) return;
     this.#pingTimer?.cancel();
     this.#pingTimer = undefined;
@@ -349,7 +345,7 @@ export class Session {
   }
 }
 
-/** For the way there and back. */
+/** Allows one round trip. */
 const FAREWELL_MS = 100;
 
 /** Enough for a turn of the event loop. */

@@ -11,7 +11,6 @@ import type { Endpoint, Transport } from "../transport.ts";
 import { parseAddress } from "./address.ts";
 import type { Http2TransportOptions, TransportMaker } from "./transport.ts";
 
-/** The settings that a transport reads. */
 export type TransportSettings = Pick<
   Settings,
   | "environment"
@@ -29,23 +28,22 @@ export type TransportSettings = Pick<
   | "tracer"
 >;
 
-/** What a client sends with, and how it gives that back. */
+/** A client's transport and its cleanup. */
 export interface ClientTransport {
   readonly transport: Transport;
   readonly idleness: Idleness;
-  /** Closes it, unless it was there before the client. */
+  /** Closes the transport if the client created it. */
   close(): Promise<void> | undefined;
 }
 
-/** Refuses what is neither a transport nor a function that may make one; absent is allowed. */
+/** Throws unless the value is a transport, a function or undefined. */
 export function checkTransport(value: unknown): void {
   if (typeof value !== "function") checkMethods("transport", value, METHODS);
 }
 
 /**
- * The transport of a client: the one that it was given, or one that its settings describe.
- *
- * @param isTls encrypts connections also when there are no TLS options, with the runtime's authorities
+ * Returns the given transport, or creates one from the settings if a factory is given.
+ * @param isTls enables TLS even without TLS options, using the runtime's CAs
  */
 export async function openTransport(
   settings: TransportSettings,
@@ -75,7 +73,7 @@ function optionsOfSettings(settings: TransportSettings, isTls: boolean): Http2Tr
     observer: settings.observe,
     tls: settings.tls ?? (isTls ? {} : undefined),
     resolve: (address, about) => dialTargetOf(settings, address, about),
-    // Half of it, so that a second address can be tried in the time that `connect()` has.
+    // Half, so that `connect()` has time to try a second address.
     connectTimeoutMs: settings.connectTimeoutMs / 2,
     pingIntervalMs: settings.keepAliveMs,
     pingTimeoutMs: settings.keepAliveTimeoutMs,
@@ -87,7 +85,7 @@ function optionsOfSettings(settings: TransportSettings, isTls: boolean): Http2Tr
   };
 }
 
-/** Shows a dial to those who trace the process. */
+/** Reports a dial to the tracer and the diagnostics channel. */
 function watchDial(
   { tracer }: TransportSettings,
   address: string,
@@ -101,7 +99,7 @@ function watchDial(
     tracing === undefined ? promise : tracing.run("dial", { isCall: true, attributes, work: () => promise });
   const serverAddress = `${attributes["server.address"]}`;
   const serverPort = Number(attributes["server.port"]);
-  // Those who wait for the connection hear of the failure by themselves.
+  // Waiting calls receive the failure separately.
   channel.run({ operation: "dial", serverAddress, serverPort }, work).catch(() => {});
   return (failure) => {
     if (failure === undefined) return resolve();

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What does a peer speak that does not speak HTTP/2? node:http2 only says "protocol error", so the
-// answer is found on a second connection, by reading its first bytes.
+// Identifies a peer that does not speak HTTP/2. node:http2 reports only "protocol error", so this reads the
+// first bytes of a second connection.
 
 import type { Clock } from "../../async/time/clock.ts";
 import type { DialTarget } from "../../config/client_options.ts";
@@ -10,8 +10,8 @@ import type { PemMaterial } from "./tls.ts";
 import { tlsConnectOptions } from "./tls.ts";
 
 /**
- * Calls back once with what the peer speaks, or undefined when it said nothing that tells. The
- * returned function gives up without calling back.
+ * Calls back once with a description of the peer's protocol, or undefined if it is inconclusive. The returned
+ * function cancels without calling back.
  */
 export function sniffPeer(
   plan: { readonly clock: Clock; readonly sockets: SocketCount },
@@ -42,7 +42,7 @@ export function sniffPeer(
   return stop;
 }
 
-/** Names the protocol of a peer from its first bytes; undefined if it is HTTP/2. */
+/** Describes a peer's protocol from its first bytes; undefined if it is HTTP/2. */
 export function describePeer(bytes: Uint8Array): string | undefined {
   let text = "";
   for (const byte of bytes.subarray(0, 64)) {
@@ -52,17 +52,16 @@ export function describePeer(bytes: Uint8Array): string | undefined {
   if (text.startsWith("HTTP/")) return `the peer responded with "${text}": it is not a gRPC server`;
   // RFC 8446 5.1: a record of type alert (21) with a version that begins with 3.
   if (bytes[0] === 0x15 && bytes[1] === 0x03) return "the peer expects TLS, and the client uses none";
-  // RFC 9113 6.5: nine bytes of header with type 4 on stream 0 are SETTINGS: it does speak HTTP/2.
+  // RFC 9113 6.5: a 9-byte frame header with type 4 is SETTINGS.
   if (bytes.length >= 9 && bytes[3] === 0x04) return undefined;
   const hex = Array.from(bytes.subarray(0, 8), (byte) => byte.toString(16).padStart(2, "0")).join(" ");
   const shown = text === "" ? `the bytes ${hex}` : `"${text}"`;
   return `the peer responded with ${shown}: it is not a gRPC server`;
 }
 
-/** How long the peer may take to say something. */
 const SNIFF_MS = 500;
 
-/** The preface of an HTTP/2 client and empty SETTINGS (RFC 9113 3.4). */
+/** The HTTP/2 client preface and an empty SETTINGS frame (RFC 9113 3.4). */
 const OPENING = Uint8Array.from([
   ...new TextEncoder().encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
   ...[0, 0, 0, 4, 0, 0, 0, 0, 0],

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Counts open sockets, so that `close()` can wait for the last one and leaks can be seen. */
+/** Counts open sockets, so that `close()` can wait for the last one and tests can detect leaks. */
 export class SocketCount {
   #count = 0;
   #waiting: (() => void)[] = [];

@@ -8,43 +8,42 @@ import { builtin } from "./builtin.ts";
 import { codeOf, ConnectionLost } from "./connection_lost.ts";
 import { readPem } from "./pem.ts";
 
-/** PEM material of one connection, as text or as bytes. */
+/** TLS certificates and keys in PEM format, as strings or bytes. */
 export interface TlsMaterial {
-  /** Certificates that are trusted; those of the runtime when absent. */
+  /** Trusted CA certificates. Defaults to the runtime's. */
   readonly ca?: string | Uint8Array | undefined;
   /** The client's certificate chain; needs `key`. */
   readonly cert?: string | Uint8Array | undefined;
   /** The client's private key; needs `cert`. */
   readonly key?: string | Uint8Array | undefined;
-  /** Name that every server's certificate must carry, instead of the host that is dialled. */
+  /** The name to verify in every server's certificate, instead of the dialed host. */
   readonly serverName?: string | undefined;
   /** Disables certificate verification. For debugging only. */
   readonly dangerouslyDisableVerification?: boolean | undefined;
 }
 
-/** The same as every runtime reads it. */
+/** {@linkcode TlsMaterial} as canonical PEM strings. */
 export interface PemMaterial extends TlsMaterial {
   readonly ca?: string;
   readonly cert?: string;
   readonly key?: string;
 }
 
-/** Gives the material for the next connection. */
+/** Returns the material for a new connection. */
 export type TlsSource = () => PemMaterial | Promise<PemMaterial>;
 
-/** How connections are encrypted. */
+/** TLS settings for all connections. */
 export interface TlsOptions extends TlsMaterial {
   /**
-   * Called for each new connection; what it returns replaces the material above, field by field.
-   * Certificates that are renewed on disk, CA included, are picked up without a restart.
+   * Called for each new connection. The fields it returns override those above, so renewed certificates,
+   * including the CA, take effect without a restart.
    */
   readonly reload?: (() => TlsMaterial | Promise<TlsMaterial>) | undefined;
 }
 
 /**
- * The material as every runtime reads it; a `TypeError` names the option that cannot work.
- *
- * @param from what stands before the names of the fields
+ * Validates and canonicalizes TLS material. Throws a `TypeError` that names the invalid option.
+ * @param from the prefix of option names in messages
  */
 export function readTlsMaterial(material: TlsMaterial, from: string = "tls"): PemMaterial {
   const { ca, cert, key, ...names } = material;
@@ -72,7 +71,7 @@ function assertPair({ cert, key }: { readonly cert: string; readonly key: string
   throw new TypeError(`Cannot use "${from}.key": ${seen}`);
 }
 
-/** Undefined where the runtime does not know this kind of key or certificate, which TLS may all the same. */
+/** Returns undefined if `node:crypto` cannot parse the key or certificate, which TLS may still accept. */
 function isPair(certificate: X509Certificate | undefined, key: string): boolean | undefined {
   try {
     return certificate?.checkPrivateKey(builtin("node:crypto").createPrivateKey(key));
@@ -91,7 +90,7 @@ function certificatesOf(pem: string): (X509Certificate | undefined)[] {
   });
 }
 
-/** Where each connection gets its material: the fixed one, which is checked at once, or a fresh one. */
+/** Validates fixed material immediately, and reloaded material on each connection. */
 export function tlsSourceOf({ reload, ...fixed }: TlsOptions): TlsSource {
   if (reload !== undefined) return () => loadAgain(fixed, reload);
   const material = readTlsMaterial(fixed);
@@ -123,7 +122,6 @@ const MATERIAL_NAMES: ReadonlySet<string> = new Set(
   ] satisfies (keyof TlsMaterial)[],
 );
 
-/** What `tls.connect` is given. */
 export function tlsConnectOptions(target: DialTarget, material: PemMaterial): ConnectionOptions {
   const name = material.serverName ?? target.serverName;
   const options: ConnectionOptions = {
@@ -141,7 +139,7 @@ export function tlsConnectOptions(target: DialTarget, material: PemMaterial): Co
   return options;
 }
 
-/** Says which side refused the handshake and what to look at. */
+/** Creates an error that explains which side rejected the handshake and what to check. */
 export function describeTlsFailure(
   error: unknown,
   target: DialTarget,
@@ -151,7 +149,7 @@ export function describeTlsFailure(
   const text = error instanceof Error ? error.message : String(error);
   const name = material.serverName ?? target.serverName ?? target.host;
   const known = code === undefined ? undefined : FAILURES[code] ?? ALERTS[ALERT.exec(code)?.[1] ?? ""];
-  // What OpenSSL says is for its authors; it stays in the cause.
+  // Prefer a known explanation; OpenSSL's message remains in the cause.
   const seen = known === undefined ? text.trim() : known(name, error, material);
   const shown = code === undefined || seen.includes(code) ? seen : `${seen} (${code})`;
   const message = `the TLS handshake failed: ${shown}${describeValidity(material, wallMs)}`;
@@ -166,12 +164,13 @@ export function isLateRejection(error: unknown): boolean {
   return Object.hasOwn(ALERTS, ALERT.exec(codeOf(error) ?? "")?.[1] ?? "");
 }
 
-/** Names the own certificates that are out of date, which the other side or the runtime need not tell. */
+/** Describes configured certificates that are expired or not yet valid, which handshake errors often omit. */
 export function describeValidity(material: PemMaterial, wallMs: number): string {
   const notes = (["cert", "ca"] as const).flatMap((name) => {
     const pem = material[name];
     const certificates = pem === undefined ? [] : certificatesOf(pem);
-    // Of a chain the first one is the client's own. Of authorities some are always out of date.
+    // Check only the leaf of the chain. CA bundles often contain expired entries, so report them only if all
+    // are.
     const outdated = (name === "cert" ? certificates.slice(0, 1) : certificates).map((certificate) =>
       outdatedSince(certificate, wallMs)
     );
@@ -196,7 +195,7 @@ type Explain = (name: string, error: unknown, material: TlsMaterial) => string;
 const UNTRUSTED: Explain = (_name, _error, material) =>
   material.ca === undefined
     ? 'the client does not trust the server\'s certificate, give its CA as "ca"'
-    // Deno has the same code for a certificate that is out of date.
+    // Deno uses the same code for an expired certificate.
     : "the client does not trust the server's certificate, it was not issued by the given CA or has expired";
 
 const WRONG_NAME: Explain = (name, error) =>
@@ -213,7 +212,7 @@ const CLIENT_REFUSED: Explain = (_name, _error, material) =>
 
 const NOT_TLS: Explain = () => "the server does not speak TLS on this port";
 
-/** What the codes of OpenSSL and of the runtimes mean. */
+/** Explanations by OpenSSL or runtime error code. */
 const FAILURES: Readonly<Record<string, Explain>> = {
   SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED,
   DEPTH_ZERO_SELF_SIGNED_CERT: UNTRUSTED,
@@ -230,8 +229,8 @@ const FAILURES: Readonly<Record<string, Explain>> = {
 };
 
 /**
- * Alerts are what the other side says (RFC 8446 6.2). The code of one begins differently with each
- * runtime and version of TLS, such as `ERR_SSL_TLSV1_ALERT_UNKNOWN_CA`; it always ends in its name.
+ * Extracts the name of a TLS alert from the peer (RFC 8446 6.2). The code's prefix varies by runtime and TLS
+ * version, as in `ERR_SSL_TLSV1_ALERT_UNKNOWN_CA`.
  */
 const ALERT = /_ALERT_([A-Z_]+)$/;
 
@@ -248,7 +247,7 @@ const ALERTS: Readonly<Record<string, Explain>> = {
   UNRECOGNIZED_NAME: (name) => `the server does not serve the name "${name}"`,
 };
 
-/** The names in the certificate, where the runtime tells them. */
+/** Describes the certificate's subject alternative names, if the runtime exposes them. */
 function namesOf(error: unknown): string {
   if (typeof error === "object" && error !== null && "cert" in error) {
     const { cert } = error;

@@ -53,27 +53,38 @@ export interface Http2TransportOptions {
   readonly observer?: Observer | undefined;
   /** Encrypts every connection. */
   readonly tls?: TlsOptions | undefined;
-  /** By default an address is dialled as it is advertised. */
+  /** Maps advertised addresses. By default they are dialed unchanged. */
   readonly resolve?: ResolveEndpoint | undefined;
-  /** From the start of a dial to the peer's SETTINGS. As the dial timeout of client-go.
-   * @default {5000} */
+  /**
+   * Timeout from the start of a dial to the peer's SETTINGS. The default is client-go's dial timeout.
+   *
+   * @default {5000}
+   */
   readonly connectTimeoutMs?: number | undefined;
   /**
-   * Silence, while calls are open or before a call on an idle connection, after which the peer is pinged.
-   * TiKV and PD allow pings this often.
-   * @default {10000} */
+   * Time without received data after which the peer is pinged, while calls are open or before a call on an
+   * idle connection. TiKV and PD permit the default rate.
+   *
+   * @default {10000}
+   */
   readonly pingIntervalMs?: number | undefined;
   /** @default {3000} */
   readonly pingTimeoutMs?: number | undefined;
-  /** A connection without calls is closed after this long. As client-go does; well below the five
-   * minutes and more after which load balancers and firewalls drop an idle connection.
-   * @default {180000} */
+  /**
+   * Time after which a connection without calls is closed. The default is client-go's, well below the five or
+   * more minutes after which load balancers and firewalls drop idle connections.
+   *
+   * @default {180000}
+   */
   readonly idleCloseMs?: number | undefined;
   /** The HTTP/2 receive window of a connection and of each stream, at least 65,535.
    * @default {4194304} */
   readonly windowBytes?: number | undefined;
-  /** Calls that may wait for one connection before more are refused with `overloaded`.
-   * @default {65536} */
+  /**
+   * Maximum calls waiting for one connection; further ones are rejected with `overloaded`.
+   *
+   * @default {65536}
+   */
   readonly maxWaitingCalls?: number | undefined;
   /** Maximum size of a received message, unless the call overrides it.
    * @default {268435456} */
@@ -92,29 +103,28 @@ export interface Http2TransportOptions {
 /** A factory that creates a client's transport from its options. */
 export type TransportMaker = (options: Http2TransportOptions) => Transport | Promise<Transport>;
 
-/** What is open at the moment. */
+/** Current connection, stream and socket counts. */
 export interface Http2Stats {
   readonly connections: Readonly<Record<Exclude<SessionState, "closed">, number>>;
-  /** Streams that are open on the connections. */
+  /** Open streams. */
   readonly streams: number;
-  /** Calls that wait for a connection or for room on it. */
+  /** Calls waiting for a connection or a free stream. */
   readonly waitingCalls: number;
-  /** Sockets, those of dials included. */
+  /** Open sockets, including those of pending dials. */
   readonly sockets: number;
 }
 
-/** A transport over HTTP/2, with its connections to look at. */
+/** An HTTP/2 transport that reports connection statistics. */
 export interface Http2Transport extends Transport {
   stats(): Http2Stats;
 }
 
-/** Makes what speaks HTTP/2 on connections and pings them, within these limits. */
+/** Supplies an external HTTP/2 implementation that sends its own pings, within these limits. */
 export type ConnectionKeeper = (limits: SessionLimits) => LinkMaker;
 
 /**
- * The transport to servers on the network. Connects when it is used, nothing before.
- *
- * @param keeper looks after the connections instead of this transport
+ * Creates the default transport, which connects lazily.
+ * @param keeper manages the sessions instead of this transport
  */
 export function createHttp2Transport(
   options: Http2TransportOptions = {},
@@ -127,7 +137,7 @@ export function createHttp2Transport(
   }, options);
 }
 
-/** The same transport over other connections than the runtime's sockets. */
+/** Creates the transport over a custom connector instead of the runtime's sockets. */
 export function createTransportOver(connector: Connector, options: Http2TransportOptions): Http2Transport {
   return new Transport2(options, connector);
 }
@@ -145,7 +155,7 @@ class Transport2 implements Http2Transport {
   readonly #gzip: Gzip | undefined;
   readonly #lanes: Map<string, Lane[]> = new Map();
   readonly #sockets = new SocketCount();
-  /** Of the whole transport, so that an address that is forgotten never gets an old version again. */
+  /** Shared by all addresses, so that one whose lanes were dropped never reuses a version. */
   #version = 0;
   readonly #closing = new AbortController();
 
@@ -272,7 +282,7 @@ class Transport2 implements Http2Transport {
   }
 
   keepsProcessAlive(): boolean {
-    // In Bun, those of connect-node do not.
+    // In Bun, connect-node's sockets do not keep the process alive.
     return this.#sockets.count > 0 && !(this.#connector.sendsPings === true && "Bun" in globalThis);
   }
 
@@ -358,7 +368,7 @@ function errorOfUnary(status: WireStatus, replies: number, path: string, address
       address,
     );
   }
-  // The caller's own reason goes back as it is.
+  // Return the caller's abort reason unchanged.
   if (origin === "caller" && code === GRPC.CANCELLED) return cause;
   return errorOfStatus(status, path, address);
 }
@@ -372,15 +382,15 @@ function closedLoss(): ConnectionLost {
 }
 
 /**
- * PD is served by etcd's gRPC server, which closes connections with more pings than this allows
- * (`DefaultGRPCKeepAliveMinTime`). Stores allow any.
+ * PD uses etcd's gRPC server, which closes connections that ping more often (`DefaultGRPCKeepAliveMinTime`).
+ * TiKV has no limit.
  */
 const PD_PING_INTERVAL_MS = 5_000;
 
 const USER_AGENT = `tikv-client-ts/${VERSION}`;
 
 /**
- * In Bun a stream keeps the window that it was opened with. gRPC-Go starts at 64 KiB and, once it has raised that,
- * waits for more bytes than Bun will send. TiKV starts with room for a whole batch.
+ * In Bun, a stream keeps its initial window. gRPC-Go starts at 64 KiB and, after raising it, waits for more
+ * bytes than Bun will send. TiKV's initial window fits a whole batch.
  */
 const SAFE_WINDOW_BYTES = 1024 * 1024;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// One call through memory: the client's stream and the service's view of it, joined by two pipes.
+// An in-memory call: a client stream and a server call, joined by two pipes.
 
 import { microtask } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
@@ -17,24 +17,23 @@ import type {
   WireStream,
 } from "../transport.ts";
 
-/** The link of one call, with what a test may have set for it. */
+/** The simulated link of a call. */
 export interface CallLink {
   readonly request: PipeLink;
   readonly reply: PipeLink;
-  /** Undelivered messages in one direction at which `send` asks its caller to wait. */
+  /** Undelivered messages in one direction at which `send` returns false. */
   readonly windowMessages: number;
   readonly copiesMessages: boolean;
-  /** Finds the service when the call arrives; undefined when nobody listens or calls are refused. */
+  /** Looks up the service when the call arrives; undefined if the connection is refused. */
   serviceOf(): Service | undefined;
   onSettled(call: MemoryCall): void;
 }
 
-/** What a new call is about. */
 export interface CallTarget {
   readonly address: string;
   readonly path: string;
   readonly connection: ConnectionId;
-  /** The calls of the same connection. */
+  /** The calls on the same connection. */
   readonly siblings: Set<MemoryCall>;
 }
 
@@ -43,7 +42,7 @@ type ToClient = Uint8Array | { readonly status: ServerStatus };
 
 const NO_METADATA: Metadata = Object.freeze({});
 
-/** A call on its way. The client holds it as a stream, the service through {@linkcode ServerCall}. */
+/** The client side of an in-memory call. */
 export class MemoryCall implements WireStream {
   readonly connection: ConnectionId;
   readonly #siblings: Set<MemoryCall>;
@@ -94,7 +93,7 @@ export class MemoryCall implements WireStream {
     this.#close({ code: GRPC.CANCELLED, message: "the caller cancelled", origin: "caller", cause });
   }
 
-  /** Ends the call as a lost connection does: both sides hear of it, what was on its way is lost. */
+  /** Simulates a lost connection: notifies both sides and drops messages in flight. */
   cut(message: string, cause?: unknown): void {
     if (this.#isClosed) return;
     this.#toServer.clear();
@@ -102,7 +101,7 @@ export class MemoryCall implements WireStream {
     this.#close({ code: GRPC.UNAVAILABLE, message, origin: "transport", cause });
   }
 
-  /** Delivers what was held. */
+  /** Delivers the messages held while the link was silent. */
   resume(): void {
     this.#toServer.resume();
     this.#toClient.resume();
@@ -169,7 +168,7 @@ export class MemoryCall implements WireStream {
       message: status.message,
       trailers: status.trailers ?? NO_METADATA,
       origin: "peer",
-      // A server that does not know the method did not run it.
+      // An unimplemented method was not executed.
       isMaybeExecuted: status.code !== GRPC.UNIMPLEMENTED,
       connection: this.connection,
     });
@@ -183,7 +182,7 @@ export class MemoryCall implements WireStream {
     this.#finish({ ...this.#lost(), code: GRPC.RESOURCE_EXHAUSTED, message, origin: "transport", cause });
   }
 
-  /** Closes on the client's side: the handlers hear of it in a turn of their own. */
+  /** Closes the client side. `onClose` runs in a microtask. */
   #close(status: Pick<WireStatus, "code" | "message" | "origin" | "cause" | "isAbsent">): void {
     this.#isClosed = true;
     this.#stopDeadline();
@@ -210,7 +209,7 @@ export class MemoryCall implements WireStream {
   }
 }
 
-/** The service's side. Nothing that a service throws gets out of here. */
+/** The server side. Converts a service's exceptions to INTERNAL. */
 class MemoryServerCall implements ServerCall {
   readonly path: string;
   readonly metadata: Metadata;
@@ -219,7 +218,7 @@ class MemoryServerCall implements ServerCall {
   readonly #link: CallLink;
   readonly #toClient: Pipe<ToClient>;
   #handlers: ServerHandlers | undefined;
-  // Made when it is first asked for: most services never look at it.
+  // Created lazily, since most services never read the signal.
   #controller: AbortController | undefined;
   #isOver = false;
   #isLost = false;
@@ -270,7 +269,7 @@ class MemoryServerCall implements ServerCall {
     if (!this.#isOver) this.#guard(() => this.#handlers?.onEnd?.());
   }
 
-  /** The caller is gone. */
+  /** Called when the client cancels or disconnects. */
   lose(): void {
     if (this.#isLost) return;
     this.#isLost = true;
@@ -297,7 +296,7 @@ function lostReason(): TikvError {
   return new TikvError("connection", "Cannot respond: the caller disconnected");
 }
 
-/** As `Deadline.onOver`, but never calls back before it returns. */
+/** Like `Deadline.onExpired()`, but never calls back synchronously. */
 function watch(deadline: Deadline, what: string, callback: (reason: unknown) => void): () => void {
   if (deadline.at === Infinity && deadline.signal === undefined) return () => {};
   if (!deadline.isExpired()) return deadline.onExpired(what, callback);
@@ -310,5 +309,5 @@ function watch(deadline: Deadline, what: string, callback: (reason: unknown) => 
   };
 }
 
-/** As much as a connection hands over at a time. */
+/** Mimics the size of an HTTP/2 DATA frame. */
 const CHUNK_BYTES = 16 * 1024;

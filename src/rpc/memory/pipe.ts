@@ -2,27 +2,23 @@
 
 import type { Clock, Timer } from "../../async/time/clock.ts";
 
-/** What a {@linkcode Pipe} needs to know about the link that it runs over. */
 export interface PipeLink {
   readonly clock: Clock;
-  /** How long the next message travels; 0 delivers it as soon as {@linkcode PipeLink.defer} does. */
+  /** The next message's latency; with 0 it is delivered through {@linkcode PipeLink.defer}. */
   delayMs(): number;
-  /** Runs a delivery after whatever runs now. */
+  /** Schedules an asynchronous delivery. */
   defer(deliver: () => void): void;
-  /** Nothing arrives while the link is held; what was sent waits, as it does in a socket. */
+  /** While true, messages stay queued, as in a socket buffer. */
   isHeld(): boolean;
 }
 
-/**
- * One direction of a stream in memory: a queue whose items arrive later, in order, never inside
- * the call that sent them.
- */
+/** One direction of an in-memory stream. Delivers items asynchronously and in order. */
 export class Pipe<T> {
   readonly #link: PipeLink;
   readonly #deliver: (item: T) => void;
   #queue: T[] = [];
   #head = 0;
-  // When each queued item arrives; only kept up while some item has a delay.
+  // The arrival time of each queued item.
   #dues: number[] = [];
   #lastDue = -Infinity;
   #isScheduled = false;
@@ -33,26 +29,26 @@ export class Pipe<T> {
     this.#deliver = deliver;
   }
 
-  /** Number of items on their way. */
+  /** Number of undelivered items. */
   get length(): number {
     return this.#queue.length - this.#head;
   }
 
   push(item: T): void {
     const now = this.#link.clock.now();
-    // An item never overtakes the one before it, whatever its own delay.
+    // Preserve order even if this item has a shorter delay.
     this.#lastDue = Math.max(this.#lastDue, now + this.#link.delayMs());
     this.#queue.push(item);
     this.#dues.push(this.#lastDue);
     this.#schedule();
   }
 
-  /** Delivers again after the link was held. */
+  /** Resumes delivery after the link was held. */
   resume(): void {
     this.#schedule();
   }
 
-  /** Loses everything that is on its way. */
+  /** Drops all undelivered items. */
   clear(): void {
     this.#queue = [];
     this.#dues = [];
@@ -88,7 +84,7 @@ export class Pipe<T> {
         this.#deliver(item);
       }
     } finally {
-      // Also after a receiver that threw: the rest of the stream still has to arrive.
+      // Keep delivering even if the receiver threw.
       if (!this.#link.isHeld()) this.#schedule();
     }
   };

@@ -40,23 +40,23 @@ export interface MemoryNetworkOptions {
   readonly windowMessages?: number | undefined;
 }
 
-/** Whether an address serves calls, refuses them, or accepts them without responding. */
+/** Whether an address serves calls, refuses connections, or accepts calls without responding. */
 export type LinkState = "up" | "refusing" | "silent";
 
 interface Site {
   readonly address: string;
   service: Service | undefined;
   state: LinkState;
-  /** Versions of the connections so far, shared by all transports. */
+  /** The last connection version, shared by all transports. */
   versions: number;
   readonly calls: Set<MemoryCall>;
 }
 
 /**
- * A network in memory: services listen at addresses, transports call them. Messages arrive
- * asynchronously and in order; with the default latency they need no timers at all.
+ * An in-memory network, in which services listen at addresses and transports call them. Messages arrive
+ * asynchronously and in order, without timers at the default latency.
  *
- * Messages are handed on without a copy, so neither side may change one after sending it.
+ * Messages are not copied, so neither side may modify one after sending it.
  */
 export class MemoryNetwork {
   readonly #environment: Environment;
@@ -69,7 +69,7 @@ export class MemoryNetwork {
     this.#options = options;
   }
 
-  /** Serves an address. It is a mistake to listen twice at the same one. */
+  /** Serves an address. Throws a `TypeError` if it is in use. */
   listen(address: string, service: Service): Listener {
     const site = this.#site(address);
     if (site.service !== undefined) throw new TypeError(`Cannot listen: "${address}" is in use`);
@@ -92,14 +92,14 @@ export class MemoryNetwork {
     return new MemoryTransport(this.#environment, (address) => this.#site(address), this.#options);
   }
 
-  /** Drops every connection to an address, as a crash or a pulled cable does. New ones work. */
+  /** Drops every connection to an address, as a crash would. New connections succeed. */
   cut(address: string): void {
     for (const call of [...this.#site(address).calls]) call.cut("the connection was lost");
   }
 
   /**
-   * Changes what an address does with calls. `"silent"` holds everything in both directions until
-   * the address is `"up"` again; `"refusing"` ends new calls and leaves old ones alone.
+   * Sets the state of an address. `"silent"` holds all messages in both directions until it is `"up"` again;
+   * `"refusing"` fails new calls and leaves open ones intact.
    */
   setLink(address: string, state: LinkState): void {
     const site = this.#site(address);
@@ -107,13 +107,13 @@ export class MemoryNetwork {
     if (state !== "silent") { for (const call of [...site.calls]) call.resume(); }
   }
 
-  /** Refuses an address and loses the connections that it has. Undone by `setLink(address, "up")`. */
+  /** Drops an address's connections and refuses new ones, until `setLink(address, "up")`. */
   isolate(address: string): void {
     this.setLink(address, "refusing");
     this.cut(address);
   }
 
-  /** Number of calls to an address that have not ended. */
+  /** Returns the number of open calls to an address. */
   openCalls(address: string): number {
     return this.#site(address).calls.size;
   }
@@ -134,7 +134,7 @@ class MemoryTransport implements Transport {
   readonly #options: MemoryNetworkOptions;
   readonly #links = new Map<string, CallLink>();
   readonly #turns: Turns;
-  // The calls of this transport by the connection that carries them.
+  // This transport's calls, by connection.
   readonly #connections = new Map<string, { readonly id: ConnectionId; readonly calls: Set<MemoryCall> }>();
   #isClosed = false;
 
@@ -195,7 +195,7 @@ class MemoryTransport implements Transport {
   }
 
   connect(endpoint: Endpoint, deadline: Deadline): Promise<void> {
-    // A call of no method: it arrives, is answered, and so shows that the address serves.
+    // Probe with an empty method: any status from the peer proves that it is serving.
     return new Promise((resolve, reject) => {
       this.stream(endpoint, "", {
         onMessage: () => {},
@@ -261,7 +261,7 @@ class MemoryTransport implements Transport {
   }
 }
 
-/** Answers the empty path of `connect()` itself; every other call is the service's. */
+/** Wraps a service to handle the probe of `connect()`. */
 function serviceWithProbe(service: Service | undefined): Service | undefined {
   if (service === undefined) return undefined;
   return (call) => {

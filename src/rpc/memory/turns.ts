@@ -3,9 +3,9 @@
 import { type Clock, microtask } from "../../async/time/clock.ts";
 
 /**
- * When deliveries of a network in memory run: in a microtask, which is fast and, on a clock of a
- * simulation, the same each time. But whoever calls in a loop would then never let a timer fire, so
- * on the system's clock the loop of the runtime gets a turn every few milliseconds.
+ * Schedules in-memory deliveries as microtasks, which are fast and, on a simulated clock, deterministic. A
+ * request loop would then starve timers, so on the system clock it yields to the event loop every few
+ * milliseconds.
  */
 export class Turns {
   readonly #clock: Clock;
@@ -16,7 +16,6 @@ export class Turns {
     this.#turnedAt = clock.now();
   }
 
-  /** Runs a delivery after whatever runs now. */
   defer(deliver: () => void): void {
     const clock = this.#clock;
     if (clock.turn === undefined || clock.now() - this.#turnedAt < LONGEST_MS) {
@@ -30,5 +29,5 @@ export class Turns {
   }
 }
 
-/** Below what a timer is late by anyway. */
+/** Below the usual timer jitter. */
 const LONGEST_MS = 4;
