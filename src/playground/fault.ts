@@ -46,7 +46,7 @@ export const fault = {
   /** The request is executed twice; on a batch stream it also gets two responses. */
   duplicate: (): FaultEffect => ({ type: "duplicate" }),
 
-  /** The call ends with a gRPC status. A command of a batch ends its whole stream with it. */
+  /** The call ends with a gRPC status. For a batched command, the whole stream ends with it. */
   grpcStatus: (
     code: number = GRPC_UNAVAILABLE,
     message: string = "injected fault",
@@ -91,12 +91,12 @@ export const fault = {
     isExecuted: isExecuted(options),
   }),
 
-  /** `epoch_not_match`; without regions it reports only the mismatch. */
+  /** `epoch_not_match`, with the current regions if given. */
   epochNotMatch: (
     currentRegions: NonNullable<NonNullable<RegionErrorInit["epochNotMatch"]>["currentRegions"]> = [],
   ): FaultEffect => regionError("epoch not match", () => ({ epochNotMatch: { currentRegions } })),
 
-  /** `not_leader`, with the peer that leads instead if given. */
+  /** `not_leader`, with the new leader if given. */
   notLeader: (leader?: { readonly id: bigint; readonly storeId: bigint }): FaultEffect =>
     regionError("peer is not leader", ({ regionId }) => ({
       notLeader: leader === undefined ? { regionId: regionId ?? 0n } : { regionId: regionId ?? 0n, leader },

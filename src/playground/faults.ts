@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Faults are rules: which calls they hit, and what happens to those. They live in the cluster;
-// no client knows of them.
+// Fault injection rules: each matches calls and applies an effect. They run in the servers and are invisible
+// to clients.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ErrorSchema } from "../../gen/errorpb_pb.ts";
@@ -15,15 +15,15 @@ export type RegionErrorInit = MessageInitShape<typeof ErrorSchema>;
 
 /** A call or batched command, as matched by fault rules. */
 export interface FaultTarget {
-  /** Name of the RPC, such as `RawGet` or `GetRegion`; commands in a batch have that of their unary RPC. */
+  /** The RPC name, such as `RawGet` or `GetRegion`. A batched command has the name of its unary RPC. */
   readonly method: string;
-  /** The store that was called; undefined for a member of PD. */
+  /** The store that was called; undefined for PD. */
   readonly storeId: bigint | undefined;
   /** The name of the PD member that was called; undefined for a store. */
   readonly member: string | undefined;
-  /** The region of the request, if it names one. */
+  /** The region ID of the request, if it has one. */
   readonly regionId: bigint | undefined;
-  /** The keys that the request names. */
+  /** The keys of the request. */
   readonly keys: readonly Uint8Array[];
 }
 
@@ -33,11 +33,11 @@ export interface FaultMatch {
   readonly method?: string | readonly string[] | undefined;
   /** The store that is called. */
   readonly storeId?: bigint | undefined;
-  /** The member of PD that is called, such as `pd-1`. */
+  /** The PD member that is called, such as `pd-1`. */
   readonly member?: string | undefined;
-  /** The region that the request names. */
+  /** The region ID of the request. */
   readonly regionId?: bigint | undefined;
-  /** A key that the request names, without the prefix of a keyspace. */
+  /** A key of the request, without the keyspace prefix. */
   readonly key?: KeyInput | undefined;
   /** Number of matching calls to skip first. */
   readonly skip?: number | undefined;
@@ -47,7 +47,7 @@ export interface FaultMatch {
   readonly probability?: number | undefined;
 }
 
-/** What happens to a call that a rule hits. Made by {@linkcode fault}. */
+/** The effect of a rule on a matching call. Create one with {@linkcode fault}. */
 export type FaultEffect =
   | { readonly type: "delay"; readonly ms: number }
   | {
@@ -92,7 +92,7 @@ export class Faults {
   readonly #rules: Rule[] = [];
 
   /**
-   * Starts without rules.
+   * Creates an empty rule set. `random` is used by rules with a `probability`.
    *
    * @param random decides for rules with a probability
    */
@@ -195,7 +195,7 @@ class Rule implements FaultRule {
   }
 }
 
-/** Bytes that API V2 puts in front of a key: the mode and the id of the keyspace. */
+/** The length of the API V2 key prefix: the mode byte and the keyspace ID. */
 const KEYSPACE_PREFIX_BYTES = 4;
 
 function isSameKey(wanted: Uint8Array, seen: Uint8Array): boolean {
@@ -213,7 +213,7 @@ const MATCH_NAMES = namesOf<FaultMatch>({
   probability: true,
 });
 
-// A rule that can never hit, or hits everything by mistake, would let a test pass for nothing.
+// A rule that never matches, or matches everything by mistake, would make a test pass vacuously.
 function checkMatch(match: FaultMatch): void {
   checkNames("the fault's match options", match, MATCH_NAMES);
   for (const name of ["skip", "times"] as const) {

@@ -6,26 +6,28 @@ import type { ListenOptions } from "../server/server.ts";
 import type { Listener, Service } from "../rpc/server.ts";
 import type { PlaygroundPorts } from "./options.ts";
 
-/** Where the nodes of a playground listen. */
+/** The network settings shared by all nodes. */
 export interface Sites {
   readonly network: MemoryNetwork;
   readonly clock: Clock;
   readonly ports: PlaygroundPorts | undefined;
-  /** Let others have the ports of nodes, also of those that left. */
+  /** Callbacks that release the reserved ports, including those of removed nodes. */
   readonly givesBack: (() => void)[];
   /** Wraps the service of each node. */
   readonly guard: (service: Service) => Service;
 }
 
-/** What else than gRPC a node speaks on ports. */
+/** The plain HTTP endpoints of a node. */
 export interface NodeOptions {
-  /** What it tells over plain HTTP, on a port of its own. */
+  /** The handler of the status server, which has a separate port. */
   readonly pages?: ((path: string) => unknown) | undefined;
-  /** Its service answers plain HTTP requests too, on the same port. */
+  /** The service also accepts HTTP/1.1 on its gRPC port. */
   readonly takesHttp1?: boolean | undefined;
 }
 
-/** One process of the cluster: a member of PD or a store. It listens in memory, and on a port if asked. */
+/**
+ * One emulated process, such as a PD member or a store. It listens in memory, and optionally on a TCP port.
+ */
 export class Node {
   readonly #sites: Sites;
   readonly #service: Service;
@@ -45,7 +47,10 @@ export class Node {
     return this.#address;
   }
 
-  /** `host:port` of its pages as advertised; empty without ports, and with TLS, which they do not speak. */
+  /**
+   * The advertised `host:port` of the status server; empty without ports, or with TLS, which it does not
+   * support.
+   */
   get statusAddress(): string {
     return this.#statusAddress;
   }
@@ -55,7 +60,7 @@ export class Node {
   }
 
   /**
-   * Begins to serve.
+   * Starts serving. `memoryName` is the address if there are no TCP ports; port 0 picks a free one.
    *
    * @param memoryName the address when there are no ports
    * @param port 0 takes a free one
@@ -65,7 +70,7 @@ export class Node {
     if (ports === undefined) {
       this.#address = memoryName;
     } else {
-      // Loaded only here, so that a playground in memory needs no sockets of the runtime.
+      // Imported lazily, so that an in-memory playground needs no socket API.
       const { listenHttp2 } = await import("../server/server.ts");
       const options: ListenOptions = {
         host: ports.host ?? "127.0.0.1",
@@ -101,7 +106,7 @@ export class Node {
     this.#statusAddress = advertised(listener.address, ports.advertiseHost);
   }
 
-  /** A port of the node's own choice is kept for it, so that it can come back there. */
+  /** A port that the system picked stays reserved, so that the node can restart on it. */
   async #listen(port: number, listen: (port: number) => Promise<Listener>): Promise<Listener> {
     let listener: Listener;
     if (port === 0) {
@@ -116,20 +121,20 @@ export class Node {
     return listener;
   }
 
-  /** Serves again where it did before. */
+  /** Restarts at the previous address. */
   async restart(): Promise<void> {
     if (this.isRunning) return;
     await this.start(this.#address, portOf(this.#address));
   }
 
-  /** Stops serving and loses every connection. */
+  /** Stops serving and drops every connection. */
   async stop(): Promise<void> {
     const listeners = this.#listeners;
     this.#listeners = [];
     await Promise.all(listeners.map((listener) => listener.close()));
   }
 
-  /** Loses every connection and goes on serving. */
+  /** Drops every connection but keeps serving. */
   cut(): void {
     for (const listener of this.#listeners) listener.disconnectAll();
   }

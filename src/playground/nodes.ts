@@ -8,13 +8,12 @@ import { noteSafeTs } from "./state/replicas.ts";
 import type { ServiceKind, ServiceServer } from "./state/services.ts";
 import { storeService } from "./store/handlers.ts";
 
-/** The processes of a cluster: members of PD by index, stores by id. */
+/** The processes of a cluster: PD members by index, stores by ID, and microservices by name. */
 export class Nodes {
   readonly #cluster: Cluster;
   readonly #sites: Sites;
   readonly #members: Node[] = [];
   readonly #stores = new Map<bigint, Node>();
-  /** Processes that do a part of PD's work, by name. */
   readonly #services = new Map<string, Node>();
   #moves = 0;
 
@@ -23,7 +22,6 @@ export class Nodes {
     this.#sites = sites;
   }
 
-  /** Starts one more member of PD. */
   async startMember(name: string): Promise<void> {
     const { members } = this.#cluster;
     const member: MemberState = {
@@ -45,7 +43,7 @@ export class Nodes {
     members.push(member);
   }
 
-  /** Starts one more process that does a part of PD's work. */
+  /** Starts a PD microservice server. */
   async startService(kind: ServiceKind): Promise<void> {
     const { services } = this.#cluster;
     const count = services.servers.filter((server) => server.kind === kind).length;
@@ -67,7 +65,6 @@ export class Nodes {
     services.join(server);
   }
 
-  /** Starts a new store. */
   async startStore(id: bigint): Promise<void> {
     const service = storeService(this.#cluster, id, {
       cut: (storeId) => this.store(storeId).cut(),
@@ -82,7 +79,7 @@ export class Nodes {
     this.#cluster.addStore(id, node);
   }
 
-  /** Moves a store to an address where none was before, and returns it. */
+  /** Restarts a store at a new address, and returns the address. */
   async moveStore(id: bigint): Promise<string> {
     const node = this.store(id);
     await node.stop();
@@ -91,7 +88,7 @@ export class Nodes {
     return node.address;
   }
 
-  /** Stops a store, as {@linkcode Playground.stopStore} says. */
+  /** See {@linkcode Playground.stopStore}. */
   async stopStore(
     id: bigint,
     options: { readonly electsLeaders?: boolean; readonly isReportedDown?: boolean } = {},
@@ -104,7 +101,7 @@ export class Nodes {
     await this.store(id).stop();
   }
 
-  /** Stops a store that does not come back. */
+  /** Stops a store permanently. */
   async dropStore(id: bigint): Promise<void> {
     const node = this.store(id);
     this.#stores.delete(id);
@@ -140,7 +137,7 @@ export class Nodes {
   }
 }
 
-/** What a store tells over HTTP: the part of its configuration that decides how clients talk to it. */
+/** The status server of a store. `/config` has only the settings that affect clients. */
 function storePage({ rules, limits }: Cluster, path: string): unknown {
   if (path === "/status") return {};
   if (path !== "/config") return undefined;
@@ -154,7 +151,7 @@ function storePage({ rules, limits }: Cluster, path: string): unknown {
   };
 }
 
-/** The port of the n-th process, when the first has a fixed one. */
+/** The port of the n-th node: consecutive if the first is fixed, otherwise 0. */
 function nth(first: number | undefined, index: number): number {
   return first === undefined || first === 0 ? 0 : first + index;
 }

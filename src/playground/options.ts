@@ -21,20 +21,20 @@ import type { MaxTsAction } from "./state/max_ts_limit.ts";
 import type { ServiceKind } from "./state/services.ts";
 import type { CrashAction, StoreCrash } from "./panic.ts";
 
-/** Certificates for the ports of a playground: PEM text. */
+/** The PEM certificates for a playground's TCP ports. */
 export interface PlaygroundTls {
-  /** Certificate chain of the servers. */
+  /** The server certificate chain. */
   readonly cert: string | Uint8Array;
-  /** Key of the certificate. */
+  /** The server's private key. */
   readonly key: string | Uint8Array;
-  /** Issuer of the clients' certificates; with it, clients must have one. */
+  /** The CA of client certificates. If set, clients must present one (mutual TLS). */
   readonly ca?: string | Uint8Array | undefined;
 }
 
-/** Where a playground listens, besides in memory. */
+/** The TCP ports of a playground, in addition to its in-memory network. */
 export interface PlaygroundPorts {
   /**
-   * Port of the first member of PD; further members use the following ports.
+   * Port of the first PD member; further members use the following ports.
    *
    * @default {0} free ports
    */
@@ -51,9 +51,9 @@ export interface PlaygroundPorts {
    * @default {"127.0.0.1"}
    */
   readonly host?: string | undefined;
-  /** The name or address under which clients reach the ports; the bound address by default. */
+  /** The host advertised to clients; the bound address by default. */
   readonly advertiseHost?: string | undefined;
-  /** Makes every port speak TLS. */
+  /** Enables TLS on every port. */
   readonly tls?: PlaygroundTls | undefined;
 }
 
@@ -107,7 +107,7 @@ export interface PlaygroundOptions {
    */
   readonly replicas?: number | undefined;
   /**
-   * Number of members of PD.
+   * Number of PD members.
    *
    * @default {1}
    */
@@ -143,9 +143,9 @@ export interface PlaygroundOptions {
   readonly spreadsRegions?: boolean | undefined;
   /** Clock and RNG. Defaults to the system's. */
   readonly environment?: Environment | undefined;
-  /** Another clock in an otherwise default environment. */
+  /** Overrides the clock of the environment. */
   readonly clock?: Clock | undefined;
-  /** Seeds the RNG in an otherwise default environment. */
+  /** Overrides the RNG of the environment with a seeded one. */
   readonly seed?: number | undefined;
   /** The in-memory network to listen on; a new one by default. */
   readonly network?: MemoryNetwork | undefined;
@@ -200,9 +200,9 @@ export interface KeyOptions {
   readonly keyspace?: string | undefined;
 }
 
-/** What a client in the same process needs to reach the cluster. */
+/** The options with which an in-process client connects to the cluster. */
 export interface PlaygroundConnectOptions {
-  /** Addresses of the members of PD. */
+  /** The addresses of the PD members. */
   readonly pd: readonly string[];
   /** The transport for the in-memory network. */
   readonly transport: Transport;
@@ -214,10 +214,10 @@ export interface PlaygroundConnectOptions {
   readonly mode: ClusterMode | undefined;
 }
 
-/** TiKV's own defaults. */
+/** TiKV's defaults. */
 const DEFAULT_LIMITS: ClusterLimits = { maxKeyBytes: 8 * 1024, maxEntryBytes: 8 * 1024 * 1024 };
 
-/** Real ids are large too, so that nobody takes one for a number of 32 bits. */
+/** Large like a real cluster ID, to expose clients that truncate it. */
 const DEFAULT_CLUSTER_ID = 7_400_000_000_000_000_001n;
 
 /** The versions that the servers report. */
@@ -229,7 +229,7 @@ const REPORTED = {
 const MAX_SERVERS = 20;
 const MAX_STORES = 1_000;
 
-/** Options with every default filled in. */
+/** The options with defaults applied. */
 export interface PlaygroundPlan {
   readonly dataDir: string | undefined;
   readonly onStorageError: ((error: Error) => void) | undefined;
@@ -256,7 +256,7 @@ export interface PlaygroundPlan {
   readonly storeVersion: string;
 }
 
-/** Checks options and fills in what is absent. */
+/** Validates the options and applies the defaults. */
 export function planOf(options: PlaygroundOptions): PlaygroundPlan {
   checkNames("the options of the playground", options, OPTION_NAMES);
   const { mode, pdMembers = 1, keyspaces = [], ports, limits = {} } = options;
@@ -337,7 +337,6 @@ function oneOf<T extends string>(name: string, value: T, known: readonly T[]): T
   );
 }
 
-/** The names of {@linkcode KeyOptions}. */
 export const KEY_OPTION_NAMES: ReadonlySet<string> = namesOf<KeyOptions>({ isEncoded: true, keyspace: true });
 
 const OPTION_NAMES = namesOf<PlaygroundOptions>({

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * What TiKV does not survive: a failed assertion, or a state that it takes for impossible. Any panic of
- * any of its threads ends the whole process (`set_panic_hook` in `components/tikv_util/src/lib.rs`).
+ * A TiKV panic, such as a failed assertion. A panic in any thread exits the process (`set_panic_hook` in
+ * `components/tikv_util/src/lib.rs`).
  */
 export class Panic extends Error {
   constructor(reason: string) {
@@ -11,14 +11,17 @@ export class Panic extends Error {
   }
 }
 
-/** A command that waits for itself: nobody ever gets an answer, and one thread of TiKV is gone. */
+/** A command that deadlocks on itself: it never responds, and blocks one TiKV thread permanently. */
 export class Hang extends Error {}
 
 /** A store crash caused by a request. */
 export interface StoreCrash {
-  /** The store. */
+  /** The ID of the store that crashed. */
   readonly storeId: bigint;
-  /** Name of the RPC that did it, such as `UnsafeDestroyRange`; commands in a batch have that of their unary RPC. */
+  /**
+   * The RPC that caused the crash, such as `UnsafeDestroyRange`. A batched command has the name of its unary
+   * RPC.
+   */
   readonly method: string;
   /** The panic message that TiKV would log. */
   readonly reason: string;

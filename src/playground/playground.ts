@@ -56,14 +56,14 @@ export class Playground implements AsyncDisposable {
     this.services = new ServiceControl(this.#cluster, this.#nodes);
   }
 
-  /** Starts a cluster and resolves when it serves. */
+  /** Starts a cluster and resolves when it is serving. */
   static async start(options: PlaygroundOptions = {}): Promise<Playground> {
     // Whether `keyspaces` and `replicas` are valid depends on the options that a directory has stored.
     const plan = planOf(
       options?.dataDir === undefined ? options : { ...options, keyspaces: undefined, replicas: undefined },
     );
     const { dataDir, environment } = plan;
-    // Loaded only here, so that a playground in memory needs no file system.
+    // Imported lazily, so that an in-memory playground needs no file system.
     const persistence = dataDir === undefined ? undefined : await loadModule(
       environment.clock,
       import("./disk/persistence.ts").then(({ Persistence }) => Persistence.open(dataDir, options)),
@@ -83,12 +83,12 @@ export class Playground implements AsyncDisposable {
     return this.#network;
   }
 
-  /** `host:port` of each member of PD. */
+  /** The `host:port` of each PD member. */
   get pdAddresses(): readonly string[] {
     return this.#cluster.members.map(({ address }) => address);
   }
 
-  /** The id that every request has to carry. */
+  /** The cluster ID. */
   get clusterId(): bigint {
     return this.#cluster.clusterId;
   }
@@ -111,12 +111,14 @@ export class Playground implements AsyncDisposable {
     return this.#cluster.crashes;
   }
 
-  /** How often each method was called. */
+  /** Call counts by RPC. */
   get calls(): CallCounts {
     return this.#cluster.counts;
   }
 
-  /** What a client in this process passes to connect: the in-memory network, also when there are ports. */
+  /**
+   * Returns the options for an in-process client. They use the in-memory network, even if TCP ports are open.
+   */
   connectOptions(): PlaygroundConnectOptions {
     return {
       pd: this.pdAddresses,
@@ -127,7 +129,7 @@ export class Playground implements AsyncDisposable {
     };
   }
 
-  /** Every region in key order, as the stores have them. */
+  /** Every region in key order, as the stores see them; PD's view may lag. */
   regions(): readonly Region[] {
     return this.#cluster.regions.all();
   }
@@ -142,12 +144,12 @@ export class Playground implements AsyncDisposable {
     return [...this.#cluster.stores.values()];
   }
 
-  /** Every member of PD. */
+  /** Every PD member. */
   members(): readonly Readonly<MemberState>[] {
     return this.#cluster.members;
   }
 
-  /** The name of the member that leads PD. */
+  /** The name of the PD leader. */
   get pdLeader(): string | undefined {
     return this.#cluster.leader?.name;
   }
@@ -157,7 +159,7 @@ export class Playground implements AsyncDisposable {
     return this.#bound(key, options);
   }
 
-  /** Splits a region so that one begins at the key. Does nothing where one already does. */
+  /** Splits a region at the key. Does nothing if a region already starts there. */
   split(key: KeyInput, options: KeyOptions = {}): Promise<void> {
     return this.#settled(() => this.#cluster.splitAt(this.#bound(key, options)));
   }
@@ -182,7 +184,7 @@ export class Playground implements AsyncDisposable {
     });
   }
 
-  /** Adds a peer of the region on a store, or changes the role of the one it has. */
+  /** Adds a peer of the region on a store, or changes the role of the existing peer. */
   addPeer(region: KeyInput | bigint, storeId: bigint, role: PeerRole = "voter"): Promise<void> {
     return this.#settled(() => this.#cluster.regions.addPeer(this.#regionId(region, {}), storeId, role));
   }
@@ -211,8 +213,8 @@ export class Playground implements AsyncDisposable {
   }
 
   /**
-   * Stops a store: connections are lost and new ones refused. Regions that it led elect another
-   * leader, if one is running and `electsLeaders` is not false.
+   * Stops a store: its connections drop and new ones are refused. Its regions elect a leader on another
+   * running store, unless `electsLeaders` is false.
    */
   async stopStore(
     id: bigint,
@@ -283,14 +285,14 @@ export class Playground implements AsyncDisposable {
     this.#nodes.store(id).cut();
   }
 
-  /** Makes a store refuse writes because its disk is full, or accept them again. */
+  /** Marks a store's disk as full, so that it rejects writes, or clears the mark. */
   fillDisk(id: bigint, isFull: boolean = true): void {
     this.#cluster.storeOf(id).isFull = isFull;
   }
 
   /**
-   * Loses the pessimistic locks of a region, as when its leader crashes: TiKV keeps them in memory
-   * only. Their transactions find out at prewrite.
+   * Drops the pessimistic locks of a region, as a leader crash does: TiKV keeps them only in memory. Their
+   * transactions detect the loss at prewrite.
    */
   losePessimisticLocks(region: KeyInput | bigint, options: KeyOptions = {}): void {
     const found = this.#cluster.regions.byId(this.#regionId(region, options));
@@ -304,7 +306,7 @@ export class Playground implements AsyncDisposable {
     this.#cluster.feedTrouble = checkTrouble(trouble);
   }
 
-  /** Sets the score from 1 (healthy) to 100 that the store reports about itself. */
+  /** Sets the slow score that a store reports, from 1 (healthy) to 100. */
   setSlowScore(id: bigint, score: number): void {
     this.#cluster.storeOf(id).slowScore = score;
   }
@@ -351,14 +353,14 @@ export class Playground implements AsyncDisposable {
     this.#cluster.leaderIndex = next;
   }
 
-  /** Stops a member of PD. If it led, the next running one does; with none, PD has no leader. */
+  /** Stops a PD member. If it was the leader, the next running member takes over, if there is one. */
   async stopPd(name: string): Promise<void> {
     const index = this.#memberIndex(name);
     this.#cluster.stopMember(index);
     await this.#nodes.member(index).stop();
   }
 
-  /** Starts a stopped member of PD at its old address. */
+  /** Restarts a stopped PD member at its old address. */
   async startPd(name: string): Promise<void> {
     const index = this.#memberIndex(name);
     await this.#nodes.member(index).restart();
@@ -406,7 +408,7 @@ export class Playground implements AsyncDisposable {
     return this.#closing;
   }
 
-  /** Stops everything, at the end of an `await using` scope. */
+  /** Calls {@linkcode Playground.close}, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
@@ -425,7 +427,7 @@ export class Playground implements AsyncDisposable {
     this.#persistence?.start();
   }
 
-  /** Starts the stores of an existing data directory, and adds the keyspaces that it lacks. */
+  /** Starts the stores of an existing data directory, and creates any missing keyspaces. */
   async #resume(stores: ReadonlyMap<bigint, StoredStore>): Promise<void> {
     for (const [id, stored] of stores) {
       const isRunning = stored.nodeState !== "removed";
@@ -463,7 +465,7 @@ export class Playground implements AsyncDisposable {
     }
   }
 
-  /** Does something at once, and reports a mistake as the promise of an action does. */
+  /** Runs and persists an action synchronously, and converts an exception to a rejected promise. */
   #settled(action: () => unknown): Promise<void> {
     try {
       action();
@@ -474,7 +476,7 @@ export class Playground implements AsyncDisposable {
     }
   }
 
-  /** Makes a change that no request caused survive a restart. */
+  /** Persists a change that was made outside a request. */
   #save(): void {
     this.#persistence?.save();
   }

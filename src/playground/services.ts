@@ -32,7 +32,7 @@ export class ServiceControl {
     this.#nodes = nodes;
   }
 
-  /** Every server, stopped ones too. */
+  /** Every server, including stopped ones. */
   servers(): readonly Readonly<ServiceServer>[] {
     return this.#cluster.services.servers;
   }

@@ -3,27 +3,26 @@
 import { compareBytes } from "../bytes/compare.ts";
 import type { ChangeListener } from "./watched_map.ts";
 
-/** A key with what is stored under it. */
 export interface SortedEntry<V> {
   readonly key: Uint8Array;
   readonly value: V;
 }
 
-/** Which entries to walk over: `start` is in the range, `end` is not; an empty `end` is unbounded. */
+/** A half-open key range. */
 export interface SortedRange {
-  /** The first key. */
+  /** Inclusive. */
   readonly start: Uint8Array;
-  /** The key behind the last; empty for none. */
+  /** Exclusive; empty means unbounded. */
   readonly end: Uint8Array;
 }
 
-/** A chunk is cut in two when it grows beyond this; small enough that inserting stays cheap. */
+/** A chunk is split when it exceeds this size, which keeps inserts cheap. */
 const MAX_CHUNK = 512;
 
 /**
- * A map in key order. Keys are kept as given, so the caller must not change them afterwards.
+ * An ordered map. Keys are not copied, so the caller must not modify them.
  *
- * It is a list of sorted chunks: a B-tree of two levels, which is enough for the data of a test.
+ * It is a list of sorted chunks, a two-level B-tree, which is enough for test data.
  */
 export class SortedMap<V> {
   /** Called for each change, except by `clear()`. */
@@ -42,7 +41,7 @@ export class SortedMap<V> {
     return entry !== undefined && compareBytes(entry.key, key) === 0 ? entry.value : undefined;
   }
 
-  /** The value of the last key that is not after this one. */
+  /** The value of the largest key at or before `key`. */
   floor(key: Uint8Array): V | undefined {
     const chunk = this.#chunkOf(key);
     const index = lowerBound(chunk, key);
@@ -79,7 +78,7 @@ export class SortedMap<V> {
     return true;
   }
 
-  /** Takes every entry of the range away and says how many there were. */
+  /** Deletes the entries of the range and returns their number. */
   deleteRange(range: SortedRange): number {
     const keys: Uint8Array[] = [];
     for (const entry of this.ascending(range)) keys.push(entry.key);
@@ -92,7 +91,7 @@ export class SortedMap<V> {
     this.#size = 0;
   }
 
-  /** The entries of the range, smallest key first. The map must not change during the walk. */
+  /** Iterates over the range in ascending order. The map must not change during the iteration. */
   *ascending(range: SortedRange): Generator<SortedEntry<V>, void> {
     const first = this.#chunkIndexOf(range.start);
     for (let chunkIndex = first; chunkIndex < this.#chunks.length; chunkIndex++) {
@@ -106,7 +105,7 @@ export class SortedMap<V> {
     }
   }
 
-  /** The entries of the range, largest key first. The map must not change during the walk. */
+  /** Iterates over the range in descending order. The map must not change during the iteration. */
   *descending(range: SortedRange): Generator<SortedEntry<V>, void> {
     const isBounded = range.end.length > 0;
     const last = isBounded ? this.#chunkIndexOf(range.end) : this.#chunks.length - 1;
@@ -126,7 +125,7 @@ export class SortedMap<V> {
     return this.#chunks[this.#chunkIndexOf(key)] ?? [];
   }
 
-  /** The last chunk whose first key is not after `key`. */
+  /** The last chunk whose first key is at or before `key`. */
   #chunkIndexOf(key: Uint8Array): number {
     let low = 0;
     let high = this.#chunks.length;
@@ -140,7 +139,7 @@ export class SortedMap<V> {
   }
 }
 
-/** The first index whose key is not before `key`. */
+/** The first index whose key is at or after `key`. */
 function lowerBound<V>(chunk: readonly SortedEntry<V>[], key: Uint8Array): number {
   let low = 0;
   let high = chunk.length;

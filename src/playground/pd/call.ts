@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What every call to a member of PD goes through (`validateRoleInRequest` and the middlewares of
-// PD's `server/grpc_service.go`).
+// Role validation, forwarding, call counting and fault injection for PD RPCs (`validateRoleInRequest` and the
+// middlewares of PD's `server/grpc_service.go`).
 
 import type {
   DescMessage,
@@ -21,8 +21,8 @@ import { CallStatus } from "../service/table.ts";
 import { keysOf } from "../store/command.ts";
 
 /**
- * Which member may answer: any, the leader, or with the caller's leave a follower too. Meta storage
- * asks for the leader only, and not which cluster is meant.
+ * The members that may serve an RPC. A follower needs `pd-allow-follower-handle`. `leader-of-any-cluster`,
+ * used by meta storage, skips the cluster ID check.
  */
 export type PdRole = "any" | "leader" | "leader-or-follower" | "leader-of-any-cluster";
 
@@ -30,32 +30,30 @@ export type PdRole = "any" | "leader" | "leader-or-follower" | "leader-of-any-cl
 export interface PdScope {
   readonly cluster: Cluster;
   readonly member: MemberState;
-  /** Loses the connections to the member. */
+  /** Drops the member's connections. */
   cut(): void;
 }
 
-/** The member that answers a call, and whether it does so as a follower. */
+/** The member that serves a call after forwarding, and whether it is a follower. */
 export interface PdCaller {
   readonly member: MemberState;
   readonly isFollower: boolean;
 }
 
-/** Metadata by which a client asks a member to hand a call on to the one with this URL. */
+/** The metadata key with which a client has a member forward a call to the given URL. */
 const FORWARDED_HOST = "pd-forwarded-host";
 
-/** Metadata by which a client accepts the answer of a follower. Only its presence counts. */
+/** The metadata key with which a client accepts a follower's response. Its value is ignored. */
 const ALLOWS_FOLLOWER = "pd-allow-follower-handle";
 
 interface HeaderFields {
   readonly clusterId: bigint;
 }
 
-/** The header of an answer without error. */
 export function okHeader({ clusterId }: Cluster): HeaderFields {
   return { clusterId };
 }
 
-/** The header of an answer with an error. */
 export function errorHeader(
   { clusterId }: Cluster,
   type: ErrorType,
@@ -64,7 +62,7 @@ export function errorHeader(
   return { clusterId, error: { type, message } };
 }
 
-/** Adds a unary method, with the checks, the count and the faults that go with it. */
+/** Registers a unary RPC with role validation, call counting and fault injection. */
 export function pdUnary<I extends DescMessage, O extends DescMessage>(
   table: ServiceTable,
   scope: PdScope,
@@ -97,8 +95,8 @@ export function pdUnary<I extends DescMessage, O extends DescMessage>(
 }
 
 /**
- * Adds a stream that answers each request with one message, with the count and the faults of a
- * call for each of them.
+ * Registers a bidirectional stream with one response per request. Each request is counted and subject to
+ * faults.
  */
 export function pdStream<I extends DescMessage, O extends DescMessage>(
   table: ServiceTable,
@@ -109,7 +107,7 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
   const { cluster } = scope;
   table.duplex(method, (stream) => {
     const handler = open(stream.call);
-    // A server sees that no more requests come when it has answered those before.
+    // A server sees the half-close only after responding to the earlier requests.
     let unanswered = 0;
     let isLast = false;
     const endIfDone = (): void => {
@@ -150,7 +148,7 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
   });
 }
 
-/** Refuses a call that this member must not answer, with PD's own status and text. */
+/** Rejects a call that this member must not serve, with PD's status code and message. */
 export function admit(
   scope: PdScope,
   call: ServerCall,
@@ -170,7 +168,7 @@ export function admit(
   return { member, isFollower: !isLeader };
 }
 
-/** Refuses a header that names another cluster, or none. */
+/** Rejects a header with a wrong or missing cluster ID. */
 export function checkCluster(cluster: Cluster, header: { readonly clusterId: bigint } | undefined): void {
   const got = header?.clusterId ?? 0n;
   if (got === cluster.clusterId) return;
@@ -181,8 +179,8 @@ export function checkCluster(cluster: Cluster, header: { readonly clusterId: big
 }
 
 /**
- * The member to which a call is handed on, if the caller asks for that: nobody but the leader
- * (`validatePDForwardedHost` in PD's `server/forward.go`).
+ * Returns the forwarding target, if the call has one. It must be the leader (`validatePDForwardedHost` in
+ * PD's `server/forward.go`).
  */
 export function forwardedTo({ cluster }: PdScope, call: ServerCall): MemberState | undefined {
   const host = call.metadata[FORWARDED_HOST];
@@ -190,7 +188,7 @@ export function forwardedTo({ cluster }: PdScope, call: ServerCall): MemberState
   const { leader } = cluster;
   if (leader === undefined) throw new CallStatus(GRPC.UNAVAILABLE, "not leader");
   if (host === leader.url) return leader;
-  // Clients look for "is not leader", whatever the code, to find the new one.
+  // Clients match "is not leader", regardless of the code, to detect a leader change.
   const shown = JSON.stringify(host);
   throw new CallStatus(
     GRPC.INVALID_ARGUMENT,

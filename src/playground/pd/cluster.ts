@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What PD says about itself and the stores, and its timestamps.
+// The PD RPCs for members, stores, ID allocation and timestamps.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -38,7 +38,6 @@ import { checkCluster, errorHeader, forwardedTo, okHeader, pdStream, pdUnary } f
 import type { ServiceTable } from "../service/table.ts";
 import { CallStatus } from "../service/table.ts";
 
-/** Adds members, stores, ids and timestamps to the service of a member. */
 export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { method } = PD;
@@ -114,7 +113,7 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
       const ids = cluster.version === "8.5" ? 1 : Math.max(1, count);
       let id = 0n;
       for (let i = 0; i < ids; i++) id = cluster.allocateId();
-      // The answer to a request for one id names no count.
+      // The response to a request for one ID has no count.
       return create(AllocIDResponseSchema, { header: okHeader(cluster), id, count: ids > 1 ? ids : 0 });
     },
   });
@@ -143,10 +142,10 @@ function addTimestamps(table: ServiceTable, scope: PdScope): void {
   const { method } = PD;
   pdStream(table, scope, method.tso, (call) => {
     const inOrder = stalledAnswers<TsoResponse>(cluster, () => cluster.oracle);
-    // Asked once for the whole stream: whoever it is then may stop leading.
+    // The serving member is fixed for the stream, and may later lose leadership.
     let source: MemberState | undefined;
     const take = (count: number): TsoResponse => {
-      // Whichever member is asked passes this on.
+      // In microservice mode, any member forwards the request to the TSO service.
       if (cluster.services.isTsoSeparate) takeFromService(cluster, count);
       else {
         source ??= forwardedTo(scope, call) ?? scope.member;

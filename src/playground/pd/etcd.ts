@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The little of etcd that TiKV clients ask PD for: who its members are, and single keys (old
-// clients keep the safe point there). There are no definitions of etcd here, so the few messages
-// are read and written by hand.
+// The etcd RPCs that TiKV clients send to PD: MemberList, and Range and Put for the safe point of old
+// clients. The project has no etcd protobuf definitions, so the messages are coded by hand.
 
 import { EMPTY } from "../../bytes/concat.ts";
 import { keyAfter } from "../../bytes/key_range.ts";
@@ -15,7 +14,7 @@ import { statusOf } from "../service/table.ts";
 const LENGTH_DELIMITED = 2;
 const VARINT = 0;
 
-/** Room for a message to start with. */
+/** The initial buffer size of a message. */
 const MESSAGE_BYTES = 256;
 
 type Handler = (cluster: Cluster, request: Uint8Array) => Uint8Array;
@@ -26,7 +25,7 @@ const METHODS: ReadonlyMap<string, Handler> = new Map<string, Handler>([
   ["/etcdserverpb.KV/Put", put],
 ]);
 
-/** Answers what is asked of etcd, and hands everything else on. */
+/** Serves the etcd RPCs, and passes other calls to `next`. */
 export function withEtcd(cluster: Cluster, next: Service): Service {
   return (call) => {
     const handler = METHODS.get(call.path);
@@ -66,7 +65,7 @@ function memberList(cluster: Cluster): Uint8Array {
 
 function range(cluster: Cluster, request: Uint8Array): Uint8Array {
   const { 1: key = EMPTY, 2: rangeEnd } = bytesFields(request);
-  // No end asks for one key; an end of one zero byte has no bound.
+  // No `range_end` selects one key; a single zero byte means unbounded.
   const end = rangeEnd === undefined ? keyAfter(key) : isZero(rangeEnd) ? EMPTY : rangeEnd;
   const reply = header(cluster);
   let count = 0;
@@ -97,7 +96,7 @@ function isZero(bytes: Uint8Array): boolean {
   return bytes.length === 1 && bytes[0] === 0;
 }
 
-/** The fields of a message that are bytes. */
+/** The length-delimited fields of a message, by field number. */
 function bytesFields(message: Uint8Array): Record<number, Uint8Array> {
   const reader = new Reader(message);
   const fields: Record<number, Uint8Array> = {};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The methods of PD about garbage collection: the current ones, and the old ones on top of them.
+// PD's GC RPCs: the GC state API, and the legacy safe point API on top of it.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -31,7 +31,6 @@ import type { ServiceTable } from "../service/table.ts";
 import { CallStatus } from "../service/table.ts";
 import { collectKeyspace } from "../store/txn_gc.ts";
 
-/** Adds the methods about garbage collection to the service of a member. */
 export function addGcMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { gc } = cluster;
@@ -45,7 +44,7 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
     }
   };
   const header = () => okHeader(cluster);
-  // Clients from before the methods of this service read it there.
+  // Older clients read the transaction safe point from etcd.
   gc.onTxnSafePoint = (keyspaceId, safePoint) => {
     cluster.meta.write([{ key: toBytes(txnSafePointKey(keyspaceId)), value: toBytes(String(safePoint)) }]);
   };
@@ -147,7 +146,7 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
   addOldMethods(table, scope);
 }
 
-/** The methods of before the barriers; PD still answers them from the same state. */
+/** The legacy safe point RPCs, which PD 9 serves from the GC state. */
 function addOldMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { gc } = cluster;
@@ -165,7 +164,7 @@ function addOldMethods(table: ServiceTable, scope: PdScope): void {
     role: "leader",
     handler: ({ safePoint }) => {
       const state = gc.of(NULL_KEYSPACE);
-      // Behind the present value nothing happens and the present value is the answer.
+      // A smaller safe point is ignored, and the current one is returned.
       if (safePoint > state.gcSafePoint) failing(() => gc.advanceGcSafePoint(NULL_KEYSPACE, safePoint));
       return create(UpdateGCSafePointResponseSchema, {
         header: okHeader(cluster),
@@ -181,13 +180,13 @@ function addOldMethods(table: ServiceTable, scope: PdScope): void {
         create(UpdateServiceGCSafePointResponseSchema, {
           header: okHeader(cluster),
           serviceId: new TextEncoder().encode(serviceId),
-          // What is left until the last second that a number holds.
+          // The time until the maximum int64 expiry.
           TTL: FOREVER_SECONDS - BigInt(Math.floor(cluster.environment.clock.wallNow() / 1000)),
           minSafePoint,
         });
       return failing(() => {
         if (id === GC_WORKER_ID) {
-          // Asked first, so that it is refused also as a removal.
+          // Checked first, so that a removal (TTL <= 0) is rejected too.
           if (request.TTL !== FOREVER_SECONDS) {
             throw new GcRefusal("TTL of gc_worker's service safe point must be infinity");
           }
@@ -240,7 +239,7 @@ function addServiceSafePointMethods(table: ServiceTable, scope: PdScope): void {
   });
 }
 
-/** The old methods have no place for a refusal in their answers: the call fails. */
+/** The legacy RPCs report a GC error as a gRPC status instead of in the header. */
 function failing<T>(action: () => T): T {
   try {
     return action();
@@ -250,7 +249,7 @@ function failing<T>(action: () => T): T {
   }
 }
 
-/** Where PD keeps a transaction safe point in etcd (`TxnSafePointPath` in its `pkg/utils/keypath`). */
+/** The etcd key of a transaction safe point (`TxnSafePointPath` in PD's `pkg/utils/keypath`). */
 function txnSafePointKey(keyspaceId: number): string {
   const root = keyspaceId === NULL_KEYSPACE ? "" : `/keyspaces/tidb/${keyspaceId}`;
   return `${root}/tidb/store/gcworker/saved_safe_point`;
@@ -258,17 +257,17 @@ function txnSafePointKey(keyspaceId: number): string {
 
 const MAX_KEYSPACE_ID = 0xff_ffff;
 
-/** In the configuration of a keyspace: who looks after its garbage collection. */
+/** The keyspace config entry that selects keyspace-level or unified GC. */
 const GC_MANAGEMENT = "gc_management_type";
 const KEYSPACE_LEVEL = "keyspace_level";
 
-/** Keyspaces that do not manage their own share the state of the null keyspace. */
+/** A keyspace without keyspace-level GC shares the state of the null keyspace. */
 function stateIdOf(cluster: Cluster, scope: KeyspaceScope | undefined): number {
   const id = scope?.keyspace.case === "keyspaceId" ? scope.keyspace.value : NULL_KEYSPACE;
   return ownsState(cluster, id) ? id : NULL_KEYSPACE;
 }
 
-/** As {@linkcode stateIdOf}, for whoever collects: not by the name of a keyspace that shares its state. */
+/** Like {@linkcode stateIdOf}, for advancing safe points: rejects a keyspace without keyspace-level GC. */
 function ownStateIdOf(cluster: Cluster, scope: KeyspaceScope | undefined): number {
   const id = scope?.keyspace.case === "keyspaceId" ? scope.keyspace.value : NULL_KEYSPACE;
   if (id > MAX_KEYSPACE_ID) return NULL_KEYSPACE;

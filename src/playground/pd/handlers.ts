@@ -19,7 +19,7 @@ import { ServiceTable } from "../service/table.ts";
 import type { ServiceKind } from "../state/services.ts";
 import { tsoService } from "./tso_service.ts";
 
-/** The services of one member of PD. */
+/** The gRPC and HTTP services of one PD member. */
 export function pdService(scope: PdScope): Service {
   const table = new ServiceTable();
   addClusterMethods(table, scope);
@@ -32,7 +32,7 @@ export function pdService(scope: PdScope): Service {
   return withPages(scope, PAGES, withEtcd(scope.cluster, table.service()));
 }
 
-/** The services of a process that does a part of PD's work. */
+/** The gRPC services of one PD microservice server. */
 export function partOfPd(kind: ServiceKind, scope: PdScope): Service {
   if (kind === "tso") return tsoService(scope);
   const table = new ServiceTable();
@@ -42,5 +42,4 @@ export function partOfPd(kind: ServiceKind, scope: PdScope): Service {
   return table.service();
 }
 
-/** What PD serves over plain HTTP. */
 const PAGES: Pages = { ...CLUSTER_PAGES, ...REGION_PAGES, ...RULE_PAGES, ...SCHEDULE_PAGES };

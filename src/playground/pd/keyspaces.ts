@@ -15,7 +15,6 @@ import type { PdScope } from "./call.ts";
 import { errorHeader, okHeader, pdUnary } from "./call.ts";
 import type { ServiceTable } from "../service/table.ts";
 
-/** Adds the keyspace service to a member. */
 export function addKeyspaceMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { keyspaces } = cluster;
@@ -65,7 +64,7 @@ export function addKeyspaceMethods(table: ServiceTable, scope: PdScope): void {
   });
 }
 
-/** The text of PD's `ErrKeyspaceNotFound`. */
+/** The message of PD's `ErrKeyspaceNotFound`. */
 const NOT_FOUND = "keyspace does not exist";
 
 function keyspaceMessage(keyspace: Keyspace): MessageInitShape<typeof KeyspaceMetaSchema> {

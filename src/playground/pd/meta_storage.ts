@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The meta storage service, and the global configuration that PD keeps in the same place.
+// The MetaStorage service and the global config RPCs, both backed by PD's etcd.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -33,15 +33,14 @@ import { okHeader, pdUnary } from "./call.ts";
 import type { ServiceTable } from "../service/table.ts";
 import { CallStatus } from "../service/table.ts";
 
-/** Adds the meta storage service and the global configuration to a member. */
 export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { meta } = cluster;
   const { method } = MetaStorageService;
   const header = () => ({ clusterId: cluster.clusterId, revision: meta.revision });
 
-  // This service asks for no cluster id, only whether the member leads. What etcd refuses is told in
-  // the header, and of entries no more than the key and the value.
+  // This service checks leadership but not the cluster ID. It returns etcd errors in the header, and only the
+  // key and value of an entry.
   const refused = (message: string) => ({
     header: { clusterId: cluster.clusterId, error: { type: MetaErrorType.UNKNOWN, message } },
   });
@@ -68,7 +67,7 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
     role: "leader-of-any-cluster",
     handler: ({ key, value, lease, prevKv }) => {
       if (key.length === 0) return create(PutResponseSchema, refused(NO_KEY));
-      // Nobody can be granted one here.
+      // Leases are not emulated, so no lease ID is valid.
       if (lease !== 0n) return create(PutResponseSchema, refused(NO_LEASE));
       const [event] = meta.write([{ key, value }]);
       const previous = event?.previous;
@@ -82,7 +81,7 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
     role: "leader-of-any-cluster",
     handler: ({ key, prevKv }) => {
       if (key.length === 0) return create(DeleteResponseSchema, refused(NO_KEY));
-      // PD passes on neither the end of a range nor the number of what was deleted.
+      // PD ignores `range_end`, and does not return the deleted count.
       const events = meta.write([{ key }]);
       const prevKvs = prevKv ? events.map(({ previous }) => ({ key, value: previous?.value ?? EMPTY })) : [];
       return create(DeleteResponseSchema, { header: header(), prevKvs });
@@ -163,7 +162,7 @@ function addGlobalConfig(table: ServiceTable, scope: PdScope): void {
   });
 }
 
-// The texts of etcd.
+// etcd's error messages.
 const NO_KEY = "etcdserver: key is not provided";
 const NO_LEASE = "etcdserver: requested lease not found";
 const FUTURE_REVISION = "etcdserver: mvcc: required revision is a future revision";
@@ -173,7 +172,7 @@ function compactedText(revision: bigint, { oldestRevision }: MetaStorage): strin
   return `required watch revision: ${revision} is smaller than current compact/min revision ${oldestRevision}.`;
 }
 
-/** Where PD keeps the configuration when the request does not say (`globalConfigPath`). */
+/** The default config path (`globalConfigPath`). */
 const DEFAULT_FOLDER = "/global/config";
 
 function folderOf(configPath: string): string {
@@ -189,7 +188,7 @@ function folderRange(folder: string): { readonly start: Uint8Array; readonly end
   return { start, end: prefixEnd(start) };
 }
 
-/** An entry; of a whole path PD gives the full keys as names. */
+/** When listing a whole path, PD uses the full key as the name. */
 function itemOf(
   entry: MetaEntry,
   name: string = new TextDecoder().decode(entry.key),

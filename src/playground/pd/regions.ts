@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What PD knows about regions, and what it can be asked to do with them.
+// The PD RPCs for region lookups, splitting and scattering.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -31,12 +31,11 @@ import type { ServiceTable } from "../service/table.ts";
 import { CallStatus } from "../service/table.ts";
 import type { SortedRange } from "../sorted_map.ts";
 
-/** Adds the questions about regions to a server that does nothing else, and knows them as PD does. */
+/** Registers the region lookups of the router microservice, which shares PD's view of the regions. */
 export function addRouterMethods(table: ServiceTable, scope: PdScope): void {
   addQuestions(table, scope, { method: Router.method, role: "any" });
 }
 
-/** Adds the methods about regions to the service of a member. */
 export function addRegionMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { method } = PD;
@@ -48,7 +47,7 @@ export function addRegionMethods(table: ServiceTable, scope: PdScope): void {
       return create(ScanRegionsResponseSchema, {
         header: okHeader(cluster),
         regionMetas: regions.map(regionMessage),
-        // An empty peer stands for no leader, so that both lists stay aligned.
+        // An empty peer means no leader, so that both lists stay aligned.
         leaders: regions.map(({ reportedLeader: leader }) => leader === undefined ? {} : peerMessage(leader)),
         regions: regions.map((region) => pdRegion(cluster, region)),
       });
@@ -84,7 +83,7 @@ export function addRegionMethods(table: ServiceTable, scope: PdScope): void {
     handler: (request) => {
       const ids = request.regionsId;
       if (ids.length === 0) {
-        // The old form, with one region.
+        // The legacy form, with a single `region_id`.
         if (scatter(cluster, [request.regionId]).length > 0) {
           const header = errorHeader(cluster, ErrorType.REGION_NOT_FOUND, "region %d not found");
           return create(ScatterRegionResponseSchema, { header });
@@ -118,7 +117,7 @@ export function addRegionMethods(table: ServiceTable, scope: PdScope): void {
   });
 }
 
-/** What PD and routers are both asked. */
+/** Registers the lookups that PD and the router service share. */
 function addQuestions(
   table: ServiceTable,
   scope: PdScope,
@@ -136,7 +135,7 @@ function addQuestions(
     }
     return create(GetRegionResponseSchema, {
       header: okHeader(cluster),
-      // Members that follow know of no buckets.
+      // Followers have no bucket information.
       ...(region === undefined ? {} : pdRegion(cluster, region, needBuckets && isFollower !== true)),
     });
   };
@@ -171,7 +170,7 @@ function addQuestions(
     },
   });
 
-  // Whoever is asked answers, and passes nothing on.
+  // QueryRegion is served by the member that receives it, and never forwarded.
   pdStream(table, scope, method.queryRegion, (_call) => (request) => {
     checkCluster(cluster, request.header);
     const needBuckets = request.needBuckets && (role === "any" || cluster.leader === scope.member);
@@ -228,7 +227,7 @@ function pdRegion(
 /** After this long without a heartbeat a peer is reported as down (`max-peer-down-duration`). */
 const DOWN_SECONDS = 600n;
 
-/** Scans ranges one after the other; those that overlap or touch count as one. */
+/** Scans the ranges in key order, after merging overlapping and adjacent ones. */
 function scanRanges(
   regions: readonly Region[],
   ranges: readonly SortedRange[],
@@ -254,7 +253,7 @@ function laterEnd(a: Uint8Array, b: Uint8Array): Uint8Array {
   return compareEnds(a, b) >= 0 ? a : b;
 }
 
-/** Splits wherever that is possible; the new regions are those that begin at a key. */
+/** Splits at every valid key. Returns the IDs of the regions that start at those keys. */
 function splitAt(cluster: Cluster, keys: readonly Uint8Array[]): { ids: bigint[]; percentage: bigint } {
   const replicas = Number(cluster.scheduling.settings["replication"]?.["max-replicas"]);
   const byRegion = new Map<bigint, Uint8Array[]>();
@@ -263,7 +262,7 @@ function splitAt(cluster: Cluster, keys: readonly Uint8Array[]): { ids: bigint[]
     // PD skips regions that lack a replica (`checkRegionValid` in `region_splitter.go`).
     if (peers.length < replicas || cluster.mvcc.flashbacks.has(id)) continue;
     const group = byRegion.get(id) ?? [];
-    // TiKV drops keys that do not ascend (`split_observer.rs`).
+    // TiKV drops split keys that are not in ascending order (`split_observer.rs`).
     if (compareBytes(key, group.at(-1) ?? start) <= 0) continue;
     group.push(key);
     byRegion.set(id, group);
@@ -273,7 +272,7 @@ function splitAt(cluster: Cluster, keys: readonly Uint8Array[]): { ids: bigint[]
   return { ids, percentage: percentageOf(ids.length, keys.length) };
 }
 
-/** Spreads the leaders over the stores in turn. Returns the ids that are no regions. */
+/** Distributes the leaders round-robin. Returns the IDs of regions that do not exist. */
 function scatter(cluster: Cluster, ids: readonly bigint[]): bigint[] {
   const failed: bigint[] = [];
   const running = [...cluster.stores.values()].filter((store) => store.isRunning).map((store) => store.id);
@@ -288,14 +287,14 @@ function scatter(cluster: Cluster, ids: readonly bigint[]): bigint[] {
   return failed;
 }
 
-/** Scatters several regions; with nothing to do the call fails as a whole (`ScatterRegionsByID`). */
+/** Scatters several regions; the call fails if none of them exists (`ScatterRegionsByID`). */
 function scatterAll(cluster: Cluster, ids: readonly bigint[]): bigint[] {
   const failed = scatter(cluster, ids);
   if (failed.length < ids.length) return failed;
   throw new CallStatus(GRPC.UNKNOWN, ids.length === 1 ? REGION_NOT_FOUND : EMPTY_REGION);
 }
 
-/** PD forgets to fill the number in. */
+/** PD leaves the `%v` unformatted. */
 const REGION_NOT_FOUND = "[PD:region:ErrRegionNotFound]region %v not found";
 const EMPTY_REGION = "[PD:scatter:ErrEmptyRegion]empty region";
 

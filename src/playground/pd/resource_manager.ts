@@ -20,7 +20,7 @@ import { GroupRefusal } from "../state/resource_groups.ts";
 import type { PdScope } from "./call.ts";
 import { pdStream, pdUnary } from "./call.ts";
 
-/** Adds the resource manager to a member, or to a server that does nothing else. */
+/** Registers the ResourceManager service on a PD member or, with `isService`, on a microservice server. */
 export function addResourceManagerMethods(
   table: ServiceTable,
   scope: PdScope,
@@ -31,7 +31,7 @@ export function addResourceManagerMethods(
     isService ? checkService(scope, isWrite) : checkPd(scope, isWrite);
   const { resourceGroups: groups } = cluster;
   const { method } = ResourceManager;
-  // The groups of PD 8.5 belong to no keyspace.
+  // In PD 8.5, resource groups have no keyspace.
   const hasKeyspaces = cluster.version !== "8.5";
   const idOf = (value: KeyspaceIDValue | undefined): number => keyspaceOf(hasKeyspaces ? value : undefined);
   const shown = (keyspaceId: number, group: ResourceGroup, withStats: boolean): ResourceGroup => {
@@ -39,7 +39,7 @@ export function addResourceManagerMethods(
     return group;
   };
 
-  // This service asks for no cluster id, only whether the member leads.
+  // This service checks leadership but not the cluster ID.
   const add = <I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     answer: (request: MessageShape<I>) => MessageShape<O>,
@@ -87,7 +87,7 @@ export function addResourceManagerMethods(
     const { clientUniqueId: clientId, targetRequestPeriodMs } = request;
     const responses = request.requests.flatMap((one) => {
       const keyspaceId = idOf(one.keyspaceId);
-      // PD has no word for a group that it does not know: it leaves it out.
+      // PD silently omits an unknown group from the response.
       const group = groups.find(keyspaceId, one.resourceGroupName);
       if (group === undefined) return [];
       const { consumptionSinceLastRequest: used } = one;
@@ -115,7 +115,7 @@ export function addResourceManagerMethods(
   });
 }
 
-/** A server of request units leaves the settings of groups to PD (`rejectMetadataWritesViaGRPC`). */
+/** The microservice rejects writes to group settings, which must go to PD (`rejectMetadataWritesViaGRPC`). */
 function checkService({ cluster, member }: PdScope, isWrite: boolean): void {
   if (cluster.services.resourceManager?.name !== member.name) {
     throw new CallStatus(GRPC.UNAVAILABLE, NOT_LEADER);
@@ -124,7 +124,10 @@ function checkService({ cluster, member }: PdScope, isWrite: boolean): void {
   throw new CallStatus(GRPC.FAILED_PRECONDITION, "resource group metadata writes must be handled by PD");
 }
 
-/** PD passes everything else on where there are such servers (`server/resource_group_proxy_service.go`). */
+/**
+ * In microservice mode, PD proxies everything but writes to the resource manager
+ * (`server/resource_group_proxy_service.go`).
+ */
 function checkPd({ cluster: { services } }: PdScope, isWrite: boolean): void {
   const isSeparate = services.servers.some(({ kind }) => kind === "resource_manager");
   if (isWrite || !isSeparate || services.resourceManager !== undefined) return;
@@ -134,7 +137,7 @@ function checkPd({ cluster: { services } }: PdScope, isWrite: boolean): void {
 const NOT_LEADER = "not leader";
 const DONE = "Success!";
 
-/** Whose groups a request means; `ExtractKeyspaceID()` in PD's `pkg/mcs/resourcemanager/server/utils.go`. */
+/** The keyspace of a request (`ExtractKeyspaceID()` in PD's `pkg/mcs/resourcemanager/server/utils.go`). */
 function keyspaceOf(value: KeyspaceIDValue | undefined): number {
   if (value === undefined) return NULL_KEYSPACE;
   return value.keyspace.case === "value" ? value.keyspace.value : 0;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A server that only hands out timestamps, to the keyspaces of its groups
+// The TSO microservice, which allocates timestamps for its keyspace groups
 // (`pkg/mcs/tso/server/grpc_service.go` and `pkg/tso/keyspace_group_manager.go` of PD at a186e0cc).
 
 import { create } from "@bufbuild/protobuf";
@@ -23,7 +23,7 @@ import { checkCluster, type PdScope, pdStream, pdUnary } from "./call.ts";
 
 type GroupWithClock = KeyspaceGroup & { readonly oracle: Oracle };
 
-/** The services of one server of timestamps. */
+/** The gRPC services of one TSO server. */
 export function tsoService(scope: PdScope): Service {
   const { cluster, member } = scope;
   const { method } = TSO;
@@ -39,7 +39,7 @@ export function tsoService(scope: PdScope): Service {
       const found = groupFor(scope, header);
       oracle = found.oracle;
       return inOrder(() => {
-        // It may have changed during a stall.
+        // The group may have changed during a stall.
         const group = groupFor(scope, header);
         if (group.isMerging) throw new CallStatus(GRPC.UNKNOWN, merging(group));
         if (group.primary !== member.name) throw new CallStatus(GRPC.UNKNOWN, TSO_NOT_LEADER);
@@ -65,7 +65,7 @@ export function tsoService(scope: PdScope): Service {
       if (problem !== undefined) return refuse(ErrorType.INVALID_VALUE, problem);
       if (modRevision > services.revision) return refuse(ErrorType.INVALID_VALUE, STALE);
       const group = services.groupOf(keyspace.case === "keyspaceId" ? keyspace.value : 0);
-      // Who is none of the group does not hear of its elections.
+      // A server outside the group does not observe its elections.
       const knowsPrimary = group.members.includes(member.name);
       return create(FindGroupByKeyspaceIDResponseSchema, {
         header: headerOf(cluster, group.id),
@@ -101,13 +101,13 @@ export function tsoService(scope: PdScope): Service {
   return table.service();
 }
 
-/** The least that the next timestamps of all groups can be; undefined while one has no primary. */
+/** The minimum of the next timestamps of all keyspace groups; undefined while one has no primary. */
 export function minTimestamp(cluster: Cluster): OracleTimestamp | undefined {
   const { groups } = cluster.services;
   return groups.every(({ primary }) => primary !== undefined) ? least(cluster, groups) : undefined;
 }
 
-/** Checks what PD passes on to the server of the first group. */
+/** Throws if a Tso request that PD forwards to the default keyspace group would fail. */
 export function takeFromService({ services }: Cluster, count: number): void {
   if (count === 0) throw new CallStatus(GRPC.UNKNOWN, TSO_NO_COUNT);
   const group = services.groupOf(0);
@@ -115,7 +115,7 @@ export function takeFromService({ services }: Cluster, count: number): void {
   if (services.primaryOf(group) === undefined) throw new CallStatus(GRPC.NOT_FOUND, "not found tso address");
 }
 
-/** Answers after a stall of the clock, in the order of the requests. */
+/** Returns a function that delays responses during a TSO stall, preserving request order. */
 export function stalledAnswers<T>(
   cluster: Cluster,
   oracle: () => Oracle,
@@ -136,7 +136,10 @@ export function stalledAnswers<T>(
   };
 }
 
-/** The group that a request is for: the named one if the keyspace is in it, or else that of the keyspace. */
+/**
+ * The keyspace group that serves the request's keyspace, whichever group ID the request names. Throws if this
+ * server is not a member.
+ */
 function groupFor({ cluster, member }: PdScope, header: RequestHeader | undefined): GroupWithClock {
   const { services } = cluster;
   const { keyspace, keyspaceGroupId: asked = 0 } = header ?? {};
@@ -172,7 +175,7 @@ function merging({ id }: KeyspaceGroup): string {
 }
 
 const STALE = "[PD:keyspace:ErrKeyspaceGroupModRevisionStale]keyspace group mod revision is stale";
-// Clients look for "is not leader" to tell a lost leader from other failures.
+// Clients match "is not leader" to distinguish a leader change from other failures.
 export const TSO_NOT_LEADER =
   "[PD:tso:ErrGenerateTimestamp]generate timestamp failed, requested pd is not leader of cluster";
 export const TSO_NO_COUNT =

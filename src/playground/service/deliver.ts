@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Carries out one call, or one command of a batch, the way the fault rules want it.
+// Executes a call or a batched command under the fault injection rules.
 
 import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -11,22 +11,24 @@ import type { FaultEffect, FaultTarget } from "../faults.ts";
 import { statusOf } from "./table.ts";
 import { textRefusal } from "./refusal.ts";
 
-/** Where the answer of a call goes. */
+/** The destination of a call's response. */
 export interface ReplyPort {
   reply(message: Message): void;
-  /** Sends something that nobody can decode. */
+  /** Sends an undecodable message. */
   corrupt(): void;
-  /** Answers under a wrong id, where answers have one. */
+  /** Responds with a wrong request ID, if the call has IDs. */
   misaddress(message: Message): void;
   /** Ends the whole call with a status. */
   end(status: ServerStatus): void;
-  /** Makes nothing of a command that has failed inside: the status is that of a call of its own. */
+  /**
+   * Fails a command inside the store. A unary call ends with the status; a batched command gets no response.
+   */
   fail(status: ServerStatus): void;
-  /** Loses the connection. */
+  /** Drops the connection. */
   cut(): void;
 }
 
-/** A call that is about to be carried out. */
+/** A call that is about to be executed. */
 export interface Delivery {
   readonly target: () => FaultTarget;
   readonly output: DescMessage;
@@ -34,7 +36,7 @@ export interface Delivery {
   execute(): Message | Promise<Message>;
 }
 
-/** Executes and answers, or does what a fault says instead. */
+/** Executes the call and responds, unless a fault rule overrides that. */
 export function deliver(cluster: Cluster, delivery: Delivery): void {
   const plan = cluster.faults.plan(delivery.target);
   if (plan === undefined) return execute(delivery, (reply) => delivery.port.reply(reply));
@@ -116,7 +118,7 @@ function refuse({ port }: Delivery, error: unknown): void {
   else port.end(statusOf(error));
 }
 
-/** Ends a command that its handler leaves without an answer. */
+/** Thrown by a handler to fail a command without a response. */
 export class FailedInside extends Error {
   readonly status: ServerStatus;
 
@@ -126,7 +128,7 @@ export class FailedInside extends Error {
   }
 }
 
-/** A number that no message of the protocol uses for a field. */
+/** A field number that no message of the protocol uses. */
 const PADDING_FIELD = 100_000;
 const LENGTH_DELIMITED = 2;
 
@@ -146,7 +148,7 @@ function varint(value: number): number[] {
   return bytes;
 }
 
-/** A port for a call of its own, with an encoder for its answer. */
+/** The sink of a unary call. */
 export function unaryPort(
   call: { send(message: Uint8Array): boolean; end(status?: ServerStatus): void },
   encode: (message: Message) => Uint8Array,
@@ -167,17 +169,17 @@ export function unaryPort(
     fail: (status) => call.end(status),
     cut: () => {
       cut();
-      // Where a single connection cannot be cut, the call at least ends as if it had been.
+      // If the transport cannot drop a single connection, the call still ends as if it had.
       call.end(LOST);
     },
   };
 }
 
-/** Bytes of an unfinished tag, which no message begins with. */
+/** A truncated varint tag, which no decoder accepts. */
 export const CORRUPT: Uint8Array = new Uint8Array([0xff]);
 
-/** How a call ends that nobody has answered. */
+/** The status of a call that the server drops without a response. */
 export const NOBODY_ANSWERED: ServerStatus = { code: GRPC.CANCELLED, message: "" };
 
-/** How a call ends where a single connection cannot be cut. */
+/** The status that emulates a dropped connection. */
 export const LOST: ServerStatus = { code: GRPC.UNAVAILABLE, message: "the connection was lost" };

@@ -11,14 +11,14 @@ import type { Cluster } from "../state/cluster.ts";
 import { deliver, unaryPort } from "./deliver.ts";
 import type { ServiceTable } from "./table.ts";
 
-/** A store or a member of PD, as its health service sees it. */
+/** The store or PD member that a health service belongs to. */
 export interface HealthPlace {
   readonly storeId: bigint | undefined;
   readonly member: string | undefined;
   cut(): void;
 }
 
-/** Adds the health service, without which clients think that a store is dead. */
+/** Registers the gRPC health service, which clients use to check store liveness. */
 export function addHealth(table: ServiceTable, cluster: Cluster, place: HealthPlace): void {
   const { check, watch } = Health.method;
   const { storeId, member } = place;
@@ -36,7 +36,7 @@ export function addHealth(table: ServiceTable, cluster: Cluster, place: HealthPl
       execute: serving,
     });
   });
-  // The answer never changes: a server that stops serving loses its connections.
+  // The status never changes: a server that stops drops its connections.
   table.serverStream(watch, (_request, stream) => stream.send(serving()));
 }
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// How a refused command is answered: there are three places for an error in the answers of stores.
+// Converts errors to store responses, which carry them in `region_error`, in `error` or in a pair.
 
 import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -8,10 +8,7 @@ import { StorageError } from "../state/api_version.ts";
 import { RegionRefusal } from "../state/region_refusal.ts";
 import { CallStatus } from "./table.ts";
 
-/**
- * The answer to a command that threw: a region error, the text in `error`, or for commands that
- * answer with pairs only, the text inside a single pair. Anything else is thrown on.
- */
+/** Converts a region or storage error to a response, and rethrows any other error. */
 export function refusalOf(output: DescMessage, error: unknown): Message {
   if (error instanceof RegionRefusal && hasField(output, "region_error")) {
     return build(output, { regionError: error.error });
@@ -20,7 +17,9 @@ export function refusalOf(output: DescMessage, error: unknown): Message {
   throw error;
 }
 
-/** The answer that carries a text, in whatever place the message has for one. */
+/**
+ * Builds a response with the message in `error`, or in a single pair if the response type has no such field.
+ */
 export function textRefusal(output: DescMessage, message: string, debug: string = message): Message {
   const field = output.fields.find(({ name }) => name === "error");
   if (field?.fieldKind === "scalar") return build(output, { error: message });
@@ -30,7 +29,7 @@ export function textRefusal(output: DescMessage, message: string, debug: string 
   throw new CallStatus(GRPC.UNKNOWN, message);
 }
 
-/** The text of an error inside a pair, as TiKV prints it there. */
+/** Formats an error for the `abort` field of a pair, as TiKV does. */
 export function abortOf(error: unknown): string {
   if (error instanceof StorageError) return error.debug;
   if (error instanceof RegionRefusal) return `Error(Kv(Error(Request(message: "${error.message}"))))`;
@@ -41,7 +40,7 @@ function hasField(output: DescMessage, name: string): boolean {
   return output.fields.some((field) => field.name === name);
 }
 
-/** A message of the fields that it has. */
+/** Creates a message from untyped fields. */
 export function build(output: DescMessage, fields: Readonly<Record<string, unknown>>): Message {
   return create(output, fields as MessageInitShape<DescMessage>);
 }

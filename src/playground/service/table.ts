@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// From methods of generated services to a `Service` of the server seam.
+// Builds a `Service` from handlers for generated gRPC methods.
 
 import type {
   DescMessage,
@@ -14,7 +14,7 @@ import { isPromise } from "../../async/is_promise.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall, ServerHandlers, ServerStatus, Service } from "../../rpc/server.ts";
 
-/** Ends a call with a gRPC status when a handler throws it. */
+/** Thrown by a handler to end the call with a gRPC status. */
 export class CallStatus extends Error {
   readonly code: number;
 
@@ -25,20 +25,20 @@ export class CallStatus extends Error {
   }
 }
 
-/** A stream as its handler sees it. */
+/** The response side of a stream. */
 export interface ReplyStream<O> {
   readonly call: ServerCall;
   send(reply: O): void;
   end(status?: ServerStatus): void;
 }
 
-/** What a handler of a stream hears. */
+/** The request side of a stream. */
 export interface RequestSink<I> {
   onRequest(request: I): void;
   onEnd?(): void;
 }
 
-/** A unary call that has been decoded. */
+/** A unary call with its decoded request. */
 export interface UnaryCall {
   readonly call: ServerCall;
   readonly method: DescMethodUnary;
@@ -47,12 +47,12 @@ export interface UnaryCall {
 
 type Accept = (call: ServerCall) => ServerHandlers;
 
-/** Methods by path. */
+/** Routes calls to handlers by gRPC path. */
 export class ServiceTable {
   readonly #methods = new Map<string, Accept>();
   readonly #names = new Set<string>();
 
-  /** One request, one answer, which goes straight back. */
+  /** Registers a unary method whose handler returns the response. */
   unary<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     handler: (request: MessageShape<I>, call: ServerCall) => MessageShape<O> | Promise<MessageShape<O>>,
@@ -67,7 +67,7 @@ export class ServiceTable {
     });
   }
 
-  /** One request; the handler looks after the answer itself. */
+  /** Registers a unary method whose handler sends the response itself. */
   call(method: DescMethodUnary, handler: (call: UnaryCall) => void): void {
     this.#add(method, (call) => {
       let last: Uint8Array | undefined;
@@ -83,7 +83,6 @@ export class ServiceTable {
     });
   }
 
-  /** One request, many answers. */
   serverStream<I extends DescMessage, O extends DescMessage>(
     method: DescMethodServerStreaming<I, O>,
     handler: (request: MessageShape<I>, stream: ReplyStream<MessageShape<O>>) => void,
@@ -96,7 +95,7 @@ export class ServiceTable {
     }));
   }
 
-  /** Requests and answers in any order. */
+  /** Registers a bidirectional streaming method. */
   duplex<I extends DescMessage, O extends DescMessage>(
     method: DescMethodBiDiStreaming<I, O>,
     handler: (stream: ReplyStream<MessageShape<O>>) => RequestSink<MessageShape<I>>,
@@ -113,7 +112,7 @@ export class ServiceTable {
     });
   }
 
-  /** The table as a service. What it does not have is refused with the name of the method. */
+  /** Returns the service. An unregistered method fails with UNIMPLEMENTED. */
   service(): Service {
     return (call) => {
       const accept = this.#methods.get(call.path);
@@ -136,7 +135,7 @@ export class ServiceTable {
   }
 }
 
-/** Runs something that may throw or reject; `done` gets what it gave, the call what it threw. */
+/** Passes the result of `proceed` to `done`, or ends the call with its error. */
 function run<T>(call: ServerCall, proceed: () => T | Promise<T>, done: (value: T) => void): void {
   try {
     const value = proceed();
@@ -147,7 +146,6 @@ function run<T>(call: ServerCall, proceed: () => T | Promise<T>, done: (value: T
   }
 }
 
-/** The status for an error of a handler. */
 export function statusOf(error: unknown): ServerStatus {
   if (error instanceof CallStatus) return { code: error.code, message: error.message };
   return { code: GRPC.INTERNAL, message: error instanceof Error ? error.message : String(error) };

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Stores of TiFlash: PD lists them beside those of TiKV, with learners on them. They speak the same
-// service and have next to nothing of it (`dbms/src/Flash/FlashService.h` of TiFlash).
+// TiFlash stores, which PD lists alongside TiKV's and which hold learners. They expose the Tikv service but
+// implement almost none of it (`dbms/src/Flash/FlashService.h` of TiFlash).
 
 import { create, toBinary } from "@bufbuild/protobuf";
 import { IsAliveResponseSchema } from "../../../gen/mpp_pb.ts";
@@ -9,13 +9,12 @@ import { GRPC } from "../../rpc/grpc_status.ts";
 import type { Service } from "../../rpc/server.ts";
 import type { Cluster } from "../state/cluster.ts";
 
-/** Whether a store with these labels is one of TiFlash. */
 export function isTiFlash(labels: ReadonlyMap<string, string> | undefined): boolean {
   const engine = labels?.get("engine");
   return engine === "tiflash" || engine === "tiflash_compute";
 }
 
-/** What such a store answers; queries for analytics are not part of the playground. */
+/** Serves only IsAlive and the health service; analytical queries are not emulated. */
 export function tiflashService(cluster: Cluster, storeId: bigint, health: Service): Service {
   const { name, parent, output } = Tikv.method.isAlive;
   return (call) => {

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Which requests a store takes, by its own API version, that of the request, and the prefix of
-// the keys (`check_api_version` and `check_api_version_ranges` in `src/storage/mod.rs` of TiKV),
-// and how keys are written to disk in each.
+// Validates requests against the store's API version and the key prefixes (`check_api_version` and
+// `check_api_version_ranges` in TiKV's `src/storage/mod.rs`), and encodes raw keys for storage.
 
 import { decodeBytes, encodeBytes } from "../../bytes/memcomparable.ts";
 import { hex } from "../../bytes/hex.ts";
@@ -10,7 +9,10 @@ import type { ColumnFamily } from "./raw_engine.ts";
 /** The API version of the stores: `storage.api-version` and `storage.enable-ttl` of TiKV. */
 export type ApiVersionName = "v1" | "v1ttl" | "v2";
 
-/** A request that the storage refuses: `message` goes into `error`, `debug` into the error of a pair. */
+/**
+ * A `storage::Error` of TiKV. `message` goes into a response's `error` field, and `debug` into a pair's
+ * `abort`.
+ */
 export class StorageError extends Error {
   readonly debug: string;
 
@@ -21,13 +23,12 @@ export class StorageError extends Error {
   }
 }
 
-/** A range of a request; an absent end is told apart from an empty one, as TiKV does. */
+/** The range of a request. As in TiKV, an absent end differs from an empty one. */
 export interface RequestRange {
   readonly start: Uint8Array;
   readonly end: Uint8Array | undefined;
 }
 
-/** What a command works on. */
 export type CommandMode = "raw" | "txn";
 
 type KeyMode = "raw" | "txn" | "tidb" | "unknown";
@@ -42,11 +43,10 @@ const TXN_PREFIX = 0x78;
 const TIDB_META_PREFIX = 0x6d;
 const TIDB_TABLE_PREFIX = 0x74;
 
-/** The rules of one API version. */
 export class ApiRules {
   readonly version: ApiVersionName;
   #firstMode: CommandMode | undefined;
-  /** Whether pairs may expire. */
+  /** Whether raw pairs can have a TTL. */
   readonly hasTtl: boolean;
 
   constructor(version: ApiVersionName) {
@@ -54,7 +54,7 @@ export class ApiRules {
     this.hasTtl = version !== "v1";
   }
 
-  /** A raw key of a request as it is written to disk, and as region bounds see it. */
+  /** Encodes a raw key as it is stored and compared with region boundaries. */
   encodeRawKey(key: Uint8Array): Uint8Array {
     return this.version === "v2" ? encodeBytes(key) : key;
   }
@@ -63,12 +63,12 @@ export class ApiRules {
     return this.version === "v2" ? decodeBytes(key) : key;
   }
 
-  /** What the first command was about that had keys; undefined before it. */
+  /** The mode of the first command that had keys. */
   get firstMode(): CommandMode | undefined {
     return this.#firstMode;
   }
 
-  /** Refuses keys that a request of this version must not touch. */
+  /** Throws if the request's API version or the mode of a key does not match the store's API version. */
   checkKeys(command: string, mode: CommandMode, requested: number, keys: readonly Uint8Array[]): void {
     this.#firstMode ??= mode;
     const wanted = this.#wantedMode(command, mode, requested);
@@ -80,7 +80,7 @@ export class ApiRules {
     }
   }
 
-  /** Refuses ranges that a request of this version must not touch. */
+  /** Like {@linkcode checkKeys}, for ranges. */
   checkRanges(command: string, mode: CommandMode, requested: number, ranges: readonly RequestRange[]): void {
     this.#firstMode ??= mode;
     const wanted = this.#wantedMode(command, mode, requested);
@@ -93,7 +93,7 @@ export class ApiRules {
     }
   }
 
-  /** The column family of a request: by name in V1, never by name in V2. */
+  /** Resolves the `cf` of a request. API V2 rejects any explicit name. */
   columnFamily(name: string): ColumnFamily {
     if (name === "") return "default";
     if (this.version === "v2") {
@@ -103,13 +103,13 @@ export class ApiRules {
     throw new StorageError(`invalid cf name: ${name}`, `InvalidCf("${name}")`);
   }
 
-  /** The mode that keys must have; undefined when any key will do. Throws for a refused version. */
+  /** The required key mode; undefined if any key is allowed. Throws on an API version mismatch. */
   #wantedMode(command: string, mode: CommandMode, requested: number): KeyMode | undefined {
     const request = VERSION_NAMES[requested] ?? String(requested);
     if (this.version === "v1" && request === "V1") return undefined;
     if (this.version === "v1ttl" && request === "V1" && mode === "raw") return undefined;
     if (this.version === "v2" && request === "V2") return mode;
-    // TiDB writes its own prefixes with requests of V1.
+    // TiDB sends V1 requests for its own key prefixes.
     if (this.version === "v2" && request === "V1" && mode === "txn") return "tidb";
     const storage = STORAGE_NAMES[this.version];
     throw new StorageError(
@@ -141,7 +141,7 @@ function keyModeOf(key: Uint8Array): KeyMode {
   }
 }
 
-/** Both ends in one mode, or the end just behind all keys of the mode. */
+/** A range has a mode if both bounds share it, or the end is the upper bound of the mode's prefix. */
 function rangeModeOf({ start, end }: RequestRange): KeyMode {
   const first = start[0];
   const last = end?.[0];

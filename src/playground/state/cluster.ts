@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The state that the services of the cluster share. The services hold no state of their own, so
-// what a test changes here shows in every answer at once.
+// The state shared by all services. The services are stateless, so a change made here affects every response
+// immediately.
 
 import type { Environment, Timer } from "../../async/time/clock.ts";
 import { compareBytes } from "../../bytes/compare.ts";
@@ -33,7 +33,7 @@ import type { SortedRange } from "../sorted_map.ts";
 import { StoreReports } from "./store_reports.ts";
 import { WatchedMap } from "../watched_map.ts";
 
-/** How region bounds are encoded in V1: plain for raw data, memcomparable for transactions. */
+/** The encoding of region boundaries on API V1: plain for raw data, memcomparable for transactions. */
 export type ClusterMode = "raw" | "txn";
 
 /** The release of TiKV and PD that a playground emulates. */
@@ -41,81 +41,80 @@ export type PlaygroundVersion = "8.5" | "latest";
 
 /** TiKV's size limits. */
 export interface ClusterLimits {
-  /** `storage.max-key-size`; the prefix of a keyspace counts. */
+  /** `storage.max-key-size`, including the keyspace prefix. */
   readonly maxKeyBytes: number;
-  /** `raftstore.raft-entry-max-size`: everything that one request writes. */
+  /** `raftstore.raft-entry-max-size`, which limits the total writes of one request. */
   readonly maxEntryBytes: number;
 }
 
-/** How far the replicas of a store are behind their leaders. */
+/** The replication lag of a store's followers. */
 export interface Lag {
   /** Replication lag; `Infinity` means paused. */
   readonly ms: number;
-  /** When it began, and what they had by then. */
+  /** When the lag began, and the timestamp up to which the replicas were complete then. */
   readonly sinceMs: number;
   readonly sinceTs: bigint;
 }
 
-/** Keys that cut a region into pieces of about the same size; the first and the last are its own bounds. */
+/** The bucket boundaries of a region; the first and last are the region's own bounds. */
 export interface Buckets {
   readonly version: bigint;
   readonly keys: readonly Uint8Array[];
 }
 
-/** A store as PD and the other stores know it. */
+/** The state of a store. */
 export interface StoreState {
-  /** Its id, which never changes. */
+  /** The store ID. */
   readonly id: bigint;
   /** `host:port` as PD advertises it. */
   address: string;
   /** `host:port` of the HTTP status server; empty if there is none. */
   statusAddress: string;
-  /** Whether it takes connections. */
+  /** Whether the store accepts connections. */
   isRunning: boolean;
-  /** `removed` is what the protocol calls a tombstone. */
+  /** The lifecycle state; `removed` is PD's tombstone. */
   nodeState: "serving" | "removing" | "removed";
-  /** Refuses writes with `disk_full`. */
+  /** Whether the store rejects writes with `disk_full`. */
   isFull: boolean;
-  /** Whether PD tells clients that the peers on it are down. */
+  /** Whether PD reports the store's peers as down. */
   isReportedDown: boolean;
-  /** 1 is healthy, 100 is as slow as it gets; sent as health feedback. */
+  /** The slow score sent in health feedback, from 1 (healthy) to 100. */
   slowScore: number;
-  /** How many health feedbacks it has sent; each carries its number. */
+  /** The sequence number of the last health feedback. */
   feedbackCount: bigint;
   /** Estimated read queue time. Reads with a lower busy threshold are rejected. */
   estimatedWaitMs: number;
-  /** How far its replicas are behind their leaders; undefined: not at all. */
+  /** The replication lag; undefined if there is none. */
   lag: Lag | undefined;
-  /** Labels as PD shows them. */
+  /** The store labels. */
   labels: ReadonlyMap<string, string>;
-  /** Its TiKV version, if that differs from the cluster's. */
+  /** The store's TiKV version, if it differs from the cluster's. */
   version?: string | undefined;
 }
 
-/** A member of PD. */
+/** A PD member. */
 export interface MemberState {
-  /** Its id among the members. */
+  /** The member ID. */
   readonly id: bigint;
   /** Such as `pd-1`. */
   readonly name: string;
-  /** The URL that clients are told to use. */
+  /** The advertised client URL. */
   url: string;
   /** `host:port` of that URL. */
   address: string;
-  /** Whether it takes connections. */
+  /** Whether the member accepts connections. */
   isRunning: boolean;
 }
 
-/** What a {@linkcode Cluster} is made of. */
 export interface ClusterOptions {
   readonly environment: Environment;
   readonly clusterId: bigint;
   readonly apiVersion: ApiVersionName;
-  /** Undefined: what is used first. */
+  /** If undefined, the first command determines it. */
   readonly mode: ClusterMode | undefined;
   readonly limits: ClusterLimits;
   readonly stores: number;
-  /** Peers of the first region. */
+  /** The number of peers of the first region. */
   readonly replicas: number;
   readonly crashAction: CrashAction;
   readonly onCrash: ((crash: StoreCrash) => void) | undefined;
@@ -126,7 +125,7 @@ export interface ClusterOptions {
   readonly storeVersion: string;
 }
 
-/** Counts of calls by method and by where they arrived. */
+/** Call counts by RPC and server. */
 export class CallCounts {
   readonly #counts = new Map<string, Map<string, number>>();
 
@@ -137,7 +136,7 @@ export class CallCounts {
     places.set(place, (places.get(place) ?? 0) + 1);
   }
 
-  /** Calls of a method, everywhere or at one place (`store-1`, `pd-1`). */
+  /** The number of calls to an RPC, in total or on one server such as `store-1` or `pd-1`. */
   get(method: string, place?: string): number {
     const places = this.#counts.get(method);
     if (place !== undefined) return places?.get(place) ?? 0;
@@ -150,7 +149,6 @@ export class CallCounts {
   }
 }
 
-/** Everything that the services of one cluster share. */
 export class Cluster {
   readonly environment: Environment;
   readonly clusterId: bigint;
@@ -163,9 +161,8 @@ export class Cluster {
   readonly mvcc: MvccEngine;
   readonly faults: Faults;
   readonly counts: CallCounts = new CallCounts();
-  /** What stores tell PD of themselves. */
   readonly reports: StoreReports;
-  /** Stores that requests have ended, in this order. */
+  /** The store crashes caused by requests, in order. */
   readonly crashes: StoreCrash[] = [];
   readonly crashAction: CrashAction;
   readonly onCrash: ((crash: StoreCrash) => void) | undefined;
@@ -173,35 +170,31 @@ export class Cluster {
   readonly keyspaces: Keyspaces;
   readonly meta: MetaStorage = new MetaStorage();
   readonly resourceGroups: ResourceGroups = new ResourceGroups(this.meta);
-  /** What PD leaves to processes of their own. */
+  /** PD's microservices. */
   readonly services: Services;
   readonly gc: GcStates;
-  /** Up to which timestamp the leaders of regions have made sure that nothing changes any more. */
+  /** The safe timestamp of each region, by region ID. Nothing commits at or below it. */
   readonly safeTs: Map<bigint, bigint> = new Map();
-  /** What PD was told about where data is to be. */
   readonly scheduling: Scheduling;
-  /** The traffic of regions. */
   readonly flows: Flows;
-  /** Keys that cut regions into pieces, by region. */
+  /** By region ID. */
   readonly buckets: WatchedMap<bigint, Buckets> = new WatchedMap();
-  /** When raw data was changed, in API version 2. */
   readonly rawLog: RawLog = new RawLog();
-  /** Who is told of writes. */
   readonly observers: Set<WriteObserver> = new Set();
-  /** How often stores tell change feeds how far they are complete. */
+  /** The interval between resolved timestamps (`cdc.min-ts-interval`). */
   readonly feedIntervalMs: number;
   readonly version: PlaygroundVersion;
   readonly pdVersion: string;
   readonly storeVersion: string;
-  /** What goes wrong in change feeds. */
+  /** Injected CDC faults. */
   feedTrouble: FeedFaults = {};
   /** Index of the leader among `members`; undefined while there is none. */
   leaderIndex: number | undefined = 0;
-  /** The value that {@linkcode externalTimestamp} was last set to. */
+  /** The value of the last SetExternalTimestamp. */
   externalTimestamp = 0n;
   #mode: ClusterMode | undefined;
   #nextId = 0n;
-  /** After a restart, the last causal timestamp: a store does not keep its old stock. */
+  /** After a restart, the last causal timestamp: a store discards its cached TSO batch. */
   #causalFloor: bigint | undefined;
   #frozenRegions: readonly Region[] | undefined;
   readonly #timers = new Set<Timer>();
@@ -248,8 +241,8 @@ export class Cluster {
   }
 
   /**
-   * What stores of API version 2 give to raw writes and resolve feeds with: they have timestamps in stock, for 3 s
-   * (`causal_ts/src/tso.rs`), and use the oldest first. It is as many times as long as feeds are told.
+   * The timestamp for API V2 raw writes and resolved timestamps. TiKV caches 3 s of TSO batches and uses the
+   * oldest first (`causal_ts/src/tso.rs`); here the lag is three feed intervals.
    */
   causalTs(): bigint {
     const ageMs = this.rules.version === "v2" ? 3 * this.feedIntervalMs : 0;
@@ -276,13 +269,13 @@ export class Cluster {
     return this.#nextId;
   }
 
-  /** Stores, regions, peers and keyspaces share one sequence, as with PD. */
+  /** Stores, regions, peers and keyspaces share one ID sequence, as in PD. */
   allocateId(): bigint {
     this.#nextId += 1n;
     return this.#nextId;
   }
 
-  /** What the cluster is used for, as far as that is known. */
+  /** The data mode; "txn" until it is known. */
   get mode(): ClusterMode {
     return this.knownMode ?? "txn";
   }
@@ -292,12 +285,12 @@ export class Cluster {
     return this.#mode ?? this.rules.firstMode;
   }
 
-  /** The keys with data in a range, in the form of region bounds. */
+  /** The raw and transactional keys in a range, encoded like region boundaries. */
   keysIn(range: SortedRange): Uint8Array[] {
     return [...this.raw.keysIn(range), ...this.mvcc.tables.versionedKeys(range)].sort(compareBytes);
   }
 
-  /** How much data a region has; of transactions their keys alone count. */
+  /** The approximate size of a region. For transactional data, only the keys count. */
   sizeOf(region: Region): { keys: number; bytes: number } {
     const { pairs, bytes } = this.raw.checksum(region, (key) => key);
     let [keys, total] = [Number(pairs), Number(bytes)];
@@ -308,7 +301,7 @@ export class Cluster {
     return { keys, bytes: total };
   }
 
-  /** The pieces of a region, between its present bounds. */
+  /** The buckets of a region, clamped to its current bounds. */
   bucketsOf(region: Region): Buckets | undefined {
     const buckets = this.buckets.get(region.id);
     if (buckets === undefined) return undefined;
@@ -316,7 +309,7 @@ export class Cluster {
     return { version: buckets.version, keys: [region.start, ...inside, region.end] };
   }
 
-  /** A key of a client as region bounds have it. */
+  /** Encodes a user key as a region boundary. */
   boundOf(key: Uint8Array): Uint8Array {
     return this.mode === "txn" ? encodeBytes(key) : this.rules.encodeRawKey(key);
   }
@@ -325,18 +318,18 @@ export class Cluster {
     return this.leaderIndex === undefined ? undefined : this.members[this.leaderIndex];
   }
 
-  /** The regions as PD knows them, which is late while heartbeats are frozen. */
+  /** PD's view of the regions, which is stale while heartbeats are frozen. */
   get knownRegions(): readonly Region[] {
     return this.#frozenRegions ?? this.regions.all();
   }
 
-  /** Those of them that have a peer on the store. */
+  /** The regions in PD's view that have a peer on the store. */
   knownOn(storeId: bigint): readonly Region[] {
     const frozen = this.#frozenRegions;
     return frozen === undefined ? this.regions.on(storeId) : byStore(frozen).get(storeId) ?? [];
   }
 
-  /** Stops the heartbeats of regions to PD, or lets them go on. */
+  /** Pauses or resumes region heartbeats to PD. */
   freezeRegions(isFrozen: boolean): void {
     this.#frozenRegions = isFrozen ? this.regions.all() : undefined;
   }
@@ -361,14 +354,14 @@ export class Cluster {
     });
   }
 
-  /** The store with this id; a mistake if there is none that lives. */
+  /** Throws if the store does not exist or is a tombstone. */
   storeOf(id: bigint): StoreState {
     const store = this.stores.get(id);
     if (store === undefined || store.nodeState === "removed") throw new RangeError(`Cannot find store ${id}`);
     return store;
   }
 
-  /** Makes a region begin at this bound. */
+  /** Splits at an encoded key, unless a region already starts there. */
   splitAt(bound: Uint8Array): void {
     if (bound.length === 0) return;
     const region = this.regions.byKey(bound);
@@ -377,7 +370,7 @@ export class Cluster {
     this.regions.split(region.id, [bound]);
   }
 
-  /** Makes regions begin at these bounds, and puts all that there are on the stores in turn. */
+  /** Splits at the encoded keys, then distributes all regions across the stores round-robin. */
   spreadRegions(bounds: readonly Uint8Array[]): void {
     const sorted = [...bounds].sort(compareBytes);
     for (let at = 0; at < sorted.length;) {
@@ -392,7 +385,7 @@ export class Cluster {
     this.regions.spread([...this.stores.keys()]);
   }
 
-  /** Merges the region that begins at this bound into the one before. */
+  /** Merges the region that starts at this key into its left neighbor. */
   mergeAt(bound: Uint8Array): void {
     const region = this.regions.byKey(bound);
     const before = this.regions.all()[this.regions.all().indexOf(region) - 1];
@@ -403,21 +396,21 @@ export class Cluster {
     this.regions.merge(region.id, before.id);
   }
 
-  /** Stores propose nothing else to a region while it is flashed back (`check_flashback_state`). */
+  /** TiKV rejects other proposals during a flashback (`check_flashback_state`). */
   #assertNoFlashback(what: "split" | "merge", id: bigint): void {
     if (this.mvcc.flashbacks.has(id)) {
       throw new RangeError(`Cannot ${what} region ${id}: a flashback is in progress`);
     }
   }
 
-  /** The bytes in front of the keys of a keyspace, by the mode of this cluster. */
+  /** The API V2 key prefix of a keyspace. */
   keyspacePrefix(id: number, mode: ClusterMode = this.mode): Uint8Array {
     return keyspacePrefix(mode, id);
   }
 
   /**
-   * Makes a keyspace. PD knows no API version and makes them in every cluster; only in V2 do keys
-   * begin with their numbers, so only there do they get regions.
+   * Creates a keyspace. PD does so on any API version, but only V2 keys have a keyspace prefix, so only there
+   * are regions split.
    */
   addKeyspace(name: string, options: Parameters<Keyspaces["create"]>[1]): Keyspace {
     const keyspace = this.keyspaces.create(name, options);
@@ -425,7 +418,7 @@ export class Cluster {
     return keyspace;
   }
 
-  /** Gives a keyspace regions of its own in both modes, as PD does when one is made. */
+  /** Splits at the raw and transactional bounds of a keyspace, as PD does on creation. */
   splitKeyspace(id: number): void {
     for (const mode of ["raw", "txn"] as const) {
       this.splitAt(encodeBytes(keyspacePrefix(mode, id)));
@@ -446,14 +439,14 @@ export class Cluster {
     this.electMissingLeaders();
   }
 
-  /** Gives every region that a store leads another leader, or none when no other store runs. */
+  /** Moves all leaders off a store. A region without another running voter is left leaderless. */
   leaveStore(storeId: bigint): void {
     for (const region of this.regions.all()) {
       if (region.leader?.storeId === storeId) this.regions.setLeader(region.id, this.#nextVoter(region));
     }
   }
 
-  /** Takes all peers away from a store. */
+  /** Removes all peers from a store. */
   evacuate(storeId: bigint): void {
     for (const region of this.regions.all()) {
       if (region.peers.length === 1 && region.peers[0]?.storeId === storeId) {
@@ -470,7 +463,7 @@ export class Cluster {
     }
   }
 
-  /** Spreads leaders over the stores in turn. */
+  /** Distributes the leaders across the stores round-robin. */
   spreadLeaders(): void {
     this.regions.all().forEach((region, index) => {
       const peer = region.peers[index % region.peers.length];
@@ -478,7 +471,7 @@ export class Cluster {
     });
   }
 
-  /** The running member that leads next: the named one, or the one behind the present leader. */
+  /** The index of the next PD leader: the named member, or the next running one after the current leader. */
   nextPdLeader(name?: string): number | undefined {
     const current = this.leaderIndex ?? 0;
     const order = this.members.map((_, step) => (current + step + 1) % this.members.length);
@@ -515,14 +508,14 @@ export class Cluster {
     this.#timers.add(timer);
   }
 
-  /** Forgets everything that was to happen later. */
+  /** Cancels all timers and lock waits. */
   stopTimers(): void {
     for (const timer of this.#timers) timer.cancel();
     this.#timers.clear();
     this.mvcc.waits.clear();
   }
 
-  /** The store that leads the first region looks for deadlocks. */
+  /** The leader of the first region is the deadlock detector. */
   #deadlockDetector(): string | undefined {
     const first = this.regions.all()[0];
     const storeId = first?.leader?.storeId;

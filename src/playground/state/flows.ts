@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-// What stores tell PD about the traffic of regions, from which it finds those that are hot.
+// Region traffic statistics, from which PD finds hot regions.
 
 import type { Message } from "@bufbuild/protobuf";
 import type { Clock } from "../../async/time/clock.ts";
 
-/** Which way data goes. */
 export type FlowKind = "read" | "write";
 
 /** Traffic of one region within the last minute. */
@@ -20,10 +19,9 @@ interface Seen {
   readonly write: Flow;
 }
 
-/** How long traffic counts, as the time between two reports of a store about a region. */
+/** The statistics window, equal to TiKV's region heartbeat interval. */
 export const FLOW_MS = 60_000;
 
-/** The traffic of regions. */
 export class Flows {
   readonly #clock: Clock;
   readonly #seen = new Map<bigint, Seen>();
@@ -32,7 +30,9 @@ export class Flows {
     this.#clock = clock;
   }
 
-  /** Counts a request with its answer, and returns what it was. Whatever has a name that reads is a read. */
+  /**
+   * Records a request and its response, and returns their kind and size. Reads are recognized by RPC name.
+   */
   note(
     method: string,
     regionId: bigint,
@@ -48,7 +48,6 @@ export class Flows {
     return { kind: isRead ? "read" : "write", bytes };
   }
 
-  /** The traffic of a region. */
   of(regionId: bigint): Readonly<Record<FlowKind, Readonly<Flow>>> {
     return this.#current(regionId);
   }
@@ -70,7 +69,7 @@ export class Flows {
 
 const READS = /Get|Scan|Checksum|Coprocessor/;
 
-/** Keys and values of a message: its own, or those of its pairs. */
+/** Counts the keys and bytes of a message, or of its pairs or mutations. */
 function dataOf(message: Message): { keys: number; bytes: number } {
   const fields = message as unknown as Readonly<Record<string, unknown>>;
   const lists = [fields["pairs"], fields["kvs"], fields["mutations"]].filter((list) => Array.isArray(list));

@@ -1,32 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
-// Safe points and barriers of garbage collection, by the rules of PD's `pkg/gc/gc_state_manager.go`.
+// GC safe points and barriers, following PD's `pkg/gc/gc_state_manager.go`.
 
 import type { Clock } from "../../async/time/clock.ts";
 
-/** A promise not to collect what is at or after `ts`. */
+/** Prevents the transaction safe point from advancing past `ts`. */
 export interface GcBarrier {
   readonly id: string;
   readonly ts: bigint;
-  /** Second since 1970; undefined for a barrier that stays. */
+  /** In Unix seconds; undefined if the barrier never expires. */
   readonly expiresAt: bigint | undefined;
 }
 
-/** The state of one keyspace, or of all that have none of their own. */
+/** The GC state of one keyspace, or of all keyspaces without keyspace-level GC. */
 export interface GcState {
   txnSafePoint: bigint;
   gcSafePoint: bigint;
   readonly barriers: Map<string, GcBarrier>;
 }
 
-/** What came of advancing the transaction safe point. */
+/** The result of AdvanceTxnSafePoint. */
 export interface TxnSafePointAdvance {
   readonly old: bigint;
   readonly now: bigint;
-  /** What stood in the way, when it did not get as far as it should. */
+  /** The barrier that kept the safe point below the target. */
   readonly blocker: GcBarrier | undefined;
 }
 
-/** A request that PD refuses; the text goes into the header. */
+/** A GC error of PD; its message goes into the response header. */
 export class GcRefusal extends Error {
   constructor(message: string) {
     super(message);
@@ -34,34 +34,40 @@ export class GcRefusal extends Error {
   }
 }
 
-/** The keyspace that stands for "no keyspace". */
+/** The keyspace ID that means "no keyspace". */
 export const NULL_KEYSPACE = 0xffff_ffff;
 
-/** The name under which old versions kept the transaction safe point; no barrier may have it. */
+/**
+ * The service ID under which older versions stored the transaction safe point. It is reserved, so no barrier
+ * may use it.
+ */
 export const GC_WORKER_ID = "gc_worker";
 
-/** A time to live that never ends. */
+/** An infinite TTL. */
 export const FOREVER_SECONDS: bigint = 0x7fff_ffff_ffff_ffffn;
 
 /** The default of etcd's `max-txn-ops`. */
 const MAX_ETCD_TXN_OPS = 128;
 
-/** All states of garbage collection. */
+/** The GC states of all keyspaces, and the global barriers. */
 export class GcStates {
   readonly #clock: Clock;
   /** By keyspace ID. */
   readonly states: Map<number, GcState> = new Map();
   readonly #globalBarriers = new Map<string, GcBarrier>();
-  /** Told when a transaction safe point was set, also to what it was. */
+  /** Called when a transaction safe point is set, even to the same value. */
   onTxnSafePoint: (keyspaceId: number, safePoint: bigint) => void = () => {};
-  /** Told when a GC safe point has moved. */
+  /** Called when a GC safe point is advanced. */
   onGcSafePoint: (keyspaceId: number, safePoint: bigint) => void = () => {};
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** The state of a keyspace. It has expired barriers as well until somebody advances, as PD lists them. */
+  /**
+   * The state of a keyspace. As in PD, expired barriers remain until the transaction safe point is next
+   * advanced.
+   */
   of(keyspaceId: number): GcState {
     let state = this.states.get(keyspaceId);
     if (state === undefined) {
@@ -75,14 +81,14 @@ export class GcStates {
     return [...this.#globalBarriers.values()];
   }
 
-  /** Seconds that a barrier still has, as the protocol shows them. */
+  /** The remaining TTL of a barrier. */
   ttlSeconds({ expiresAt }: GcBarrier): bigint {
     if (expiresAt === undefined) return FOREVER_SECONDS;
     const left = expiresAt - this.#now();
     return left > 0n ? left : 0n;
   }
 
-  /** Advances as far as barriers allow, and never back. */
+  /** Advances as far as the barriers allow. The safe point never decreases. */
   advanceTxnSafePoint(keyspaceId: number, target: bigint): TxnSafePointAdvance {
     const state = this.of(keyspaceId);
     const old = state.txnSafePoint;
@@ -110,7 +116,7 @@ export class GcStates {
     return { old, now: state.txnSafePoint, blocker };
   }
 
-  /** Advances up to the transaction safe point. Returns the old value. */
+  /** Advances the GC safe point, which must not exceed the transaction safe point. Returns the old value. */
   advanceGcSafePoint(keyspaceId: number, target: bigint): bigint {
     const state = this.of(keyspaceId);
     const old = state.gcSafePoint;
@@ -157,7 +163,7 @@ export class GcStates {
     return barrier;
   }
 
-  /** A barrier for everybody must not be behind any keyspace. */
+  /** A global barrier must not be below the transaction safe point of any keyspace. */
   #assertAhead(ts: bigint): void {
     for (const [id, { txnSafePoint }] of this.states) {
       if (ts >= txnSafePoint) continue;
@@ -196,7 +202,7 @@ function checkBarrierId(id: string, keyspaceId: number | "global"): void {
   if (id === "") throw invalidArgument("barrierID", id);
 }
 
-/** PD puts the code of an error in front of its text. */
+/** PD prefixes the message with the error code. */
 function gcRefusal(code: string, text: string): GcRefusal {
   return new GcRefusal(`[PD:gc:Err${code}]${text}`);
 }

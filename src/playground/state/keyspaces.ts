@@ -4,29 +4,29 @@ import { KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import { WatchedMap } from "../watched_map.ts";
 
-/** A keyspace as PD keeps it. */
+/** The metadata of a keyspace in PD. */
 export interface Keyspace {
-  /** A number of 24 bits, part of every key. */
+  /** The 24-bit ID, which is part of the prefix of every key. */
   readonly id: number;
-  /** Its name, unique in the cluster. */
+  /** The name, unique in the cluster. */
   readonly name: string;
-  /** Whether it may be used. */
+  /** Enabled, disabled, archived or tombstone. */
   readonly state: KeyspaceState;
   /** Creation time in Unix seconds. */
   readonly createdAt: bigint;
   /** Time of the last state change in Unix seconds. */
   readonly stateChangedAt: bigint;
-  /** Settings by name. */
+  /** The keyspace's config entries. */
   readonly config: Readonly<Record<string, string>>;
 }
 
-/** The keyspace that every cluster of API V2 has. */
+/** The keyspace that every API V2 cluster has. */
 export const DEFAULT_KEYSPACE = "DEFAULT";
 
 /** The largest id that fits in the three bytes of a key prefix. */
 const MAX_KEYSPACE_ID = 0xffffff;
 
-/** To which states a keyspace may go from each (`stateTransitionTable` in PD's `pkg/keyspace`). */
+/** The allowed state transitions (`stateTransitionTable` in PD's `pkg/keyspace`). */
 const TRANSITIONS: Readonly<Record<KeyspaceState, readonly KeyspaceState[]>> = {
   [KeyspaceState.ENABLED]: [KeyspaceState.ENABLED, KeyspaceState.DISABLED],
   [KeyspaceState.DISABLED]: [KeyspaceState.DISABLED, KeyspaceState.ENABLED, KeyspaceState.ARCHIVED],
@@ -34,7 +34,6 @@ const TRANSITIONS: Readonly<Record<KeyspaceState, readonly KeyspaceState[]>> = {
   [KeyspaceState.TOMBSTONE]: [KeyspaceState.TOMBSTONE],
 };
 
-/** Keyspaces by name and id. */
 export class Keyspaces {
   readonly #clock: Clock;
   /** By ID. */
@@ -45,7 +44,7 @@ export class Keyspaces {
     this.#add(0, DEFAULT_KEYSPACE, {});
   }
 
-  /** Makes a keyspace with the next free id, or with the one given. */
+  /** Creates a keyspace with the given ID, or the next free one. */
   create(
     name: string,
     options: {
@@ -70,13 +69,13 @@ export class Keyspaces {
     return this.all.get(id);
   }
 
-  /** Keyspaces from this id on, in the order of their ids; all of them when `limit` is 0. */
+  /** Lists keyspaces in ID order from `startId`. A `limit` of 0 is unlimited. */
   list(startId: number, limit: number): readonly Keyspace[] {
     const found = [...this.all.values()].filter(({ id }) => id >= startId).sort((a, b) => a.id - b.id);
     return limit > 0 ? found.slice(0, limit) : found;
   }
 
-  /** Moves a keyspace to another state; undefined when that is not allowed. */
+  /** Changes the state of a keyspace; returns undefined if the transition is not allowed. */
   setState(id: number, state: KeyspaceState): Keyspace | undefined {
     const keyspace = this.all.get(id);
     if (keyspace === undefined || id === 0) return undefined;

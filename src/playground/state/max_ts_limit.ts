@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Timestamps that requests bring are held against those of PD before a store remembers them: one from
-// the future would drive every later commit there (`components/concurrency_manager/src/lib.rs` of TiKV).
+// Validates request timestamps against PD before they update max_ts. A future timestamp would push every
+// later async commit into the future (TiKV's `components/concurrency_manager/src/lib.rs`).
 
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
 import type { Oracle } from "./oracle.ts";
@@ -16,19 +16,18 @@ const MAX_DRIFT_MS = 60_000n;
 /** How long a store waits for PD to confirm that a timestamp is too large (`TSO_TIMEOUT`). */
 const TSO_TIMEOUT_MS = 5_000;
 
-/** What decides about the timestamps of requests. */
 export interface MaxTsLimit {
   readonly oracle: Oracle;
   readonly action: MaxTsAction;
-  /** Whether PD has a leader that can be asked. */
+  /** Whether PD has a running leader. */
   readonly isPdReachable: () => boolean;
 }
 
-/** Refuses a timestamp that PD has not reached, or does with the store what TiKV is set to do then. */
+/** Applies `action-on-invalid-update` to a timestamp that is too far ahead of PD. */
 export function checkMaxTs({ oracle, action, isPdReachable }: MaxTsLimit, update: MaxTsUpdate): void {
   const { ts, source, isExact } = update;
   if (ts <= oracle.highest) return;
-  // Without PD the store cannot tell, and takes the timestamp.
+  // If PD is unreachable, the store cannot validate the timestamp and accepts it.
   if (!isPdReachable() || oracle.waitMs() > TSO_TIMEOUT_MS) return;
   const { physical, logical } = oracle.next(1);
   const limit = ((isExact ? physical : physical + MAX_DRIFT_MS) << 18n) + logical;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The etcd of PD, as far as clients see it: keys with revisions, and watches. There are no leases.
+// The part of PD's etcd that clients use: revisioned keys and watches. Leases are not emulated.
 
 import { EMPTY } from "../../bytes/concat.ts";
 import { contains, keyAfter } from "../../bytes/key_range.ts";
@@ -7,7 +7,7 @@ import type { SortedRange } from "../sorted_map.ts";
 import { SortedMap } from "../sorted_map.ts";
 import { WatchedMap } from "../watched_map.ts";
 
-/** A key as the store has it. */
+/** etcd's `KeyValue`. */
 export interface MetaEntry {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
@@ -16,7 +16,7 @@ export interface MetaEntry {
   readonly version: bigint;
 }
 
-/** A change to a key; without `entry` it was deleted. */
+/** A change to a key; `entry` is undefined for a delete. */
 export interface MetaEvent {
   readonly key: Uint8Array;
   readonly revision: bigint;
@@ -24,7 +24,7 @@ export interface MetaEvent {
   readonly previous: MetaEntry | undefined;
 }
 
-/** What a key becomes; without a value it is deleted. */
+/** A put, or a delete if there is no value. */
 export interface MetaWrite {
   readonly key: Uint8Array;
   readonly value?: Uint8Array | undefined;
@@ -32,7 +32,6 @@ export interface MetaWrite {
 
 type Watcher = (events: readonly MetaEvent[]) => void;
 
-/** Keys with revisions. */
 export class MetaStorage {
   readonly entries: SortedMap<MetaEntry> = new SortedMap();
   readonly #watchers = new Map<Watcher, SortedRange>();
@@ -50,7 +49,7 @@ export class MetaStorage {
     return this.#oldest;
   }
 
-  /** The entries of a range in key order, as they are or as they were. */
+  /** The entries of a range in key order, at the given or current revision. */
   range(range: SortedRange, revision: bigint = this.#revision): readonly MetaEntry[] {
     const entries = revision < this.#revision ? this.#entriesAt(revision) : this.entries;
     return [...entries.ascending(range)].map(({ value }) => value);
@@ -60,7 +59,7 @@ export class MetaStorage {
     return this.entries.get(key);
   }
 
-  /** Changes keys, all in one revision. What is deleted without being there is no change. */
+  /** Applies the writes in one revision. Deleting a missing key is a no-op. */
   write(writes: readonly MetaWrite[]): readonly MetaEvent[] {
     const revision = this.#revision + 1n;
     const events: MetaEvent[] = [];
@@ -93,7 +92,8 @@ export class MetaStorage {
   }
 
   /**
-   * Calls back with the changes of a range, first with those since `fromRevision` if that is not 0.
+   * Watches a range, first replaying the events since `fromRevision` unless it is 0. Returns a function that
+   * cancels the watch.
    *
    * @returns ends the watch
    */
@@ -110,7 +110,7 @@ export class MetaStorage {
     };
   }
 
-  /** Forgets what was before the present revision. */
+  /** Discards the history before the current revision. */
   compact(): void {
     this.#oldest = this.#revision;
     this.history.clear();
@@ -136,9 +136,9 @@ export class MetaStorage {
   }
 }
 
-/** The range of a request: one key, all keys with a prefix, or up to an end (etcd's `range_end`). */
+/** Converts etcd's `key` and `range_end` to a range. */
 export function metaRange(key: Uint8Array, rangeEnd: Uint8Array): SortedRange {
   if (rangeEnd.length === 0) return { start: key, end: keyAfter(key) };
-  // A single zero byte stands for "all keys from here on".
+  // A single zero byte means unbounded.
   return { start: key, end: rangeEnd.length === 1 && rangeEnd[0] === 0 ? EMPTY : rangeEnd };
 }

@@ -8,10 +8,10 @@ export interface OracleTimestamp {
   readonly logical: bigint;
 }
 
-/** Timestamps of one millisecond; then PD goes on to the next. */
+/** The number of logical timestamps per millisecond; on overflow the physical part advances. */
 const LOGICAL_LIMIT = 1n << 18n;
 
-/** The timestamps that the leader of PD hands out. */
+/** The timestamp oracle (TSO). */
 export class Oracle {
   readonly #clock: Clock;
   #offsetMs = 0n;
@@ -24,7 +24,7 @@ export class Oracle {
     this.#clock = clock;
   }
 
-  /** Takes the next `count` timestamps and returns the largest; the others are right below it. */
+  /** Allocates `count` consecutive timestamps and returns the largest. */
   next(count: number): OracleTimestamp {
     const now = BigInt(this.#clock.wallNow()) + this.#offsetMs;
     if (now > this.#physical) {
@@ -42,7 +42,7 @@ export class Oracle {
     return { physical: this.#physical, logical: this.#logical };
   }
 
-  /** Hands out nothing up to this timestamp any more. */
+  /** Ensures that all later timestamps are greater than this one. */
   passBy(timestamp: bigint): void {
     const physical = timestamp >> 18n;
     if (physical < this.#physical) return;
@@ -51,8 +51,8 @@ export class Oracle {
   }
 
   /**
-   * Continues after the last millisecond of an earlier run. If the clock is behind it, the TSO stays ahead by
-   * the difference: were it to wait for the clock, no lock would expire in the meantime.
+   * Resumes after the last physical time of an earlier run. If the clock is behind, the TSO stays ahead by
+   * the difference, because no lock would expire while it waited for the clock.
    */
   resume(physicalMs: bigint): void {
     const aheadMs = physicalMs - BigInt(this.#clock.wallNow());
@@ -60,12 +60,12 @@ export class Oracle {
     this.passBy(physicalMs << 18n);
   }
 
-  /** The largest timestamp that was ever handed out, also before a jump back. */
+  /** The largest timestamp ever allocated, even before a backward jump. */
   get highest(): bigint {
     return this.#highest;
   }
 
-  /** The last timestamp so far, as one number. */
+  /** The last allocated timestamp. */
   current(): bigint {
     return (this.#physical << 18n) + this.#logical;
   }
@@ -76,19 +76,19 @@ export class Oracle {
     return now > this.#physical ? now : this.#physical;
   }
 
-  /** How long a request has to wait before it is answered. */
+  /** The remaining time of the current stall. */
   waitMs(): number {
     return Math.max(0, this.#stalledUntil - this.#clock.now());
   }
 
-  /** Holds all answers back for this long. */
+  /** Delays all responses for this long. */
   stall(ms: number): void {
     this.#stalledUntil = this.#clock.now() + ms;
   }
 
   /**
-   * Moves the physical part. A negative jump makes timestamps go back, which PD never does: it is
-   * for clients that have to notice.
+   * Shifts the physical part. A negative jump makes timestamps regress, which PD never does; it tests that
+   * clients detect this.
    */
   jump(ms: number): void {
     this.#offsetMs += BigInt(ms);

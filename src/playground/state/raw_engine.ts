@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The data behind the raw commands: what is stored, when it expires, what a scan sees. Keys here
-// are as TiKV writes them to disk (see `api_version.ts`); requests are checked before they get here.
+// RawKV storage with TTLs. Keys are in their stored encoding (see `api_version.ts`), and requests are already
+// validated.
 
 import type { Clock } from "../../async/time/clock.ts";
 import { equalBytes } from "../../bytes/compare.ts";
@@ -12,13 +12,11 @@ import { SortedMap } from "../sorted_map.ts";
 /** The column families that raw commands may name. */
 export type ColumnFamily = "default" | "lock" | "write";
 
-/** A pair as it is stored. */
 export interface RawPair {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
 
-/** What one scan asks for. */
 export interface RawScan {
   readonly range: SortedRange;
   readonly limit: number;
@@ -26,29 +24,27 @@ export interface RawScan {
   readonly keysOnly: boolean;
 }
 
-/** Totals over some pairs; checksums of disjoint sets are joined by XOR. */
+/** Checksums of disjoint ranges are combined by XOR. */
 export interface RawChecksum {
   readonly checksum: bigint;
   readonly pairs: bigint;
   readonly bytes: bigint;
 }
 
-/** What compare-and-swap found, and whether it wrote. */
 export interface SwapResult {
   readonly previous: Uint8Array | undefined;
   readonly hasSwapped: boolean;
 }
 
-/** The value of a stored pair. */
 export interface StoredRaw {
   readonly value: Uint8Array;
-  /** Second since 1970 in which the pair stops to exist; undefined for never. */
+  /** The expiry time in Unix seconds; undefined without a TTL. */
   readonly expiresAt: bigint | undefined;
 }
 
 const MAX_U64 = 0xffff_ffff_ffff_ffffn;
 
-/** The raw data of the cluster, shared by all stores: replicas never lag. */
+/** The raw data of the cluster. All stores share it, so replicas never differ. */
 export class RawEngine {
   readonly #clock: Clock;
   readonly families: Readonly<Record<ColumnFamily, SortedMap<StoredRaw>>> = {
@@ -61,7 +57,7 @@ export class RawEngine {
     this.#clock = clock;
   }
 
-  /** Stored pairs, expired ones included. */
+  /** The number of stored pairs, including expired ones. */
   get size(): number {
     return this.families.default.size + this.families.lock.size + this.families.write.size;
   }
@@ -70,16 +66,20 @@ export class RawEngine {
     return this.#live(family, key)?.value;
   }
 
-  /** Seconds that the pair still has, 0 if it never expires, undefined if there is none. */
+  /** The remaining TTL in seconds; 0 without a TTL, and undefined if the key does not exist. */
   ttl(family: ColumnFamily, key: Uint8Array): bigint | undefined {
     const stored = this.#live(family, key);
     if (stored === undefined) return undefined;
     return stored.expiresAt === undefined ? 0n : stored.expiresAt - this.#nowSeconds();
   }
 
-  /** @param ttlSeconds 0 for a pair that never expires */
+  /**
+   * A `ttlSeconds` of 0 means no TTL.
+   *
+   * @param ttlSeconds 0 for a pair that never expires
+   */
   put(family: ColumnFamily, pair: RawPair, ttlSeconds: bigint): void {
-    // Requests are decoded as views on network buffers, which are not ours to keep.
+    // Copy: requests are decoded as views of network buffers, which may be reused.
     this.families[family].set(pair.key.slice(), {
       value: pair.value.slice(),
       expiresAt: this.expiryOf(ttlSeconds),
@@ -107,7 +107,7 @@ export class RawEngine {
     return found;
   }
 
-  /** Writes when the present value is `expected`, where undefined stands for "no such key". */
+  /** Writes if the current value equals `expected`; undefined expects a missing key. */
   compareAndSwap(
     family: ColumnFamily,
     pair: RawPair,
@@ -128,7 +128,7 @@ export class RawEngine {
   }
 
   /**
-   * CRC-64 of key and value, joined over the pairs by XOR.
+   * The XOR of the CRC-64 of each key and value. TiKV checksums user keys, which `decodeKey` returns.
    *
    * @param decodeKey turns a stored key into the one that clients know, which is what TiKV counts
    */
@@ -147,7 +147,7 @@ export class RawEngine {
     return { checksum, pairs, bytes: BigInt(bytes) };
   }
 
-  /** The keys that have a value, in order. */
+  /** The unexpired keys of the default CF, in order. */
   *keysIn(range: SortedRange): Generator<Uint8Array, void> {
     const now = this.#nowSeconds();
     for (const { key, value } of this.families.default.ascending(range)) {
@@ -164,7 +164,7 @@ export class RawEngine {
     return BigInt(Math.floor(this.#clock.wallNow() / 1000));
   }
 
-  /** TiKV adds with saturation (`ttl_to_expire_ts`), so the largest TTLs never pass. */
+  /** TiKV's addition saturates (`ttl_to_expire_ts`), so the largest TTLs never expire. */
   expiryOf(ttlSeconds: bigint): bigint | undefined {
     if (ttlSeconds === 0n) return undefined;
     const at = this.#nowSeconds() + ttlSeconds;

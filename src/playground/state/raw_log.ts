@@ -3,19 +3,19 @@
 import type { SortedRange } from "../sorted_map.ts";
 import { SortedMap } from "../sorted_map.ts";
 
-/** A change of raw data in API version 2, where each has a timestamp. */
+/** A raw write, as CDC observes it. */
 export interface RawChange {
-  /** As it is stored. */
+  /** In its stored encoding. */
   readonly key: Uint8Array;
-  /** Undefined: it was deleted. */
+  /** Undefined for a delete. */
   readonly value: Uint8Array | undefined;
-  /** In seconds since 1970; 0 for never. */
+  /** In Unix seconds; 0 without a TTL. */
   readonly expiresAt: bigint;
-  /** 0 in version 1, which has none. */
+  /** The causal timestamp; 0 on API V1, which has none. */
   readonly ts: bigint;
 }
 
-/** The last change of each key, of those that were deleted too: what change feeds begin with. */
+/** The latest API V2 raw write to each key, including deletes, for CDC's incremental scan. */
 export class RawLog {
   readonly latest: SortedMap<RawChange> = new SortedMap();
 
@@ -28,7 +28,7 @@ export class RawLog {
     this.latest.deleteRange(range);
   }
 
-  /** The last changes of the keys of a range, where they are later than a timestamp. */
+  /** The latest change of each key in the range, if it is after `ts`. */
   after(range: SortedRange, ts: bigint): RawChange[] {
     return [...this.latest.ascending(range)].map(({ value }) => value).filter((change) => change.ts > ts);
   }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The checks that a store makes on the Context of a request, in TiKV's order
-// (`pre_propose_raft_command` and the checks of `raftstore/src/store/util.rs`).
+// Validates the `Context` of a request in TiKV's order (`pre_propose_raft_command` and
+// `raftstore/src/store/util.rs`).
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
@@ -16,15 +16,14 @@ import { peerOn } from "./regions.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import { RegionRefusal } from "./region_refusal.ts";
 
-/** What a request wants to do, as far as the checks care. */
 export interface RegionAccess {
   readonly isWrite: boolean;
 }
 
-/** TiKV attaches at most this many regions to the answer to a stale epoch. */
+/** The maximum number of sibling regions in an EpochNotMatch error. */
 const MAX_REGIONS_IN_ERROR = 10;
 
-/** Returns the region that the request may use on this store, or throws {@linkcode RegionRefusal}. */
+/** Returns the region if this store may serve the request, or throws a {@linkcode RaftStoreError}. */
 export function checkRegion(
   cluster: Cluster,
   storeId: bigint,
@@ -70,7 +69,8 @@ export function checkRegion(
 }
 
 /**
- * Refuses a key that is not in the region.
+ * Throws KeyNotInRegion if the key is outside the region. `stored` returns the form of the key that the error
+ * reports.
  *
  * @param stored the key as it would be kept, which is how it is told
  */
@@ -83,8 +83,9 @@ export function checkKeyInRegion(
 }
 
 /**
- * Refuses a key that is read, which is mostly found out too late for a region error: a text is left
- * (`get_value_cf_opt` in `components/raftstore/src/store/region_snapshot.rs` of TiKV).
+ * Rejects a point read outside the region. TiKV detects it only in the snapshot, so it is a string instead of
+ * a region error (`get_value_cf_opt` in `components/raftstore/src/store/region_snapshot.rs`). `wrap` adds the
+ * error types of the calling layers.
  *
  * @param wrap puts the error into those of the layers that it comes through
  */
@@ -101,7 +102,7 @@ export function checkReadInRegion(
   throw new StorageError(`unknown error ${told}`, wrap(`Kv(Error(Other(${told})))`));
 }
 
-/** Refuses the place where a scan begins when the region neither has it nor ends there. */
+/** Throws KeyNotInRegion unless a scan's start key is in the region or equals its end. */
 export function checkSeekInRegion(region: Region, key: Uint8Array): void {
   const isBefore = compareBytes(key, region.start) < 0;
   if (isBefore || (region.end.length > 0 && compareBytes(key, region.end) > 0)) {
@@ -109,13 +110,13 @@ export function checkSeekInRegion(region: Region, key: Uint8Array): void {
   }
 }
 
-/** Refuses a range to delete that leaves the region. */
+/** Throws KeyNotInRegion if a range to delete extends beyond the region. */
 export function checkRangeInRegion(region: Region, range: SortedRange): void {
   checkKeyInRegion(region, range.start);
   if (compareEnds(range.end, region.end) > 0) throw keyNotInRegion(region, range.end);
 }
 
-/** Refuses a write that does not fit in one entry of the raft log. */
+/** Throws RaftEntryTooLarge if a write exceeds `raft-entry-max-size`. */
 export function checkEntrySize(cluster: Cluster, region: Region, entryBytes: number): void {
   if (entryBytes <= cluster.limits.maxEntryBytes) return;
   const entrySize = BigInt(entryBytes);
@@ -125,7 +126,6 @@ export function checkEntrySize(cluster: Cluster, region: Region, entryBytes: num
   });
 }
 
-/** A region as the protocol shows it. */
 export function regionMessage(region: Region): MessageInitShape<typeof RegionSchema> {
   return {
     id: region.id,
@@ -136,7 +136,6 @@ export function regionMessage(region: Region): MessageInitShape<typeof RegionSch
   };
 }
 
-/** A peer as the protocol shows it. */
 export function peerMessage(peer: Peer): { id: bigint; storeId: bigint; role: PeerRole } {
   const role = peer.role === "learner" ? PeerRole.Learner : PeerRole.Voter;
   return { id: peer.id, storeId: peer.storeId, role };
@@ -161,7 +160,7 @@ function keyNotInRegion(region: Region, key: Uint8Array): RegionRefusal {
   });
 }
 
-/** Data requests are only checked for the bounds (version), not for the peers (conf_ver). */
+/** Data requests check only the epoch's `version`, not its `conf_ver`. */
 function checkEpoch(
   cluster: Cluster,
   storeId: bigint,
@@ -181,8 +180,8 @@ function checkEpoch(
 }
 
 /**
- * The regions to the left that may have been split off since the version that the request knows
- * (`collect_sibling_region` in TiKV's `fsm/peer.rs`, for right-derived splits).
+ * The left siblings that may have split off since the request's epoch (`collect_sibling_region` in TiKV's
+ * `fsm/peer.rs`, for right-derived splits).
  */
 function siblingsOf(cluster: Cluster, storeId: bigint, region: Region, requested: bigint): Region[] {
   let maxVersion = region.version;

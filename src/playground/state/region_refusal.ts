@@ -4,7 +4,7 @@ import { create } from "@bufbuild/protobuf";
 import { type Error as RegionErrorMessage, ErrorSchema } from "../../../gen/errorpb_pb.ts";
 import type { RegionErrorInit } from "../faults.ts";
 
-/** A request that a store refuses with a region error. */
+/** Thrown to reject a request with a region error (`errorpb.Error`). */
 export class RegionRefusal extends Error {
   readonly error: RegionErrorMessage;
 

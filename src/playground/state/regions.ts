@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The regions of the cluster: one authoritative map that stores and PD look at. Bounds are in the
-// space in which TiKV keeps them: what a client of this API version sends to PD. Nothing here
-// knows how a key is encoded.
+// The authoritative region map, shared by the stores and PD. Boundaries are opaque bytes in the encoding that
+// clients send to PD.
 
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
@@ -13,66 +12,65 @@ export type PeerRole = "voter" | "learner";
 
 /** One replica of a region. */
 export interface Peer {
-  /** Its id, unique in the cluster. */
+  /** The peer ID, unique in the cluster. */
   readonly id: bigint;
-  /** The store that it is on. */
+  /** The store that hosts the peer. */
   readonly storeId: bigint;
-  /** Whether it votes. */
+  /** The Raft role. */
   readonly role: PeerRole;
 }
 
-/** A region at one epoch. It never changes: every change makes a new one. */
+/** An immutable region at one epoch. */
 export interface Region {
-  /** Its id; kept by the right part of a split and by the target of a merge. */
+  /** The region ID. The rightmost region of a split and the target of a merge keep it. */
   readonly id: bigint;
-  /** The first key, encoded as PD has it. */
+  /** The inclusive start key, encoded as in PD. */
   readonly start: Uint8Array;
   /** The exclusive end key, encoded as in PD; empty if unbounded. */
   readonly end: Uint8Array;
-  /** Changes with the set of peers. */
+  /** The epoch's `conf_ver`, incremented by membership changes. */
   readonly confVer: bigint;
-  /** Changes with the bounds. */
+  /** The epoch's `version`, incremented by splits and merges. */
   readonly version: bigint;
   /** The replicas, in the order in which they were added. */
   readonly peers: readonly Peer[];
-  /** The peer that serves; undefined while none is elected. */
+  /** The Raft leader; undefined while there is none. */
   readonly leader: Peer | undefined;
-  /** The last leader that PD heard of, which may be gone. */
+  /** The last leader reported to PD, which may be stale. */
   readonly reportedLeader: Peer | undefined;
-  /** Changes with every election. */
+  /** The Raft term, incremented by every election. */
   readonly term: bigint;
 }
 
-/** What has become of regions. */
 export type RegionChange =
-  /** What a region was cut into. */
+  /** `parts` are the regions after the split. */
   | { readonly kind: "split"; readonly ids: readonly bigint[]; readonly parts: readonly Region[] }
-  /** The two that were joined. */
+  /** `ids` are the source and the target. */
   | { readonly kind: "merge"; readonly ids: readonly bigint[] }
-  /** A region that another peer leads now, or none. */
+  /** The region has a new leader, or none. */
   | { readonly kind: "leader"; readonly region: Region };
 
 /** TiKV starts both epochs at 1 (`INIT_EPOCH_VER` and `INIT_EPOCH_CONF_VER` in `raftstore`). */
 const INITIAL_EPOCH = 1n;
 
-/** The raft term of a region that has just been made (`RAFT_INIT_LOG_TERM`), after one election. */
+/** The Raft term of a new region (`RAFT_INIT_LOG_TERM`) after its first election. */
 const INITIAL_TERM = 6n;
 
-/** All regions, in key order and without gaps. There may be a million of them. */
+/** All regions, in key order and without gaps. It must scale to a million regions. */
 export class RegionMap {
-  /** Who is told when regions have changed. */
+  /** Called on splits, merges and leader changes. */
   readonly watchers: Set<(change: RegionChange) => void> = new Set();
   readonly #allocate: () => bigint;
-  /** By the keys at which they begin. */
   readonly byStart: SortedMap<Region> = new SortedMap();
   readonly #byId: Map<bigint, Region> = new Map();
-  /** All in key order, once somebody has asked for them, until there is a change. */
+  /** A cache of all regions in key order, cleared by any change. */
   #all: readonly Region[] | undefined;
-  /** The same by store. */
+  /** The same cache, grouped by store. */
   #onStores: ReadonlyMap<bigint, readonly Region[]> | undefined;
 
   /**
-   * Starts with one region over all keys, with a voter on each of the stores.
+   * Starts with one region that covers all keys and has a voter on each store. `allocate` returns the
+   * cluster's next ID.
    *
    * @param allocate gives the next free id of the cluster
    */
@@ -103,7 +101,6 @@ export class RegionMap {
     return this.#byId.get(id);
   }
 
-  /** The region that has the key. */
   byKey(key: Uint8Array): Region {
     const region = this.byStart.floor(key);
     if (region === undefined) throw new RangeError("Cannot find a region: there is none");
@@ -117,11 +114,11 @@ export class RegionMap {
   }
 
   /**
-   * Cuts a region at the keys, which must be inside it and not on its start.
+   * Splits a region at the keys, which must be strictly inside it, and returns the resulting regions in key
+   * order.
    *
-   * As with TiKV's default `right-derive-when-split`, the rightmost part keeps the id and every
-   * part gets the old version plus the number of cuts. The leader of each part is on the store of
-   * the old leader.
+   * As with TiKV's default `right-derive-when-split`, the rightmost region keeps the ID. Every region gets
+   * the old version plus the number of split keys, and its leader is on the old leader's store.
    *
    * @returns the parts in key order
    */
@@ -161,10 +158,10 @@ export class RegionMap {
   }
 
   /**
-   * Joins a region into a neighbour, which keeps its own id, peers and leader.
+   * Merges a region into an adjacent one, which keeps its ID, peers and leader.
    *
-   * Preparing raises both numbers of the source's epoch; committing gives the target the larger
-   * version of the two plus one (`exec_prepare_merge` and `exec_commit_merge` in TiKV's apply).
+   * PrepareMerge increments both parts of the source's epoch. CommitMerge sets the target's version to the
+   * larger of the two plus one (`exec_prepare_merge` and `exec_commit_merge` in TiKV's `apply.rs`).
    */
   merge(sourceId: bigint, targetId: bigint): Region {
     const source = this.#require(sourceId);
@@ -227,7 +224,7 @@ export class RegionMap {
     });
   }
 
-  /** Puts the peers of each region on the next stores in turn; the first of them leads. */
+  /** Distributes the peers across the stores round-robin; the first peer of each region is its leader. */
   spread(storeIds: readonly bigint[]): void {
     for (const [index, region] of this.all().entries()) {
       const peers = region.peers.map((peer, at): Peer => ({
@@ -264,26 +261,27 @@ export class RegionMap {
     for (const watcher of [...this.watchers]) watcher(change);
   }
 
-  /** Puts the new regions in the place of the old ones, which are neighbours in key order. */
+  /** Replaces adjacent regions with new ones that cover the same range. */
   #replace(old: readonly Region[], fresh: readonly Region[]): void {
     this.#all = undefined;
     this.#onStores = undefined;
     for (const region of old) {
-      // An id that stays is not taken out in between: maps search what was deleted until they grow.
+      // Do not delete and reinsert a surviving ID: a `Map` keeps scanning deleted entries until it is
+      // rehashed.
       if (!fresh.some(({ id }) => id === region.id)) this.#byId.delete(region.id);
     }
     for (const region of fresh) {
       this.byStart.set(region.start, region);
       this.#byId.set(region.id, region);
     }
-    // The first of both begins at the same key; what else began in between is gone.
+    // The first new region overwrote the first old one; delete the start keys that a merge removed.
     for (const { start } of old.slice(fresh.length)) this.byStart.delete(start);
   }
 }
 
 const ALL_KEYS: SortedRange = { start: EMPTY, end: EMPTY };
 
-/** Regions by the stores that have a peer of them. */
+/** Groups regions by the stores that host their peers. */
 export function byStore(regions: readonly Region[]): ReadonlyMap<bigint, readonly Region[]> {
   const found = new Map<bigint, Region[]>();
   for (const region of regions) {
@@ -296,7 +294,7 @@ export function byStore(regions: readonly Region[]): ReadonlyMap<bigint, readonl
   return found;
 }
 
-/** The index of the region that has the key, in a sorted list without gaps. */
+/** The index of the region that contains the key, in a sorted list without gaps. */
 export function indexOfKey(sorted: readonly Region[], key: Uint8Array): number {
   let low = 0;
   let high = sorted.length;
@@ -308,7 +306,7 @@ export function indexOfKey(sorted: readonly Region[], key: Uint8Array): number {
   return low;
 }
 
-/** The regions that have keys of the range; at most `limit` of them unless it is 0. */
+/** The regions that overlap the range. A `limit` of 0 is unlimited. */
 export function regionsIn(sorted: readonly Region[], range: SortedRange, limit: number): readonly Region[] {
   const found: Region[] = [];
   for (let i = indexOfKey(sorted, range.start); i < sorted.length; i++) {
@@ -320,7 +318,7 @@ export function regionsIn(sorted: readonly Region[], range: SortedRange, limit: 
   return found;
 }
 
-/** The part of the range that is in the region; `end` is not after `start` when there is none. */
+/** Intersects a range with a region. If they are disjoint, `end` is at or before `start`. */
 export function clampToRegion(region: Region, range: SortedRange): SortedRange {
   return {
     start: compareBytes(range.start, region.start) >= 0 ? range.start : region.start,
@@ -328,7 +326,6 @@ export function clampToRegion(region: Region, range: SortedRange): SortedRange {
   };
 }
 
-/** The peer of the region on a store. */
 export function peerOn(region: Region, storeId: bigint): Peer | undefined {
   return region.peers.find((peer) => peer.storeId === storeId);
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// How far replicas are, and what that means for reads that come to one that does not lead.
-// All stores share their data, so that a replica that is behind shows in when it answers and up to
-// which timestamp, not in what it finds: what a read at a safe timestamp sees is the same everywhere.
+// Replication lag, safe timestamps and follower reads. All stores share their data, so lag affects only when
+// a follower responds and its safe timestamp. A read at or below the safe timestamp returns the same data on
+// any replica.
 
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
@@ -10,7 +10,6 @@ import { RegionRefusal } from "./region_refusal.ts";
 import type { Region } from "./regions.ts";
 import type { SortedRange } from "../sorted_map.ts";
 
-/** What a read of a replica is asked for. */
 export interface ReplicaRead {
   readonly region: Region;
   readonly storeId: bigint;
@@ -18,7 +17,7 @@ export interface ReplicaRead {
   readonly context: Context | undefined;
 }
 
-/** Puts the replicas on a store behind their leaders, or lets them catch up with 0. */
+/** Sets the replication lag of a store's followers; 0 lets them catch up. */
 export function setLag(cluster: Cluster, storeId: bigint, ms: number): void {
   const sinceMs = cluster.environment.clock.now();
   const { oracle } = cluster;
@@ -27,7 +26,7 @@ export function setLag(cluster: Cluster, storeId: bigint, ms: number): void {
   cluster.storeOf(storeId).lag = ms === 0 ? undefined : { ms, sinceMs, sinceTs };
 }
 
-/** The largest timestamp at which the replica of a region on a store has everything. */
+/** The safe timestamp of a region's replica on a store: it has every commit up to there. */
 export function safeTsOf(cluster: Cluster, region: Region, storeId: bigint): bigint {
   const safeTs = resolve(cluster, region);
   const lag = cluster.stores.get(storeId)?.lag;
@@ -37,14 +36,14 @@ export function safeTsOf(cluster: Cluster, region: Region, storeId: bigint): big
   return known < safeTs ? known : safeTs;
 }
 
-/** Takes down how far the leaders on a store have got, before they are lost. */
+/** Advances the safe timestamps of the regions that a store leads, before it loses leadership. */
 export function noteSafeTs(cluster: Cluster, storeId: bigint): void {
   for (const region of cluster.regions.on(storeId)) {
     if (region.leader?.storeId === storeId) resolve(cluster, region);
   }
 }
 
-/** The smallest of these of a store, over its regions that have keys of the range; 0 if there are none. */
+/** The minimum safe timestamp of a store's regions that overlap the range; 0 if there are none. */
 export function storeSafeTs(cluster: Cluster, storeId: bigint, range: SortedRange): bigint {
   const safe = cluster.regions.on(storeId)
     .filter((region) => overlaps(region, range))
@@ -53,15 +52,15 @@ export function storeSafeTs(cluster: Cluster, storeId: bigint, range: SortedRang
 }
 
 /**
- * Lets a read of a replica that does not lead go on once the replica is as far as its leader was when
- * it came; throws what it is refused with. Returns nothing when there is nothing to wait for.
+ * Emulates ReadIndex for a follower read: waits until the follower has applied what the leader had when the
+ * read arrived, or throws a region error. Returns undefined if no wait is needed.
  */
 export function admitReplicaRead(cluster: Cluster, read: ReplicaRead): Promise<void> | undefined {
   const { region, storeId, ts, context } = read;
   if (context?.replicaRead !== true || context.staleRead || region.leader?.storeId === storeId) {
     return undefined;
   }
-  // It need not ask for what it is certain to have.
+  // A read at or below the safe timestamp needs no ReadIndex.
   if (ts !== 0n && ts <= safeTsOf(cluster, region, storeId)) return undefined;
   const store = cluster.stores.get(storeId);
   if (store?.isFull === true) {
@@ -73,7 +72,7 @@ export function admitReplicaRead(cluster: Cluster, read: ReplicaRead): Promise<v
   return isReady(cluster, read, askedAt) ? undefined : waitUntilReady(cluster, read, askedAt);
 }
 
-/** The leader has answered, and the replica has what the leader had then. */
+/** Whether the leader is reachable and the follower has applied up to the read index. */
 function isReady(cluster: Cluster, { region, storeId }: ReplicaRead, askedAt: number): boolean {
   const leader = cluster.regions.byId(region.id)?.leader;
   if (leader === undefined || cluster.stores.get(leader.storeId)?.isRunning !== true) return false;
@@ -85,7 +84,7 @@ function appliedMs(cluster: Cluster, store: StoreState | undefined): number {
   return store?.lag === undefined ? now : Math.max(store.lag.sinceMs, now - store.lag.ms);
 }
 
-// The replica asks again as long as its leader does not answer, and gives up when the client has.
+// The follower retries ReadIndex until the request's `max_execution_duration_ms` expires.
 async function waitUntilReady(cluster: Cluster, read: ReplicaRead, askedAt: number): Promise<void> {
   const { clock } = cluster.environment;
   const limitMs = Number(read.context?.maxExecutionDurationMs ?? 0);
@@ -103,7 +102,7 @@ async function waitUntilReady(cluster: Cluster, read: ReplicaRead, askedAt: numb
   }
 }
 
-// Nobody tells how far to be, nor who leads.
+// Without a leader there is no read index, and no leader hint to return.
 function assertLeader(region: Region): void {
   if (region.leader !== undefined) return;
   throw new RegionRefusal({
@@ -113,8 +112,8 @@ function assertLeader(region: Region): void {
 }
 
 /**
- * Only a leader gets on with it: it makes sure that whatever commits from now on is later, which it
- * tells the others with the timestamp. It never goes back.
+ * Advances a region's safe timestamp, which needs a running leader. Raising the leader's max_ts ensures that
+ * later commits are above it. It never decreases.
  */
 function resolve(cluster: Cluster, region: Region): bigint {
   const { mvcc, safeTs } = cluster;

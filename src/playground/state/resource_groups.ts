@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The resource groups of a cluster. Their settings are in PD's etcd, as with a real one, where clients watch them.
+// Resource groups. As in PD, their settings are stored in etcd, where clients watch them.
 
 import { clone, create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { Consumption, ResourceGroup } from "../../../gen/resource_manager_pb.ts";
@@ -15,37 +15,36 @@ import { NULL_KEYSPACE } from "./gc_states.ts";
 import type { MetaStorage } from "./meta_storage.ts";
 import { type Grant, TokenBucket, type TokenRequest } from "./token_bucket.ts";
 
-/** The group that each keyspace has. */
+/** The group that exists in every keyspace. */
 export const DEFAULT_GROUP = "default";
 
-/** What PD says to a request that cannot be; its text is all that tells one from another. */
+/** A resource manager error. PD distinguishes these only by message. */
 export class GroupRefusal extends Error {}
 
 /** Resource groups by keyspace and name. */
 export class ResourceGroups {
   readonly #meta: MetaStorage;
-  /** What groups have used, by their paths. */
+  /** Consumption and tokens by the group's etcd path. */
   readonly #usage = new Map<string, Usage>();
 
   constructor(meta: MetaStorage) {
     this.#meta = meta;
   }
 
-  /** The groups of a keyspace in order of their names. */
+  /** The groups of a keyspace, sorted by name. */
   list(keyspaceId: number): readonly ResourceGroup[] {
     this.#addDefault(keyspaceId);
     return this.#entries(keyspaceId);
   }
 
-  /** A group; undefined when there is none. */
   find(keyspaceId: number, name: string): ResourceGroup | undefined {
-    // A keyspace begins to have groups when somebody asks for the one that each has.
+    // PD creates the default group of a keyspace on first access.
     if (name === DEFAULT_GROUP || keyspaceId === NULL_KEYSPACE) this.#addDefault(keyspaceId);
     const entry = this.#meta.get(pathOf(keyspaceId, name));
     return entry === undefined ? undefined : fromBinary(ResourceGroupSchema, entry.value);
   }
 
-  /** A group; a refusal when there is none. */
+  /** Throws if the group does not exist. */
   get(keyspaceId: number, name: string): ResourceGroup {
     const group = this.find(keyspaceId, name);
     if (group !== undefined) return group;
@@ -57,19 +56,19 @@ export class ResourceGroups {
     throw new GroupRefusal(`[PD:resourcemanager:ErrGroupNotExists]the ${name} resource group does not exist`);
   }
 
-  /** Puts a group in the place of the one of its name, if there is one. */
+  /** Adds a group, replacing any with the same name. */
   add(keyspaceId: number, group: ResourceGroup): void {
     this.#addDefault(keyspaceId);
     const { length } = utf8Encode(group.name);
     if (length === 0 || length > MAX_NAME_BYTES) throw invalid("the group name");
     if (group.priority > MAX_PRIORITY) throw invalid("the group priority");
-    // PD has no text for groups of another kind: it breaks down.
+    // PD does not validate the mode, and fails with this internal error.
     if (group.mode !== GroupMode.RUMode) throw new GroupRefusal("proto: Marshal called with nil");
     this.#usage.delete(nameOf(keyspaceId, group.name));
     this.#put(keyspaceId, group);
   }
 
-  /** Replaces the settings of a group; its tokens are added to those that it has. */
+  /** Replaces the settings of a group. The new tokens are added to the existing ones. */
   modify(keyspaceId: number, changed: ResourceGroup): void {
     if (changed.name === "") throw invalid("the group name");
     const group = this.get(keyspaceId, changed.name);
@@ -104,12 +103,11 @@ export class ResourceGroups {
     this.#meta.write([{ key: pathOf(keyspaceId, name) }]);
   }
 
-  /** What clients have told that a group used. */
+  /** The total consumption that clients have reported. */
   consumptionOf(keyspaceId: number, name: string): Consumption {
     return this.#usageOf(keyspaceId, name).consumption;
   }
 
-  /** Adds to what a group has used. */
   consume(keyspaceId: number, name: string, used: Consumption): void {
     const { consumption } = this.#usageOf(keyspaceId, name);
     const [sum, more] = [consumption, used] as unknown as Record<string, number | bigint>[];
@@ -120,7 +118,6 @@ export class ResourceGroups {
     }
   }
 
-  /** Hands out tokens of a group. */
   grant(keyspaceId: number, group: ResourceGroup, { request, now }: {
     readonly request: TokenRequest;
     readonly now: number;
@@ -172,13 +169,12 @@ function invalid(what: string): GroupRefusal {
   );
 }
 
-/** What a group has used, and what it has left. */
 interface Usage {
   readonly consumption: Consumption;
   readonly bucket: TokenBucket;
 }
 
-/** Where PD keeps a group (`pkg/utils/keypath`). */
+/** The etcd key of a group (`pkg/utils/keypath`). */
 function pathOf(keyspaceId: number, name: string): Uint8Array {
   return utf8Encode(nameOf(keyspaceId, name));
 }

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// What PD is told about where data is to be. The playground remembers it and moves nothing by itself: only
-// operators act, at once.
+// PD's scheduling configuration. The playground stores it but never schedules; only operators take effect,
+// immediately.
 
 import type { Clock } from "../../async/time/clock.ts";
 
-/** A placement rule in the form in which PD sends it. */
+/** A placement rule in PD's JSON form. */
 export interface PlacementRule {
   readonly group_id: string;
   readonly id: string;
@@ -20,14 +20,13 @@ export interface PlacementRule {
   readonly isolation_level?: string;
 }
 
-/** What the rules of a group have in common. */
 export interface RuleGroup {
   readonly id: string;
   readonly index: number;
   readonly override: boolean;
 }
 
-/** A rule that gives labels to regions, in the form in which PD sends it. */
+/** A region label rule in PD's JSON form. */
 export interface LabelRule {
   readonly id: string;
   readonly index: number;
@@ -36,7 +35,7 @@ export interface LabelRule {
   readonly data: readonly { readonly start_key: string; readonly end_key: string }[];
 }
 
-/** A label, which may end by itself. */
+/** A region label with an optional TTL. */
 export interface RegionLabel {
   readonly key: string;
   readonly value: string;
@@ -44,12 +43,11 @@ export interface RegionLabel {
   readonly start_at?: string;
 }
 
-/** A scheduler, and until when it rests. */
 export interface Scheduler {
   pausedUntilMs: number;
 }
 
-/** What PD did with a region last. */
+/** The last finished operator of a region. */
 export interface DoneOperator {
   readonly description: string;
   readonly kind: string;
@@ -73,7 +71,7 @@ export class Scheduling {
   readonly groups: Map<string, RuleGroup> = new Map();
   readonly labels: Map<string, LabelRule> = new Map();
   readonly schedulers: Map<string, Scheduler>;
-  /** By region. */
+  /** By region ID. */
   readonly operators: Map<bigint, DoneOperator> = new Map();
   readonly settings: PdSettings;
   readonly #clock: Clock;
@@ -169,7 +167,7 @@ function compare(a: string, b: string): number {
   return a < b ? -1 : Number(a > b);
 }
 
-/** Those that PD starts with. */
+/** PD's default schedulers. */
 const SCHEDULERS = [
   "balance-hot-region-scheduler",
   "balance-leader-scheduler",

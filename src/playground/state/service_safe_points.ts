@@ -37,7 +37,7 @@ export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }:
   return id === minimum.id ? loadMinimum(cluster) : minimum;
 }
 
-/** Removes whatever is stored at the path of a service. */
+/** Deletes the etcd key of a service, even if path cleaning made it another key. */
 function removeServiceSafePoint(cluster: Cluster, id: string): void {
   if (id === GC_WORKER_ID) throw new GcRefusal("cannot remove service safe point of gc_worker");
   const state = cluster.gc.of(NULL_KEYSPACE);

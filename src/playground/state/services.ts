@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Services of PD that have processes of their own, as PD and those processes see them
-// (`pkg/tso/keyspace_group_manager.go` and `pkg/mcs` of PD at a186e0cc).
+// The state of PD's microservices (`pkg/tso/keyspace_group_manager.go` and `pkg/mcs` of PD at a186e0cc).
 
 import type { Clock } from "../../async/time/clock.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
@@ -13,17 +12,17 @@ export type ServiceKind = "tso" | "resource_manager" | "router";
 
 /** A PD microservice server. */
 export interface ServiceServer {
-  /** Which part. */
+  /** The service that the server provides. */
   readonly kind: ServiceKind;
-  /** Its id among all servers. */
+  /** The server ID, unique in the cluster. */
   readonly id: bigint;
   /** Such as `tso-1`. */
   readonly name: string;
-  /** The URL that clients are told to use. */
+  /** The advertised URL. */
   url: string;
   /** `host:port` of that URL. */
   address: string;
-  /** Whether it takes connections. */
+  /** Whether the server accepts connections. */
   isRunning: boolean;
 }
 
@@ -31,7 +30,7 @@ export interface ServiceServer {
 export interface KeyspaceGroup {
   /** Group 0 is the default for unassigned keyspaces. */
   readonly id: number;
-  /** Ids of the keyspaces that were given to it. */
+  /** The IDs of the keyspaces assigned to the group. */
   readonly keyspaces: ReadonlySet<number>;
   /** Names of the group's TSO servers. */
   readonly members: readonly string[];
@@ -49,25 +48,24 @@ interface Group extends KeyspaceGroup {
   readonly oracle: Oracle;
 }
 
-/** What {@linkcode Services} are made of. */
 export interface ServicesOptions {
   readonly clock: Clock;
   readonly clusterId: bigint;
   readonly meta: MetaStorage;
   /** The version that the servers register. */
   readonly version: string;
-  /** The clock of PD, which the first group goes on with. */
+  /** PD's TSO, which the default keyspace group continues. */
   readonly oracle: Oracle;
 }
 
-/** The servers, who leads which of them, and which keyspaces share a clock. */
+/** The microservice servers, their primaries, and the TSO keyspace groups. */
 export class Services {
   readonly servers: ServiceServer[] = [];
   readonly #options: ServicesOptions;
   readonly #groups = new Map<number, Group>();
   #resourceManager: string | undefined;
   #nextGroup = 1;
-  /** Counts changes of the groups. */
+  /** Incremented by each change to the keyspace groups. */
   revision = 1n;
 
   constructor(options: ServicesOptions) {
@@ -82,7 +80,7 @@ export class Services {
     });
   }
 
-  /** Whether PD leaves timestamps to others. It takes them back when no server is left. */
+  /** Whether the TSO microservice allocates timestamps. PD takes over when no TSO server is running. */
   get isTsoSeparate(): boolean {
     return this.running("tso").length > 0;
   }
@@ -95,7 +93,6 @@ export class Services {
     return [...this.#groups.values()];
   }
 
-  /** The group of a keyspace. */
   groupOf(keyspaceId: number): KeyspaceGroup & { readonly oracle: Oracle } {
     for (const group of this.#groups.values()) if (group.keyspaces.has(keyspaceId)) return group;
     return this.#groupOfId(0);
@@ -105,17 +102,17 @@ export class Services {
     return this.#groups.get(id);
   }
 
-  /** The server of request units that answers; undefined during an election. */
+  /** The primary resource manager; undefined during an election. */
   get resourceManager(): ServiceServer | undefined {
     return this.#server(this.#resourceManager);
   }
 
-  /** Where the primary of a group listens; undefined while it has none. */
+  /** The TSO primary of a group; undefined while it has none. */
   primaryOf({ primary }: KeyspaceGroup): ServiceServer | undefined {
     return this.#server(primary);
   }
 
-  /** Enters a server that has begun to serve, which fills the places of those that are missing. */
+  /** Registers a started server, and fills vacant members and primaries. */
   join(server: ServiceServer): void {
     if (!this.servers.includes(server)) this.servers.push(server);
     server.isRunning = true;
@@ -134,7 +131,7 @@ export class Services {
     this.fill();
   }
 
-  /** Takes a server out that has stopped. Without `isElecting` another one takes its place. */
+  /** Deregisters a stopped server. Unless `isElecting`, another server takes over immediately. */
   leave(server: ServiceServer, isElecting: boolean): void {
     server.isRunning = false;
     this.#write(`${server.kind}/registry/${server.url}`);
@@ -145,7 +142,7 @@ export class Services {
     if (!isElecting) this.fill();
   }
 
-  /** Lets another server hand out the timestamps of a group; the named one, or the next. */
+  /** Transfers a group's TSO primary to the named member, or the next one. */
   movePrimary(groupId: number, to: string | undefined): void {
     const group = this.#groupOfId(groupId);
     const next = to ?? this.nextOf(groupId);
@@ -157,7 +154,7 @@ export class Services {
     this.#elect(group, next);
   }
 
-  /** The running member of a group behind its primary. */
+  /** The next running member after the group's primary. */
   nextOf(groupId: number): string | undefined {
     const group = this.#groupOfId(groupId);
     const running = this.#runningOf(group);
@@ -169,7 +166,9 @@ export class Services {
     this.#elect(this.#groupOfId(groupId), undefined);
   }
 
-  /** Gives keyspaces a clock of their own, which goes on from that of the first group. Returns the new group's id. */
+  /**
+   * Moves keyspaces to a new group, whose TSO continues after that of their old groups. Returns the group ID.
+   */
   split(keyspaces: readonly number[]): number {
     const id = this.#nextGroup++;
     const oracle = new Oracle(this.#options.clock);
@@ -197,7 +196,7 @@ export class Services {
     return id;
   }
 
-  /** Begins to take a group back into the first one. */
+  /** Starts merging a group into the default group. */
   beginMerge(id: number): void {
     const target = this.#groupOfId(0);
     const source = this.#groupOfId(id);
@@ -218,11 +217,11 @@ export class Services {
     return members.filter((name) => this.#server(name)?.isRunning === true);
   }
 
-  /** Ends elections: whoever can takes what has no primary. */
+  /** Completes pending elections: every role without a primary gets a running server. */
   fill(): void {
     const running = this.running("tso").map(({ name }) => name);
     for (const group of this.#groups.values()) {
-      // PD puts others in the place of servers that are gone (`allocNodesToAllKeyspaceGroups`).
+      // PD replaces group members that are down (`allocNodesToAllKeyspaceGroups`).
       const alive = this.#runningOf(group);
       if (alive.length < REPLICAS && running.length > alive.length) {
         group.members = [...new Set([...alive, ...running])].slice(0, REPLICAS);

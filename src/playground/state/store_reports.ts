@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What stores tell PD of themselves every few seconds.
+// The statistics of store heartbeats to PD.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { StoreStatsSchema } from "../../../gen/pdpb_pb.ts";
@@ -7,7 +7,7 @@ import type { Clock } from "../../async/time/clock.ts";
 import type { FlowKind } from "./flows.ts";
 import type { RegionMap } from "./regions.ts";
 
-/** What a store knows of itself. */
+/** The store state that a heartbeat reports. */
 interface Reporter {
   readonly id: bigint;
   readonly isRunning: boolean;
@@ -16,15 +16,15 @@ interface Reporter {
   readonly isFull: boolean;
 }
 
-/** How often each method was called, by the name of the store. */
+/** Call counts by RPC and store name. */
 interface Counts {
   get(method: string, place: string): number;
 }
 
-/** Bytes of keys and values since the start of a store. */
+/** The total key and value bytes since the store started. */
 type Bytes = Readonly<Record<FlowKind, bigint>>;
 
-/** As PD counts them. */
+/** The fields of `pdpb.QueryStats`. */
 type QueryKind =
   | "Get"
   | "Scan"
@@ -47,7 +47,7 @@ interface Report {
   readonly stats: MessageInitShape<typeof StoreStatsSchema>;
 }
 
-/** The last reports of all stores. */
+/** The latest heartbeat of each store. */
 export class StoreReports {
   readonly #clock: Clock;
   readonly #counts: Counts;
@@ -67,14 +67,14 @@ export class StoreReports {
     this.#startSeconds = this.#nowSeconds();
   }
 
-  /** Counts what a store has read or written. */
+  /** Records the bytes that a store has read or written. */
   note(storeId: bigint, flow: { readonly kind: FlowKind; readonly bytes: number } | undefined): void {
     if (flow === undefined) return;
     const before = this.#bytes.get(storeId) ?? NOTHING;
     this.#bytes.set(storeId, { ...before, [flow.kind]: before[flow.kind] + BigInt(flow.bytes) });
   }
 
-  /** What a store has told last. One that is stopped tells nothing new. */
+  /** The latest heartbeat of a store. A stopped store sends no new ones. */
   of(store: Reporter): Report["stats"] | undefined {
     const last = this.#last.get(store.id);
     const now = this.#nowSeconds();
@@ -92,7 +92,7 @@ export class StoreReports {
       bytesWritten: bytes.write - write,
       regionCount: this.#regions.on(store.id).length,
       interval: { startTimestamp: last?.atSeconds ?? this.#startSeconds, endTimestamp: now },
-      // Tests may have set the counts back.
+      // A test may have reset the counts.
       queryStats: mapQueries((_, kind) => {
         const more = totals[kind] - (last?.totals[kind] ?? 0n);
         return more < 0n ? totals[kind] : more;
@@ -115,14 +115,14 @@ function mapQueries(countOf: (methods: readonly string[], kind: keyof Queries) =
   ) as Queries;
 }
 
-/** A fifth of the time of real stores, so that who watches a playground has something to see. */
+/** A fifth of TiKV's interval, so that monitoring a playground shows changes sooner. */
 const REPORT_SECONDS = 2n;
 
 const NOTHING: Bytes = { read: 0n, write: 0n };
-/** As on the pages of PD. */
+/** Matches the capacity in PD's HTTP API. */
 const CAPACITY = 100n * 2n ** 30n;
 
-/** The methods behind each kind of query. */
+/** The RPCs counted under each query kind. */
 const METHODS: Readonly<Record<QueryKind, readonly string[]>> = {
   Get: ["KvGet", "KvBatchGet", "RawGet", "RawBatchGet"],
   Scan: ["KvScan", "RawScan", "RawBatchScan"],

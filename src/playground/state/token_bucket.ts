@@ -2,33 +2,32 @@
 
 import type { TokenLimitSettings } from "../../../gen/resource_manager_pb.ts";
 
-/** What a client gets: some tokens, at once or spread over a time. */
+/** Granted tokens, available immediately or spread over `trickleMs`. */
 export interface Grant {
   readonly tokens: number;
-  /** 0: at once. */
+  /** 0 if the tokens are available immediately. */
   readonly trickleMs: number;
 }
 
-/** One question for tokens. */
 export interface TokenRequest {
   readonly clientId: bigint;
   readonly tokens: number;
-  /** For how long they are to last. */
+  /** The period that the tokens should cover (`target_request_period_ms`). */
   readonly periodMs: number;
 }
 
 /**
- * The tokens of a resource group, which its clients share. Who needs more than there are gets what comes in
- * during the next period ahead of time, and has to spread it over that (`assignSlotTokens()` in PD's
- * `pkg/mcs/resourcemanager/server/token_buckets.go`). Unlike there, all clients that ask get the same share.
+ * The token bucket that the clients of a resource group share. A client that requests more than is available
+ * borrows from the next period, and must spread the tokens over it (`assignSlotTokens()` in PD's
+ * `pkg/mcs/resourcemanager/server/token_buckets.go`). Unlike in PD, all active clients get an equal share.
  */
 export class TokenBucket {
   #tokens: number | undefined;
   #filledAt = 0;
-  /** When each client has asked last. */
+  /** The time of each client's last request. */
   readonly #clients = new Map<bigint, number>();
 
-  /** Grants tokens by the settings that the group has at the moment. */
+  /** Grants tokens under the group's current settings. */
   request(request: TokenRequest, settings: TokenLimitSettings, now: number): Grant {
     const burst = Number(settings.burstLimit);
     if (burst === UNLIMITED || request.tokens <= 0) {
@@ -59,7 +58,7 @@ export class TokenBucket {
     const ofPeriod = rate * periodMs / 1_000;
     const debt = Math.max(0, -(this.#tokens ?? 0));
     const lent = Math.min(wanted - share, Math.max(0, ofPeriod - debt));
-    // Nobody is left without anything, however deep in debt the group is.
+    // Grant a minimum share, however deep in debt the group is.
     const tokens = Math.max(share + lent, Math.min(wanted, ofPeriod * LEAST_SHARE));
     this.#tokens = (this.#tokens ?? 0) - tokens;
     const trickleMs = share > 0 ? Math.min(periodMs, Math.ceil(tokens / rate * 1_000)) : periodMs;
@@ -70,7 +69,7 @@ export class TokenBucket {
 const UNLIMITED = -1;
 const MODERATED = -2;
 const MODERATED_RATE = 10_000;
-/** What a new group has, until it is asked for the second time. */
+/** The initial tokens of a group; the second request caps them at the burst limit. */
 const FIRST_TOKENS = 100_000;
 const LEAST_SHARE = 0.5;
 const FORGET_MS = 600_000;

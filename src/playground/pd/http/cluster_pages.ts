@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Members, stores, settings, and how far the stores are.
+// PD's HTTP API for members, stores, configuration, keyspaces, GC safe points and the minimum resolved
+// timestamp.
 
 import { ALL_KEYS } from "../../../bytes/key_range.ts";
 import { KeyspaceState } from "../../../../gen/keyspacepb_pb.ts";
@@ -11,7 +12,6 @@ import { storeSafeTs } from "../../state/replicas.ts";
 import { PageRefusal, type Pages } from "./pages.ts";
 import { numberOf } from "./region_pages.ts";
 
-/** The pages about the cluster as a whole. */
 export const CLUSTER_PAGES: Pages = {
   "GET /pd/api/v1/members": (_, cluster) => ({
     header: { cluster_id: cluster.clusterId },
@@ -214,7 +214,7 @@ function storeJson(cluster: Cluster, store: StoreState): unknown {
   };
 }
 
-/** Sets what is named with its section or without. What is not there cannot be set. */
+/** Sets config items, named with or without their section. Unknown items are rejected. */
 function changeSettings(
   settings: Cluster["scheduling"]["settings"],
   changes: Readonly<Record<string, unknown>>,
@@ -231,11 +231,11 @@ function changeSettings(
   }
 }
 
-/** What PD takes as a name (`namePattern` in its `pkg/keyspace/util.go`). */
+/** `namePattern` in PD's `pkg/keyspace/util.go`. */
 const KEYSPACE_NAME = /^[-A-Za-z0-9_]+$/;
 const MAX_KEYSPACE_NAME = 20;
 
-/** The body of a request for a new keyspace. What has another type than it should is refused. */
+/** Parses the body of a create-keyspace request, and rejects fields of the wrong type. */
 function keyspaceRequest(
   body: unknown,
 ): { readonly name: string; readonly config: Readonly<Record<string, string>> } {

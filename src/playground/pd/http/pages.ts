@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Plain HTTP requests to a member of PD: which page is meant, and what every page goes through.
+// The router of PD's HTTP API, with leader redirection, call counting and fault injection.
 
 import type { Message } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -14,27 +14,26 @@ import { deliver, LOST, type ReplyPort } from "../../service/deliver.ts";
 import type { Cluster } from "../../state/cluster.ts";
 import type { PdScope } from "../call.ts";
 
-/** A request as a page sees it. */
 export interface PageRequest {
-  /** The variable parts of the path. */
+  /** The path parameters. */
   readonly vars: Readonly<Record<string, string>>;
-  /** Whether the query has the name, with a value or without. */
+  /** Whether the query has the parameter, even without a value. */
   has(name: string): boolean;
-  /** A text of the query; empty when it is not there. */
+  /** A query parameter; empty if absent. */
   text(name: string): string;
-  /** A key of the query or the path, which is plain bytes, or hex with `format=hex`. */
+  /** A key from the path or query: percent-encoded bytes, or hex with `format=hex`. */
   key(name: string): Uint8Array;
-  /** The body. */
+  /** The parsed body. */
   json(): unknown;
 }
 
-/** Answers a request with what becomes JSON; a refusal is thrown. */
+/** Returns the JSON response body, or throws an {@linkcode HttpError}. */
 export type Page = (request: PageRequest, cluster: Cluster) => unknown;
 
-/** Pages by method and path, such as `"GET /pd/api/v1/store/{id}"`. */
+/** Handlers by method and path, such as `"GET /pd/api/v1/store/{id}"`. */
 export type Pages = Readonly<Record<string, Page>>;
 
-/** Ends a request with a status when a page throws it. */
+/** Thrown by a handler to respond with an error status. */
 export class PageRefusal extends Error {
   readonly status: number;
   readonly value: unknown;
@@ -46,7 +45,7 @@ export class PageRefusal extends Error {
   }
 }
 
-/** What a page returns that answers in plain words instead of JSON. */
+/** A response body that is plain text instead of JSON. */
 export class PlainText {
   readonly text: string;
 
@@ -55,7 +54,7 @@ export class PlainText {
   }
 }
 
-/** Answers plain HTTP requests, and hands everything else on. */
+/** Serves plain HTTP requests, and passes gRPC calls to `next`. */
 export function withPages(scope: PdScope, pages: Pages, next: Service): Service {
   const routes = Object.keys(pages).map(routeOf);
   return (call) => {
@@ -121,7 +120,7 @@ function serve(
   });
 }
 
-/** A member that does not lead hands a request on to the one that does, and waits for an election. */
+/** A follower redirects a request to the leader, and waits for a running election. */
 async function hasLeader(cluster: Cluster): Promise<boolean> {
   for (let waitedMs = 0; cluster.leader === undefined && waitedMs < ELECTION_MS; waitedMs += ASK_AGAIN_MS) {
     await new Promise<void>((resolve) => cluster.after(ASK_AGAIN_MS, resolve));
@@ -133,7 +132,7 @@ const ELECTION_MS = 3_000;
 const ASK_AGAIN_MS = 100;
 const NO_LEADER = "[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader\n";
 
-/** What each member says of itself (`localOnlyPaths` of PD's `middleware.go`). */
+/** The routes that each member serves locally (`localOnlyPaths` in PD's `middleware.go`). */
 const LOCAL: ReadonlySet<string> = new Set([
   "GET /pd/api/v1/status",
   "GET /pd/api/v1/health",
@@ -141,7 +140,7 @@ const LOCAL: ReadonlySet<string> = new Set([
   "GET /pd/api/v1/version",
 ]);
 
-/** An answer as faults can handle it: the status in the place of the type. */
+/** Wraps an HTTP response in a protobuf `Any` for `deliver()`, with the status as the type URL. */
 function messageOf(status: number, text: string): Message {
   return create(AnySchema, { typeUrl: String(status), value: new TextEncoder().encode(text) });
 }
@@ -160,7 +159,7 @@ interface Route {
 interface Found {
   readonly name: string;
   readonly vars: Readonly<Record<string, string>>;
-  /** The same as they were sent. */
+  /** The path parameters before percent-decoding. */
   readonly rawVars: Readonly<Record<string, string>>;
   readonly query: ReadonlyMap<string, string>;
 }
@@ -191,7 +190,7 @@ function find(routes: readonly Route[], path: string): Found | undefined {
     });
     if (!fits) continue;
     const vars = Object.fromEntries(Object.entries(rawVars).map(([name, raw]) => [name, decodeText(raw)]));
-    // PD looks for the page after it has decoded the path, but for these.
+    // PD routes on the decoded path, except for the routes in `ESCAPED`.
     if (!ESCAPED.test(route.name) && Object.values(vars).some((value) => value.includes("/"))) continue;
     return { name: route.name, vars, rawVars, query };
   }
@@ -224,7 +223,7 @@ function decodeText(raw: string): string {
   return new TextDecoder().decode(percentDecode(raw));
 }
 
-/** Keys need not be text, so `decodeURIComponent()` is no help. */
+/** Keys may be binary, so `decodeURIComponent()` cannot be used. */
 function percentDecode(raw: string): Uint8Array {
   const bytes: number[] = [];
   for (let i = 0; i < raw.length; i++) {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What PD tells about regions, with what stores reported of their size and traffic.
+// PD's HTTP API for regions, region statistics and hot regions.
 
 import { compareBytes } from "../../../bytes/compare.ts";
 import { hex, parseHex } from "../../../bytes/hex.ts";
@@ -9,7 +9,6 @@ import { indexOfKey, peerOn, regionsIn } from "../../state/regions.ts";
 import type { Peer, Region } from "../../state/regions.ts";
 import { PageRefusal, type Pages } from "./pages.ts";
 
-/** The pages about regions. */
 export const REGION_PAGES: Pages = {
   "GET /pd/api/v1/region/id/{id}": ({ vars }, cluster) =>
     regionJson(cluster, regionOfId(cluster, vars["id"])),
@@ -62,14 +61,14 @@ export const REGION_PAGES: Pages = {
     "Accelerate regions scheduling in given ranges successfully.",
   "GET /pd/api/v1/stats/region": ({ key, has }, cluster) => {
     const regions = regionsIn(cluster.knownRegions, { start: key("start_key"), end: key("end_key") }, 0);
-    // The count alone is looked up, and not added up.
+    // With `count`, PD returns only the number of regions.
     return has("count") ? { ...statsOf(cluster, []), count: regions.length } : statsOf(cluster, regions);
   },
   "GET /pd/api/v1/hotspot/regions/read": (_, cluster) => hotJson(cluster, "read"),
   "GET /pd/api/v1/hotspot/regions/write": (_, cluster) => hotJson(cluster, "write"),
 };
 
-/** The region with an id of the path; a refusal when there is none. */
+/** Finds a region by the ID in a request, or throws a 404. */
 export function regionOfId(cluster: Cluster, id: unknown): Region {
   const wanted = numberOf(id);
   const region = cluster.knownRegions.find((region) => region.id === wanted);
@@ -77,7 +76,7 @@ export function regionOfId(cluster: Cluster, id: unknown): Region {
   return region;
 }
 
-/** A number of the path or of a body. */
+/** Parses an unsigned integer parameter, or throws a 400. */
 export function numberOf(text: unknown): bigint {
   if (!/^\d+$/.test(String(text))) {
     throw new PageRefusal(400, `strconv.ParseUint: parsing ${JSON.stringify(text)}: invalid syntax`);
@@ -172,7 +171,7 @@ function statsOf(cluster: Cluster, regions: readonly Region[]): object {
   };
 }
 
-/** Regions with traffic, by the store that has it: writes reach every peer, reads the leader. */
+/** The hot regions by store. Writes count for every peer, reads only for the leader. */
 function hotJson(cluster: Cluster, kind: FlowKind): unknown {
   const hot = cluster.knownRegions
     .map((region) => ({ region, flow: cluster.flows.of(region.id)[kind] }))
@@ -212,14 +211,14 @@ function hotPeerJson(
   };
 }
 
-/** Whether the second of two regions begins where the first ends. */
+/** Whether `second` starts where `first` ends. */
 export function isBefore(first: Region, second: Region): boolean {
   return first.end.length > 0 && compareBytes(first.end, second.start) === 0;
 }
 
-/** As PD scans without a limit, and at most (`pkg/schedule/handler/handler.go`). */
+/** The default and maximum scan limits (`pkg/schedule/handler/handler.go`). */
 const DEFAULT_LIMIT = 16;
 const MAX_LIMIT = 10_240;
-/** What an empty region has (`EmptyRegionApproximateSize`). */
+/** `EmptyRegionApproximateSize`. */
 const EMPTY_MIB = 1;
 const DOWN_SECONDS = 600;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Placement rules with their groups, and the labels of regions.
+// PD's HTTP API for placement rules, rule groups and region labels.
 
 import { compareBytes } from "../../../bytes/compare.ts";
 import { compareEnds } from "../../../bytes/key_range.ts";
@@ -16,7 +16,6 @@ interface Bundle {
   readonly rules?: readonly PlacementRule[] | null;
 }
 
-/** The pages about rules. */
 export const RULE_PAGES: Pages = {
   "GET /pd/api/v1/config/rules": (_, { scheduling }) => scheduling.sortedRules(),
   "GET /pd/api/v1/config/rules/group/{group}": ({ vars }, { scheduling }) =>
@@ -76,7 +75,7 @@ export const RULE_PAGES: Pages = {
       (rules ?? []).map((rule) => checkRule(scheduling, { ...rule, group_id: rule.group_id || group_id }))
     );
     commit(scheduling, () => {
-      // The name counts, whatever its value is.
+      // Only the presence of `partial` matters, not its value.
       const isReplaced = (id: string): boolean =>
         !has("partial") || bundles.some(({ group_id }) => group_id === id);
       for (const rule of scheduling.sortedRules()) {
@@ -104,7 +103,7 @@ export const RULE_PAGES: Pages = {
     return "Update region label rule successfully.";
   },
   "PATCH /pd/api/v1/config/region-label/rules": ({ json }, { scheduling }) => {
-    // Lists without elements may be null, as Go writes them.
+    // Go encodes an empty slice as null.
     const body = json() as { sets?: LabelRule[] | null; deletes?: string[] | null };
     const [sets, deletes] = [body.sets ?? [], body.deletes ?? []];
     for (const rule of sets) checkLabel(rule);
@@ -144,7 +143,7 @@ function bundleOf(scheduling: Scheduling, id: string): Required<Bundle> {
   return { group_id: id, group_index: index, group_override: override, rules: rulesOf(scheduling, id) };
 }
 
-/** The groups that were set and those that have rules, in the order in which PD applies them. */
+/** The groups that are configured or have rules, in the order in which PD applies them. */
 function bundlesOf(scheduling: Scheduling): Required<Bundle>[] {
   const ids = new Set([
     ...scheduling.groups.keys(),
@@ -158,7 +157,7 @@ function groupJson({ group_id: id, group_index: index, group_override: override 
   return { id, ...(index === 0 ? {} : { index }), ...(override ? { override } : {}) };
 }
 
-/** Takes a change back after which some key would have no rule that gives it a voter (`checkApplyRules`). */
+/** Applies a change, and reverts it if some key is left without a voter rule (`checkApplyRules`). */
 function commit(scheduling: Scheduling, change: () => void): void {
   const before = { rules: new Map(scheduling.rules), groups: new Map(scheduling.groups) };
   change();
@@ -177,7 +176,7 @@ function restore<K, V>(map: Map<K, V>, before: ReadonlyMap<K, V>): void {
   for (const [key, value] of before) map.set(key, value);
 }
 
-/** Whether the ranges of rules with voters have no gap. */
+/** Whether the voter rules cover the whole key space. */
 function coversAll(scheduling: Scheduling): boolean {
   const ranges = [...scheduling.rules.values()].filter(({ role }) => role !== "learner")
     .map(({ start_key, end_key }) => ({ start: parseHex(start_key), end: parseHex(end_key) }))

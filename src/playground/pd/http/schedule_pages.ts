@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Operators, which are carried out at once, and schedulers, which never do anything.
+// PD's HTTP API for operators, which run immediately here, and schedulers, which never schedule anything.
 
 import { hex, parseHex } from "../../../bytes/hex.ts";
 import type { Cluster } from "../../state/cluster.ts";
@@ -10,9 +10,8 @@ import { isBefore, numberOf, regionOfId } from "./region_pages.ts";
 
 type Input = Readonly<Record<string, unknown>>;
 
-/** The pages about what PD does with regions. */
 export const SCHEDULE_PAGES: Pages = {
-  // None is ever under way.
+  // Operators finish immediately, so none is ever pending.
   "GET /pd/api/v1/operators": () => [],
   "GET /pd/api/v1/operators/{region_id}": ({ vars }, cluster) => {
     const regionId = numberOf(vars["region_id"]);
@@ -71,7 +70,7 @@ export const SCHEDULE_PAGES: Pages = {
 const OPERATOR_NOT_FOUND = "[PD:operator:ErrOperatorNotFound]operator not found";
 const SCHEDULER_NOT_FOUND = "[PD:scheduler:ErrSchedulerNotFound]scheduler not found";
 
-/** What each operator does; it returns the regions that it was about. */
+/** The operators by name. Each returns the IDs of the regions involved. */
 const ACTIONS: Readonly<Record<string, (cluster: Cluster, input: Input) => bigint[]>> = {
   "transfer-leader": (cluster, input) => {
     const region = known(cluster, input, "region_id");
@@ -107,9 +106,9 @@ const ACTIONS: Readonly<Record<string, (cluster: Cluster, input: Input) => bigin
     if (!isBefore(source, target) && !isBefore(target, source)) {
       throw new PageRefusal(500, "[PD:region:ErrRegionNotAdjacent]two regions are not adjacent");
     }
-    // The operator is made, and its steps are refused until its time is over.
+    // During a flashback PD creates the operator, but TiKV rejects its steps until it times out.
     if ([source, target].some(({ id }) => cluster.mvcc.flashbacks.has(id))) return [source.id, target.id];
-    // PD first brings the peers of the source to where those of the target are.
+    // PD first moves the source's peers to the stores of the target's.
     for (const { storeId, role } of target.peers) cluster.regions.addPeer(source.id, storeId, role);
     for (const { storeId } of source.peers) {
       if (peerOn(target, storeId) === undefined) cluster.removePeer(source.id, storeId);
@@ -153,7 +152,7 @@ function known(cluster: Cluster, input: Input, name: string): Region {
   try {
     return regionOfId(cluster, id);
   } catch (error) {
-    // Here it is no 404.
+    // This endpoint returns 500 instead of 404.
     throw error instanceof PageRefusal ? new PageRefusal(500, error.value) : error;
   }
 }
@@ -178,7 +177,7 @@ function checkStore(cluster: Cluster, storeId: bigint): void {
   }
 }
 
-/** The key in the middle of a region, if it has more than one. */
+/** The middle key of a region as a split key; none if it would be the region's start. */
 function halves(cluster: Cluster, region: Region): Uint8Array[] {
   const keys = cluster.keysIn(region);
   const middle = keys[keys.length >> 1];
