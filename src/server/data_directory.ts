@@ -78,7 +78,10 @@ function describeOwner(path: string): string {
 const WAL_NAME = "playground.wal";
 const PID_NAME = "playground.pid";
 
-/** What an interrupted first start, Git, a file manager or a new volume leaves in an empty directory. */
+/**
+ * Files that do not make a directory non-empty: from an interrupted first start, Git, a file manager or a new
+ * volume.
+ */
 const IGNORED_NAMES: ReadonlySet<string> = new Set([
   WAL_NAME + TEMPORARY_SUFFIX,
   PID_NAME,

@@ -9,7 +9,6 @@ import type { Server } from "node:net";
 import { platform } from "node:process";
 import { codeOf } from "../rpc/http2/connection_lost.ts";
 
-/** Releases a lock. */
 export type Unlock = () => Promise<void>;
 
 /** Locks a directory against this process and others. Returns undefined if it is already locked. */
@@ -23,7 +22,7 @@ export function lockDirectory(path: string): Promise<Unlock | undefined> {
   return lockSocketFile(`/tmp/${name}.sock`);
 }
 
-/** Locks with a socket file, and replaces the one that a killed process left behind. */
+/** Locks with a socket file, replacing a stale one from a killed process. */
 export async function lockSocketFile(path: string): Promise<Unlock | undefined> {
   if (await hasListener(path)) return undefined;
   rmSync(path, { force: true });

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Ports that stay with a node while it is down. One that the system picks is anybody's as soon as nobody
-// listens there: a store could not come back, and who looks for it would meet a stranger.
+// Reserves a node's port while the node is down. An ephemeral port can be reassigned as soon as its listener
+// closes: the store could not restart there, and its clients would reach another server.
 
 import net from "node:net";
 import type { Server } from "node:net";
@@ -8,16 +8,14 @@ import { systemRandom } from "../async/time/clock.ts";
 import { codeOf } from "../rpc/http2/connection_lost.ts";
 import { bind } from "./server.ts";
 
-/** A listener, and the way to let others have its port. */
 export interface HeldPort<Value> {
   readonly listener: Value;
   readonly giveBack: () => void;
 }
 
 /**
- * Listens on a port that no other playground takes until it is given back, listening or not.
- *
- * @param listen refuses a port that is in use as {@linkcode bind} does
+ * Listens on a port that other playgrounds do not use until it is released, even if the listener closes.
+ * @param listen must reject a port in use in the same way as {@linkcode bind}
  */
 export async function listenAndHold<Value>(
   listen: (port: number) => Promise<Value>,
@@ -34,12 +32,12 @@ export async function listenAndHold<Value>(
   }
 }
 
-/** Below the ports that systems hand out by themselves, above those of a TiKV with its defaults. */
+/** Below the ephemeral port range and above TiKV's default ports. */
 const FIRST_PORT = 21_000;
 const GROUP_SIZE = 100;
 const GROUP_COUNT = 110;
 
-/** Ports of this process: it listens at the first of them, and so owns the others. */
+/** A block of ports that this process reserves by listening on the first. */
 interface Group {
   readonly owner: Server;
   readonly free: number[];
@@ -49,7 +47,7 @@ const groups: Map<number, Group> = new Map();
 let nextGroup: number | undefined;
 let lastTake: Promise<unknown> = Promise.resolve();
 
-/** 0 when every group has an owner. */
+/** Returns 0 (an ephemeral port) if every group is reserved. */
 function take(): Promise<number> {
   const port = lastTake.then(async () => {
     const group = [...groups.values()].find(({ free }) => free.length > 0) ?? await claimGroup();
@@ -63,7 +61,7 @@ function giveBack(port: number): void {
   const first = port - port % GROUP_SIZE;
   const group = groups.get(first);
   if (group === undefined || group.free.includes(port)) return;
-  // To the end: what was just in use is the last that anybody should meet.
+  // Reuse it last, because clients may still be dialing it.
   group.free.push(port);
   if (group.free.length < GROUP_SIZE - 1) return;
   groups.delete(first);
@@ -71,16 +69,16 @@ function giveBack(port: number): void {
 }
 
 async function claimGroup(): Promise<Group | undefined> {
-  // Processes that started at the same group would keep taking the ports that the others just released.
+  // Start at random, so that processes do not keep reusing each other's just-released ports.
   nextGroup ??= Math.floor(systemRandom.next() * GROUP_COUNT);
   for (let attempt = 0; attempt < GROUP_COUNT; attempt++) {
-    // Never the last one again: somebody may still look there for who has left.
+    // Always advance: clients may still be dialing ports of the previous group.
     const first: number = FIRST_PORT + nextGroup * GROUP_SIZE;
     nextGroup = (nextGroup + 1) % GROUP_COUNT;
     const owner = net.createServer((socket) => socket.destroy());
     const isOurs = await bind(owner, "127.0.0.1", first).then(() => true, () => false);
     if (!isOurs) continue;
-    // It ends with the process, and keeps none alive.
+    // The reservation must not keep the process alive.
     owner.unref();
     const free = Array.from({ length: GROUP_SIZE - 1 }, (_, index) => first + 1 + index);
     groups.set(first, { owner, free });

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The server half of plain HTTP, on the port that serves gRPC. A request is a call as any other: its path
-// has the method in front, and its answer is one message.
+// Serves plain HTTP on the gRPC port. Each request becomes a `ServerCall` whose path starts with the HTTP
+// method and whose response is one message.
 
 import http from "node:http";
 import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
@@ -14,7 +14,7 @@ import { HTTP_STATUS, type ServerCall, type ServerStatus } from "../rpc/server.t
 import type { Metadata } from "../rpc/transport.ts";
 import type { ServePlan } from "./server_call.ts";
 
-/** Takes over the sockets of clients that speak HTTP/1.1. */
+/** Returns a handler for accepted HTTP/1.1 sockets. */
 export function http1Acceptor(plan: () => ServePlan): (socket: Socket) => void {
   const server = http.createServer((request, response) => {
     const about = { method: request.method ?? "GET", target: request.url ?? "/", fields: request.headers };
@@ -30,7 +30,7 @@ export function http1Acceptor(plan: () => ServePlan): (socket: Socket) => void {
   return (socket) => void server.emit("connection", socket);
 }
 
-/** Serves a request that came over HTTP/2 and is none of gRPC, as clients with TLS send them. */
+/** Serves a non-gRPC request over HTTP/2, which TLS clients negotiate through ALPN. */
 export function servePlainStream(
   plan: ServePlan,
   stream: ServerHttp2Stream,

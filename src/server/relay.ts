@@ -16,7 +16,7 @@ import { parseUpgrade, type Upgrade } from "./websocket.ts";
 /** Options of {@linkcode listenRelay}. */
 export interface RelayOptions {
   readonly token: string;
-  /** Returns what to dial for a requested address; undefined refuses it. */
+  /** Returns the target for a requested address, or undefined to reject it. */
   readonly route: (address: string) => Promise<DialTarget | undefined>;
   /** Encrypts the connections to the cluster. */
   readonly tls?: TlsSource | undefined;
@@ -32,13 +32,14 @@ export interface RelayOptions {
   readonly warn?: ((message: string) => void) | undefined;
 }
 
-/** A running relay. */
 export interface Relay {
   /** `host:port` as bound. */
   readonly address: string;
   /** The number of authenticated connections. */
   readonly connections: number;
-  /** Stops listening, waits for the clients to disconnect, and closes what is left after the timeout. */
+  /**
+   * Stops listening, waits for clients to disconnect, and closes the remaining connections after the timeout.
+   */
   close(timeoutMs: number): Promise<void>;
 }
 
@@ -48,7 +49,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
   const expected = digestOf(TOKEN_PREFIX + options.token);
   const strangers = new Set<Socket>();
   const tunnels = new Set<Tunnel>();
-  // Anybody can cause these, so they must not be able to flood the log.
+  // Unauthenticated clients can trigger these warnings, so they are rate-limited.
   const warnRarely = oncePer({ clock, intervalMs: 60_000 }, (message) => warn?.(message));
   const noteRefusal = (socket: Socket, reason: string): void =>
     warnRarely(`refused a connection from ${socket.remoteAddress}: ${reason}`);
@@ -78,7 +79,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
     // Its close event follows.
     socket.on("error", () => {});
     socket.setNoDelay(true);
-    // The oldest gives way, so that silent connections cannot lock clients out.
+    // Evict the oldest, so that silent connections cannot lock clients out.
     for (const oldest of strangers) {
       if (strangers.size < maxConnections) break;
       strangers.delete(oldest);
@@ -119,7 +120,7 @@ function readUpgrade(
   { clock, onUpgrade, onBroken }: {
     readonly clock: Clock;
     readonly onUpgrade: (upgrade: Upgrade) => void;
-    /** A client of the relay was refused, rather than a health check or a browser. */
+    /** Called for a failed handshake from a relay client, but not from a health check or a browser. */
     readonly onBroken: () => void;
   },
 ): void {

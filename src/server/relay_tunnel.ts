@@ -15,7 +15,6 @@ import {
 } from "../rpc/http2/tls.ts";
 import { encodeClose, encodeFrame, OPCODE, WebSocketReader } from "./websocket.ts";
 
-/** Options of a new {@linkcode Tunnel}. */
 export interface TunnelOptions {
   readonly clock: Clock;
   readonly idleMs: number;
@@ -69,7 +68,7 @@ export class Tunnel {
     };
     const isUnanswered = (): boolean => isConnected && !hasResponded && protocol === "h2";
     server.on("error", (error) => {
-      // The client takes this close code to mean that the server has read nothing.
+      // This close code guarantees to the client that the server has read nothing.
       if (material !== undefined && (isConnected ? isLateRejection(error) : !isNetworkCode(codeOf(error)))) {
         const { message } = describeTlsFailure(error, target, { material, wallMs: clock.wallNow() });
         return this.close(RELAY_CLOSE.tls, message);
@@ -103,7 +102,7 @@ export class Tunnel {
     });
   }
 
-  /** Sends a close frame and gives the client a moment to read it. */
+  /** Sends a close frame and lingers so that the client can read it. */
   close(code: number, reason: string): void {
     if (this.#isClosed) return;
     this.#release();

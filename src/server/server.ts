@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The server half over sockets: raw gRPC framing on node:http2, for clients in other processes and
-// other languages.
+// A gRPC server on node:http2, for clients in other processes and languages.
 
 import http2 from "node:http2";
 import type { Http2Server, ServerOptions } from "node:http2";
@@ -19,28 +18,35 @@ import type { ServePlan } from "./server_call.ts";
 import type { TlsMaterial } from "../rpc/http2/tls.ts";
 import { readTlsMaterial } from "../rpc/http2/tls.ts";
 
-/** Certificates of a server. */
 export interface ListenTlsOptions extends Pick<TlsMaterial, "ca" | "cert" | "key"> {
-  /** Refuses clients without a certificate that `ca` issued. */
+  /** Rejects clients without a certificate issued by `ca`. */
   readonly requireClientCertificate?: boolean | undefined;
 }
 
-/** Options of {@linkcode listenHttp2}. */
 export interface ListenOptions {
   /** @default {"127.0.0.1"} */
   readonly host?: string | undefined;
-  /** 0 takes a free one.
-   * @default {0} */
+  /**
+   * 0 selects a free port.
+   *
+   * @default {0}
+   */
   readonly port?: number | undefined;
   readonly tls?: ListenTlsOptions | undefined;
-  /** Streams of one connection. As the default of TiKV.
-   * @default {1024} */
+  /**
+   * Per connection. The default is TiKV's.
+   *
+   * @default {1024}
+   */
   readonly maxConcurrentStreams?: number | undefined;
   /** @default {268435456} */
   readonly maxMessageBytes?: number | undefined;
   readonly clock?: Clock | undefined;
-  /** Takes plain HTTP requests on the same port, as PD does.
-   * @default {false} */
+  /**
+   * Also serves plain HTTP on the same port, as PD does.
+   *
+   * @default {false}
+   */
   readonly takesHttp1?: boolean | undefined;
 }
 
@@ -55,7 +61,7 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
   const keep = (socket: Socket): void => {
     sockets.add(socket);
     socket.setNoDelay(true);
-    // A peer that goes away in the middle is its own business; the streams hear of it.
+    // The streams report a client's disconnect.
     socket.on("error", () => {});
     socket.once("close", () => sockets.delete(socket));
   };
@@ -89,7 +95,7 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
   };
 }
 
-/** The server that speaks HTTP/2, and the one that listens. */
+/** The HTTP/2 server and the listening server in front of it, which may be the same. */
 export interface Servers {
   readonly server: Http2Server;
   readonly front: Server;
@@ -102,10 +108,7 @@ function createServer(options: ListenOptions): Servers {
   return { server, front: server };
 }
 
-/**
- * A server that looks at what a client speaks, and hands its socket on: with TLS it is agreed upon, and without
- * it HTTP/2 begins with a word that is no method.
- */
+/** Dispatches each socket to HTTP/2 or HTTP/1.1: by ALPN with TLS, otherwise by the HTTP/2 preface. */
 export function createMixedServer(options: ListenOptions, acceptHttp1: (socket: Socket) => void): Servers {
   const server = http2.createServer(settingsOf(options));
   const accept = (socket: Socket, isHttp2: boolean): void => {
@@ -121,7 +124,7 @@ export function createMixedServer(options: ListenOptions, acceptHttp1: (socket: 
     return { server, front };
   }
   const front = net.createServer((socket) => {
-    // Not "data", after which Node hands the rest of the bytes on before these.
+    // After a "data" event, Node would deliver later bytes before the unshifted ones.
     socket.once("readable", () => {
       const first: Uint8Array | null = socket.read();
       if (first === null) return void socket.destroy();
@@ -139,7 +142,7 @@ function settingsOf(options: ListenOptions): ServerOptions {
       initialWindowSize: STREAM_WINDOW_BYTES,
     },
     maxSessionMemory: SESSION_MEMORY_MB,
-    // Clients that cancel many calls are no attackers here.
+    // Relax the rapid reset protection: legitimate clients cancel many calls.
     streamResetBurst: 1_000_000,
     streamResetRate: 1_000_000,
   };
@@ -172,16 +175,16 @@ export function bind(server: Server, host: string, port: number): Promise<void> 
   });
 }
 
-/** An address as `host:port`. */
+/** Formats an address as `host:port`. */
 export function addressOf({ address, port, family }: AddressInfo): string {
   return String(family).endsWith("6") ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
-/** That of the connection stays as it is, which is enough on one machine. */
+/** The connection window keeps its default, which suffices on loopback. */
 const STREAM_WINDOW_BYTES = 1 << 20;
 
-/** In MB; the default of 10 resets streams with ENHANCE_YOUR_CALM under load. */
+/** The default of 10 MB resets streams with ENHANCE_YOUR_CALM under load. */
 const SESSION_MEMORY_MB = 4096;
 
-/** How a client begins that speaks HTTP/2 without TLS (RFC 9113 3.4): "PRI", which is no method. */
+/** "PRI", the start of the HTTP/2 client preface (RFC 9113 3.4), which is not an HTTP/1.1 method. */
 const PREFACE: readonly number[] = [0x50, 0x52, 0x49];

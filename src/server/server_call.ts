@@ -10,13 +10,13 @@ import { GRPC } from "../rpc/grpc_status.ts";
 import type { ServerCall, ServerHandlers, ServerStatus, Service } from "../rpc/server.ts";
 import type { Metadata } from "../rpc/transport.ts";
 
-/** What every call of a listener shares. */
+/** The options shared by all calls of a listener. */
 export interface ServePlan {
   readonly service: Service;
   readonly localAddress: string;
   readonly clock: Clock;
   readonly maxMessageBytes: number;
-  /** Serves a request that is none of gRPC; without it there is no such thing. */
+  /** Serves non-gRPC requests, which otherwise get status 415. */
   readonly servePlain?:
     | ((plan: ServePlan, stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void)
     | undefined;
@@ -26,7 +26,7 @@ export interface ServePlan {
 export function serveStream(plan: ServePlan, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
   const path = String(headers[":path"] ?? "");
   const type = headers["content-type"];
-  // "close" follows; a broken stream needs nobody else.
+  // "close" follows and handles it.
   stream.on("error", () => {});
   if (headers[":method"] !== "POST" || type === undefined || !type.startsWith("application/grpc")) {
     if (plan.servePlain !== undefined) return plan.servePlain(plan, stream, headers);
@@ -59,7 +59,7 @@ class Http2ServerCall implements ServerCall {
   /** Set for a caller that compresses; its responses are compressed too. */
   readonly #gzip: Gzip | undefined;
   #metadata: Metadata | undefined;
-  // Most services never look at the signal, and it costs as much as the rest of a small call.
+  // Created lazily: most services never read the signal, and it doubles the cost of a small call.
   #abort: AbortController | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -113,7 +113,7 @@ class Http2ServerCall implements ServerCall {
       }
     });
     stream.on("end", () => {
-      // A stream that is reset ends too; that is no half-close.
+      // A reset stream also emits "end", which is not a half-close.
       if (stream.rstCode !== 0 && stream.rstCode !== undefined) return;
       try {
         decoder.finish();
@@ -133,7 +133,7 @@ class Http2ServerCall implements ServerCall {
         waitForTrailers: true,
       });
     }
-    // The stream says "drain" only after a write to which it said no, which it does early.
+    // Node emits "drain" only after a write() that returned false, which happens well below this limit.
     if (stream.write(encodeFrame(message, this.#gzip)) || stream.writableLength <= SEND_BUFFER_BYTES) {
       return true;
     }
@@ -160,7 +160,7 @@ class Http2ServerCall implements ServerCall {
     } else {
       stream.respond({ ":status": 200, "content-type": CONTENT_TYPE, ...trailers }, { endStream: true });
     }
-    // What the caller still sends is read and dropped, so that the stream can close.
+    // Discard further input, so that the stream can close.
     if (!stream.readableFlowing) stream.resume();
   }
 
@@ -194,5 +194,5 @@ function stringOf(value: string | readonly string[] | undefined): string | undef
 
 const CONTENT_TYPE = "application/grpc";
 
-/** `send` returns false while more than this waits for the peer. */
+/** `send` returns false while more than this is buffered. */
 const SEND_BUFFER_BYTES = 1024 * 1024;

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-// Plain HTTP beside gRPC: what a server tells of itself to people and tools.
+// A node's HTTP status port.
 
 import http from "node:http";
 import type { AddressInfo, Socket } from "node:net";
 import type { Listener } from "../rpc/server.ts";
 import { addressOf, bind } from "./server.ts";
 
-/** Answers a path with JSON, or does not know it. */
+/** Returns the JSON value for a path, or undefined for 404. */
 export type StatusPages = (path: string) => unknown;
 
-/** Serves pages; resolves when the port is bound. A path that is not known is answered with 404. */
+/** Serves status pages; resolves when the port is bound. */
 export async function listenStatus(
   pages: StatusPages,
   { host, port }: { readonly host: string; readonly port: number },

@@ -26,7 +26,7 @@ export const TEMPORARY_SUFFIX = ".tmp";
 export class WalFile {
   readonly #path: string;
   #fd: number | undefined;
-  /** Where the snapshot ends, and where the last complete record does. */
+  /** The end offsets of the snapshot and of the last complete record. */
   #snapshotEnd = 0;
   #end = 0;
   /** Larger than `#end` while the file has a torn tail. */
@@ -51,7 +51,7 @@ export class WalFile {
     while (size - at >= FRAME_BYTES) {
       const frame = viewOf(bytesAt(at, FRAME_BYTES));
       const [length, checksum] = [frame.getUint32(0, true), frame.getUint32(4, true)];
-      // The length has a checksum of its own: a damaged one would otherwise look like a torn tail.
+      // The length is checksummed separately, because a corrupt one would look like a torn tail.
       if (frame.getUint32(8, true) !== frameChecksum(at, length, checksum)) {
         // After a power loss, a file can end in blocks that were allocated but never written.
         if (isZeroFrom(bytesAt, at, size)) break;
@@ -63,7 +63,7 @@ export class WalFile {
       yield record;
       at += FRAME_BYTES + length;
     }
-    // The snapshot was complete before the file got its name, so a crash cannot have torn it.
+    // The snapshot was synced before the rename, so a crash cannot have torn it.
     if (at < this.#snapshotEnd) throw this.#corrupt(at, "the file ends inside its snapshot");
     this.#end = at;
   }
@@ -77,7 +77,7 @@ export class WalFile {
 
   /** Atomically replaces the file, or creates it, with a snapshot that consists of these records. */
   rewrite(records: Iterable<Uint8Array>): void {
-    // The temporary file of a directory that has replaced ours is not ours either.
+    // If the directory was replaced, its temporary file belongs to another playground.
     this.#assertAtPath();
     const temporary = this.#path + TEMPORARY_SUFFIX;
     const fd = openSync(temporary, "w");
@@ -130,7 +130,7 @@ export class WalFile {
     }
   }
 
-  /** Returns where the snapshot ends. */
+  /** Returns the snapshot's end offset. */
   #readHeader(header: Uint8Array): number {
     if (header.length < HEADER_BYTES) throw this.#corrupt(0, "the file ends inside its header");
     if (!equalBytes(header.subarray(0, MAGIC.length), MAGIC)) {
@@ -197,7 +197,7 @@ function frameChecksum(offset: number, length: number, checksum: number): number
   return crc32(bytes);
 }
 
-/** Returns where the record ends. */
+/** Returns the record's end offset. */
 function writeRecord(fd: number, record: Uint8Array, offset: number): number {
   const bytes = new Uint8Array(FRAME_BYTES + record.length);
   const view = viewOf(bytes);

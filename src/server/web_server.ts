@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Serves requests of the web's own kind, over HTTP/1.1 and HTTP/2 on one port.
+// Serves Fetch API requests over HTTP/1.1 and HTTP/2 on one port.
 
 import http, { type IncomingHttpHeaders, type IncomingMessage, type ServerResponse } from "node:http";
 import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Session } from "node:http2";
@@ -10,26 +10,25 @@ import { guardAgainstGoaway } from "../rpc/http2/goaway_guard.ts";
 import { IdleSockets } from "./idle_sockets.ts";
 import { addressOf, bind, createMixedServer, type ListenOptions } from "./server.ts";
 
-/** Answers a request. Its signal is aborted when the caller is gone, and when the server is to end. */
+/** Handles a request. Its signal aborts when the client disconnects or the server shuts down. */
 export type WebHandler = (request: Request) => Promise<Response>;
 
-/** What a request begins with. */
 export type RequestHead = Pick<Request, "method" | "headers">;
 
-/** Options of {@linkcode listenWeb}. */
 export interface WebListenOptions extends Pick<ListenOptions, "host" | "port" | "tls"> {
-  /** The largest body of a request; what is larger is answered with 413. */
+  /** A larger request body gets status 413. */
   readonly maxBodyBytes: number;
-  /** Looks at a request before its body is read, and answers it if it is to be refused. */
+  /** Called before the body is read. Returns a response to reject the request. */
   readonly refuse?: ((head: RequestHead) => Response | undefined) | undefined;
   readonly clock?: Clock | undefined;
 }
 
-/** A server that runs. */
 export interface WebListener {
   /** `host:port` as bound. */
   readonly address: string;
-  /** Takes nothing new, lets what runs finish within a time, and cuts what is left. Idempotent. */
+  /**
+   * Rejects new requests, waits up to `timeoutMs` for in-flight ones, then drops all connections. Idempotent.
+   */
   close(timeoutMs: number): Promise<void>;
 }
 
@@ -46,7 +45,7 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
   const idle = new IdleSockets(clock);
   const serve = (request: AnyRequest, response: AnyResponse): void => {
     const plan = { handler, maxBodyBytes, refuse, idle, ending: ending.signal };
-    // What breaks behind the head of an answer is told by cutting it off.
+    // After the response headers, an error can only be signalled by aborting the response.
     const answered = exchange(request, response, plan).catch(() => void response.destroy())
       .finally(() => running.delete(answered));
     running.add(answered);
@@ -63,8 +62,8 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
     guardAgainstGoaway(session);
     const closed = new Promise<void>((resolve) => void session.once("close", () => resolve()));
     sessions.set(session, closed.then(() => void sessions.delete(session)));
-    // It says to the peer that it is about to end, also when the peer has said so first. Deno 2.9.6 ends the process
-    // then, if streams are open. A connection ends with its socket.
+    // close() sends GOAWAY, even in reply to the peer's, which crashes Deno 2.9.6 if streams are open. The
+    // session ends with its socket instead.
     session.close = () => {};
   });
   front.on("connection", (socket) => {
@@ -86,7 +85,7 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
     const closed = new Promise<void>((resolve) => void front.close(() => resolve()));
     ending.abort();
     await allWithin(running, timeoutMs);
-    // A peer that writes to a closed connection may not read its last answers any more: it is told to leave first.
+    // A client that writes to a closed connection may lose its unread responses, so send GOAWAY first.
     for (const session of sessions.keys()) if (!session.destroyed) session.goaway(0, LAST_STREAM);
     await allWithin(sessions.values(), LEAVE_MS);
     for (const socket of [...sockets]) socket.destroy();
@@ -107,7 +106,7 @@ interface ExchangePlan {
   readonly ending: AbortSignal;
 }
 
-/** Resolves when the answer has left, or the caller. */
+/** Resolves when the response is sent or the client disconnects. */
 async function exchange(request: AnyRequest, response: AnyResponse, plan: ExchangePlan): Promise<void> {
   const gone = new AbortController();
   const closed = new Promise<void>((resolve) => {
@@ -121,7 +120,7 @@ async function exchange(request: AnyRequest, response: AnyResponse, plan: Exchan
   const signal = AbortSignal.any([gone.signal, plan.ending]);
   const head = headOf(request);
   const refusal = plan.refuse?.(head);
-  // What is refused is read as well, but not kept: the connection goes on behind it.
+  // Read and discard a rejected request's body, so that the connection can be reused.
   const body = await readBody(request, refusal === undefined ? plan.maxBodyBytes : 0);
   if (body === "cut" || gone.signal.aborted) return;
   if (refusal === undefined) {
@@ -138,9 +137,9 @@ async function exchange(request: AnyRequest, response: AnyResponse, plan: Exchan
     : await answerOf(() => plan.handler(webRequest(request, { ...head, body, signal })));
   if (gone.signal.aborted) return void await answer.body?.cancel();
   const fields: Record<string, string> = Object.fromEntries(answer.headers);
-  // The connection ends with it, which only the older protocol says here.
+  // Only HTTP/1.1 announces the close in a header.
   if (plan.ending.aborted && request.httpVersionMajor === 1) fields["connection"] = "close";
-  // Both have the same methods, but not one type for them.
+  // The two response types have the same methods but no common type.
   const out = response as ServerResponse;
   out.writeHead(answer.status, fields);
   if (answer.body !== null) await pour(answer.body, out, gone.signal);
@@ -152,7 +151,7 @@ async function answerOf(handle: () => Promise<Response>): Promise<Response> {
   try {
     return await handle();
   } catch (error) {
-    // A target that is no URL, or a fault of the handler.
+    // An invalid request target, or a handler error.
     const isTarget = error instanceof TypeError && "code" in error && error.code === "ERR_INVALID_URL";
     return new Response("Cannot serve the request", { status: isTarget ? 400 : 500 });
   }
@@ -180,7 +179,10 @@ async function pour(body: ReadableStream<Uint8Array>, out: ServerResponse, gone:
   }
 }
 
-/** The whole body. One that was cut off is none: its beginning may be a whole message of another meaning. */
+/**
+ * Reads the whole body. A truncated one is discarded, because its prefix may be a valid but different
+ * message.
+ */
 function readBody(request: AnyRequest, maxBytes: number): Promise<Uint8Array | "too large" | "cut"> {
   return new Promise((resolve) => {
     const chunks: Uint8Array[] = [];
@@ -213,7 +215,7 @@ function webRequest(
   },
 ): Request {
   const target = request.url ?? "/";
-  // The name by which it was called is the caller's word, and no address. A path may begin with two slashes.
+  // The Host header is untrusted, so use a fixed origin. Concatenate, because a path may start with "//".
   const url = new URL(target.startsWith("/") ? `http://localhost${target}` : target, "http://localhost");
   const hasBody = method !== "GET" && method !== "HEAD";
   return new Request(url, {
@@ -224,7 +226,7 @@ function webRequest(
   });
 }
 
-/** The greatest that there is: what a peer has sent before it hears of the end is answered as well. */
+/** The maximum stream ID, so that requests sent before the client receives GOAWAY are still served. */
 const LAST_STREAM = 2 ** 31 - 1;
 
 const LEAVE_MS = 500;

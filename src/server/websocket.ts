@@ -65,7 +65,7 @@ export interface Piece {
 
 /** Decodes the frames of a client. */
 export class WebSocketReader {
-  /** The start of a frame head or of a control frame. */
+  /** An incomplete frame header or control frame. */
   #pending: Uint8Array = new Uint8Array(0);
   #mask: Uint8Array = new Uint8Array(4);
   #offset = 0;
@@ -95,7 +95,7 @@ export class WebSocketReader {
     this.#pending = new Uint8Array(rest);
   }
 
-  /** Returns the size of the head; undefined until it is complete, and for a control frame its payload too. */
+  /** Returns the header's size, or undefined until the header (and a control frame's payload) is complete. */
   #readHead(bytes: Uint8Array): number | undefined {
     const [first = 0, second] = bytes;
     if (second === undefined) return undefined;
