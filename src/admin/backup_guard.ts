@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A range deletion erases MVCC history, and no change feed reports it. So it first lets the backups of the range
-// log that history, and announces itself to them.
+// A range deletion erases MVCC history, and no change feed reports it. It therefore waits until the backups
+// of the range have logged that history, and records itself in their registry.
 
 import { Deadline } from "../async/time/deadline.ts";
 import type { Operation } from "../async/operation/operation.ts";
@@ -10,7 +10,7 @@ import type { TxnSession } from "../txn/session.ts";
 import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
 import type { BackupRegistry, Deletion, Registration } from "./backup_registry.ts";
 
-/** How a deletion reaches the backups and their unread commits. */
+/** Access to the backup registry, and to the commits that a backup has not logged. */
 export interface BackupAccess {
   readonly registry: () => BackupRegistry;
   readonly changes: (
@@ -42,7 +42,7 @@ export async function guardBackups<T>(removal: Removal, remove: () => Promise<T>
       await guard.announce(LEASE_MS).catch(warn);
     }
   })();
-  // After a failure the lease is left to expire: a store may still be deleting.
+  // After a failure, let the lease expire: a store may still be deleting.
   const result = await remove().finally(() => {
     done.abort();
     return renewals;
@@ -54,7 +54,7 @@ export async function guardBackups<T>(removal: Removal, remove: () => Promise<T>
 class BackupGuard {
   readonly #removal: Removal;
   readonly #registry: BackupRegistry;
-  /** By the name of the backup. */
+  /** Keyed by backup name. */
   readonly #deletions = new Map<string, Omit<Deletion, "untilTs">>();
   #startTs = 0n as Timestamp;
 
@@ -80,11 +80,11 @@ class BackupGuard {
     await this.announce(LEASE_MS);
   }
 
-  /** Lists the backups again, since one may have started meanwhile. */
+  /** Records the deletion for each backup. Lists the backups again, since one may have started. */
   async announce(leaseMs: number): Promise<void> {
     for (const { name, checkpointTs } of await this.#backups()) {
       const fromTs = checkpointTs < this.#startTs ? checkpointTs : this.#startTs;
-      // One key serves all deletions of an abandoned backup, which would never remove them.
+      // An abandoned backup never acknowledges deletions, so they all share one key.
       const deletion = this.#deletions.get(name) ?? { id: "any", range: ALL_KEYS, fromTs };
       this.#deletions.set(name, deletion);
       const untilTs = await this.#now() + (BigInt(leaseMs) << 18n) as Timestamp;
@@ -99,7 +99,7 @@ class BackupGuard {
     const all = await this.#registry.list(this.#call(), onDamaged).catch((cause) => {
       operation.deadline.throwIfExpired(WHAT);
       if (!TikvError.is(cause)) throw cause;
-      // No backup runs on a PD without meta storage.
+      // A PD without meta storage has no backups.
       if (cause.kind === "unsupported") return [];
       const message = `Cannot list the backups in PD: ${cause.message}`;
       if (!ignoreBackups) {
@@ -113,7 +113,7 @@ class BackupGuard {
     );
   }
 
-  /** The timestamp up to which the backup loses nothing. */
+  /** Returns the timestamp up to which the deletion erases no unlogged commit. */
   async #safeTs(backup: Registration, nowTs: Timestamp): Promise<Timestamp> {
     const { operation: { deadline }, ignoreBackups } = this.#removal;
     const quietTs = await this.#quietUntil(backup, nowTs);
@@ -137,7 +137,10 @@ class BackupGuard {
     );
   }
 
-  /** How long after the backup's checkpoint the range is known to have had no commit; undefined after GC. */
+  /**
+   * Returns the timestamp up to which the range has no commit after the checkpoint; undefined if GC has
+   * passed the checkpoint.
+   */
   async #quietUntil(backup: Registration, nowTs: Timestamp): Promise<Timestamp | undefined> {
     const { backups, range, operation: { deadline } } = this.#removal;
     let quietTs = backup.checkpointTs;

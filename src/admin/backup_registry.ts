@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What `tikv backup` and range deletions exchange through PD's meta storage. The format is in docs/backup-format.md.
+// The records that `tikv backup` and range deletions share in PD's meta storage; see docs/backup-format.md.
 
 import { hex, parseHex } from "../bytes/hex.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
@@ -17,27 +17,29 @@ export interface Registration {
   /** Undefined on API V1. */
   readonly keyspace: string | undefined;
   readonly range: KeyRange;
-  /** The log is on disk up to here. */
+  /** The log is durable up to this timestamp. */
   readonly checkpointTs: Timestamp;
   /** Written before each checkpoint, so it is never behind the log unless PD has lost writes. */
   readonly seenTs: Timestamp;
-  /** After this the backup counts as abandoned, and no longer delays a deletion. */
+  /** After this timestamp the backup counts as abandoned, and no longer delays a deletion. */
   readonly heldUntilTs: Timestamp;
   /** The latest gap, for a run that continues from an older copy of the directory. */
   readonly gap: { readonly fromTs: Timestamp; readonly toTs: Timestamp } | undefined;
 }
 
-/** Announces a range deletion to one backup, which removes it once it has recorded it. */
+/** A range deletion, recorded for one backup. The backup removes the record after logging it. */
 export interface Deletion {
   readonly id: string;
   readonly range: KeyRange;
-  /** The deletion erases no commit up to here that the backup lacks. */
+  /** The deletion erases no unlogged commit up to this timestamp. */
   readonly fromTs: Timestamp;
-  /** The end of the deletion or, while it runs, of its lease. */
+  /** When the deletion ended or, while it runs, when its lease expires. */
   readonly untilTs: Timestamp;
 }
 
-/** A registry whose calls are steps of another call: they are not reported, and continue while the client drains. */
+/**
+ * Creates a registry for use within another call: it emits no call events, and works while the client drains.
+ */
 export function internalRegistry(core: PdCore): BackupRegistry {
   const run = runnerOf({ ...core, running: undefined }, { isInternal: true });
   return new BackupRegistry(
@@ -73,7 +75,7 @@ export class BackupRegistry {
     return value?.length ? parse<Registration>(value) : undefined;
   }
 
-  /** Returns the registration that it has replaced. */
+  /** Returns the previous registration. */
   async put({ range, ...rest }: Registration, call: CallOptions): Promise<Registration | undefined> {
     const options = { ...call, withPrevious: true };
     const { previous } = await this.#storage.put(BACKUPS + rest.name, textOf(range, rest), options);

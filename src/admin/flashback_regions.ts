@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a flashback asks of each region: to close, to restore its data, or to open as it is.
+// The per-region steps of a flashback: close (PrepareFlashbackToVersion), restore (FlashbackToVersion) and
+// reopen.
 
 import { Deadline } from "../async/time/deadline.ts";
 import type { Operation } from "../async/operation/operation.ts";
@@ -21,39 +22,42 @@ import { hasLock } from "../txn/snapshot/snapshot_checksum.ts";
 import { hasSameEntries } from "./range_compare.ts";
 import type { TxnLayers } from "./txn_layers.ts";
 
-/** The regions that are asked. */
 export interface FlashbackRegions {
   readonly parts: TxnLayers;
-  /** What stands in front of every key where it is stored. */
+  /** The keyspace prefix of stored keys. */
   readonly keyPrefix: Uint8Array;
   readonly range: KeyRange;
-  /** Regions that are asked at a time. */
+  /** The number of regions processed concurrently. */
   readonly concurrency: number;
-  /** Hears of regions that are done. */
+  /** Called with the number of regions just completed. */
   readonly onDone?: ((regions: number) => void) | undefined;
 }
 
-/** From when the data is, and the two timestamps of the transaction that writes it again. */
+/** The timestamp to restore, and the timestamps of the transaction that rewrites the data. */
 export interface FlashbackTimes {
   readonly to: Timestamp;
   readonly startTs: Timestamp;
   readonly commitTs: Timestamp;
 }
 
-/** Closes the regions with all that they have: they take no write, and no read but of before the timestamp. */
+/**
+ * Puts the regions into the flashback state, in which they reject writes, and reads unless they are before
+ * `startTs`.
+ */
 export async function closeRegions(
   regions: FlashbackRegions,
   startTs: Timestamp,
   operation: Operation,
 ): Promise<void> {
   await eachRegion(regions, async (region, { start }, ofRegion) => {
-    // It is the whole region that closes, whatever the range. The locks of this one, which is empty, are rolled back.
+    // The whole region closes regardless of the range. TiKV rolls back the locks in the range, so it is
+    // empty.
     const body = { startKey: start, endKey: start, version: startTs, startTs };
     return await ask(regions, { region, command: COMMANDS.KvPrepareFlashbackToVersion, body }, ofRegion);
   }, operation);
 }
 
-/** Whether closed regions have locks of transactions that write and have begun by then. */
+/** Whether any closed region has a write lock with startTs at or before `ts`. */
 export async function haveLocks(
   regions: FlashbackRegions,
   ts: Timestamp,
@@ -71,9 +75,9 @@ export async function haveLocks(
 }
 
 /**
- * Prepares closed regions for the commit: each locks its first key that has changed. Returns whether all requests were
- * answered. One that was not may still be on its way, and locks a key whenever it arrives. If a commit has used its
- * timestamp by then, no store survives to resolve the lock (`rollback_lock` in `check_txn_status.rs` of TiKV).
+ * Runs the flashback's prewrite: each closed region locks its first changed key. Returns false if a response
+ * was lost. That request may still arrive and lock a key, and if its startTs has committed by then, resolving
+ * the lock crashes TiKV (`rollback_lock` in `check_txn_status.rs`).
  */
 export async function prepareRegions(
   regions: FlashbackRegions,
@@ -95,15 +99,18 @@ export async function prepareRegions(
 /** A region was reopened before it was restored, so the flashback can never finish. */
 export class AbandonedFlashback extends TikvError {}
 
-/** Writes the old data again, and opens the regions. All of them have to be closed before the commit timestamp. */
+/**
+ * Rewrites the old data and reopens the regions. All regions must have been closed before commitTs was
+ * allocated.
+ */
 export async function restoreRegions(
   regions: FlashbackRegions,
   { to, startTs, commitTs }: FlashbackTimes,
   operation: Operation,
 ): Promise<void> {
   await eachRegion(regions, async (region, range, ofRegion) => {
-    // TiKV panics if it finds the flashback's lock next to a newer write (`flashback_to_version_read_write`), so
-    // a region that has been open gets no request. An older timestamp is that of a close request that came late.
+    // TiKV panics if it finds the flashback's lock next to a newer write (`flashback_to_version_read_write`),
+    // so a region that was reopened gets no request. An older closedTs comes from a delayed close request.
     const closedTs = await closedAt(regions, { region, range }, ofRegion);
     if (closedTs === STALE) return STALE;
     if (closedTs === undefined) await rollBackFlashbackLocks(regions, range, ofRegion);
@@ -115,7 +122,7 @@ export async function restoreRegions(
         if (!isRegionError(error, "FlashbackNotPrepared")) throw error;
       }
     }
-    // It was either restored earlier or reopened. Only its data shows which.
+    // The region was either restored earlier or reopened; compare its data to distinguish the two.
     const reads = { signal: operation.deadline.signal, timeoutMs: REGION_MS };
     const isRestored = await hasSameEntries(regions.parts, { range, at: [to, commitTs] }, reads).catch(
       (error) => {
@@ -132,7 +139,7 @@ export async function restoreRegions(
   }, operation);
 }
 
-/** Opens closed regions without changing data. Returns how many there were. */
+/** Reopens closed regions without changing data, and returns their number. */
 export async function openRegions(
   regions: FlashbackRegions & { readonly onClosedBy?: ((startTs: bigint) => void) | undefined },
   operation: Operation,
@@ -154,8 +161,8 @@ export async function openRegions(
       }
       regions.onClosedBy?.(closedTs);
       opened.add(region.id);
-      // The region opens when its part of the range is done. This one is empty, so no data changes; without
-      // a key it would be all of the region.
+      // FlashbackToVersion on an empty range reopens the region and changes no data. The bounds need a
+      // non-empty key, since empty ones would mean the whole region.
       const start = range.start.length > 0 ? range.start : Uint8Array.of(0);
       const startTs = await oracle.timestamp(ofRegion);
       const commitTs = await oracle.timestamp(ofRegion);
@@ -222,8 +229,8 @@ async function rollBackFlashbackLocks(
 }
 
 /**
- * Does something with each region, for its part of the range. What has begun is heard out, also when the caller
- * leaves: a request that nobody waits for could close a region after all others were opened.
+ * Runs `work` on each region's part of the range. In-flight requests are awaited even if the caller aborts:
+ * an abandoned request could close a region after all others were reopened.
  */
 async function eachRegion(
   { parts: { session }, range, concurrency, onDone }: FlashbackRegions,
@@ -250,7 +257,7 @@ async function eachRegion(
   }, operation);
 }
 
-/** Asks until there is no error in the answer: what a store has begun goes on where it was. */
+/** Retries a request until it succeeds. TiKV resumes where the failed attempt stopped. */
 async function ask<I, O extends { readonly error: string }>(
   { parts: { session: { routing: { sender } } } }: FlashbackRegions,
   { region, command, body }: {
@@ -268,5 +275,5 @@ async function ask<I, O extends { readonly error: string }>(
   }
 }
 
-/** As TiDB for a request (`flashbackTimeout`). */
+/** TiDB's `flashbackTimeout`. */
 const REGION_MS = 180_000;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A digest of the entries of a range at one moment, made by the stores.
+// The checksum of a range at one timestamp, computed by the stores.
 
 import { withJson } from "../bytes/json_form.ts";
 import { type RangeInput, toRange } from "../bytes/key_range.ts";
@@ -30,27 +30,26 @@ export interface RangeChecksumOptions extends CallOptions {
 /** The checksum of a range at one timestamp. */
 export interface RangeChecksum {
   /**
-   * The CRC-64/XZ of every key followed by its value, combined by exclusive or: the same for the same entries,
-   * whatever their order, regions, keyspace and cluster.
+   * The XOR of the CRC-64/XZ of each key followed by its value. It does not depend on order, regions,
+   * keyspace or cluster.
    */
   readonly checksum: bigint;
-  /** Entries of the range. */
+  /** The number of entries. */
   readonly keys: number;
-  /** Bytes of their keys and values. */
+  /** The total size of their keys and values. */
   readonly bytes: number;
   /** The read timestamp. */
   readonly ts: Timestamp;
 }
 
-/** What a digest is made with. */
 export interface ChecksumContext {
   readonly parts: TxnLayers;
   readonly defaults: CallOptions;
-  /** What stands in front of every key where it is stored, and does not count. */
+  /** The keyspace prefix, which the checksum excludes. */
   readonly keyPrefix: Uint8Array;
 }
 
-/** Sums up a range; see {@linkcode Ranges.checksum}. */
+/** Implements {@linkcode Ranges.checksum}. */
 export async function checksumRange(
   { parts, defaults, keyPrefix }: ChecksumContext,
   input: RangeInput,

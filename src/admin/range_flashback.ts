@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A range that gets the data of an earlier moment again. Its regions are closed first, all of them, and opened
-// with the old data then: whoever reads sees either.
+// Restores a range to an earlier timestamp. All regions are closed before any is restored and reopened, so a
+// reader never sees a mix of old and new data.
 
 import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
@@ -83,13 +83,12 @@ export interface ReopenedRange {
   readonly regions: number;
 }
 
-/** What ranges are flashed back with. */
 export interface FlashbackContext {
   readonly parts: TxnLayers;
   readonly defaults: CallOptions;
-  /** What stands in front of every key where it is stored. */
+  /** The keyspace prefix of stored keys. */
   readonly keyPrefix: Uint8Array;
-  /** Names the cluster and the keyspace, so that a cursor of another one is refused. */
+  /** Identifies the cluster and keyspace, so that a cursor from another one is rejected. */
   readonly place: string;
 }
 
@@ -100,7 +99,7 @@ interface Run extends FlashbackContext {
   readonly onProgress: FlashbackOptions["onProgress"];
 }
 
-/** What a cursor stores. */
+/** The state that a cursor stores. */
 interface Resumable extends FlashbackTimes {
   /** Names the GC barrier. It equals `startTs`, which closed regions report, except in cursors of older versions. */
   readonly id: Timestamp;
@@ -110,7 +109,7 @@ interface Prepared extends Resumable {
   readonly hold: Hold;
 }
 
-/** Gives a range the data of an earlier moment again; see {@linkcode Ranges.flashback}. */
+/** Implements {@linkcode Ranges.flashback}. */
 export async function flashbackRange(
   context: FlashbackContext,
   input: RangeInput,
@@ -122,7 +121,7 @@ export async function flashbackRange(
   const begun = cursor === undefined ? undefined : readCursor({ ...context, range, to }, cursor);
   const start = startOfLongCall(session, { name: "ranges.flashback", options, defaults });
   return await runOperation(session, start, async (whole) => {
-    // Doubts about single requests are settled here: the caller hears what became of the range.
+    // The caller gets the outcome for the whole range, not the undetermined state of single requests.
     const operation = whole.fork({ isolatesUndetermined: true });
     await clock.assertPast(to, operation, "flash a range back to");
     if (isEmptyRange(range)) return withJsonWithin({ regions: 0, beforeTs: to });
@@ -135,7 +134,7 @@ export async function flashbackRange(
   });
 }
 
-/** Opens what an unfinished flashback has closed; see {@linkcode Ranges.reopen}. */
+/** Implements {@linkcode Ranges.reopen}. */
 export async function reopenRange(
   { parts, defaults, keyPrefix }: Omit<FlashbackContext, "place">,
   input: RangeInput,
@@ -146,7 +145,7 @@ export async function reopenRange(
   const range = toRange(input);
   const start = startOfLongCall(session, { name: "ranges.reopen", options, defaults });
   return await runOperation(session, start, async (whole) => {
-    // It can be made again, whatever became of it: no data depends on it.
+    // Reopening is idempotent and changes no data, so it is never undetermined.
     const operation = whole.fork({ isolatesUndetermined: true });
     const abandoned = new Set<bigint>();
     const onClosedBy = (startTs: bigint): void => void abandoned.add(startTs);
@@ -170,7 +169,7 @@ async function prepare(run: Run, operation: Operation): Promise<Prepared> {
   }
 }
 
-/** Takes, or takes over, the barrier that lets another process finish the flashback. */
+/** Acquires or takes over the GC barrier that lets another process resume the flashback. */
 function holdForResume(run: Run, id: Timestamp, operation: Operation): Promise<Hold> {
   return acquire(
     run,
@@ -188,15 +187,15 @@ function barrierName(id: bigint): string {
 }
 
 /**
- * Closes the range in a moment in which no transaction has locked anything there. To close a region for its old data
- * rolls back what is locked, and so a part of transactions that are committed already: with keys elsewhere, with
- * data from before the moment, and with all of it if the flashback is given up.
+ * Closes the range, retrying until it has no write locks. PrepareFlashbackToVersion rolls back all locks,
+ * including secondaries of committed transactions. That would lose committed writes: of a transaction with
+ * keys outside the range, of one that committed before `to`, or of any if the flashback is abandoned.
  */
 async function close(run: Run, operation: Operation): Promise<Prepared> {
   const { parts: { session: { oracle } }, range } = run;
   for (let round = 0; round < MAX_ROUNDS; round++) {
     await endTransactions(run, operation);
-    // Neighbours stay open.
+    // Split at the bounds, so that adjacent keys stay available.
     if (round === 0) await splitAt(run, [range.start, range.end], operation);
     try {
       let done = 0;
@@ -206,8 +205,8 @@ async function close(run: Run, operation: Operation): Promise<Prepared> {
       };
       tell(0);
       await closeRegions(run, await oracle.timestamp(operation), operation);
-      // All that is there has begun by now. Reads do not see locks that are committed later than they read, which can
-      // be at the timestamp after the newest one: so one is left out.
+      // Every existing lock has an earlier startTs. A read ignores locks whose min_commit_ts exceeds its
+      // timestamp, and min_commit_ts can be the latest timestamp plus 1, so skip one timestamp.
       await oracle.timestamp(operation);
       const now = await oracle.timestamp(operation);
       await closeRegions(run, now, operation);
@@ -228,7 +227,7 @@ async function close(run: Run, operation: Operation): Promise<Prepared> {
   );
 }
 
-/** Prepares the closed regions for the commit. Returns its timestamps. */
+/** Runs the flashback's prewrite on the closed regions, and returns its timestamps. */
 async function begin(run: Run, operation: Operation): Promise<Prepared> {
   const { to, parts: { session: { oracle } } } = run;
   for (let round = 0; round < MAX_ROUNDS; round++) {
@@ -246,7 +245,7 @@ async function begin(run: Run, operation: Operation): Promise<Prepared> {
   throw new TikvError("region-unavailable", `Responses were lost ${MAX_ROUNDS} times in a row`);
 }
 
-/** Ends the transactions that have locks in the range, with all of their keys. */
+/** Force-resolves the transactions that have locks in the range. */
 async function endTransactions(
   { parts: { session: { oracle, routing, settings }, locks }, range, concurrency }: Run,
   operation: Operation,
@@ -270,7 +269,7 @@ async function endTransactions(
   }
 }
 
-/** Opens the regions as they are, in a time of its own: the caller may have none left. */
+/** Reopens the regions unchanged. Uses a separate deadline, because the caller's may have expired. */
 async function giveUp(run: Run, reason: unknown): Promise<void> {
   const { environment, observe } = run.parts.session.settings;
   const deadline = Deadline.after(environment.clock, GIVE_UP_MS);
@@ -284,7 +283,7 @@ async function giveUp(run: Run, reason: unknown): Promise<void> {
   }
 }
 
-/** The error of a flashback that has changed nothing. */
+/** Wraps the error of a flashback that changed no data. */
 function unchanged(error: unknown): unknown {
   if (!TikvError.is(error)) return error;
   const message = `Flashback failed without changing data: ${error.message}`;
@@ -362,10 +361,10 @@ function ownerOf(place: string): bigint {
   return crc64(utf8Encode(`flashback/${place}`));
 }
 
-/** Each begins anew, with other timestamps. */
+/** Each round uses new timestamps. */
 const MAX_ROUNDS = 16;
 const CURSOR_BYTES = 40;
-/** Long enough for somebody to see that a flashback has ended half-way. */
+/** Long enough for an operator to notice an unfinished flashback. */
 const HISTORY_MS = 24 * 3_600_000;
 const GIVE_UP_MS = 60_000;
 const CLOSING_HISTORY_MS = 300_000;

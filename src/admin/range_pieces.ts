@@ -1,24 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
-// How the data of a range is spread over its keys, and where to cut it.
+// Samples the data distribution of a range and chooses split keys.
 
 import { keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import type { Entry } from "../types.ts";
 
-/** Neighbours of which only the first is known, with about what all of them weigh. */
+/** A run of adjacent entries: its first key and estimated total weight. */
 export interface Piece {
   readonly key: Uint8Array;
   readonly weight: number;
 }
 
-/** Reads some entries: the first one, and then each `sampleStep`-th, `limit` of them at most. */
+/** Reads the first entry and then every `sampleStep`-th, up to `limit`. */
 export type ReadSamples = (
   range: KeyRange,
   options: { readonly sampleStep: number; readonly limit: number },
 ) => AsyncIterable<readonly Entry[]>;
 
 /**
- * Weighs the entries of a range. Of a small one every entry is looked at; the further it goes, the more are passed
- * over, so that little is read and kept of a large one.
+ * Estimates the weight distribution of a range. The sampling step starts at 1 and doubles, so a small range
+ * is exact and a large one is cheap.
  */
 export async function weighEntries(
   range: KeyRange,
@@ -31,7 +31,7 @@ export async function weighEntries(
     const found: Piece[] = [];
     for await (const page of read(rest, { sampleStep, limit: SAMPLES })) {
       for (const [index, entry] of page.entries()) {
-        // The next page begins right behind the last entry of this one.
+        // The next page starts right after this page's last entry, so that entry represents only itself.
         const entries = index < page.length - 1 ? sampleStep : 1;
         found.push({ key: entry.key, weight: weightOf(entry) * entries });
       }
@@ -44,7 +44,7 @@ export async function weighEntries(
   }
 }
 
-/** Half as many pieces, each of two neighbours. */
+/** Halves the number of segments by merging adjacent pairs. */
 export function joinPairs(pieces: readonly Piece[]): Piece[] {
   const joined: Piece[] = [];
   for (let at = 0; at < pieces.length; at += 2) {
@@ -55,14 +55,14 @@ export function joinPairs(pieces: readonly Piece[]): Piece[] {
   return joined;
 }
 
-/** Where to cut pieces into so many parts of about the same weight; fewer where there is not enough. */
+/** Returns split keys for `parts` parts of similar weight; fewer if there are too few segments. */
 export function cutEvenly(pieces: readonly Piece[], parts: number): Uint8Array[] {
   const all = pieces.reduce((sum, { weight }) => sum + weight, 0);
   const cuts: Uint8Array[] = [];
   let before = 0;
   let part = 1;
   for (const [index, { key, weight }] of pieces.entries()) {
-    // Before or behind this piece, whichever is nearer.
+    // Split before or after this segment, whichever is closer to the target.
     const isDue = before + weight / 2 > (all * part) / parts;
     if (isDue && index > 0) cuts.push(key);
     while (part < parts && before + weight / 2 > (all * part) / parts) part++;
@@ -72,7 +72,7 @@ export function cutEvenly(pieces: readonly Piece[], parts: number): Uint8Array[]
   return cuts;
 }
 
-/** Where to cut pieces so that no part weighs more than this, unless a piece does. */
+/** Returns split keys such that no part exceeds `most`, unless a single segment does. */
 export function cutByWeight(pieces: readonly Piece[], most: number): Uint8Array[] {
   const cuts: Uint8Array[] = [];
   let since = 0;
@@ -87,6 +87,6 @@ export function cutByWeight(pieces: readonly Piece[], most: number): Uint8Array[
 }
 
 const SAMPLES = 1_024;
-/** Entries of one request: a store looks at this many for each that it sends. */
+/** The largest sampling step: TiKV scans this many entries for each one that it returns. */
 const MAX_STEP = 64;
 const MOST_PIECES = 1_024;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Ranges that nobody uses any more are removed as they are on disk, with all versions and locks.
+// Physically deletes unused ranges, including all MVCC versions and locks.
 
 import type { Doubt, Operation } from "../async/operation/operation.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
@@ -60,11 +60,10 @@ export interface DeletedRange {
 
 /** Result of {@linkcode Ranges.destroy}. */
 export interface DestroyedRange extends DeletedRange {
-  /** Stores that have removed the range: all that have data. */
+  /** The number of stores that removed the range: all that hold data. */
   readonly stores: number;
 }
 
-/** What ranges are removed with. */
 export interface RemovalContext {
   readonly session: TxnSession;
   readonly stores: StoreTargets;
@@ -72,7 +71,7 @@ export interface RemovalContext {
   readonly backups: BackupAccess;
 }
 
-/** Removes a range through the regions that have it. */
+/** Sends DeleteRange to each region, which applies it through Raft. */
 export async function deleteRange(
   { session, defaults, backups }: Omit<RemovalContext, "stores">,
   input: RangeInput,
@@ -88,7 +87,7 @@ export async function deleteRange(
   });
 }
 
-/** Removes a range on every store, below the regions. */
+/** Sends UnsafeDestroyRange to every store, bypassing Raft. */
 export async function destroyRange(
   { session, stores, defaults, backups }: RemovalContext,
   input: RangeInput,
@@ -126,13 +125,13 @@ async function destroyOnAll(
     } catch (error) {
       session.settings.observe({ type: "destroy-failure", storeId: store.id });
       ofPart.deadline.throwIfExpired("destroy a range");
-      // The others can free their disks all the same.
+      // Continue, so that the other stores still free their space.
       failures.push({ store, error });
       if (ofPart.doubt !== undefined) doubts.push(ofPart.doubt);
     }
     return undefined;
   }, { operation, concurrency });
-  // Parts that do not throw are taken for answered.
+  // `runParts` clears the undetermined state of tasks that do not throw, so restore it.
   for (const doubt of doubts) operation.markUndetermined(doubt);
   if (failures.length > 0) throw failureOf(failures, all.length);
   return all.length;
@@ -179,7 +178,7 @@ async function askRegions(
     concurrency,
     lookUpMs: settings.timeoutMs,
     work: async (share, ofShare) => {
-      // Of its own time, so that one region that is away does not keep the work for ever.
+      // A per-region timeout, so that an unavailable region cannot block the call forever.
       const ofRegion = ofShare.fork({ deadline: ofShare.deadline.within(REGION_MS) });
       try {
         await sendRange(routing, {
@@ -200,8 +199,9 @@ async function askRegions(
 }
 
 /**
- * Stores refuse one without an end, or end their process (`unsafe_destroy_range` in `src/server/service/kv.rs` of
- * TiKV). In keyspaces, where they would not, it is refused as well: nothing brings the data back.
+ * Requires both bounds. TiKV rejects an unbounded range or panics (`unsafe_destroy_range` in
+ * `src/server/service/kv.rs`). A keyspace would bound it, but the check applies there too because the
+ * operation is irreversible.
  */
 export function boundedRange(input: RangeInput, what: "delete" | "destroy" | "flash back"): KeyRange {
   const range = toRange(input);
@@ -210,12 +210,12 @@ export function boundedRange(input: RangeInput, what: "delete" | "destroy" | "fl
   throw new RangeError(`Cannot ${what} a range without "${open}": expected both "start" and "end"`);
 }
 
-/** As client-go (`UnsafeDestroyRangeTimeout`). */
+/** client-go's `UnsafeDestroyRangeTimeout`. */
 const DESTROY_MS = 300_000;
-/** As client-go for a region (`deleteRangeOneRegionMaxBackoff`). */
+/** client-go's `deleteRangeOneRegionMaxBackoff`. */
 const REGION_MS = 100_000;
 
-/** The option whose default is that of the client. */
+/** Stays optional after validation, because it defaults to the client's setting. */
 export type Concurrency = Pick<DestroyRangeOptions, "concurrency">;
 
 type ConcurrentOptions = Omit<DestroyRangeOptions, "ignoreBackups">;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// New borders of regions within a range, where its data is, and regions that are moved apart.
+// Splits a range according to its data distribution, and scatters its regions.
 
 import type { Operation } from "../async/operation/operation.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
@@ -45,9 +45,9 @@ export interface SplitRangeOptions extends ScatterRangeOptions {
 
 /** Result of {@linkcode Ranges.scatter}. */
 export interface ScatteredRange {
-  /** Regions that PD was asked to move. */
+  /** The number of regions submitted to PD for scattering. */
   readonly regions: number;
-  /** Those that it could not move, such as ones that lack a replica. */
+  /** Regions that PD could not scatter, for example because they lack a replica. */
   readonly failedRegionIds: readonly RegionId[];
 }
 
@@ -57,13 +57,12 @@ export interface SplitRange extends ScatteredRange {
   readonly borders: readonly Uint8Array[];
 }
 
-/** What ranges are cut with. */
 export interface SplitContext {
   readonly parts: TxnLayers;
   readonly defaults: CallOptions;
 }
 
-/** Cuts a range where its data is; see {@linkcode Ranges.split}. */
+/** Implements {@linkcode Ranges.split}. */
 export async function splitRange(
   context: SplitContext,
   input: RangeInput,
@@ -89,7 +88,7 @@ export async function splitRange(
   });
 }
 
-/** Moves the regions of a range apart; see {@linkcode Ranges.scatter}. */
+/** Implements {@linkcode Ranges.scatter}. */
 export async function scatterRange(
   context: SplitContext,
   input: RangeInput,
@@ -117,7 +116,7 @@ export async function scatterRange(
   });
 }
 
-/** The pieces of all regions of a range, in the order of their keys. */
+/** Samples all regions of a range, and returns the segments in key order. */
 async function weighRange(
   { parts, defaults }: SplitContext,
   { range, isBySize }: { readonly range: KeyRange; readonly isBySize: boolean },
@@ -135,7 +134,7 @@ async function weighRange(
     lookUpMs: settings.timeoutMs,
     work: async (share, { deadline }) => {
       const signal = deadline.signal;
-      // Of its own moment: all of them may take longer than one is kept.
+      // One snapshot per region: the whole scan may outlast the GC lifetime.
       const snapshot = await openSnapshot(begun, { signal }, {
         defaults,
         timestamp: (ofSnapshot) => session.oracle.timestamp(ofSnapshot),
@@ -158,7 +157,7 @@ async function weighRange(
   return found.sort((a, b) => compareBytes(a.start, b.start)).flatMap(({ pieces }) => pieces);
 }
 
-/** Splits regions until one begins at each key; returns these regions. */
+/** Splits regions at the keys, and returns the IDs of the regions that start there. */
 export function splitAt(
   { parts: { session, meta, regions } }: SplitContext,
   keys: readonly Uint8Array[],
@@ -167,7 +166,7 @@ export function splitAt(
   return splitOnStores({ ...session.routing, meta, regions, isRawKv: false }, keys, operation);
 }
 
-/** Has regions moved, and waits until they are where they shall be. Returns those that cannot be moved. */
+/** Scatters regions and waits for PD's operators. Returns the regions that PD could not scatter. */
 async function scatterRegions(
   context: SplitContext,
   ids: readonly RegionId[],
@@ -191,7 +190,7 @@ async function scatterRegions(
   return [...failed];
 }
 
-/** Refuses a size that is meant in another unit, before anything is cut. */
+/** Rejects a size that yields too many regions, which suggests a wrong unit. */
 function cutBySize(pieces: readonly Piece[], regionBytes: number): Uint8Array[] {
   const bytes = pieces.reduce((sum, { weight }) => sum + weight, 0);
   const regions = Math.ceil(bytes / regionBytes);
@@ -213,13 +212,13 @@ function checkTarget(into: SplitTarget): SplitTarget {
   return { regionBytes: checkNumber("regionBytes", regionBytes, { min: 1, max: Number.MAX_SAFE_INTEGER }) };
 }
 
-/** More are hardly meant: a store leads some ten thousand. */
+/** A sanity limit: a store leads tens of thousands of regions. */
 const MOST_REGIONS = 2 ** 17;
-/** Regions that PD is asked about at a time. */
+/** Regions per PD request. */
 const PAGE = 256;
 /** client-go's limit for a split (`maxSplitRegionsBackoff`). */
 const STEP_MS = 120_000;
-/** Pieces of all regions that are kept. */
+/** Bounds the segments kept in memory across all regions. */
 const MOST_PIECES = 2 ** 18;
 const TARGET_NAMES = namesOf<SplitTarget>({ regions: true, regionBytes: true });
 const SCATTER = schema.call<ScatterRangeOptions>({});

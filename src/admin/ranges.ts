@@ -71,7 +71,7 @@ export interface Ranges {
   ): Promise<RangeProgress>;
 
   /**
-   * Has every store drop all versions of an unused range of transactional data. Fast for any size.
+   * Makes every store drop all versions of an unused range of transactional data. Fast for any size.
    *
    * **Irreversible, and bypasses isolation:** transactions that still use the range get wrong results, also
    * for their other keys. Call `client.gc()` first, with a timestamp after the last write.
@@ -100,8 +100,8 @@ export interface Ranges {
 
   /**
    * Like {@linkcode Ranges.destroy}, with the same risks, but region by region through Raft: slower, and an
-   * offline store catches up by itself. On API V1 it deletes raw keys in the range too; to delete raw data, use
-   * `raw.deleteRange()`.
+   * offline store catches up automatically. On API V1 it deletes raw keys in the range too; to delete raw
+   * data, use `raw.deleteRange()`.
    */
   delete(range: RangeInput, options?: DeleteRangeOptions): Promise<DeletedRange>;
 
@@ -161,8 +161,8 @@ export interface Ranges {
    * Restores a range of transactional data to an earlier timestamp by rewriting every changed key at one
    * commit timestamp. A flashback to the result's `beforeTs` undoes it.
    *
-   * Meanwhile the range rejects writes and new reads, and its running transactions are aborted. **Stop
-   * writers first:** the call gives up if transactions keep committing in the range.
+   * During the call the range rejects writes and new reads, and its running transactions are aborted. **Stop
+   * writers first:** the call fails if transactions keep committing in the range.
    *
    * `to` must not be in the future (`RangeError`) or before the GC safe point (`snapshot-too-old`). The range
    * needs both ends.
@@ -207,13 +207,13 @@ export interface RangesParts {
   readonly txnKeyPrefix: () => Uint8Array;
 }
 
-/** The ranges of a client. */
+/** Implements `client.ranges`. */
 export function createRanges(
   parts: RangesParts,
   { defaults, changes }: { readonly defaults: CallOptions; readonly changes: BackupAccess["changes"] },
 ): Ranges {
   const backups = { registry: () => parts.backups(), changes };
-  // Cursors are good for one cluster and keyspace.
+  // A cursor is valid for one cluster and keyspace.
   const placeOf = ({ settings: { keyspace = "", apiVersion } }: Session): string =>
     `${parts.clusterId}/${apiVersion}/${keyspace}`;
   const flashbackContext = (): FlashbackContext => {

@@ -10,7 +10,7 @@ import type { RegionCache } from "../region/cache/regions.ts";
 import type { RegionSplitter } from "../txn/session.ts";
 import type { CallOptions, RegionId } from "../types.ts";
 
-/** Splits regions through PD, and takes what the cache has of the old ones away. */
+/** Splits regions through PD, and invalidates their cache entries. */
 export function createRegionSplitter({ pd: { core, meta }, regions }: {
   readonly pd: PdService;
   readonly regions: Pick<RegionCache, "peek" | "invalidate">;
@@ -35,7 +35,7 @@ export function createRegionSplitter({ pd: { core, meta }, regions }: {
   };
 }
 
-/** Waits while PD moves a region apart from others. PD gives up by itself what takes too long. */
+/** Waits for a region's scatter operator to finish. PD times out slow operators. */
 export async function untilScattered(
   operatorOf: (id: RegionId) => Promise<PdOperator | undefined>,
   id: RegionId,

@@ -24,8 +24,8 @@ export interface SplitRouting {
 }
 
 /**
- * Splits regions at ascending keys and waits until PD knows the new ones, whose ids it returns. It asks the
- * leaders, as client-go does, because PD refuses to split a region that lacks a replica.
+ * Splits regions at sorted keys, waits until PD reports the new regions, and returns their IDs. Like
+ * client-go, it sends SplitRegion to the leaders, because PD does not split a region that lacks a replica.
  */
 export async function splitOnStores(
   routing: SplitRouting,

@@ -23,29 +23,29 @@ import { StaleTime } from "../txn/snapshot/stale_time.ts";
 import type { TransactionsParts } from "../txn/transactions.ts";
 import { createRegionSplitter } from "./region_splitter.ts";
 
-/** How stores are asked up to which timestamp they have everything. */
+/** Queries the stores' safe timestamps. */
 export type SafeTsStores = Pick<SafeTsOptions, "stores" | "ask">;
 
-/** What transactions and snapshots of a client are built on. */
+/** The components that a client's transactions and snapshots share. */
 export interface TxnCoreLayers extends TransactionsParts {
-  /** What PD knows of regions, with the keys of transactions. */
+  /** PD's region metadata, with transactional key encoding. */
   readonly meta: PdMeta;
   readonly regions: RegionCache;
   readonly clock: LockClock;
-  /** Resolves locks whose keys are those of another way to the regions. */
+  /** Creates a lock resolver for another key encoding. */
   readonly locksOf: (routing: Routing) => LockResolver;
-  /** Waits for what goes on in the background; what is left at the deadline is resolved by others. */
+  /** Waits for background tasks until the deadline; other clients resolve any remaining locks. */
   finish(deadline: Deadline): Promise<void>;
 }
 
-/** With what a full client adds for GC. */
+/** The core components, plus those for GC. */
 export interface TxnLayers extends TxnCoreLayers {
   readonly gc: GcSteps;
   readonly barriers: GcBarriers;
   readonly gcSafePoint: SafePointQuery;
 }
 
-/** Makes what transactions share, on requests whose keys are those of transactions. */
+/** Creates the shared components. `routing` must use transactional key encoding. */
 export function createTxnLayers(
   { settings, pd, routing, stores, targets, closing, running, turnstile, onUse }: {
     readonly settings: Settings;

@@ -2,7 +2,10 @@
 
 import type { Clock, Environment, Timer } from "../async/time/clock.ts";
 
-/** Timers that fire in the same turn, so that the requests of many feeds coalesce. The jitter is per client. */
+/**
+ * Timers that fire in the same event loop turn, so that the requests of many feeds coalesce. The jitter is
+ * per client.
+ */
 export class AlignedTimers {
   readonly #clock: Clock;
   readonly #phase: number;
@@ -13,7 +16,7 @@ export class AlignedTimers {
     this.#phase = Math.floor(random.next() * 60_000);
   }
 
-  /** The first point on a grid of `stepMs` that is more than `minMs` away. */
+  /** Returns the first time on a grid of `stepMs` that is more than `minMs` from now. */
   next(stepMs: number, minMs: number = stepMs / 2): number {
     return (Math.floor((this.#clock.now() + minMs + this.#phase) / stepMs) + 1) * stepMs - this.#phase;
   }

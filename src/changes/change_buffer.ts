@@ -6,14 +6,13 @@ import type { RowChange } from "./row_matcher.ts";
 import type { SpillFile } from "./spill_file.ts";
 import { SpilledChanges } from "./spilled_changes.ts";
 
-/** A transaction, or the resolved timestamp that follows some. */
+/** A committed transaction or a resolved timestamp. */
 export type FeedItem =
   | { readonly kind: "transaction"; readonly txn: CommittedRows }
   | { readonly kind: "resolved"; readonly ts: bigint };
 
-/** Options of {@linkcode ChangeBuffer}. */
 export interface BufferOptions {
-  /** Where the reader starts. */
+  /** The reader's start position. */
   readonly seen: Position;
   readonly maxBytes: number;
   readonly createSpillFile: (() => SpillFile) | undefined;
@@ -30,7 +29,7 @@ interface Batch {
   readonly isSpilled: boolean;
 }
 
-/** The changes between the stores and one reader: sorts them, and releases them once they are resolved. */
+/** Sorts one reader's changes by commitTs, and releases them once they are resolved. */
 export class ChangeBuffer {
   readonly #options: BufferOptions;
   readonly #held = new HeldChanges();
@@ -48,7 +47,7 @@ export class ChangeBuffer {
     return this.#ready.length > 0;
   }
 
-  /** The share of `maxBytes` in use. Spilling keeps it from limiting the feed, so it is 0 then. */
+  /** The fraction of `maxBytes` in use; always 0 with spilling, where memory does not limit the feed. */
   get pressure(): number {
     return this.#spilled === undefined ? (this.#held.bytes + this.#readyBytes) / this.#options.maxBytes : 0;
   }
@@ -64,7 +63,10 @@ export class ChangeBuffer {
     if (this.#held.bytes > this.#options.maxBytes / 2) this.#spilled?.write(this.#held.takeAll());
   }
 
-  /** Drops the latest unresolved changes to free half of the memory. Returns up to where none was dropped. */
+  /**
+   * Drops the latest unresolved changes to free half of the memory. Returns the timestamp up to which none
+   * was dropped.
+   */
   shed(resolvedTs: bigint): bigint {
     const room = this.#options.maxBytes / 2 - this.#readyBytes;
     const last = this.#readyBytes > 0 && room <= 0 ? undefined : this.#held.shrinkTo(room);
@@ -72,7 +74,7 @@ export class ChangeBuffer {
     return last ?? resolvedTs;
   }
 
-  /** Every change up to `ts` has been added. */
+  /** Releases the changes up to `ts`, all of which must have been added. */
   resolve(ts: bigint): void {
     const isSpilled = this.#spilled?.isEmpty === false;
     if (isSpilled) this.#spilled?.write(this.#held.takeAll());

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The changes of a client's data as it reads them.
+// The public change feed API.
 
 import { withJson } from "../bytes/json_form.ts";
 import { intersect, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";

@@ -46,12 +46,11 @@ export interface ChangesOptions {
   readonly spillDirectory?: string | undefined;
 }
 
-/** Refuses options that cannot be meant. */
 export function checkChangesOptions(options: ChangesOptions): void {
   CHANGES.read("the options of the changes", options);
 }
 
-// The defaults depend on the client, or belong to readers that other features start too.
+// No defaults here: they depend on the client, or are applied by the reader, which other features also use.
 const CHANGES = schema.object<ChangesOptions, ChangesOptions>({
   since: schema.asGiven((name, since) => {
     if (typeof since === "bigint") return assertOfCluster(name, since);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The text by which a feed goes on where it was: `1-CLUSTER-RANGE-COMMIT-START`, numbers in base 36.
+// Change feed cursors. The format is `1-CLUSTER-RANGE-COMMIT-START`, with numbers in base 36.
 
 import { concatBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
@@ -7,20 +7,20 @@ import type { KeyRange } from "../bytes/key_range.ts";
 import { encodeBytes } from "../bytes/memcomparable.ts";
 import { TikvError } from "../errors.ts";
 
-/** How far a reader is: it has all transactions up to here, in the order of the feed. */
+/** A reader's position: it has received all transactions up to this one in (commitTs, startTs) order. */
 export interface Position {
   readonly commitTs: bigint;
-  /** Of transactions with the same commit timestamp, those that began no later; `MAX_TS` for all. */
+  /** `MAX_TS` if all transactions with this commitTs were received. */
   readonly startTs: bigint;
 }
 
-/** Whose cursors are meant: one that belongs to other data would leave a gap. */
+/** The data that a cursor is valid for. Resuming with a cursor of other data would skip changes. */
 export interface CursorScope {
   readonly clusterId: bigint;
   readonly ranges: readonly KeyRange[];
 }
 
-/** Makes the cursors of one feed. */
+/** Encodes and decodes the cursors of one feed. */
 export class CursorFormat {
   readonly #scope: string;
 

@@ -19,19 +19,18 @@ import { type Piece, Pieces } from "./pieces.ts";
 import type { RowChange } from "./row_matcher.ts";
 import { reportStall } from "./stall_report.ts";
 
-/** What one feed is about. */
 export interface FeedOptions extends BufferOptions {
-  /** In order, and apart from each other. */
+  /** Sorted and disjoint. */
   readonly ranges: readonly KeyRange[];
-  /** The reader can read snapshots instead, so no store is put at risk for it. */
+  /** The reader can poll snapshots instead, so a TiKV version that feeds can crash is not subscribed to. */
   readonly canPoll: boolean;
   /** Receives each committed row as it arrives: before it is resolved, in any order, and at least once. */
   readonly onCommit?: ((row: RowChange) => void) | undefined;
-  /** Up to where garbage is collected, at the time of the call. */
+  /** Reads the current GC safe point. */
   readonly safePoint: (operation: Operation) => Promise<Timestamp>;
 }
 
-/** Reads the changes of some ranges until it is closed. */
+/** Merges the subscriptions of some ranges into one stream in commit order. */
 export class ChangeFeed {
   readonly #parts: FeedParts;
   readonly #options: FeedOptions;
@@ -41,21 +40,24 @@ export class ChangeFeed {
   readonly #requestId: bigint;
   readonly #ended = new AbortController();
   readonly #stopListening: () => void;
-  /** Everything up to here is ready in the buffer or was taken from it. */
+  /** The feed's resolved timestamp: all changes up to it have been released to the reader. */
   #toldTs: bigint;
-  /** `paused` until the reader has drained the buffer; `abandoned` for good, and the reader polls. */
+  /** `paused` lasts until the reader drains the buffer. `abandoned` is permanent, and the reader polls. */
   #state: "running" | "paused" | "abandoned" = "running";
   #isPollDue = false;
-  /** Set while there is more than memory has room for: nothing after it is kept. */
+  /**
+   * Set while the backlog exceeds the buffer: changes after this timestamp are dropped and fetched again
+   * later.
+   */
   #horizon: bigint | undefined;
-  /** Being looked up or scanned. */
+  /** Spans in a region lookup or an incremental scan. */
   readonly #scanning = new Set<Piece>();
   #wake: (() => void) | undefined;
   #failure: { readonly error: unknown } | undefined;
   #retry: Timer | undefined;
   #watch: Timer | undefined;
   #isTelling = false;
-  /** A scan has ended since garbage collection was last asked how far it is. */
+  /** An incremental scan has finished since the GC safe point was last checked. */
   #isUnsure = false;
   #isAsking = false;
 
@@ -75,12 +77,12 @@ export class ChangeFeed {
     else this.#resume();
   }
 
-  /** Whether there is an item that need not be waited for. */
+  /** Whether an item is ready. */
   get hasMore(): boolean {
     return this.#buffer.hasReady;
   }
 
-  /** Whether it has stopped subscribing for good, and only prompts its reader to poll. */
+  /** Whether the feed has stopped subscribing permanently, and only prompts its reader to poll. */
   get isAbandoned(): boolean {
     return this.#state === "abandoned";
   }
@@ -129,7 +131,7 @@ export class ChangeFeed {
     wake?.();
   }
 
-  /** Begins with what nobody tells of, a few at a time: scans are what fills the memory of both sides. */
+  /** Subscribes idle spans, a few at a time: incremental scans dominate memory use in TiKV and the client. */
   #subscribeAll(now: number = this.#now): void {
     if (this.#failure !== undefined) return;
     this.#retry?.cancel();
@@ -158,7 +160,7 @@ export class ChangeFeed {
       this.#checkStoreVersion(region);
       if (this.#failure !== undefined) return;
       this.#pieces.fit(piece, region);
-      // Nothing beyond the horizon could be kept. It is asked for with the others when there is room.
+      // Changes past the horizon would be dropped, so park the span until the buffer drains.
       const isBeyond = this.#horizon !== undefined && piece.ts >= this.#horizon;
       if (isBeyond || this.#state !== "running") this.#park(piece);
       else this.#register(piece, region);
@@ -187,7 +189,7 @@ export class ChangeFeed {
       range: { start: piece.start, end: piece.end },
       checkpointTs: piece.ts,
       requestId: this.#requestId,
-      // Refusals say nothing of how long a scan has to wait.
+      // Only timeouts extend the timeout; other errors do not indicate a slow scan.
       patience: 2 ** Math.min(piece.silences, MAX_PATIENCE),
       onChanges: (changes) => this.#take(changes, region),
       onScanned: () => {
@@ -237,7 +239,8 @@ export class ChangeFeed {
       else regions.invalidate(region, "no-leader");
     }
     if (failure.kind === "silent") piece.silences++;
-    // A region that is interrupted often must be subscribed again before the store's next resolved timestamp.
+    // Reset the backoff: a frequently interrupted region must resubscribe before the store's next resolved
+    // timestamp.
     if (failure.kind === "changed" && !this.#scanning.has(piece)) piece.failures = 0;
     this.#free(piece, failure.cause, failure.kind === "busy" ? failure.waitMs : 0);
   }
@@ -264,7 +267,7 @@ export class ChangeFeed {
     piece.subscription = undefined;
   }
 
-  /** Once for all regions that one message tells of. */
+  /** Coalesces the resolved timestamps of all regions in one message. */
   #tellLater(): void {
     if (this.#isTelling) return;
     this.#isTelling = true;
@@ -282,9 +285,9 @@ export class ChangeFeed {
   }
 
   /**
-   * Stores scan from any moment, and leave out what was collected (`initializer.rs` of TiKV never compares). The
-   * barrier may have run out while PD was away or this process stood still, so nothing of a scan is told before
-   * PD has said afterwards that its beginning was still there.
+   * An incremental scan silently omits versions that GC has removed (TiKV's `initializer.rs` never checks the
+   * safe point), and the barrier may have expired during a PD outage or a process pause. So a scan's results
+   * are released only after PD confirms that the safe point has not passed its start.
    */
   async #makeSure(minTs: bigint): Promise<void> {
     this.#isAsking = true;
@@ -293,7 +296,7 @@ export class ChangeFeed {
       const safePoint = await this.#options.safePoint(feedOperation(this.#parts, this.#ended.signal));
       if (this.#failure !== undefined) return;
       if (safePoint > this.#toldTs) return this.close(goneError(this.#toldTs as Timestamp, { safePoint }));
-      // Where memory was short meanwhile, less is there than before.
+      // The frontier may have moved back to a horizon during the request.
       const { minTs: there } = this.#pieces;
       this.#tellUpTo(minTs < there ? minTs : there);
     } catch (cause) {
@@ -322,8 +325,8 @@ export class ChangeFeed {
   }
 
   /**
-   * Keeps only the oldest changes when there are too many: the others are read again when those are gone.
-   * Not to read would let the memory of the store run full, which all of its feeds share.
+   * When the buffer is full, keeps only the oldest changes and refetches the rest later. Backpressure on the
+   * stream would instead exhaust the store's CDC memory quota, which all feeds share.
    */
   #makeRoom(): void {
     if (this.#buffer.pressure <= 1) return;
@@ -339,7 +342,7 @@ export class ChangeFeed {
     if (this.#horizon !== undefined && this.#horizon <= horizon) return;
     this.#horizon = horizon;
     for (const piece of this.#pieces.all()) this.#parkAtHorizon(piece);
-    // Those that are behind may have waited for a scan that has just ended.
+    // Parking may have freed scan slots for lagging spans.
     this.#subscribeAll();
     this.#tellLater();
   }
@@ -387,7 +390,7 @@ export class ChangeFeed {
     const stuck = this.#pieces.all().filter(({ state, movedAt }) =>
       state !== "parked" && now - movedAt >= STUCK_MS
     );
-    // Stores do not resolve the locks of crashed clients by themselves.
+    // TiKV does not resolve the locks of crashed clients.
     for (const { subscription } of stuck) subscription?.unblock();
     const { minTs } = this.#pieces;
     const stalled = stuck.filter(({ ts, movedAt }) => ts === minTs && now - movedAt >= STALLED_MS);
@@ -397,15 +400,18 @@ export class ChangeFeed {
   }
 }
 
-/** Regions that are scanned at a time, for one feed. */
+/** Concurrent incremental scans per feed. */
 const MAX_SCANS = 32;
-/** After another leader was elected, raw changes can be this far behind what was resolved, as TiKV-CDC has it. */
+/**
+ * After a leader change, raw changes can arrive this far below the resolved timestamp. TiKV-CDC uses the same
+ * margin.
+ */
 const RAW_LAG = 3_000n << 18n;
-/** As TiCDC waits (`region_failure_handler.go`). */
+/** TiCDC's retry backoff (`region_failure_handler.go`). */
 const FIRST_WAIT_MS = 50;
 const LAST_WAIT_MS = 2_000;
 const WATCH_MS = 1_000;
-/** As TiCDC before it looks for locks (`subscription_client.go`). */
+/** TiCDC's delay before it resolves locks (`subscription_client.go`). */
 const STUCK_MS = 4_000;
 const STALLED_MS = 10_000;
 const MAX_PATIENCE = 6;

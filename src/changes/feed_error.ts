@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the errors of a region's feed mean.
+// Classifies the errors of a region subscription.
 
 import type { Error as FeedError } from "../../gen/cdcpb_pb.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
@@ -10,24 +10,24 @@ import { requirement } from "../rpc/server_version.ts";
 import type { WireStatus } from "../rpc/transport.ts";
 import type { Timestamp } from "../types.ts";
 
-/** What is done about an error. */
+/** Why a subscription ended. */
 export type FeedFailure =
-  /** The region has another leader; it may not be known which. */
+  /** NotLeader, with the new leader if the store reports it. */
   | {
     readonly kind: "moved";
     readonly cause: string;
     readonly leader: { readonly id: bigint; readonly storeId: bigint } | undefined;
   }
-  /** The region is not what it was, and has to be looked up. */
+  /** The cached region is stale and must be reloaded. */
   | { readonly kind: "changed"; readonly cause: string }
-  /** The subscription made no progress and was ended by the client. */
+  /** The client ended the subscription because it made no progress. */
   | { readonly kind: "silent"; readonly cause: string }
-  /** The store cannot now. */
+  /** A transient failure: retry after a backoff. */
   | { readonly kind: "busy"; readonly cause: string; readonly waitMs: number }
-  /** Nothing comes of it, however often it is tried. */
+  /** Not retryable. */
   | { readonly kind: "refused"; readonly error: TikvError };
 
-/** What an error of a store means. */
+/** Classifies a `cdcpb.Error`. */
 export function failureOf(error: FeedError): FeedFailure {
   if (error.notLeader !== undefined) {
     return { kind: "moved", cause: "NotLeader", leader: error.notLeader.leader };
@@ -44,7 +44,7 @@ export function failureOf(error: FeedError): FeedFailure {
       `The store has no change feed for this data mode: it requires version "${requiredVersion}"`;
     return { kind: "refused", error: new TikvError("unsupported", message) };
   }
-  // Also stands for everything that went wrong on the store.
+  // TiKV also reports internal errors as RegionNotFound.
   if (error.regionNotFound !== undefined) return { kind: "changed", cause: "RegionNotFound" };
   if (error.epochNotMatch !== undefined) return { kind: "changed", cause: "EpochNotMatch" };
   if (error.serverIsBusy !== undefined) {
@@ -57,7 +57,7 @@ export function failureOf(error: FeedError): FeedFailure {
   return { kind: "busy", cause, waitMs: 0 };
 }
 
-/** What the end of a stream means. */
+/** Classifies the gRPC status of a closed stream. */
 export function failureOfStatus({ code, message }: WireStatus, address: string): FeedFailure {
   if (code !== GRPC.UNIMPLEMENTED) {
     return { kind: "changed", cause: `the stream to ${address} ended with gRPC status ${code} (${message})` };
@@ -69,7 +69,7 @@ export function failureOfStatus({ code, message }: WireStatus, address: string):
   };
 }
 
-/** Garbage collection was faster than the reader. */
+/** The error for a reader whose position GC has passed. */
 export function goneError(
   ts: Timestamp,
   { safePoint, cause }: { readonly safePoint: Timestamp; readonly cause?: unknown },
@@ -87,7 +87,6 @@ export function crashesOnFeeds(version: string): boolean {
   return /^v?(8\.5\.[0-3]|9\.0\.0-beta\.1)(?!\d)/.test(version);
 }
 
-/** The message of a thrown value. */
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

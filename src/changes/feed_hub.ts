@@ -15,7 +15,10 @@ import type { MatchBudget } from "./row_matcher.ts";
 /** Why a watch reads a snapshot: to start, after a commit, or during a stall. */
 export type ReadKind = "first" | "prompt" | "poll";
 
-/** What all feeds of one client and data mode share, so that the cluster's load does not grow with their number. */
+/**
+ * The state that all feeds of one client and data mode share, so that cluster load does not grow with their
+ * number.
+ */
 export class FeedHub {
   readonly timers: AlignedTimers;
   /** Bounds the snapshot reads of watches. Polls of a stalled region must not delay the start of other watches. */
@@ -29,7 +32,7 @@ export class FeedHub {
   readonly #lockScans = new Semaphore(MAX_LOCK_SCANS);
   readonly #budget: MatchBudget = { freeBytes: MATCH_BYTES };
   readonly #apiChecks = new SingleFlight<bigint, void>();
-  /** By topic, oldest first. */
+  /** The time of the last warning per topic, oldest first. */
   readonly #warnedAt = new Map<string, number>();
   #isApiChecked: boolean;
 
@@ -53,8 +56,8 @@ export class FeedHub {
   }
 
   /**
-   * A registration carries no API version. With the wrong one it would return other keys, and can crash a V1
-   * store that has raw data. A read is rejected instead.
+   * Verifies the API version with a Get, which TiKV rejects on a mismatch. A CDC registration carries no API
+   * version: with the wrong one it would return other keys, and can crash a V1 store that has raw data.
    */
   async assertApiVersion(
     region: Region,
@@ -107,6 +110,6 @@ const HUBS = new WeakMap<FeedParts["regions"], FeedHub>();
 const FIRST_KEY = new Uint8Array(1);
 const MAX_READS = 128;
 const MAX_LOCK_SCANS = 8;
-/** For uncommitted prewrites. A transaction that exceeds it is scanned after its commit instead. */
+/** The memory for uncommitted prewrites. A transaction that exceeds it is rescanned after its commit. */
 const MATCH_BYTES = memoryDefault({ usual: 32, inWorkers: 8 });
 const WARN_AGAIN_MS = 60_000;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The streams on which stores tell of changes: one for each store, whoever listens.
+// EventFeedV2 streams: one per store, multiplexed across all subscriptions.
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import * as compact from "../../gen/compact.ts";
@@ -10,34 +10,33 @@ import { Deadline } from "../async/time/deadline.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import type { Transport, WireStatus, WireStream } from "../rpc/transport.ts";
 
-/** What a {@linkcode FeedStreams} is made of. */
 export interface FeedStreamsOptions {
   readonly transport: Pick<Transport, "stream">;
   readonly clock: Clock;
   readonly clusterId: bigint;
-  /** The connection to each store; one that nothing else uses. */
+  /** The index of a connection that only change feeds use. */
   readonly lane: number;
   /** Aborted when the client is closed. */
   readonly closing: AbortSignal;
 }
 
-/** A part of a region that shall be told of. */
+/** A registration for a key range within one region. */
 export interface FeedRequest {
   readonly address: string;
   readonly regionId: bigint;
   readonly version: bigint;
   readonly confVer: bigint;
-  /** As PD has it. */
+  /** Encoded like region boundaries in PD. */
   readonly range: KeyRange;
-  /** Everything that is committed after it is told. */
+  /** The store sends all changes committed after this timestamp. */
   readonly checkpointTs: bigint;
-  /** Raw data is meant, and not that of transactions. */
+  /** Subscribe to raw data instead of transactional data. */
   readonly isRaw: boolean;
 }
 
-/** Hears of one part. After `onError` or `onLost` nothing comes any more. */
+/** Receives the events of one registration. No callback follows `onError` or `onLost`. */
 export interface FeedListener {
-  /** The rows may be parts of a larger buffer: copy what is kept. */
+  /** The rows may be views of a shared buffer: copy any bytes that are retained. */
   onRows(rows: readonly Event_Row[]): void;
   onResolved(ts: bigint): void;
   onError(error: FeedError): void;
@@ -45,7 +44,7 @@ export interface FeedListener {
   onLost(status: WireStatus): void;
 }
 
-/** The feeds of all stores. */
+/** The streams to all stores. */
 export class FeedStreams {
   readonly #options: FeedStreamsOptions;
   readonly #streams = new Map<string, FeedStream>();
@@ -55,12 +54,15 @@ export class FeedStreams {
     this.#options = options;
   }
 
-  /** A number under which a feed may ask for its regions. */
+  /** Allocates a request ID, under which a feed registers its regions. */
   nextRequestId(): bigint {
     return ++this.#lastRequestId;
   }
 
-  /** Asks for a part of a region. The function that is returned ends it, and is of no use after it has ended. */
+  /**
+   * Registers a range. Returns a function that deregisters it, which is a no-op once the registration has
+   * ended.
+   */
   open(requestId: bigint, request: FeedRequest, listener: FeedListener): () => void {
     const { address } = request;
     let stream = this.#streams.get(address);
@@ -71,7 +73,7 @@ export class FeedStreams {
       stream = opened;
       this.#streams.set(address, stream);
     }
-    // The store refuses a region that it still has under this number, perhaps only until it has heard its end.
+    // TiKV rejects a duplicate request ID for a region, including while its deregistration is pending.
     const id = stream.has(requestId, request.regionId) ? this.nextRequestId() : requestId;
     return stream.add(id, request, listener);
   }
@@ -80,7 +82,7 @@ export class FeedStreams {
 interface Registration {
   readonly requestId: bigint;
   readonly regionId: bigint;
-  /** Undefined once nobody listens: the store has not answered the end of it. */
+  /** Undefined while the deregistration awaits the store's confirmation. */
   listener: FeedListener | undefined;
 }
 
@@ -88,7 +90,7 @@ class FeedStream {
   readonly #options: FeedStreamsOptions;
   readonly #wire: WireStream;
   readonly #onEnd: () => void;
-  /** By request and region. */
+  /** Keyed by request ID and region ID. */
   readonly #registrations = new Map<string, Registration>();
   #idle: Timer | undefined;
 
@@ -125,7 +127,7 @@ class FeedStream {
       startKey: range.start,
       endKey: range.end,
       extraOp: ExtraOp.ReadOldValue,
-      // Not `TxnKV`, which no store takes.
+      // TiKV rejects `TxnKV`.
       kvApi: isRaw ? ChangeDataRequest_KvAPI.RawKV : ChangeDataRequest_KvAPI.TiDB,
       request: { case: "register", value: create(compact.cdcpb_ChangeDataRequest_Register) },
     });
@@ -142,7 +144,8 @@ class FeedStream {
   }
 
   #send(fields: Parameters<typeof create<typeof compact.cdcpb_ChangeDataRequest>>[1]): void {
-    // The first request tells the store what it may send: see `FeatureGate` in `components/cdc` of TiKV.
+    // The version in the first request selects the stream's features (`FeatureGate` in TiKV's
+    // `components/cdc`).
     const header = { clusterId: this.#options.clusterId, ticdcVersion: VERSION };
     const request = create(compact.cdcpb_ChangeDataRequest, { ...fields, header } as typeof fields);
     this.#wire.send(toBinary(compact.cdcpb_ChangeDataRequest, request));
@@ -181,7 +184,7 @@ class FeedStream {
     this.#endIfIdle();
   }
 
-  /** Regions come back when they have moved, so the stream stays for a while. */
+  /** Closes an idle stream after a delay, because regions often resubscribe after an error. */
   #endIfIdle(): void {
     for (const { listener } of this.#registrations.values()) if (listener !== undefined) return;
     this.#idle ??= this.#options.clock.timer(IDLE_MS, () => {
@@ -195,8 +198,8 @@ function idOf(requestId: bigint, regionId: bigint): string {
   return `${requestId}/${regionId}`;
 }
 
-/** A version of TiCDC that stores tell everything; without one there are no resolved timestamps. */
+/** The TiCDC version to report. It enables all features; without one, TiKV sends no resolved timestamps. */
 const VERSION = "8.5.0";
-/** The limit of gRPC. The store decides how it batches rows, so a lower one would fail again on every retry. */
+/** gRPC's maximum. TiKV chooses the batch size, so a lower limit would fail on every retry. */
 const MAX_MESSAGE_BYTES = 2 ** 31 - 1;
 const IDLE_MS = 2_000;

@@ -4,23 +4,23 @@ import { compareBytes } from "../bytes/compare.ts";
 import type { Position } from "./cursor.ts";
 import type { RowChange } from "./row_matcher.ts";
 
-/** What one transaction has changed in the range of a feed. */
+/** One transaction's changes within the feed's range. */
 export interface CommittedRows {
   readonly startTs: bigint;
   readonly commitTs: bigint;
   readonly source: bigint;
-  /** In the order of their keys. */
+  /** Sorted by key. */
   readonly rows: readonly RowChange[];
   readonly bytes: number;
 }
 
-/** Changes that wait until all that come before them are there. */
+/** Committed changes that wait in memory for the resolved timestamp. */
 export class HeldChanges {
-  /** By commit timestamp, in the order in which they came; some are there twice. */
+  /** Keyed by commitTs, in arrival order; may contain duplicates. */
   readonly #rows = new Map<bigint, RowChange[]>();
   #bytes = 0;
 
-  /** About what they take. */
+  /** Approximate memory use. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -32,7 +32,7 @@ export class HeldChanges {
     this.#bytes += sizeOf(change);
   }
 
-  /** Takes out the transactions up to a timestamp, in their order, without those that a reader has. */
+  /** Removes and returns the transactions up to `ts` in order, omitting those at or before `seen`. */
   takeUpTo(ts: bigint, seen: Position): CommittedRows[] {
     const done: CommittedRows[] = [];
     for (const commitTs of this.#sorted()) {
@@ -47,14 +47,17 @@ export class HeldChanges {
     return this.#sorted().map((commitTs) => this.#remove(commitTs));
   }
 
-  /** Drops the newest until no more than this is left, but the oldest. Returns the timestamp of the last that stays. */
+  /**
+   * Drops the newest commits until at most `bytes` remain, but always keeps the oldest. Returns the last
+   * commitTs kept.
+   */
   shrinkTo(bytes: number): bigint | undefined {
     const sorted = this.#sorted();
     while (sorted.length > 1 && this.#bytes > bytes) this.#remove(sorted.pop() ?? 0n);
     return sorted.at(-1);
   }
 
-  /** Drops what was committed after a timestamp. */
+  /** Drops the changes committed after `ts`. */
   dropAfter(ts: bigint): void {
     for (const commitTs of [...this.#rows.keys()]) if (commitTs > ts) this.#remove(commitTs);
   }
@@ -78,7 +81,7 @@ export function transactionsAfter(rows: RowChange[], seen: Position): CommittedR
   );
 }
 
-/** Several transactions may have the same commit timestamp, where stores have chosen it. */
+/** Groups rows by startTs: with async commit and 1PC, several transactions can share a commitTs. */
 function transactionsOf(rows: RowChange[]): CommittedRows[] {
   rows.sort((a, b) => a.startTs === b.startTs ? compareBytes(a.key, b.key) : a.startTs < b.startTs ? -1 : 1);
   const done: (CommittedRows & { readonly rows: RowChange[]; bytes: number })[] = [];
@@ -101,5 +104,5 @@ function sizeOf({ key, value, oldValue }: RowChange): number {
   return ROW_BYTES + key.length + (value?.length ?? 0) + (oldValue?.length ?? 0);
 }
 
-/** Heap of a row besides its bytes: three arrays, three numbers and the object. */
+/** The heap overhead of a row: three arrays, three bigints and the object. */
 const ROW_BYTES = 400;

@@ -6,14 +6,14 @@ import type { Running } from "../async/operation/in_flight_calls.ts";
 /** Rejects use from another Worker request than the client's. */
 export type ScopeGuard = Pick<Running, "assertInScope">;
 
-/** What is read one by one until it is closed. */
+/** An endless stream of items. */
 export interface Source<T> {
   next(): Promise<T>;
-  /** Ends what was begun. A call that waits rejects. */
+  /** Releases the source. A pending `next()` rejects. */
   close(): Promise<void>;
 }
 
-/** Reads a source that never ends by itself, which is opened by the first call. */
+/** An async iterator that opens its source on the first `next()`. */
 export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
   readonly #guard: ScopeGuard;
   readonly #open: (leaving: AbortSignal) => Promise<Source<S>>;
@@ -24,7 +24,7 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
   #last: Promise<unknown> = Promise.resolve();
   #isOver = false;
 
-  /** @param open is told by the signal that nobody waits for the source any more */
+  /** @param open opens the source; its signal aborts when the iterator is closed */
   constructor(guard: ScopeGuard, open: (leaving: AbortSignal) => Promise<Source<S>>, map: (item: S) => T) {
     this.#guard = guard;
     this.#open = open;
@@ -35,7 +35,7 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
     return this;
   }
 
-  /** One after the other, also when the caller does not wait for the item before. */
+  /** Concurrent calls are serialized. */
   async next(): Promise<IteratorResult<T>> {
     // Outside `#next()`, whose errors would end the iteration for its owner too.
     this.#guard.assertInScope();
@@ -48,7 +48,7 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
     this.#guard.assertInScope();
     this.#isOver = true;
     this.#leaving.abort();
-    // One that could not be opened has told so.
+    // A failure to open was already reported by `next()`.
     const source = await this.#source?.catch(() => undefined);
     await source?.close();
     return OVER;

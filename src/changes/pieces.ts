@@ -6,33 +6,32 @@ import type { Region } from "../region/cache/region.ts";
 import type { Subscription } from "./region_feed.ts";
 
 /**
- * What happens about a part of a feed's keys.
- *
- * - `free`: nobody tells of it.
- * - `busy`: its region is looked up.
- * - `active`: a store tells of it.
- * - `parked`: it is as far as it may be for now.
+ * The subscription state of a span:
+ * - `idle`: not subscribed, possibly in backoff.
+ * - `locating`: its region is being looked up.
+ * - `active`: subscribed.
+ * - `parked`: suspended until the buffer has room.
  */
 export type PieceState = "free" | "busy" | "active" | "parked";
 
-/** A part of the keys of a feed, and up to where everything of it is known. */
+/** A key range of a feed, with its resolved timestamp. */
 export class Piece {
   readonly start: Uint8Array;
   end: Uint8Array;
-  /** Every change up to here was told. */
+  /** All changes up to this timestamp have been received. */
   ts: bigint;
   state: PieceState = "free";
-  /** How often it has failed since it last got on. */
+  /** Failures since it last advanced. */
   failures = 0;
-  /** How often of those it was given up because nothing was heard of it. */
+  /** How many of those were timeouts. */
   silences = 0;
-  /** Not tried before this point of the clock. */
+  /** The end of the backoff, on the local clock. */
   notBefore = 0;
-  /** When it last advanced, or began to wait for that. */
+  /** When it last advanced or was resumed. */
   movedAt = 0;
-  /** Why it last failed, until it advances. */
+  /** The last failure; cleared when it advances. */
   lastError: string | undefined;
-  /** Where it was last found. */
+  /** Its last known region. */
   region: Region | undefined;
   /** Set while it is active. */
   subscription: Subscription | undefined;
@@ -44,11 +43,11 @@ export class Piece {
   }
 }
 
-/** All parts of the keys of a feed: without gaps, in order, and never two for one key. */
+/** The sorted, disjoint spans that cover a feed's ranges, like TiCDC's span frontier. */
 export class Pieces {
   readonly #all: Piece[];
 
-  /** @param ranges in order, and apart from each other */
+  /** @param ranges sorted and disjoint */
   constructor(ranges: readonly KeyRange[], ts: bigint) {
     this.#all = ranges.map((range) => new Piece(range, ts));
   }
@@ -57,7 +56,7 @@ export class Pieces {
     return this.#all;
   }
 
-  /** Up to where everything is known of all keys. */
+  /** The resolved timestamp of the whole feed. */
   get minTs(): bigint {
     let min = this.#all[0]?.ts ?? 0n;
     for (const { ts } of this.#all) if (ts < min) min = ts;
@@ -65,8 +64,8 @@ export class Pieces {
   }
 
   /**
-   * Makes a piece as large as a region lets it be: what is behind the region becomes a piece of its own, and
-   * free neighbours within the region become part of this one, from the older of the two moments.
+   * Aligns a span with its region: splits off the part past the region's end, and merges idle successors
+   * within the region, keeping the smaller timestamp.
    */
   fit(piece: Piece, region: KeyRange): void {
     const index = this.#all.indexOf(piece);

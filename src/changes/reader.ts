@@ -21,17 +21,16 @@ import type { Source } from "./lazy_iterator.ts";
 import type { RowChange } from "./row_matcher.ts";
 import { SpillFile } from "./spill_file.ts";
 
-/** What changes are read with. */
 export interface ChangesContext {
   readonly feed: FeedParts;
   readonly clusterId: bigint;
   readonly defaults: CallOptions;
   readonly safePoint: SafePointQuery;
-  /** Is not ended by the signal of the defaults. */
+  /** Acquires a GC hold, which the client's default signal does not cancel. */
   readonly hold: (options: HoldHistoryOptions) => Promise<HeldHistory>;
 }
 
-/** An event with the keys of the client, not decoded yet. */
+/** An event whose keys have no keyspace prefix, before codecs are applied. */
 export interface ReaderEvent {
   readonly kind: "transaction" | "resolved";
   readonly ts: bigint;
@@ -40,9 +39,8 @@ export interface ReaderEvent {
   readonly cursor: string;
 }
 
-/** Options of a reader. */
 export interface ReaderOptions extends ChangesOptions {
-  /** It reads a snapshot whenever `nextOrStall()` returns undefined. */
+  /** The caller reads a snapshot whenever `nextOrStall()` returns undefined. */
   readonly canPoll?: boolean | undefined;
   /**
    * Receives each committed row as it arrives: before it is resolved, in any order, and at least once. It must not
@@ -60,9 +58,9 @@ export interface ReaderOptions extends ChangesOptions {
 
 type FeedHistory = Pick<HeldHistory, "ts" | "signal" | "advance" | typeof Symbol.asyncDispose>;
 
-/** Reads changes for one reader. */
+/** The entry to the lazily loaded change feed code. */
 export interface FeedStart {
-  /** Takes ranges in order, and apart from each other. `leaving` ends the start, and not the reading. */
+  /** `ranges` must be sorted and disjoint. `startSignal` cancels only the start, not later reads. */
   startReader(
     ranges: readonly KeyRange[],
     options: ReaderOptions,
@@ -70,7 +68,6 @@ export interface FeedStart {
   ): Promise<ChangeReader>;
 }
 
-/** The way from a client to its changes. */
 export function feedStartOf(context: ChangesContext): FeedStart {
   return {
     startReader: (ranges, options, leaving) => startReader(context, { ranges, options, leaving }),
@@ -90,9 +87,9 @@ async function startReader(
   const signal = eitherOf(defaults.signal, options.signal);
   if (signal?.aborted) throw signal.reason;
   assertServable(feed, ranges);
-  // Fails now, and not at the first large backlog.
+  // Fail now if the directory is unusable, not at the first large backlog.
   spillFilesOf(feed, options)?.().close();
-  // In the keys of the cluster, so that each keyspace and kind of data has cursors of its own.
+  // Use encoded keys, so that a cursor is specific to its keyspace and data mode.
   const format = new CursorFormat({ clusterId, ranges: ranges.map((range) => feed.keys.encodeRange(range)) });
   const position = typeof since === "string"
     ? format.read(since)
@@ -108,7 +105,7 @@ async function startReader(
     held = await new Deadline(environment.clock, Infinity, ending).race(holding, "hold history");
   } catch (error) {
     if (ending?.aborted) {
-      // PD may hear of it all the same, and would keep what nobody needs.
+      // The request may still reach PD, so release the hold once it resolves.
       const drop = async (late: FeedHistory): Promise<void> => await late[Symbol.asyncDispose]();
       background.start("release the history of changes", () => holding.then(drop, () => {}));
     }
@@ -125,7 +122,7 @@ async function startReader(
   });
 }
 
-/** One pass over the changes from some position on. */
+/** One pass over a change feed, which holds back GC at its position. */
 export class ChangeReader implements Source<ReaderEvent> {
   readonly #feed: ChangeFeed;
   readonly #history: FeedHistory;
@@ -134,9 +131,9 @@ export class ChangeReader implements Source<ReaderEvent> {
   readonly #exceptSource: bigint | undefined;
   readonly #signal: AbortSignal | undefined;
   readonly #stopListening: (() => void) | undefined;
-  /** When this reading began: a snapshot of that moment is what the changes come on top of. */
+  /** The timestamp of the snapshot that the changes apply to. */
   readonly startTs: Timestamp;
-  /** What the reader was given last. */
+  /** The position of the last event returned. */
   #given: Position;
   #released: Promise<void> | undefined;
 
@@ -175,7 +172,7 @@ export class ChangeReader implements Source<ReaderEvent> {
     if (signal?.aborted) this.#onAbort();
   }
 
-  /** Whether there is something that need not be waited for. */
+  /** Whether an event is ready. */
   get hasMore(): boolean {
     return this.#feed.hasMore;
   }
@@ -189,7 +186,7 @@ export class ChangeReader implements Source<ReaderEvent> {
 
   /** The next event, or undefined once a second while the feed is stalled. */
   async nextOrStall(): Promise<ReaderEvent | undefined> {
-    // Whoever asks for the next one is done with the last one.
+    // Requesting the next event acknowledges the previous one.
     this.#history.advance(beginningOf(this.#given) as Timestamp);
     for (;;) {
       const item = await this.#feed.next();
@@ -227,7 +224,7 @@ export class ChangeReader implements Source<ReaderEvent> {
     this.#feed.interrupt();
   }
 
-  /** Waits for a turn to read a snapshot. */
+  /** Acquires a permit for a snapshot read. */
   admitRead(kind: ReadKind, signal: AbortSignal | undefined): Promise<Permit> {
     const { feed } = this.#context;
     const deadline = new Deadline(
@@ -249,7 +246,7 @@ export class ChangeReader implements Source<ReaderEvent> {
     const { environment } = this.#context.feed.session.settings;
     const released = this.#release();
     if (this.#signal?.aborted) return;
-    // Once it is over, garbage collection is free. But nobody waits for a PD that is away.
+    // Wait briefly, so that GC is unblocked on return, but do not hang if PD is unavailable.
     const deadline = Deadline.after(environment.clock, RELEASE_MS);
     await deadline.race(released, "release the history of changes").catch(() => {});
   }
@@ -279,23 +276,23 @@ function spillFilesOf(
   return () => new SpillFile(spillDirectory, session.settings.environment.random);
 }
 
-/** A reader knows of no barrier. */
+/** Rewords a barrier's error, since the barrier is internal to the feed. */
 function asReader(error: unknown): unknown {
   if (!(error instanceof SnapshotTooOldError)) return error;
   return goneError(error.ts, { safePoint: error.safePoint, cause: error });
 }
 
-/** Where to begin, so that whatever is written from a moment on comes later. */
+/** Returns the checkpoint that covers all writes made after `ts`. */
 function before({ keys }: FeedParts, ts: bigint): bigint {
   return keys.mode === "raw" ? ts - RAW_AGE : ts;
 }
 
-/** Everything up to here was seen; the rest of what has the next timestamp has to be told again. */
+/** Returns the checkpoint for a position. A partly delivered commitTs is fetched again. */
 function beginningOf({ commitTs, startTs }: Position): bigint {
   return startTs === MAX_TS ? commitTs : commitTs - 1n;
 }
 
-/** Refuses what a store would tell wrong, or not survive. */
+/** Rejects feeds that would lose changes or crash TiKV. */
 function assertServable({ session: { settings }, keys }: FeedParts, ranges: readonly KeyRange[]): void {
   if (keys.apiVersion === "v2") return;
   if (keys.mode === "raw") {
@@ -317,10 +314,10 @@ function assertServable({ session: { settings }, keys }: FeedParts, ranges: read
 
 const HISTORY_TTL_MS = 300_000;
 /**
- * Raw writes get timestamps that their store has in stock, which are 3 s old (`causal-ts.alloc-ahead-buffer`), and
- * more where it is short of time.
+ * Raw writes use timestamps that the store has prefetched, which are 3 s old
+ * (`causal-ts.alloc-ahead-buffer`), and older under load.
  */
 const RAW_AGE = 10_000n << 18n;
-/** Time for PD to answer a reader that leaves. */
+/** How long `close()` waits for PD. */
 const RELEASE_MS = 1_000;
 const BUFFERED_BYTES = memoryDefault({ usual: 64, inWorkers: 16 });

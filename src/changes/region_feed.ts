@@ -27,10 +27,10 @@ export interface Subscriber {
   readonly checkpointTs: bigint;
   /** Stores batch the resolved timestamps of regions that are registered under one ID. */
   readonly requestId: bigint;
-  /** Multiplies the timeouts for an unresponsive store. */
+  /** A multiplier of the timeouts for an unresponsive store. */
   readonly patience: number;
   onChanges(changes: readonly RowChange[]): void;
-  /** The history is complete. Precedes `onResolved`. */
+  /** The incremental scan has finished. Precedes `onResolved`. */
   onScanned(): void;
   onResolved(ts: bigint): void;
   onFailure(failure: FeedFailure): void;
@@ -45,17 +45,16 @@ export interface Subscription {
   diagnose(): { readonly cause: string; readonly isGuess: boolean };
 }
 
-/** Options of {@linkcode RegionFeed}. */
 export interface RegionFeedOptions {
   readonly region: Region;
   readonly timers: AlignedTimers;
   readonly lockScans: Semaphore;
   readonly budget: MatchBudget;
-  /** The last subscriber has left or failed. */
+  /** Called when the last subscriber has left or failed. */
   readonly onEnd: () => void;
 }
 
-/** The bounds are in stored keys. */
+/** A subscriber, with its range in encoded keys. */
 interface Member extends KeyRange {
   readonly subscriber: Subscriber;
   isScanned: boolean;
@@ -81,7 +80,7 @@ export class RegionFeed {
   readonly #backfills = new Set<Registration>();
   readonly #ended = new AbortController();
   #live: Registration | undefined;
-  /** Gets its history from the scan of the live registration. */
+  /** The first subscriber, if it covers the region: the live registration's scan is its backfill. */
   #founder: Member | undefined;
   #timer: Timer | undefined;
   #resolvedTs = 0n;
@@ -89,7 +88,7 @@ export class RegionFeed {
   #missedTs: bigint = MAX_TS;
   #movedAt = Infinity;
   #nextLockScanAt = -Infinity;
-  /** What the last lock scan found, until the resolved timestamp advances. */
+  /** The result of the last lock scan; cleared when the resolved timestamp advances. */
   #blocker: string | undefined;
 
   constructor(parts: FeedParts, options: RegionFeedOptions) {
@@ -128,7 +127,7 @@ export class RegionFeed {
     this.#checkLater();
   }
 
-  /** When more wait than there are slots, those with similar checkpoints share a scan. */
+  /** If more subscribers are waiting than there are slots, those with similar checkpoints share a scan. */
   #startBackfills(): void {
     for (const first of this.#waiting) {
       if (this.#backfills.size >= MAX_BACKFILLS) return;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// From the rows of one region's feed to its changes. The store tells of a change in two phases as a
-// prewrite, which has the values, and a commit, which has the timestamp.
+// Converts a registration's rows to committed changes. TiKV sends a 2PC write as a prewrite row with the
+// values, and a commit row with the commitTs.
 
 import { create } from "@bufbuild/protobuf";
 import * as compact from "../../gen/compact.ts";
@@ -8,41 +8,43 @@ import { Event_LogType, type Event_Row, Event_Row_OpType } from "../../gen/cdcpb
 import { equalBytes } from "../bytes/compare.ts";
 import { KeyMap } from "../bytes/key_map.ts";
 
-/** A committed change of one key, in the keys of the cluster. */
+/** A committed change of one encoded key. */
 export interface RowChange {
   readonly key: Uint8Array;
-  /** Undefined: the key was deleted. */
+  /** Undefined for a delete. */
   readonly value: Uint8Array | undefined;
-  /** Undefined: there was none. */
+  /** Undefined if there was no previous value. */
   readonly oldValue: Uint8Array | undefined;
   readonly startTs: bigint;
   readonly commitTs: bigint;
   readonly source: bigint;
 }
 
-/** What a row has led to. After `lost-prewrite` the region has to be scanned again. */
+/** The result of processing a row. After `lost-prewrite` the region must be rescanned. */
 export type RowOutcome = "ok" | "initialized" | "lost-prewrite";
 
-/** The memory that the matchers of a client may still use for rows that wait for their counterpart. */
+/** The memory that a client's matchers may still use for unmatched rows. */
 export interface MatchBudget {
   freeBytes: number;
 }
 
-/** Puts prewrites and commits of one registration together. */
+/** Matches the prewrites and commits of one registration. */
 export class RowMatcher {
   readonly #checkpointTs: bigint;
   readonly #emit: (change: RowChange) => void;
   readonly #prewrites = new Map<bigint, KeyMap<Event_Row>>();
-  /** What came before the scan was over: its prewrite may still be on the way. */
+  /**
+   * Commits and rollbacks that arrived during the incremental scan, which may still deliver their prewrites.
+   */
   #early: Event_Row[] | undefined = [];
   readonly #budget: MatchBudget;
   #bytes = 0;
   /** Start timestamps of transactions that exceeded the budget. None of their rows are kept. */
   readonly #dropped = new Set<bigint>();
-  /** The earliest commit of a dropped transaction. Changes from there on need another scan. */
+  /** The earliest commitTs of a dropped transaction. Changes from that timestamp need another scan. */
   missedTs: bigint | undefined;
 
-  /** @param emit takes each change above the checkpoint, some of them twice */
+  /** @param emit receives each change after the checkpoint, at least once */
   constructor(
     checkpointTs: bigint,
     emit: (change: RowChange) => void,
@@ -53,7 +55,7 @@ export class RowMatcher {
     this.#emit = emit;
   }
 
-  /** Whether the scan is over. */
+  /** Whether the incremental scan has finished. */
   get isInitialized(): boolean {
     return this.#early === undefined;
   }
@@ -63,7 +65,7 @@ export class RowMatcher {
     for (const [startTs, ofTxn] of this.#prewrites) for (const key of ofTxn.keys()) yield { key, startTs };
   }
 
-  /** Takes one row. Its bytes may be those of a larger buffer. */
+  /** Processes one row, whose bytes may be views of a shared buffer. */
   take(row: Event_Row): RowOutcome {
     const isTwoPhase = row.type === Event_LogType.PREWRITE || row.type === Event_LogType.COMMIT ||
       row.type === Event_LogType.ROLLBACK;
@@ -77,7 +79,7 @@ export class RowMatcher {
     return outcome;
   }
 
-  /** Returns its memory to the budget. It takes no rows afterwards. */
+  /** Returns its memory to the budget. No rows may follow. */
   close(): void {
     this.#charge(-this.#bytes);
   }
@@ -101,7 +103,7 @@ export class RowMatcher {
       case Event_LogType.INITIALIZED:
         return this.#initialize();
       default:
-        // Locks without data leave rows without anything in them.
+        // Locks that write no data produce empty rows.
         return "ok";
     }
   }
@@ -114,7 +116,7 @@ export class RowMatcher {
       this.#charge(-sizeOf(row));
       if (row.type !== Event_LogType.COMMIT) continue;
       const isDoubtful = this.#prewrites.get(row.startTs)?.get(row.key) === DOUBTFUL;
-      // A commit whose prewrite is nowhere was there before the scan, which has told of it.
+      // A commit without a prewrite preceded the scan's snapshot, so the scan has delivered it.
       if (!this.#match(row) && isDoubtful) outcome = "lost-prewrite";
     }
     for (const row of early) if (row.type === Event_LogType.ROLLBACK) this.#forget(row);
@@ -127,10 +129,11 @@ export class RowMatcher {
       ofTxn = new KeyMap();
       this.#prewrites.set(row.startTs, ofTxn);
     }
-    // Locks are written again without their long values, for example by heartbeats.
+    // TiKV resends a rewritten lock without its long value, for example after a heartbeat.
     const before = ofTxn.get(row.key);
     if (before !== undefined && lacksValue(row)) return;
-    // Pipelined transactions may write a key several times, and a scan tells late of what it has seen.
+    // A pipelined transaction can rewrite a key, and scan rows can arrive after newer live rows, so the order
+    // is unknown.
     const isDoubtful = this.#early !== undefined && before !== undefined && !lacksValue(before) &&
       !isSameWrite(before, row);
     if (before !== undefined) this.#charge(-sizeOf(before));
@@ -215,8 +218,8 @@ function sizeOf({ key, value, oldValue }: Event_Row): number {
   return ROW_BYTES + 2 * key.length + value.length + oldValue.length;
 }
 
-/** Heap of a waiting row besides its bytes, with its entry in the map. */
+/** The heap overhead of an unmatched row, including its map entry. */
 const ROW_BYTES = 800;
 const NOTHING = new Uint8Array(0);
-/** In place of several prewrites of which nobody knows the last one. */
+/** Marks a key with several prewrites whose order is unknown. */
 const DOUBTFUL: Event_Row = create(compact.cdcpb_Event_Row);

@@ -15,8 +15,8 @@ interface FileSystem {
 }
 
 /**
- * A temporary file, unlinked at once so that a crash leaves nothing behind. I/O is synchronous: the stream that
- * fills it cannot be paused, and asynchronous writes would queue in memory.
+ * A temporary file, unlinked on creation so that a crash leaves nothing behind. I/O is synchronous: the
+ * stream that fills it cannot be paused, and asynchronous writes would queue in memory.
  */
 export class SpillFile {
   readonly #directory: string;

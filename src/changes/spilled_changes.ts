@@ -29,7 +29,7 @@ export class SpilledChanges {
     return this.#runs.length === 0;
   }
 
-  /** Writes one run. Each group has the rows of one commit timestamp, in ascending order of these. */
+  /** Writes one run. Each group has the rows of one commitTs, and the groups are sorted by it. */
   write(groups: readonly (readonly RowChange[])[]): void {
     const commitTs = groups[0]?.[0]?.commitTs;
     if (commitTs === undefined) return;

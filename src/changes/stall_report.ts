@@ -6,7 +6,7 @@ import { hubOf } from "./feed_hub.ts";
 import type { FeedParts } from "./feed_parts.ts";
 import type { Piece } from "./pieces.ts";
 
-/** Warns about the one of a feed's slowest pieces that best explains why it does not advance. */
+/** Warns about a stalled feed, choosing the slowest span with the most specific cause. */
 export function reportStall(parts: FeedParts, slowest: readonly Piece[]): void {
   const piece = slowest.find(({ lastError }) => lastError !== undefined) ??
     slowest.find(({ subscription }) => subscription?.diagnose().isGuess === false) ?? slowest[0];

@@ -13,10 +13,10 @@ import { RAW_KEYS } from "./feed_error.ts";
 import type { FeedParts } from "./feed_parts.ts";
 import type { RowChange } from "./row_matcher.ts";
 
-/** Where a resolved timestamp is blocked. */
+/** A region whose resolved timestamp is blocked. */
 export interface StuckRegion {
   readonly range: KeyRange;
-  /** Those for which the feed has seen neither a commit nor a rollback. */
+  /** Prewrites for which the feed has seen neither a commit nor a rollback. */
   readonly prewrites: Iterable<Pick<RowChange, "key" | "startTs">>;
 }
 
@@ -55,8 +55,9 @@ export async function clearLocksIn(
   // that overlaps a commit writes none, nor does a range deletion. CheckSecondaryLocks writes the missing rollback
   // record. It changes nothing if the key is still prewritten or has been committed.
   for (const [key, starts] of vanished) {
-    // In API V1 the tracker also misses commits of `r` keys, which it takes for raw data. A rollback record at an
-    // unused timestamp does not decode as raw data, so the store resets the region's feeds and their tracker.
+    // In API V1 the tracker also misses commits of `r` keys, which it treats as raw data. A rollback record
+    // at an unused timestamp does not decode as raw data, so the store resets the region's feeds and their
+    // tracker.
     const isMisread = keys.apiVersion !== "v2" && contains(RAW_KEYS, key);
     for (const startVersion of isMisread ? [maxTs] : starts) {
       const request = routing.sender.request(COMMANDS.KvCheckSecondaryLocks, { keys: [key], startVersion });

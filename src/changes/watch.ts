@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-// The latest state of some keys, now and after each change.
+// Implements `client.watch()`: the latest state of some keys, initially and after each change.
 //
-// A committed row is only a hint until it is resolved: other rows of its transaction, or earlier commits, may still be
-// on their way. A hint therefore triggers a snapshot read of all keys. Resolved events cover what is too large for that.
+// A committed row is only a hint until it is resolved, because other rows of its transaction, or earlier
+// commits, may still be in flight. A hint therefore triggers a snapshot read of all keys. Large watches rely
+// on resolved events instead.
 
 import { compareBytes, equalBytes } from "../bytes/compare.ts";
 import { withJson } from "../bytes/json_form.ts";
@@ -40,7 +41,6 @@ export interface WatchedState<V = Uint8Array> {
   readonly changed: readonly Uint8Array[];
 }
 
-/** What states are read with. */
 export interface WatchContext {
   readonly load: () => Promise<FeedStart>;
   readonly guard: ScopeGuard;
@@ -49,7 +49,7 @@ export interface WatchContext {
   ) => Promise<Snapshot>;
 }
 
-/** Checks the arguments of `client.watch()`, and begins with the first state that is asked for. */
+/** Checks the arguments of `client.watch()`. The watch starts on the first read. */
 export function createWatch<V extends Codec<unknown> = ByteValues>(
   context: WatchContext,
   target: Iterable<KeyInput> | PrefixInput,
@@ -81,7 +81,7 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
 
 interface Watched {
   readonly ranges: readonly KeyRange[];
-  /** Undefined: everything in the range. */
+  /** Undefined for a prefix watch. */
   readonly keys: readonly Uint8Array[] | undefined;
 }
 
@@ -123,7 +123,7 @@ class Watch<V> implements Source<WatchedState<V>> {
   /** Hinted keys, with a commit that the state does not include yet. */
   readonly #hints = new KeyMap<bigint>();
   #isReadDue = false;
-  /** Of the last snapshot or resolved event; the state includes all commits up to here. */
+  /** The timestamp of the last snapshot or resolved event; the state includes all commits up to it. */
   #ts: Timestamp | undefined;
 
   constructor(options: WatchParts<V>) {
@@ -142,13 +142,13 @@ class Watch<V> implements Source<WatchedState<V>> {
         if (event.kind !== "resolved") continue;
         this.#advance(event.ts as Timestamp);
       }
-      // Only the latest counts: whoever was away for a while does not have to see the rest.
+      // Return only the latest state: a slow consumer skips intermediate ones.
       const isLatest = event === undefined || (!reader.hasMore && !this.#isReadDue);
       if (isLatest && this.#changed.size > 0) return this.#state(this.#ts);
     }
   }
 
-  /** Takes a row that is committed but not resolved. */
+  /** Records a row that is committed but not yet resolved. */
   hint({ key, commitTs }: RowChange): void {
     const isLarge = this.#stored.size > PROMPT_ENTRIES || this.#storedBytes > PROMPT_BYTES;
     if (isLarge || commitTs <= (this.#ts ?? 0n)) return;
@@ -174,7 +174,7 @@ class Watch<V> implements Source<WatchedState<V>> {
     }
   }
 
-  /** Replaces the state by a snapshot, or leaves it alone if reading fails. */
+  /** Replaces the state with a snapshot. The state is unchanged if the read fails. */
   async #read(kind: ReadKind): Promise<Timestamp> {
     const { reader, watched: { keys, ranges }, context, signal } = this.#options;
     const ts = kind === "first" ? reader.startTs : undefined;
@@ -230,7 +230,7 @@ class Watch<V> implements Source<WatchedState<V>> {
   }
 }
 
-/** Above either, a watch does not read its keys again for a hint. */
+/** Above either limit, a hint does not trigger a snapshot read. */
 const PROMPT_ENTRIES = 1_000;
 const PROMPT_BYTES = 1024 * 1024;
 const NAMES = namesOf<WatchOptions>({ value: true, signal: true });

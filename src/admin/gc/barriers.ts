@@ -15,7 +15,6 @@ import { type GcScope, type GcSteps, SHARED_SCOPE } from "../../pd/api/gc.ts";
 import type { Timestamp } from "../../types.ts";
 import { MAX_TS } from "../../txn/timestamps.ts";
 
-/** Options of a new {@linkcode GcBarriers}. */
 export interface GcBarriersOptions {
   readonly gc: GcSteps;
   /** The client's keyspace has keyspace-level GC. */
@@ -26,7 +25,7 @@ export interface GcBarriersOptions {
   readonly observe: Observer;
 }
 
-/** What a holder needs from a barrier. */
+/** The parameters of a hold. */
 export interface HoldRequest {
   /** Undefined for the client's shared barrier. */
   readonly name: string | undefined;
@@ -48,11 +47,11 @@ export interface Hold extends HoldRequest {
 interface Barrier {
   readonly name: string;
   readonly holds: Set<Hold>;
-  /** Keeps the writes of one name in order. */
+  /** Serializes the writes of this barrier. */
   readonly lock: Semaphore;
-  /** What PD is known to have; undefined during a write and after a failed one. */
+  /** The last value written to PD; undefined during a write and after a failed one. */
   stored: { readonly ts: Timestamp; readonly ttlMs: number; readonly at: Instant } | undefined;
-  /** PD may be keeping more history than the holds need. */
+  /** The barrier in PD may be older than the holds require. */
   isBehind: boolean;
   renewal: Timer | undefined;
 }
@@ -89,7 +88,7 @@ export class GcBarriers {
     }
   }
 
-  /** Moves a hold forward. PD follows at the next renewal. */
+  /** Advances a hold. PD is updated at the next renewal. */
   advance(hold: Hold, ts: Timestamp): void {
     const barrier = this.#barriers.get(hold.name);
     if (ts <= hold.ts || !barrier?.holds.has(hold)) return;
@@ -97,7 +96,7 @@ export class GcBarriers {
     hold.ts = ts;
   }
 
-  /** Forgets a hold without writing to PD. Returns whether the barrier has other holds. */
+  /** Removes a hold without writing to PD. Returns whether the barrier has other holds. */
   drop(hold: Hold): boolean {
     const barrier = this.#barriers.get(hold.name);
     if (barrier === undefined) return false;
@@ -106,12 +105,11 @@ export class GcBarriers {
     return barrier.holds.size > 0;
   }
 
-  /** Whether a barrier has holds. */
   isHeld(name: string): boolean {
     return (this.#barriers.get(name)?.holds.size ?? 0) > 0;
   }
 
-  /** Moves a barrier up to its remaining holds, or deletes it if there are none. */
+  /** Advances a barrier to its oldest remaining hold, or deletes it if there is none. */
   async sync(name: string, operation: Operation): Promise<void> {
     const barrier = this.#named(name);
     await this.#locked(barrier, operation, async () => {
@@ -120,7 +118,7 @@ export class GcBarriers {
     });
   }
 
-  /** As {@linkcode GcBarriers.sync}, with a timeout of its own; a failure is a warning. */
+  /** Like {@linkcode GcBarriers.sync}, with a separate timeout; a failure only emits a warning. */
   async cleanUp(name: string, signal?: AbortSignal): Promise<void> {
     try {
       await this.sync(name, this.#operation("history.release", RELEASE_MS, signal));
@@ -129,14 +127,14 @@ export class GcBarriers {
     }
   }
 
-  /** Writes pending moves to PD. A failure only keeps more history, so it is a warning. */
+  /** Writes pending advances to PD. A failure only retains more history, so it emits a warning. */
   async flush(operation: Operation): Promise<void> {
     for (const barrier of [...this.#barriers.values()]) {
       if (barrier.isBehind) await this.#renewOrWarn(barrier, operation);
     }
   }
 
-  /** Writes a barrier that has holds with a full TTL. */
+  /** Rewrites a held barrier with a full TTL. */
   async renew(name: string, operation: Operation): Promise<void> {
     const barrier = this.#named(name);
     await this.#locked(barrier, operation, () => this.#store(barrier, operation));
@@ -144,7 +142,7 @@ export class GcBarriers {
 
   #sharedBarrier(): Barrier {
     if (this.#shared !== undefined && this.#shared.holds.size > 0) return this.#shared;
-    // A new name, so that a delayed deletion of the previous barrier cannot remove this one.
+    // Use a new name, so that a delayed deletion of the previous barrier cannot remove this one.
     return this.#shared = this.#named(uniqueName(this.#options.environment));
   }
 
@@ -216,7 +214,10 @@ export class GcBarriers {
     barrier.isBehind = false;
   }
 
-  /** TiKV applies the shared safe point to every keyspace, so one with its own GC has to hold both. */
+  /**
+   * TiKV applies the shared safe point to every keyspace, so keyspace-level GC needs a barrier in both
+   * scopes.
+   */
   #copiesOf({ name }: Barrier): { readonly name: string; readonly scope: GcScope }[] {
     const { gc: { scope }, hasOwnGc } = this.#options;
     const own = { name, scope };
@@ -289,7 +290,7 @@ function endPassedHolds({ name, holds }: Barrier, { safePoint, cause }: Snapshot
   }
 }
 
-/** Renewals also move the barrier, so a long TTL must not make them rare. */
+/** Renewals also advance the barrier, so the interval is capped even for a long TTL. */
 function renewalMs(ttlMs: number): number {
   return Math.min(ttlMs / 3, 60_000);
 }

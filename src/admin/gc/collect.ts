@@ -74,25 +74,24 @@ export interface GcResult {
   readonly regions: number;
 }
 
-/** The part of the cluster that a safe point holds for. */
+/** The keys that a safe point covers. */
 export interface GcSpace extends LockSpace {
-  /** Where transactions can be. */
+  /** The ranges that can contain locks. */
   readonly ranges: readonly KeyRange[];
   close(): void;
 }
 
-/** What garbage is collected with. */
 export interface GcContext {
   readonly session: TxnSession;
   readonly clock: Pick<LockClock, "assertPast">;
   readonly defaults: CallOptions;
   readonly gc: GcSteps;
   readonly barriers: GcBarriers;
-  /** Everything that the state holds for. */
+  /** Opens the key space that a GC state covers. */
   readonly spaceOf: (state: PdGcState) => GcSpace;
 }
 
-/** Collects garbage up to a safe point; see `client.gc()`. */
+/** Implements `client.gc()`. */
 export async function collectGarbage(
   { session, clock, defaults, gc, barriers, spaceOf }: GcContext,
   upTo: Timestamp | GcKeep,
@@ -106,7 +105,7 @@ export async function collectGarbage(
     const { deadline } = operation;
     const ask = <T>(work: (call: PdOperationCall) => Promise<T>): Promise<T> =>
       pdStep(operation, session.settings.timeoutMs, work);
-    // PD takes what it is told: one of the future would end all transactions to come.
+    // PD does not validate the target, and a future safe point would invalidate new transactions.
     if (typeof upTo === "bigint") await clock.assertPast(upTo, operation, WHAT);
     const state = await ask((call) => calls.stateToCollect(scope, call));
     const target = typeof upTo === "bigint"
@@ -121,7 +120,7 @@ export async function collectGarbage(
       ask,
     );
     const limit = limitByKeyspaces(target, state.keyspaceId === undefined ? all.states : []);
-    // Others may collect at the same time: whoever keeps history of a length goes on with theirs.
+    // A concurrent run may have advanced further; with `keepMs`, adopt its safe point.
     const toAdvance = { ...scope, staysIfLater: typeof upTo !== "bigint" || limit.ts < target };
     const { now: safePoint, blocker = limit.blocker } = await ask((call) =>
       calls.advanceTxnSafePoint(limit.ts, toAdvance, call)
@@ -135,7 +134,7 @@ export async function collectGarbage(
         await ask((call) => calls.restoreTxnSafePoint(safePoint, scope, call))
       );
       tell("locks");
-      // A transaction that started exactly at the safe point is valid, and is often the one that holds it.
+      // A transaction that started exactly at the safe point is valid, and is often what blocks it.
       const maxTs = safePoint - 1n;
       const space = spaceOf(state);
       try {
@@ -147,7 +146,7 @@ export async function collectGarbage(
             lookUpMs: session.settings.timeoutMs,
             work: async (share, ofPart) => {
               const ended = await endLocks(space, { range: share.range, maxTs }, ofPart);
-              // Behind the wait: others count meanwhile.
+              // Add after the await: other tasks update the count concurrently.
               locks += ended;
             },
             onDone: (share) => {
@@ -167,8 +166,8 @@ export async function collectGarbage(
 }
 
 /**
- * Lowers a target of the shared safe point to the barriers of keyspaces with their own GC. PD ignores those, but
- * TiKV collects these keyspaces by the shared safe point too.
+ * Caps the shared safe point at the barriers of keyspaces with keyspace-level GC. PD ignores those barriers,
+ * but TiKV applies the shared safe point to these keyspaces too.
  */
 function limitByKeyspaces(
   target: Timestamp,
@@ -196,7 +195,7 @@ function before(now: Timestamp, ms: number): Timestamp {
   return timestampOf(BigInt(Math.max(1, Math.floor(physicalMsOf(now) - ms))), 0n);
 }
 
-/** History that is shorter already cannot grow again by being collected. */
+/** The safe point never moves back, even for a longer `keepMs`. */
 function laterOf(a: Timestamp, b: Timestamp): Timestamp {
   return a > b ? a : b;
 }
@@ -204,7 +203,7 @@ function laterOf(a: Timestamp, b: Timestamp): Timestamp {
 const WHAT = "collect garbage up to";
 const KEEP = schema.object<GcKeep>({ keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required() });
 const GC = schema.call<GcOptions, Pick<GcOptions, "concurrency">>({
-  // TiDB waits as long (`gcSafePointCacheInterval` of client-go).
+  // TiDB's delay (client-go's `gcSafePointCacheInterval`).
   waitMs: schema.number(0, 2 ** 31 - 1).default(100_000),
   concurrency: schema.integer(1, 2 ** 16),
   onProgress: schema.callback(),

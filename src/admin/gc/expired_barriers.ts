@@ -1,17 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-// PD deletes expired barriers in the etcd transaction that advances the safe point (`advanceTxnSafePointImpl` in
-// `pkg/gc/gc_state_manager.go`). etcd allows 128 operations, so too many of them stop GC for good.
 
 import type { GcSteps, PdGcBarrier } from "../../pd/api/gc.ts";
 import type { PdOperationCall } from "../../pd/connection/link.ts";
 
-/** The expired barriers that PD lists. */
 export interface ExpiredBarriers {
   readonly own: readonly PdGcBarrier[];
   readonly global: readonly PdGcBarrier[];
 }
 
-/** Deletes expired barriers, oldest first, until PD can delete the rest itself. */
+/**
+ * Deletes expired barriers, oldest first, until PD can delete the rest. PD deletes them in the etcd
+ * transaction that advances the safe point (`advanceTxnSafePointImpl` in `pkg/gc/gc_state_manager.go`), and
+ * etcd allows 128 operations, so too many would block GC permanently.
+ */
 export async function clearExpiredBarriers(
   { calls, scope: ownScope }: GcSteps,
   { own, global }: ExpiredBarriers,
@@ -35,6 +36,9 @@ export async function clearExpiredBarriers(
   }
 }
 
-/** PD's own deletion is atomic, so it is preferred. This leaves room for barriers that expire meanwhile. */
+/**
+ * PD's deletion is atomic and therefore preferred. This limit leaves room for barriers that expire during the
+ * run.
+ */
 const LEFT_TO_PD = 32;
 const BATCH = 16;

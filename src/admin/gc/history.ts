@@ -62,17 +62,18 @@ export interface HeldHistory extends AsyncDisposable {
   release(options?: CallOptions): Promise<void>;
 }
 
-/** What history is held with. */
 export interface HistoryContext {
   readonly session: TxnSession;
   readonly clock: Pick<LockClock, "assertPast">;
   readonly defaults: CallOptions;
   readonly barriers: GcBarriers;
-  /** For holders that come in thousands: while others remain, a release reaches PD at the next renewal. */
+  /**
+   * For short-lived, numerous holds: while other holds remain, a release reaches PD only at the next renewal.
+   */
   readonly releasesLazily?: boolean | undefined;
 }
 
-/** Takes a hold; see `client.holdHistory()`. */
+/** Implements `client.holdHistory()`. */
 export async function holdHistory(
   context: HistoryContext,
   options: HoldHistoryOptions = {},
@@ -144,7 +145,7 @@ class Held implements HeldHistory {
     try {
       await this.release();
     } catch (cause) {
-      // The work that needed the history has succeeded, and the barrier expires by itself.
+      // The work that needed the history has succeeded, and the barrier expires with its TTL.
       warnOfLeftBarrier(this.#context.session.settings.observe, this.name, cause);
     }
   }
@@ -172,7 +173,7 @@ class Held implements HeldHistory {
     if (hasOthers && releasesLazily) return;
     const start = { name: "history.release", options, defaults };
     await runOperation(sessionOfBegun(session), start, async (operation) => {
-      // If the others have left meanwhile, the last of them deletes the barrier.
+      // If the other holds were released concurrently, the last of them deletes the barrier.
       if (!hasOthers || barriers.isHeld(this.name)) await barriers.sync(this.name, operation);
     });
   }

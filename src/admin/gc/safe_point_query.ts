@@ -14,7 +14,7 @@ export function createSafePointQuery(
   { gc: { calls, scope }, closing, environment, observe }: GcBarriersOptions,
 ): SafePointQuery {
   const { clock } = environment;
-  /** Not sent yet. A request in flight cannot be joined: PD may have responded already. */
+  /** The next request, not sent yet. Joining one in flight could return a value from before the call. */
   let next: Promise<Timestamp> | undefined;
   let previous: Promise<unknown> = Promise.resolve();
   let sentAt = -Infinity;

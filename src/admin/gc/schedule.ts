@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs GC periodically. There is no election: concurrent runs are safe, and the safe point in PD determines
-// when the next run is due, whoever did the last one.
+// when the next run is due, regardless of which client did the last one.
 
 import type { Environment } from "../../async/time/clock.ts";
 import { Pause } from "../../async/time/pause.ts";
@@ -20,7 +20,7 @@ export interface GcClient {
 export interface GcSchedule extends GcKeep {
   readonly everyMs: number;
   readonly waitMs?: number | undefined;
-  /** Before the first round. */
+  /** The delay before the first run. */
   readonly delayMs: number;
   readonly environment: Environment;
   readonly signal: AbortSignal;
@@ -38,7 +38,7 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
   for (let { delayMs } = schedule;;) {
     await pause.wait(delayMs, signal);
     if (signal.aborted) return;
-    // The jitter lets one of many processes go first, so that the others skip.
+    // With jitter, one of many processes runs first and the others skip their run.
     const jitterMs = random.next() * everyMs / 10;
     delayMs = everyMs + jitterMs;
     try {
@@ -85,7 +85,7 @@ export async function isManagedByTidb(
   const key = keyspaceId === undefined ? SCHEMA_VERSION : `${KEYSPACES}${keyspaceId}${SCHEMA_VERSION}`;
   if (await pd.storage.get(key, { signal }) !== undefined) return true;
   if (keyspaceId !== undefined) return false;
-  // Stores collect every keyspace by the shared safe point.
+  // TiKV applies the shared safe point to every keyspace.
   for (let { start, end } = toRange({ prefix: KEYSPACES });;) {
     const { entries, hasMore } = await pd.storage.list({ start, end }, { limit: PAGE_ENTRIES, signal });
     if (entries.some((entry) => utf8Decode(entry.key).endsWith(SCHEMA_VERSION))) return true;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// For which keys a safe point of garbage collection holds: all transactions there have to be ended.
+// The key ranges in which GC must resolve locks before it advances a safe point.
 
 import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
@@ -8,31 +8,29 @@ import type { PdGcState } from "../../pd/api/gc.ts";
 import type { GcSpace } from "./collect.ts";
 import type { LockSpace } from "../../txn/locks/lock_scan.ts";
 
-/** What {@linkcode gcSpaceOf} is made with. */
 export interface GcSpaceOptions {
-  /** The client has a keyspace. */
   readonly hasKeyspace: boolean;
-  /** The space of the client. */
+  /** The client's keyspace, or all keys on API V1. */
   readonly own: LockSpace;
-  /** Opens the space of other keys. */
+  /** Opens routing and lock resolution for another key encoding. */
   readonly open: (keys: ApiKeyCodec) => LockSpace & { close(): void };
 }
 
-/** Where locks can be that a state holds for. */
+/** Returns the keys that a GC state covers. */
 export function gcSpaceOf({ hasKeyspace, own, open }: GcSpaceOptions, state: PdGcState): GcSpace {
   if (!hasKeyspace || state.keyspaceId !== undefined) {
     return { routing: own.routing, locks: own.locks, ranges: [ALL_KEYS], close: () => {} };
   }
-  // As keys of version 1, which stores of version 2 take from whoever looks for locks and resolves them (`scan_lock`
-  // and `sched_txn_command` in `src/storage/mod.rs` of TiKV). Keyspaces with a state of their own are
-  // among them: stores that do not know of it remove by this one.
+  // The shared safe point covers all keyspaces. Use API V1 keys, which V2 stores accept for ScanLock and
+  // ResolveLock (`scan_lock` and `sched_txn_command` in TiKV's `src/storage/mod.rs`). Keyspaces with
+  // keyspace-level GC are included, because stores without that feature apply the shared safe point to them.
   const { routing, locks, close } = open(v1Codec("txn"));
   return { routing, locks, ranges: SHARED_RANGES, close };
 }
 
 /**
- * The keys of transactions in a cluster of API version 2: two ranges of TiDB, and all keyspaces
- * (`parse_key_mode` in `components/api_version/src/api_v2.rs` of TiKV).
+ * The transactional ranges on API V2: TiDB's `m` and `t`, and the keyspaces under `x` (`parse_key_mode` in
+ * TiKV's `components/api_version/src/api_v2.rs`).
  */
 const SHARED_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y"]].map((
   [start = "", end = ""],
