@@ -210,7 +210,7 @@ test("errors can be made, told apart, and read", async () => {
     regionId: 1n,
     storeId: 1n,
     address: "a:1",
-    waits: [cause],
+    causes: [cause],
   };
   const options: TikvErrorOptions = { cause: new Error("x"), context };
   const ts = timestampOf(1n, 2n);

@@ -141,10 +141,10 @@ test("Pd.connect() takes every option, and every call answers", async () => {
     [store?.address, store?.statusAddress, store?.peerAddress].every((address) => address !== undefined),
   );
   const splitting: PdSplitOptions = { ...call, scatter: true, group: "g" };
-  const split: PdSplit = await pd.splitRegions(["c"], splitting);
+  const split: PdSplit = await pd.split(["c"], splitting);
   assert.deepEqual([split.finishedPercentage, split.regionIds.length], [100, 1]);
   const scattering: PdScatterOptions = { ...call, group: "g" };
-  const scatter: PdScatter = await pd.scatterRegions([id], scattering);
+  const scatter: PdScatter = await pd.scatter([id], scattering);
   assert.deepEqual([scatter.finishedPercentage, scatter.failedRegionIds], [100, []]);
   const operator: PdOperator | undefined = await pd.operator(id, call);
   assert.ok(

@@ -118,7 +118,7 @@ test("regions, leaders, stores and members move as they are told", async () => {
   await cluster.startStore(2n);
   await cluster.readdressStore(2n);
   await cluster.removeStore(added);
-  cluster.disconnectStore(1n);
+  cluster.cutStore(1n);
   cluster.fillDisk(1n);
   cluster.fillDisk(1n, false);
   cluster.setSlowScore(1n, 50);
@@ -133,7 +133,7 @@ test("regions, leaders, stores and members move as they are told", async () => {
   await cluster.movePdLeader("pd-2", { electionMs: 0 });
   await cluster.stopPd("pd-2");
   await cluster.startPd("pd-2");
-  cluster.disconnectPd("pd-1");
+  cluster.cutPd("pd-1");
   cluster.stallTso(0);
   cluster.jumpTso(1);
   const states: LinkState[] = ["refusing", "silent", "up"];

@@ -284,7 +284,7 @@ test("locks: what is waited for, how a transaction ended, and resolving", async 
   const txn = await client.begin();
   txn.put("a", "1");
   await txn.commit();
-  const fate = await locks.outcome({ startTs: txn.startTs, primary: "a" }, call);
+  const fate = await locks.endOf({ startTs: txn.startTs, primary: "a" }, call);
   assert.deepEqual(fate, { state: "committed", commitTs: txn.commitTs });
   const options: ResolveLocksOptions = {
     ...call,

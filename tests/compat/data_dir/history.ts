@@ -39,10 +39,10 @@ export function writeHistory(dataDir: string): Promise<Tokens> {
     await put({ "data/short": "1", "data/long": LONG, "range/a": LONG, "destroyed/a": "1" });
     await client.transaction((txn) => txn.delete("data/deleted"));
     const { safePoint } = await client.gc(await pd.timestamp(), { waitMs: 0 });
-    await pd.safePoints.setBarrier({ name: "export", ts: safePoint, ttlMs: 3_600_000 });
-    await pd.safePoints.setBarrier({ name: "global", ts: safePoint, ttlMs: Infinity }, { isGlobal: true });
-    await pd.safePoints.setBarrier({ name: "deleted", ts: safePoint, ttlMs: 3_600_000 });
-    await pd.safePoints.deleteBarrier("deleted");
+    await pd.gc.setBarrier({ name: "export", ts: safePoint, ttlMs: 3_600_000 });
+    await pd.gc.setBarrier({ name: "global", ts: safePoint, ttlMs: Infinity }, { isGlobal: true });
+    await pd.gc.setBarrier({ name: "deleted", ts: safePoint, ttlMs: 3_600_000 });
+    await pd.gc.deleteBarrier("deleted");
     await ranges.delete({ prefix: "range/" });
     await ranges.destroy({ prefix: "destroyed/" });
 
@@ -61,7 +61,7 @@ export function writeHistory(dataDir: string): Promise<Tokens> {
     for (const key of ["flash/", "flash0", "closed/", "closed0", "merged"]) await cluster.split(key);
     await cluster.merge("merged");
     await cluster.moveLeader("flash/");
-    await cluster.splitBuckets("data/", ["data/m"]);
+    await cluster.cutBuckets("data/", ["data/m"]);
     await put({ "flash/a": "good", "closed/a": "good" });
     const good = await pd.timestamp();
     await put({ "flash/a": "bad", "closed/a": "bad" });
@@ -150,12 +150,12 @@ export function checkHistory(dataDir: string, tokens: Tokens): Promise<void> {
     const rawFeed = rawClient.changes({ prefix: "deleted" }, { since: tokens.rawFeedCursor, mode: "raw" });
     assert.deepEqual((await firstChanges(rawFeed)).changes.map(({ value }) => value), [undefined]);
 
-    const { gcSafePoint, txnSafePoint, barriers } = await pd.safePoints.state();
+    const { gcSafePoint, txnSafePoint, barriers } = await pd.gc.state();
     assert.deepEqual([gcSafePoint, txnSafePoint].map(String), [tokens.safePoint, tokens.safePoint]);
     assert.equal(text(await pd.storage.get("/tidb/store/gcworker/saved_safe_point")), tokens.safePoint);
     const names = barriers.map(({ name }) => name);
     assert.deepEqual(["export", "deleted"].map((name) => names.includes(name)), [true, false]);
-    assert.deepEqual((await pd.safePoints.states()).barriers.map(({ name }) => name), ["global"]);
+    assert.deepEqual((await pd.gc.states()).barriers.map(({ name }) => name), ["global"]);
 
     const revision = BigInt(tokens.storageRevision);
     assert.equal(text(await pd.storage.get("/app/a")), "2");
