@@ -32,11 +32,14 @@
 import * as codec from "./src/codec/mod.ts";
 
 // What users need. `codec` has all codecs; see the entry `./codec`.
+import type { WriteOutcome } from "./src/errors.ts";
+
 export { codec };
 export { connect } from "./src/client/connect.ts";
 export type { ConnectOptions, EmbeddedCluster } from "./src/client/connect.ts";
 export type { Client, CloseOptions } from "./src/client/client.ts";
 export type { Health, StoreHealth, WarmUp, WarmUpOptions } from "./src/client/health.ts";
+export type { Ranges } from "./src/admin/ranges.ts";
 export type { RangeChecksum, RangeChecksumOptions } from "./src/admin/range_checksum.ts";
 export type {
   FlashbackOptions,
@@ -95,7 +98,7 @@ export type {
   UnfinishedFlashbackErrorOptions,
   WriteConflictErrorOptions,
   WriteConflictReason,
-  WriteOutcome as WriteFate,
+  WriteOutcome,
 } from "./src/errors.ts";
 export type { CallStep, StepTimes, StoreTimes } from "./src/async/operation/call_times.ts";
 export type {
@@ -128,6 +131,7 @@ export type {
   ValueOut,
   ViewCodecs,
   ViewOptions,
+  ViewRange,
 } from "./src/raw/mod.ts";
 export { ReadDetails, TransactionDetails } from "./src/txn/mod.ts";
 export type {
@@ -159,42 +163,55 @@ export type {
   KeyLock,
   KeyVersion,
   LockOptions,
+  Locks,
   LockScanOptions,
+  PipelinedOptions,
   PlannedWrite,
+  PoolStats,
   PoolTally,
   Reader,
   ReaderLike,
+  ReadIsolation,
   ReadLockOptions,
   ReadScanOptions,
   ReplicaRead,
   ReplicaReadOptions,
+  ReplicaStats,
   ReplicaTally,
+  RequestStats,
   RequestTally,
   ResolvedLocks,
   ResolveLocksOptions,
   ResolvingLock,
   ResourceTagger,
   Savepoint,
+  ScanForUpdateOptions,
   ScanLocksOptions,
+  ScanStats,
   ScanTally,
   SlowestRequest,
   Snapshot,
   SnapshotOptions,
   SnapshotScanOptions,
   StatementOptions,
+  StepStats,
   StepTally,
   TaggedRequest,
+  TimeStats,
   TimeTally,
+  TrafficStats,
   TrafficTally,
   Transaction,
   TransactionOptions,
   TransactionStateName,
   TransactionStep,
+  UnitStats,
   UnitTally,
   UpdateOptions,
   VersionedValue,
   WatchedState,
   WatchOptions,
+  WriteStats,
   WriteTally,
   WriteTime,
 } from "./src/txn/mod.ts";
@@ -232,10 +249,15 @@ export type {
   PlanStart,
   RangeProgress,
   RangeRunOptions,
+  RangeStats,
   RangeTally,
   RangeTask,
 } from "./src/plan/mod.ts";
-export { Kv } from "./src/plan/mod.ts";
+export { Kv, Rpc } from "./src/plan/mod.ts";
 export type { Clock, Environment, Random, Timer } from "./src/async/time/clock.ts";
 export type { Liveness } from "./src/rpc/store/probe.ts";
 export type { Transport } from "./src/rpc/transport.ts";
+export type { TransportMaker } from "./src/rpc/http2/transport.ts";
+
+/** @deprecated Use {@linkcode WriteOutcome}. */
+export type WriteFate = WriteOutcome;

@@ -102,6 +102,8 @@ export interface ErrorContext {
   readonly address?: string | undefined;
   /** Backoffs by reason, longest first. */
   readonly waits?: readonly RetryCause[] | undefined;
+  /** @deprecated Use `waits`. */
+  readonly causes?: readonly RetryCause[] | undefined;
   /** Request latency by store, longest first. Includes successful requests only if `slowCallMs` is set. */
   readonly requests?: readonly StoreTimes[] | undefined;
   /** Time spent in other steps, if `slowCallMs` is set. */
@@ -139,7 +141,7 @@ export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
     this.name = "TikvError";
     this.kind = kind;
     this.retry = RETRY_ADVICE[kind];
-    this.context = options.context ?? {};
+    this.context = withAlias(options.context ?? {});
     Object.defineProperty(this, BRAND, { value: true });
   }
 
@@ -537,8 +539,13 @@ export function withContext<E>(error: E, context: ErrorContext): E {
   if (!TikvError.is(error)) return error;
   const merged: Record<string, unknown> = { ...context };
   for (const [key, value] of Object.entries(error.context)) if (value !== undefined) merged[key] = value;
-  Object.defineProperty(error, "context", { value: merged, enumerable: true, configurable: true });
+  Object.defineProperty(error, "context", { value: withAlias(merged), enumerable: true, configurable: true });
   return error;
+}
+
+function withAlias(context: ErrorContext): ErrorContext {
+  const { waits = context.causes } = context;
+  return waits === undefined ? context : { ...context, waits, causes: waits };
 }
 
 // Keys are the user's: whoever logs the error does not log them.

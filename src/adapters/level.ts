@@ -57,6 +57,8 @@ export interface LevelOptions {
   readonly prefix?: string | undefined;
   /** The key prefix in TiKV, without that migration. It takes precedence over `prefix`. */
   readonly keyPrefix?: string | undefined;
+  /** @deprecated Use `keyPrefix`. */
+  readonly keysBeginWith?: string | undefined;
   /** As in `abstract-level`. @default {"utf8"} */
   readonly keyEncoding?: unknown;
   /** As in `abstract-level`. @default {"utf8"} */
@@ -109,7 +111,10 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     readonly #keyPrefix: string;
     readonly #needsMigration: boolean;
 
-    constructor(client: Client, { keyPrefix, prefix, ...options }: LevelOptions = {}) {
+    constructor(
+      client: Client,
+      { keysBeginWith, keyPrefix = keysBeginWith, prefix, ...options }: LevelOptions = {},
+    ) {
       checkMethods("client", client, ["transaction", "snapshot"]);
       super(MANIFEST, options);
       this.#client = client;

@@ -55,7 +55,7 @@ async function copyPage(txn: Transaction, prefix: string): Promise<Progress> {
     throw new TikvError(
       "misuse",
       `Both "${prefix}" and "${DEFAULT_PREFIX}" contain data, and an earlier release ignored "prefix". ` +
-        `Set "keysBeginWith" to the one that holds this database`,
+        `Set "keyPrefix" to the one that holds this database`,
     );
   }
   for (const { key, value } of page) target.put(key, concatBytes(MARK, value.subarray(1)));

@@ -41,7 +41,7 @@ export interface ReopenRangeOptions extends CallOptions {
   /**
    * Regions processed in parallel.
    *
-   * @default {maxConcurrentParts} of the client
+   * @default {regionConcurrency} of the client
    */
   readonly concurrency?: number | undefined;
 }

@@ -29,7 +29,7 @@ export interface DestroyRangeOptions extends CallOptions {
   /**
    * Stores, and then regions, processed in parallel.
    *
-   * @default {maxConcurrentParts} of the client
+   * @default {regionConcurrency} of the client
    */
   readonly concurrency?: number | undefined;
   /**

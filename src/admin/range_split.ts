@@ -54,6 +54,8 @@ export interface ScatteredRange {
 /** Result of {@linkcode Ranges.split}. */
 export interface SplitRange extends ScatteredRange {
   /** The region boundaries: the range's ends and the split points. */
+  readonly boundaries: readonly Uint8Array[];
+  /** @deprecated Use `boundaries`. */
   readonly borders: readonly Uint8Array[];
 }
 
@@ -75,16 +77,23 @@ export async function splitRange(
   const { parts: { session }, defaults } = context;
   const start = startOfLongCall(session, { name: "ranges.split", options, defaults });
   return await runOperation(session, start, async (operation) => {
-    if (isEmptyRange(range)) return withJsonWithin({ borders: [], regions: 0, failedRegionIds: [] });
+    if (isEmptyRange(range)) {
+      return withJsonWithin({ boundaries: [], borders: [], regions: 0, failedRegionIds: [] });
+    }
     const pieces = await weighRange(context, { range, isBySize: target.regions === undefined }, operation);
     const cuts = target.regions === undefined
       ? cutBySize(pieces, target.regionBytes)
       : cutEvenly(pieces, target.regions);
     const inner = cuts.filter((key) => compareBytes(key, range.start) > 0);
-    const borders = [range.start, ...inner, range.end].filter((key) => key.length > 0);
-    const ids = await splitAt(context, borders, operation);
+    const boundaries = [range.start, ...inner, range.end].filter((key) => key.length > 0);
+    const ids = await splitAt(context, boundaries, operation);
     const failedRegionIds = isScattered ? await scatterRegions(context, ids, operation) : [];
-    return withJsonWithin({ borders, regions: isScattered ? ids.length : 0, failedRegionIds });
+    return withJsonWithin({
+      boundaries,
+      borders: boundaries,
+      regions: isScattered ? ids.length : 0,
+      failedRegionIds,
+    });
   });
 }
 

@@ -91,15 +91,18 @@ export interface Ranges {
    *
    * const client = await connect("http://127.0.0.1:2379");
    * await client.transaction((txn) => txn.put("tenant/42/name", "Ada"));
-   * const { stores } = await client.ranges.destroy({ prefix: "tenant/42/" });
+   * const { stores } = await client.ranges.unsafeDestroy({ prefix: "tenant/42/" });
    * assert.equal(stores, 3);
    * await client.close();
    * ```
    */
+  unsafeDestroy(range: RangeInput, options?: DestroyRangeOptions): Promise<DestroyedRange>;
+
+  /** @deprecated Use `unsafeDestroy()`. */
   destroy(range: RangeInput, options?: DestroyRangeOptions): Promise<DestroyedRange>;
 
   /**
-   * Like {@linkcode Ranges.destroy}, with the same risks, but region by region through Raft: slower, and an
+   * Like {@linkcode Ranges.unsafeDestroy}, with the same risks, but region by region through Raft: slower, and an
    * offline store catches up automatically. On API V1 it deletes raw keys in the range too; to delete raw
    * data, use `raw.deleteRange()`.
    */
@@ -221,15 +224,17 @@ export function createRanges(
     const place = placeOf(txn.session);
     return { parts: txn, defaults, keyPrefix: parts.txnKeyPrefix(), place };
   };
+  const unsafeDestroy: Ranges["unsafeDestroy"] = async (range, options) =>
+    await destroyRange(
+      { session: parts.txn().session, stores: parts.storeTargets, defaults, backups },
+      range,
+      options,
+    );
   return {
     flashback: async (range, options) => await flashbackRange(flashbackContext(), range, options),
     reopen: async (range, options) => await reopenRange(flashbackContext(), range, options),
-    destroy: async (range, options) =>
-      await destroyRange(
-        { session: parts.txn().session, stores: parts.storeTargets, defaults, backups },
-        range,
-        options,
-      ),
+    unsafeDestroy,
+    destroy: unsafeDestroy,
     delete: async (range, options) =>
       await deleteRange({ session: parts.txn().session, defaults, backups }, range, options),
     checksum: async (range, options) => {

@@ -60,14 +60,20 @@ export interface Changes<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
 /** Checks the arguments of `client.changes()`. */
 export function createChanges(
   { load, guard }: {
-    readonly load: (mode: ChangesOptions["mode"]) => Promise<FeedStart>;
+    readonly load: (mode: ChangesOptions["dataMode"]) => Promise<FeedStart>;
     readonly guard: ScopeGuard;
   },
   range: RangeInput = {},
   options: ChangesOptions = {},
 ): Changes {
   checkChangesOptions(options);
-  return new ChangesView({ load: () => load(options.mode), guard, options }, toRange(range), ROOT_CODING);
+  const { dataMode = options.mode, cursor } = options;
+  const resolved = cursor === undefined ? options : { ...options, since: cursor };
+  return new ChangesView(
+    { load: () => load(dataMode), guard, options: resolved },
+    toRange(range),
+    ROOT_CODING,
+  );
 }
 
 interface ViewParts {

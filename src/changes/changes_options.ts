@@ -8,17 +8,21 @@ import type { Timestamp } from "../types.ts";
 /** Options of `client.changes()`. */
 export interface ChangesOptions {
   /**
-   * Where to start, exclusive: the `cursor` of an event, or a timestamp such as a snapshot's `ts`.
+   * Starts after this timestamp, such as a snapshot's `ts`. Passing a cursor here is deprecated.
    *
    * @default {undefined} now
    */
   readonly since?: Timestamp | string | undefined;
+  /** Resumes after the event with this `cursor`. Takes precedence over `since`. */
+  readonly cursor?: string | undefined;
   /**
    * Which data to follow. Raw feeds need API version 2. They report each write request as a transaction, 3 seconds
    * later and without old values, may omit overwritten values, and start 10 seconds before `since`.
    *
    * @default {"txn"} or `"raw"` if that is the client's `mode`
    */
+  readonly dataMode?: "raw" | "txn" | undefined;
+  /** @deprecated Use `dataMode`. */
   readonly mode?: "raw" | "txn" | undefined;
   /** Ends the feed: the next read rejects with the signal's reason, and buffered events are discarded. */
   readonly signal?: AbortSignal | undefined;
@@ -57,6 +61,8 @@ const CHANGES = schema.object<ChangesOptions, ChangesOptions>({
     if (typeof since === "string") return;
     throw new TypeError(`Cannot use ${nameOf(since)} as "${name}": expected a cursor or a timestamp`);
   }),
+  cursor: schema.text,
+  dataMode: schema.oneOf("raw", "txn"),
   mode: schema.oneOf("raw", "txn"),
   signal: schema.signal,
   exceptSource: schema.uint64,

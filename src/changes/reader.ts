@@ -299,11 +299,11 @@ function assertServable({ session: { settings }, keys }: FeedParts, ranges: read
     const message = `Raw change feeds need API version 2: raw data has no timestamps in "${keys.apiVersion}"`;
     throw new TikvError("unsupported", message);
   }
-  if (settings.mode === "mixed") {
+  if (settings.dataMode === "mixed") {
     const why = "a raw write to a subscribed region can crash TiKV";
     throw new TikvError(
       "unsupported",
-      `Change feeds are unsupported in "mode" "mixed" of API version 1: ${why}`,
+      `Change feeds are unsupported in "dataMode" "mixed" of API version 1: ${why}`,
     );
   }
   if (ranges.some((range) => intersect(range, RAW_KEYS) !== undefined)) {

@@ -6,7 +6,7 @@ import { assembleCore } from "./core_layers.ts";
 import { ConnectedTxnClient, type TxnClient } from "./txn_client.ts";
 
 /** Options of {@linkcode connectTxn}. `transport` is required unless the cluster is in this process. */
-export type TxnConnectOptions = Omit<ConnectOptions, "meter" | "resourceControl" | "gc">;
+export type TxnConnectOptions = Omit<ConnectOptions, "meter" | "resourceControl" | "gcSchedule" | "gc">;
 
 /**
  * Like `connect()`, for a client that has only transactions and snapshots. A bundle with it omits raw data, change
@@ -35,8 +35,10 @@ export async function connectTxn(
     resolve: (given) => {
       const checked = checkOptions(given);
       const name = FULL_ONLY.find((one) => checked[one]);
-      if (name === undefined && checked.mode !== "raw") return settingsOf({ ...checked, mode: "txn" });
-      const what = name === undefined ? '"mode" "raw"' : `"${name}"`;
+      if (name === undefined && checked.dataMode !== "raw") {
+        return settingsOf({ ...checked, dataMode: "txn" });
+      }
+      const what = name === undefined ? '"dataMode" "raw"' : `"${name}"`;
       throw new TypeError(`Cannot use ${what} with connectTxn(): use connect()`);
     },
     assemble: ({ transport, ...rest }, deadline) => {
@@ -47,4 +49,4 @@ export async function connectTxn(
   return new ConnectedTxnClient(parts, {});
 }
 
-const FULL_ONLY = ["meter", "resourceControl", "gc"] as const;
+const FULL_ONLY = ["meter", "resourceControl", "gcSchedule"] as const;

@@ -68,11 +68,12 @@ export async function connectWith<P>(
   checkSignal(signal);
   checkTransport(transport);
   // Only what is undefined is absent: a keyspace that is null is a mistake, and not the default one.
-  const { keyspace = target.keyspace, mode = target.mode, environment = target.environment } = own;
+  const { keyspace = target.keyspace, environment = target.environment } = own;
+  const { mode = target.mode, dataMode = mode } = own;
   const { apiVersion = own.keyspace === undefined ? target.apiVersion : undefined } = own;
   const isEmbedded = target.environment?.clock === systemClock && own.environment === undefined;
   const limits = isEmbedded ? limitsInProcess(own) : {};
-  const settings = resolve({ ...own, ...limits, keyspace, apiVersion, mode, environment });
+  const settings = resolve({ ...own, ...limits, keyspace, apiVersion, dataMode, environment });
   const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, signal);
   // A cluster in this process has no round trips to save.
   const prefetches = target.transport === undefined;

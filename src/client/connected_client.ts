@@ -51,7 +51,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
   get ranges(): Ranges {
     return createRanges(this.#parts, {
       defaults: this.#defaults,
-      changes: (range, options) => this.changes(range, { ...options, mode: "txn" }),
+      changes: (range, options) => this.changes(range, { ...options, dataMode: "txn" }),
     });
   }
 
@@ -61,7 +61,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
   }
 
   changes(range?: RangeInput, options?: ChangesOptions): Changes {
-    const load = (mode: ChangesOptions["mode"]): Promise<FeedStart> => this.#startFeeds(mode);
+    const load = (mode: ChangesOptions["dataMode"]): Promise<FeedStart> => this.#startFeeds(mode);
     return createChanges({ load, guard: this.#parts.running }, range, options);
   }
 
@@ -108,7 +108,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
     return isServing(this.#parts, { options, defaults: this.#defaults });
   }
 
-  #startFeeds(mode: ChangesOptions["mode"]): Promise<FeedStart> {
+  #startFeeds(mode: ChangesOptions["dataMode"]): Promise<FeedStart> {
     return startFeeds(this.#parts, { mode, defaults: this.#defaults });
   }
 

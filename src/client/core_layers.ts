@@ -213,7 +213,7 @@ function routingOf(
   const { resourceGroup } = settings;
   const budgeted = throttle?.wrap(ofRegions) ?? ofRegions;
   const sender = resourceGroup === undefined ? budgeted : namedSender(budgeted, resourceGroup);
-  return { regions, sender, concurrency: settings.maxConcurrentParts };
+  return { regions, sender, concurrency: settings.regionConcurrency };
 }
 
 /** How transactions ask stores up to which timestamp they have everything. */
@@ -247,7 +247,7 @@ function layersOf(
   const throttle = throttleOf?.(pd, settings);
   const { idleness } = running;
   const foundation: Foundation = { settings, pd, transport, idleness, throttle };
-  const guard = new ModeGuard(settings.mode, keyspace !== undefined);
+  const guard = new ModeGuard(settings.dataMode, keyspace !== undefined);
   const ofStores = storeLayersOf(foundation, storeApis(api, keyspace, guard));
   const { client, stores, targets: storeTargets } = ofStores;
 
@@ -289,7 +289,7 @@ function layersOf(
   const ofMode = (mode: DataMode | undefined): OfMode => mode === "txn" ? txn ??= openTxn() : ofRaw;
 
   // Scheduled work keeps the client awake.
-  if (settings.regionsRefreshMs > 0 || settings.gc !== undefined) idleness?.hold();
+  if (settings.regionsRefreshMs > 0 || settings.gcSchedule !== undefined) idleness?.hold();
   if (settings.regionsRefreshMs > 0) {
     const { environment, observe, regionsRefreshMs: intervalMs } = settings;
     const caches = () => [ofRaw, txn].flatMap((one) => one?.routing.regions ?? []);

@@ -10,11 +10,11 @@ import type { ClientParts } from "./layers.ts";
 /** Loads the change feed code on first use and wires it to the layers of a client. */
 export async function startFeeds(
   parts: ClientParts,
-  { mode, defaults }: { readonly mode: ChangesOptions["mode"]; readonly defaults: CallOptions },
+  { mode, defaults }: { readonly mode: ChangesOptions["dataMode"]; readonly defaults: CallOptions },
 ): Promise<FeedStart> {
   const { clusterId, session: { settings } } = parts;
   const { feedStartOf } = await loadModule(settings.environment.clock, import("../changes/reader.ts"));
-  const feed = await parts.feeds(mode ?? (settings.mode === "raw" ? "raw" : "txn"));
+  const feed = await parts.feeds(mode ?? (settings.dataMode === "raw" ? "raw" : "txn"));
   const { clock, barriers, gcSafePoint: safePoint } = parts.txn();
   const context = {
     session: feed.session,

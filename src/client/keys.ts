@@ -48,7 +48,7 @@ export function storeApis(
     const used = guard.hasUsedBoth ? "raw data and transactions" : "neither raw data nor transactions";
     throw new TikvError(
       "misuse",
-      `Unknown data mode for ${name}: this client has used ${used}; connect with "mode" set to "raw" or "txn"`,
+      `Unknown data mode for ${name}: this client has used ${used}; connect with "dataMode" set to "raw" or "txn"`,
     );
   };
 }

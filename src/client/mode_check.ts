@@ -29,7 +29,7 @@ export async function assertMode(sources: ModeSources, mode: DataMode, operation
   throw new TikvError(
     "misuse",
     `Unknown data mode: ${operation.name} encodes keys differently for raw data and transactions, and ${cause}; ` +
-      'connect with "mode" set to "raw" or "txn"',
+      'connect with "dataMode" set to "raw" or "txn"',
   );
 }
 

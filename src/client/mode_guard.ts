@@ -51,8 +51,8 @@ export class ModeGuard {
     }
     const reason = this.#fixed === undefined
       ? `it has used ${NAMES[first]} before, and in API V1 both would share their keys`
-      : `it was connected with "mode" "${first}"`;
-    const remedy = this.#hasOwnKeys ? 'omit "mode"' : "run the cluster with API V2";
+      : `it was connected with "dataMode" "${first}"`;
+    const remedy = this.#hasOwnKeys ? 'omit "dataMode"' : "run the cluster with API V2";
     throw new TikvError(
       "unsupported",
       `Cannot use ${NAMES[mode]} with this client: ${reason}; to use both, ${remedy}`,

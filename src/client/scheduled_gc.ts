@@ -8,7 +8,7 @@ import type { ClientParts } from "./layers.ts";
 
 /** Creates the client, and starts the schedule of its `gc` option. */
 export function clientWithGc(parts: ClientParts): Client {
-  const { gc, environment, observe } = parts.session.settings;
+  const { gcSchedule: gc, environment, observe } = parts.session.settings;
   if (gc === undefined) return new ConnectedClient(parts, {});
   const stop = new AbortController();
   // A graceful close waits for running calls, and a run takes minutes.

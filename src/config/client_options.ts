@@ -18,10 +18,7 @@ import { batchPolicy, type CustomBatchPolicy } from "./batch_policy.ts";
 import { memoryDefault } from "./memory_defaults.ts";
 import * as schema from "./schema.ts";
 
-/**
- * How the cluster lays out its data: `1`, `"v1ttl"` (version 1 with `enable-ttl`), or `2` (with
- * keyspaces). It must be what the stores are configured with (`storage.api-version`).
- */
+/** @deprecated Use `ApiVersionInput`. */
 export type ApiVersion = 1 | "v1ttl" | 2;
 
 /**
@@ -170,6 +167,8 @@ export interface ClientOptions {
    *
    * @default the first one used; both in API version 2
    */
+  readonly dataMode?: "raw" | "txn" | "mixed" | undefined;
+  /** @deprecated Use `dataMode`. */
   readonly mode?: "raw" | "txn" | "mixed" | undefined;
   /**
    * Default timeout for a call, including retries.
@@ -218,11 +217,13 @@ export interface ClientOptions {
   readonly allowForwarding?: boolean | undefined;
   /**
    * Maximum concurrent TSO requests, up to 10. Above 1, a new transaction need not wait for the request in
-   * flight, but PD receives more and smaller batches. Always 1 with `timestampsThroughFollowers` or
+   * flight, but PD receives more and smaller batches. Always 1 with `tsoFollowerProxy` or
    * `tsoBatchWaitMs`.
    *
    * @default {1} as client-go (`TSOClientRPCConcurrency`)
    */
+  readonly tsoConcurrency?: number | undefined;
+  /** @deprecated Use `tsoConcurrency`. */
   readonly parallelTimestampRequests?: number | undefined;
   /**
    * How long a TSO request waits to batch more callers, up to 10 ms. It trades latency for less load on PD.
@@ -236,6 +237,8 @@ export interface ClientOptions {
    *
    * @default {false}
    */
+  readonly tsoFollowerProxy?: boolean | undefined;
+  /** @deprecated Use `tsoFollowerProxy`. */
   readonly timestampsThroughFollowers?: boolean | undefined;
   /**
    * Timeout for one request to PD, after which another member is tried.
@@ -315,6 +318,8 @@ export interface ClientOptions {
    *
    * @default {32} keeps a large batch from starving other calls; client-go has no limit
    */
+  readonly regionConcurrency?: number | undefined;
+  /** @deprecated Use `regionConcurrency`. */
   readonly maxConcurrentParts?: number | undefined;
   /**
    * Memory limit of the region cache (LRU). In Cloudflare Workers the default is 8 MiB.
@@ -501,6 +506,8 @@ export interface ClientOptions {
    *
    * @default {undefined} the client collects only when `client.gc()` is called
    */
+  readonly gcSchedule?: GcScheduleOptions | undefined;
+  /** @deprecated Use `gcSchedule`. */
   readonly gc?: GcScheduleOptions | undefined;
   /** Wrap each attempt of each request to a store. */
   readonly interceptors?: readonly Interceptor[] | undefined;
@@ -556,13 +563,25 @@ export interface ClientOptions {
   readonly environment?: Environment | undefined;
 }
 
+/** The deprecated options, with their current names. */
+export const RENAMED_OPTIONS = {
+  mode: "dataMode",
+  gc: "gcSchedule",
+  parallelTimestampRequests: "tsoConcurrency",
+  timestampsThroughFollowers: "tsoFollowerProxy",
+  maxConcurrentParts: "regionConcurrency",
+} as const;
+
+/** The options without their deprecated names. */
+export type CurrentOptions<O = ClientOptions> = Omit<O, keyof typeof RENAMED_OPTIONS>;
+
 /** The options whose checked type differs from what {@linkcode schema.Checked} derives. */
 interface Converted {
   apiVersion: "v1" | "v1ttl" | "v2" | undefined;
-  mode: ClientOptions["mode"];
+  dataMode: ClientOptions["dataMode"];
   batchPolicy: NonNullable<ClientOptions["batchPolicy"]>;
   pdCircuitBreaker: schema.Checked<PdCircuitBreakerOptions> | undefined;
-  gc: schema.Checked<GcScheduleOptions, { waitMs: number | undefined }> | undefined;
+  gcSchedule: schema.Checked<GcScheduleOptions, { waitMs: number | undefined }> | undefined;
   addressMap: ReadonlyMap<string, string>;
   labels: ReadonlyMap<string, string>;
   /** The weights of version 2 request units, if resource control is enabled. */
@@ -572,7 +591,7 @@ interface Converted {
 }
 
 /** {@linkcode ClientOptions}, each checked by itself and completed with its default. */
-export type CheckedClientOptions = schema.Checked<ClientOptions, Converted>;
+export type CheckedClientOptions = schema.Checked<CurrentOptions, Converted>;
 
 const pem = schema.asGiven<string | Uint8Array>((name, value) => {
   if (typeof value === "string" || asBytes(value) !== undefined) return;
@@ -622,10 +641,10 @@ const RESOURCE_CONTROL = schema.object<ResourceControlOptions, { version2: Versi
 }).nested();
 
 /** The schema of {@linkcode ClientOptions}, in the order of the interface. */
-export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientOptions, Converted>({
+export const CLIENT: schema.Of<CurrentOptions, Converted> = schema.object<CurrentOptions, Converted>({
   apiVersion: schema.custom((_, value) => checkApiVersion(value)),
   keyspace: schema.text.map(notEmpty('a name, or none for "DEFAULT"')),
-  mode: schema.custom((name, mode: "raw" | "txn" | "mixed") => {
+  dataMode: schema.custom((name, mode: "raw" | "txn" | "mixed") => {
     if (!["optimistic", "pessimistic"].includes(mode)) {
       return schema.oneOf("raw", "txn", "mixed").check(name, mode);
     }
@@ -641,9 +660,9 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   closeTimeoutMs: schema.number(0).default(5_000),
   waitForPd: schema.boolean.default(false),
   allowForwarding: schema.boolean.default(false),
-  parallelTimestampRequests: schema.integer(1, 10).default(1),
+  tsoConcurrency: schema.integer(1, 10).default(1),
   tsoBatchWaitMs: schema.number(0, 10).default(0),
-  timestampsThroughFollowers: schema.boolean.default(false),
+  tsoFollowerProxy: schema.boolean.default(false),
   pdTimeoutMs: schema.duration.default(3_000),
   pdCircuitBreaker: BREAKER.nested(),
   tls: schema.custom(checkTls),
@@ -658,7 +677,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   overloadThreshold: schema.number(0).default(200),
   compression: schema.oneOf("none", "gzip").default("none"),
   maxInFlightRequests: schema.integer(1).default(16_384),
-  maxConcurrentParts: schema.integer(1).default(32),
+  regionConcurrency: schema.integer(1).default(32),
   regionCacheBytes: schema.integer(1).default(memoryDefault({ usual: 64, inWorkers: 8 })),
   regionCacheTtlMs: schema.duration.default(600_000),
   storeLivenessTimeoutMs: schema.duration.default(1_000),
@@ -686,7 +705,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
   localLatches: schema.integer(0, 2 ** 20).default(0),
   resourceGroup: schema.text,
   resourceControl: schema.custom(checkResourceControl).default(false),
-  gc: GC.nested(),
+  gcSchedule: GC.nested(),
   interceptors: schema.custom(checkInterceptors).default([]),
   tracer: schema.methods("startSpan"),
   // `requestTracerOf()` checks it, as it does each result of a function.
@@ -708,7 +727,7 @@ export const CLIENT: schema.Of<ClientOptions, Converted> = schema.object<ClientO
     checkMethods(`${name}.clock`, value?.clock ?? null, ["now", "wallNow", "timer"]);
     checkMethods(`${name}.random`, value.random ?? null, ["next"]);
   }).default(systemEnvironment),
-});
+}, RENAMED_OPTIONS);
 
 function notEmpty(expected: string): (value: string, name: string) => string {
   return (value, name) => {

@@ -30,6 +30,9 @@ export type Checked<O, Changed = unknown> =
   & Readonly<Changed>
   & { readonly [N in Exclude<keyof O, keyof Changed>]: Completed<O[N]> };
 
+/** The current name of each deprecated option. If both are given, the current one takes precedence. */
+export type Aliases = Readonly<Record<string, string>>;
+
 type Completed<T> = string extends T ? T
   : [T] extends [number | boolean | string | undefined] ? Exclude<T, undefined>
   : T;
@@ -79,11 +82,15 @@ export class Schema<O, S> {
   readonly #rows: ReadonlyMap<string, Field<unknown, unknown, unknown>>;
   readonly #defaults: Readonly<Record<string, unknown>>;
   readonly #hasRequired: boolean;
+  readonly #aliases: Aliases;
 
-  constructor(fields: Fields<O, S>) {
+  constructor(fields: Fields<O, S>, aliases: Aliases = {}) {
     const rows = Object.entries(fields) as [string, Field<unknown, unknown, unknown>][];
     this.fields = fields;
-    this.names = new Set(Object.keys(fields));
+    this.names = new Set(
+      Object.keys(fields).concat(Object.keys(aliases).filter((old) => `${aliases[old]}` in fields)),
+    );
+    this.#aliases = aliases;
     this.#rows = new Map(rows);
     this.#defaults = Object.fromEntries(rows.map(([name, field]) => [name, field.absent]));
     this.#hasRequired = rows.some(([, field]) => field.isRequired);
@@ -99,8 +106,12 @@ export class Schema<O, S> {
     for (const name of isSparse ? Object.getOwnPropertyNames(given) : this.names) {
       const field = this.#rows.get(name);
       const value = given[name];
-      if (field !== undefined && (value !== undefined || field.isRequired)) {
-        checked[name] = field.check(prefix + name, value);
+      if (field !== undefined) {
+        if (value !== undefined || field.isRequired) checked[name] = field.check(prefix + name, value);
+      } else if (value !== undefined) {
+        const current = this.#aliases[name] ?? name;
+        const row = given[current] === undefined ? this.#rows.get(current) : undefined;
+        if (row !== undefined) checked[current] = row.check(prefix + name, value);
       }
     }
     return checked as S;
@@ -123,15 +134,19 @@ export class Schema<O, S> {
 }
 
 /** Declares the schema of the options `O`; see {@linkcode Checked} for `Changed`. */
-export function object<O, Changed = unknown>(fields: Fields<O, Checked<O, Changed>>): Of<O, Changed> {
-  return new Schema(fields);
+export function object<O, Changed = unknown>(
+  fields: Fields<O, Checked<O, Changed>>,
+  aliases?: Aliases,
+): Of<O, Changed> {
+  return new Schema(fields, aliases);
 }
 
 /** Declares the schema of a call's options, given the rows besides `signal` and `timeoutMs`. */
 export function call<O extends CallOptions, Changed = unknown>(
   fields: Fields<Omit<O, keyof CallOptions>, Checked<O, Call & Changed>>,
+  aliases?: Aliases,
 ): Of<O, Call & Changed> {
-  return new Schema({ ...CALL, ...fields } as never);
+  return new Schema({ ...CALL, ...fields } as never, aliases);
 }
 
 /** The type of an exported schema. */

@@ -45,8 +45,8 @@ export function settingsOf(
   { zone, logger, meter, tracer, requestTrace, ...checked }: CheckedClientOptions,
   metering?: typeof meteringObserver,
 ): Settings {
-  if (checked.gc !== undefined && checked.mode === "raw") {
-    throw new TypeError('Cannot use "gc" with "mode" "raw": GC needs a client for transactions');
+  if (checked.gcSchedule !== undefined && checked.dataMode === "raw") {
+    throw new TypeError('Cannot use "gcSchedule" with "dataMode" "raw": GC needs a client for transactions');
   }
   const { clock } = checked.environment;
   const dials = checked.slowCallMs === Infinity ? undefined : new DialTimes(clock);

@@ -144,6 +144,8 @@ export class Pd {
   readonly config: PdConfig;
   /** GC safe points and barriers. */
   readonly safePoints: PdGc;
+  /** @deprecated Use `safePoints`. */
+  readonly gc: PdGc;
   /** Replica placement rules. */
   readonly placement: PdPlacement;
   /** Region label rules. */
@@ -169,7 +171,7 @@ export class Pd {
     this.#state = new ClusterState(core.link);
     this.config = new PdConfig(this.#state, run, watch);
     this.storage = new PdStorage(core.storage, run, watch);
-    this.safePoints = new PdGc(new GcCalls(core.link), run, keys.keyspaceId);
+    this.safePoints = this.gc = new PdGc(new GcCalls(core.link), run, keys.keyspaceId);
     this.#http = new HttpCalls(core.link, keys, hooks.checkMode);
     this.placement = new PdPlacement(this.#http, run);
     this.labels = new PdLabels(this.#http, run);
@@ -233,7 +235,7 @@ export class Pd {
    *
    * const client = await connect("http://127.0.0.1:2379");
    * const before = await client.pd.timestamp();
-   * client.pd.updateOptions({ tsoBatchWaitMs: 2, timestampsThroughFollowers: true, allowFollowers: true });
+   * client.pd.updateOptions({ tsoBatchWaitMs: 2, tsoFollowerProxy: true, allowFollowers: true });
    * assert.ok(await client.pd.timestamp() > before);
    * await client.close();
    * ```
@@ -405,12 +407,22 @@ export class Pd {
     }, SPLIT);
   }
 
+  /** @deprecated Use `splitRegions()`. */
+  split(keys: readonly KeyInput[], options?: PdSplitOptions): Promise<PdSplit> {
+    return this.splitRegions(keys, options);
+  }
+
   /** Scatters regions, so that their leaders are spread across stores. */
   scatterRegions(ids: readonly RegionId[], options: PdScatterOptions = {}): Promise<PdScatter> {
     return this.#run("pd.scatter", options, (call, { group, retryLimit, skipStoreLimit }) => {
       for (const id of ids) checkId("id", id);
       return this.#meta.scatterRegions(ids, { ...call, isWrite: true, group, retryLimit, skipStoreLimit });
     }, SCATTER);
+  }
+
+  /** @deprecated Use `scatterRegions()`. */
+  scatter(ids: readonly RegionId[], options?: PdScatterOptions): Promise<PdScatter> {
+    return this.scatterRegions(ids, options);
   }
 
   /** Returns PD's current or most recent operator on a region, if any. */

@@ -16,6 +16,8 @@
  * @module
  */
 
+import type { ApiVersionName } from "../codec/keyspace.ts";
+
 export { Pd } from "./client.ts";
 export type {
   PdHttpOptions,
@@ -76,4 +78,7 @@ export type { CallOptions, RegionId, StoreId, Timestamp } from "../types.ts";
 export type { BoundsInput, KeyRange, PrefixInput, RangeInput } from "../bytes/key_range.ts";
 export type { KeyInput } from "../bytes/utf8.ts";
 export { v1Codec, v1TtlCodec, v2Codec } from "../codec/keyspace.ts";
-export type { ApiKeyCodec, ApiVersionName as ApiVersion, KeyMode } from "../codec/keyspace.ts";
+export type { ApiKeyCodec, ApiVersionName, KeyMode } from "../codec/keyspace.ts";
+
+/** @deprecated Use {@linkcode ApiVersionName}. */
+export type ApiVersion = ApiVersionName;

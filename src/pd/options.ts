@@ -1,6 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type CheckedClientOptions, CLIENT, type ClientOptions } from "../config/client_options.ts";
+import {
+  type CheckedClientOptions,
+  CLIENT,
+  type ClientOptions,
+  type CurrentOptions,
+  RENAMED_OPTIONS,
+} from "../config/client_options.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import * as schema from "../config/schema.ts";
 import { checkTransport } from "../rpc/http2/settings_transport.ts";
@@ -17,8 +23,10 @@ export type PdConnectionOptions = Pick<
   | "waitForPd"
   | "pdTimeoutMs"
   | "pdCircuitBreaker"
-  | "parallelTimestampRequests"
+  | "tsoConcurrency"
   | "tsoBatchWaitMs"
+  | "tsoFollowerProxy"
+  | "parallelTimestampRequests"
   | "timestampsThroughFollowers"
   | "tls"
   | "addressMap"
@@ -74,7 +82,12 @@ export interface PdOptions extends PdConnectionOptions {
 /** The options that {@linkcode Pd.updateOptions} can change. */
 export type PdDynamicOptions = Pick<
   PdOptions,
-  "tsoBatchWaitMs" | "parallelTimestampRequests" | "timestampsThroughFollowers" | "allowFollowers"
+  | "tsoBatchWaitMs"
+  | "tsoConcurrency"
+  | "tsoFollowerProxy"
+  | "allowFollowers"
+  | "parallelTimestampRequests"
+  | "timestampsThroughFollowers"
 >;
 
 /** Validated {@linkcode PdOptions} with defaults applied. */
@@ -88,23 +101,29 @@ export function resolvePdSettings(options: PdOptions): PdSettings {
 }
 
 /** Validates an update and returns only the options that it sets. */
-export function checkUpdate(options: PdDynamicOptions): Partial<schema.Checked<PdDynamicOptions>> {
+export function checkUpdate(
+  options: PdDynamicOptions,
+): Partial<schema.Checked<CurrentOptions<PdDynamicOptions>>> {
   const checked = Object.entries(DYNAMIC.read("the options to update", options));
-  return Object.fromEntries(
-    checked.filter(([name]) => options[name as keyof PdDynamicOptions] !== undefined),
-  );
+  const aliases: schema.Aliases = RENAMED_OPTIONS;
+  const given = [...DYNAMIC.names].filter((name) => options[name as keyof PdDynamicOptions] !== undefined)
+    .map((name) => aliases[name] ?? name);
+  return Object.fromEntries(checked.filter(([name]) => given.includes(name)));
 }
 
-const PD = schema.object<PdOptions, Pick<CheckedClientOptions, keyof PdOptions & keyof ClientOptions>>({
+const PD = schema.object<
+  CurrentOptions<PdOptions>,
+  Pick<CheckedClientOptions, keyof PdOptions & keyof CurrentOptions>
+>({
   ...CLIENT.pick(
     "timeoutMs",
     "connectTimeoutMs",
     "waitForPd",
     "pdTimeoutMs",
     "pdCircuitBreaker",
-    "parallelTimestampRequests",
+    "tsoConcurrency",
     "tsoBatchWaitMs",
-    "timestampsThroughFollowers",
+    "tsoFollowerProxy",
     "tls",
     "addressMap",
     "resolveAddress",
@@ -125,8 +144,9 @@ const PD = schema.object<PdOptions, Pick<CheckedClientOptions, keyof PdOptions &
   keys: schema.methods("encodeRegionKey", "decodeRegionRange"),
   allowFollowers: schema.boolean.default(false),
   transport: schema.asGiven((_, transport) => checkTransport(transport)),
-});
+}, RENAMED_OPTIONS);
 
-const DYNAMIC = schema.object<PdDynamicOptions>(
-  PD.pick("tsoBatchWaitMs", "parallelTimestampRequests", "timestampsThroughFollowers", "allowFollowers"),
+const DYNAMIC = schema.object<CurrentOptions<PdDynamicOptions>>(
+  PD.pick("tsoBatchWaitMs", "tsoConcurrency", "tsoFollowerProxy", "allowFollowers"),
+  RENAMED_OPTIONS,
 );

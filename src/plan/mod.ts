@@ -26,9 +26,26 @@
  * @module
  */
 
+import type { CommandName } from "../rpc/commands/table.ts";
+import type { RpcCommands, RpcName } from "./kv.ts";
+import { Rpc } from "./kv.ts";
+import type { RangeStats } from "./range_run.ts";
+
 export type { Command, CommandName, Commands } from "../rpc/commands/table.ts";
-export type { RpcCommands as KvCommands, RpcName as KvName } from "./kv.ts";
-export { Rpc as Kv } from "./kv.ts";
+export type { RpcCommands, RpcName } from "./kv.ts";
+export { Rpc } from "./kv.ts";
 export type { Plan, PlanStart } from "./plan.ts";
-export type { RangeProgress, RangeRunOptions, RangeStats as RangeTally, RangeTask } from "./range_run.ts";
+export type { RangeProgress, RangeRunOptions, RangeStats, RangeTask } from "./range_run.ts";
 export { ScanResult } from "./scan_result.ts";
+
+/** @deprecated Use {@linkcode RpcCommands}. */
+export type KvCommands = RpcCommands;
+
+/** @deprecated Use {@linkcode RpcName}. */
+export type KvName<C extends CommandName = CommandName> = RpcName<C>;
+
+/** @deprecated Use {@linkcode Rpc}. */
+export const Kv: RpcCommands = Rpc;
+
+/** @deprecated Use {@linkcode RangeStats}. */
+export type RangeTally = RangeStats;

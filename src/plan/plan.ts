@@ -50,7 +50,7 @@ export interface Plan<O, A> {
   /**
    * Sets the maximum number of concurrent requests.
    *
-   * @param parts the default is `maxConcurrentParts` of the client
+   * @param parts the default is `regionConcurrency` of the client
    */
   concurrency(parts: number): Plan<O, A>;
   /**
@@ -220,7 +220,7 @@ class PlanBuilder<O, A> implements Plan<O, A> {
 }
 
 /** Says of a request that the stores do not know that this is no mistake of theirs. */
-function withHint({ gone: hint }: Descriptor<unknown, unknown>, error: unknown): unknown {
+function withHint({ unsupportedReason: hint }: Descriptor<unknown, unknown>, error: unknown): unknown {
   if (hint === undefined || !TikvError.is(error) || error.kind !== "unsupported") return error;
   return new TikvError("unsupported", `${error.message}; ${hint}`, { cause: error, context: error.context });
 }

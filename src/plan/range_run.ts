@@ -74,7 +74,7 @@ export interface RangeRunOptions extends CallOptions {
   /**
    * Maximum concurrent tasks.
    *
-   * @default {maxConcurrentParts} of the client
+   * @default {regionConcurrency} of the client
    */
   readonly concurrency?: number | undefined;
   /**

@@ -18,6 +18,9 @@
  * @module
  */
 
+import type { FeedFaults } from "./feed/trouble.ts";
+import type { ApiVersionName } from "./state/api_version.ts";
+
 export { Playground } from "./playground.ts";
 export type {
   KeyOptions,
@@ -41,8 +44,8 @@ export type {
   FaultTarget,
   RegionErrorInit,
 } from "./faults.ts";
-export type { FeedFaults as FeedTrouble } from "./feed/trouble.ts";
-export type { ApiVersionName as ApiVersion } from "./state/api_version.ts";
+export type { FeedFaults } from "./feed/trouble.ts";
+export type { ApiVersionName } from "./state/api_version.ts";
 export type {
   CallCounts,
   ClusterLimits,
@@ -61,3 +64,9 @@ export { MemoryNetwork } from "../rpc/memory/transport.ts";
 export type { LinkState, MemoryLink, MemoryNetworkOptions } from "../rpc/memory/transport.ts";
 export { ManualClock } from "../testing/manual_clock.ts";
 export { SeededRandom } from "../testing/seeded_random.ts";
+
+/** @deprecated Use {@linkcode FeedFaults}. */
+export type FeedTrouble = FeedFaults;
+
+/** @deprecated Use {@linkcode ApiVersionName}. */
+export type ApiVersion = ApiVersionName;

@@ -130,6 +130,8 @@ export interface PlaygroundOptions {
    *
    * @default the first one used; until then transactional encoding, which both modes can read
    */
+  readonly dataMode?: ClusterMode | undefined;
+  /** @deprecated Use `dataMode`. */
   readonly mode?: ClusterMode | undefined;
   /** Keyspaces besides `DEFAULT`; API V2 only. */
   readonly keyspaces?: readonly string[] | undefined;
@@ -259,7 +261,7 @@ export interface PlaygroundPlan {
 /** Validates the options and applies the defaults. */
 export function planOf(options: PlaygroundOptions): PlaygroundPlan {
   checkNames("the options of the playground", options, OPTION_NAMES);
-  const { mode, pdMembers = 1, keyspaces = [], ports, limits = {} } = options;
+  const { dataMode: mode = options.mode, pdMembers = 1, keyspaces = [], ports, limits = {} } = options;
   if (ports !== undefined) checkNames('"ports"', ports, PORT_NAMES);
   if (ports?.tls !== undefined) checkNames('"ports.tls"', ports.tls, TLS_NAMES);
   checkNames('"limits"', limits, LIMIT_NAMES);
@@ -347,6 +349,7 @@ const OPTION_NAMES = namesOf<PlaygroundOptions>({
   pdMembers: true,
   services: true,
   apiVersion: true,
+  dataMode: true,
   mode: true,
   keyspaces: true,
   splitKeys: true,

@@ -207,6 +207,11 @@ export class Playground implements AsyncDisposable {
     });
   }
 
+  /** @deprecated Use `splitBuckets()`. */
+  cutBuckets(region: KeyInput | bigint, keys: readonly KeyInput[], options?: KeyOptions): Promise<void> {
+    return this.splitBuckets(region, keys, options);
+  }
+
   /** While frozen, PD does not see changes to regions, as when heartbeats are late. */
   freezePdRegions(isFrozen: boolean): void {
     this.#cluster.freezeRegions(isFrozen);
@@ -285,6 +290,11 @@ export class Playground implements AsyncDisposable {
     this.#nodes.store(id).cut();
   }
 
+  /** @deprecated Use `disconnectStore()`. */
+  cutStore(id: bigint): void {
+    this.disconnectStore(id);
+  }
+
   /** Marks a store's disk as full, so that it rejects writes, or clears the mark. */
   fillDisk(id: bigint, isFull: boolean = true): void {
     this.#cluster.storeOf(id).isFull = isFull;
@@ -304,6 +314,11 @@ export class Playground implements AsyncDisposable {
   /** Injects change feed faults; `{}` clears them. */
   setFeedFaults(trouble: FeedFaults): void {
     this.#cluster.feedTrouble = checkTrouble(trouble);
+  }
+
+  /** @deprecated Use `setFeedFaults()`. */
+  troubleFeeds(faults: FeedFaults): void {
+    this.setFeedFaults(faults);
   }
 
   /** Sets the slow score that a store reports, from 1 (healthy) to 100. */
@@ -370,6 +385,11 @@ export class Playground implements AsyncDisposable {
   /** Drops every connection to a PD member, which keeps running. */
   disconnectPd(name: string): void {
     this.#nodes.member(this.#memberIndex(name)).cut();
+  }
+
+  /** @deprecated Use `disconnectPd()`. */
+  cutPd(name: string): void {
+    this.disconnectPd(name);
   }
 
   /** Compacts old revisions of PD's storage, as PD does after an hour. */

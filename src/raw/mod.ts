@@ -44,10 +44,11 @@ export type {
   ByteValues,
   KeyIn,
   KeyOut,
+  RawRange,
   ValueIn,
   ValueOut,
   ViewCodecs,
-  ViewRange as RawRange,
+  ViewRange,
 } from "../codec/coding.ts";
 export type { Changed, CountOf } from "../codec/counter.ts";
 export type { LoadOptions, LoadProgress } from "./load.ts";

@@ -39,8 +39,12 @@ export interface RawChecksum {
   /** The XOR of the CRC-64 of every key-value pair; independent of region boundaries. */
   readonly checksum: bigint;
   /** The number of keys in the range. */
-  readonly totalKeys: bigint;
+  readonly keys: number;
   /** Bytes of keys and values. In API version 2 each key counts with its 4 bytes of prefix. */
+  readonly bytes: number;
+  /** @deprecated Use `keys`. */
+  readonly totalKeys: bigint;
+  /** @deprecated Use `bytes`. */
   readonly totalBytes: bigint;
 }
 
@@ -66,7 +70,7 @@ export async function checksumOf(
       totalBytes += reply.totalBytes;
     },
   }, operation);
-  return withJson({ checksum, totalKeys, totalBytes });
+  return withJson({ checksum, keys: Number(totalKeys), bytes: Number(totalBytes), totalKeys, totalBytes });
 }
 
 export interface PluginRequest {

@@ -32,6 +32,8 @@ export interface ResolveLocksOptions extends CallOptions {
    *
    * @default {false}
    */
+  readonly lite?: boolean | undefined;
+  /** @deprecated Use `lite`. */
   readonly onlyThese?: boolean | undefined;
   /** The request source reported in store statistics. */
   readonly requestSource?: string | undefined;
@@ -87,6 +89,12 @@ export interface Locks {
    * ```
    */
   outcome(
+    txn: { readonly startTs: Timestamp; readonly primary: KeyInput },
+    options?: CallOptions,
+  ): Promise<WriteOutcome>;
+
+  /** @deprecated Use `outcome()`. */
+  endOf(
     txn: { readonly startTs: Timestamp; readonly primary: KeyInput },
     options?: CallOptions,
   ): Promise<WriteOutcome>;
@@ -147,6 +155,21 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
     }
   }
 
+  const outcome: Locks["outcome"] = async ({ startTs, primary }, options) => {
+    checkCallOptions(options);
+    const checked = checkReadTs(startTs);
+    if (checked === undefined) {
+      throw new TypeError(`Cannot use undefined as "startTs": expected a timestamp`);
+    }
+    const txn = { startTs: checked, primary: toOwnBytes(primary) };
+    const start = { name: "locks.endOf", options, defaults };
+    return await runOperation(
+      session,
+      start,
+      async (operation) => fateOf(await locks.endOf(txn, operation)),
+    );
+  };
+
   return {
     waiting: () => withJsonWithin(locks.waits.list()),
 
@@ -156,23 +179,11 @@ export function createLocks({ session, locks, clock }: SnapshotParts, defaults: 
       return pagesOf(toRange(input), checked, call);
     },
 
-    async outcome({ startTs, primary }, options): Promise<WriteOutcome> {
-      checkCallOptions(options);
-      const checked = checkReadTs(startTs);
-      if (checked === undefined) {
-        throw new TypeError(`Cannot use undefined as "startTs": expected a timestamp`);
-      }
-      const txn = { startTs: checked, primary: toOwnBytes(primary) };
-      const start = { name: "locks.endOf", options, defaults };
-      return await runOperation(
-        session,
-        start,
-        async (operation) => fateOf(await locks.endOf(txn, operation)),
-      );
-    },
+    outcome,
+    endOf: outcome,
 
     async resolve(found, options = {}): Promise<ResolvedLocks> {
-      const { readTs: callerTs, onlyThese: isLite, requestSource: source, ...call } = RESOLVE.ofCall(options);
+      const { readTs: callerTs, lite: isLite, requestSource: source, ...call } = RESOLVE.ofCall(options);
       const list = Array.from(found, checkLock);
       const start = { name: "locks.resolve", options: call, defaults };
       const { waitMs, ignored, readThrough } = await runOperation(
@@ -205,8 +216,8 @@ function checkLock(lock: unknown): LockInfo {
 
 const readTs = schema.custom((_, ts: Timestamp) => checkReadTs(ts));
 const SCAN = schema.call<ScanLocksOptions>({ maxTs: readTs });
-const RESOLVE = schema.call<ResolveLocksOptions>({
+const RESOLVE = schema.call<Omit<ResolveLocksOptions, "onlyThese">>({
   readTs,
-  onlyThese: schema.boolean.default(false).orNull(),
+  lite: schema.boolean.default(false).orNull(),
   requestSource: schema.text,
-});
+}, { onlyThese: "lite" });

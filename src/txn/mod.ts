@@ -28,6 +28,19 @@
  * @module
  */
 
+import type {
+  PoolStats,
+  ReplicaStats,
+  RequestStats,
+  ScanStats,
+  TimeStats,
+  UnitStats,
+} from "./snapshot/read_details.ts";
+import type { TrafficStats } from "../region/traffic.ts";
+import type { ReadIsolation } from "./snapshot/snapshot_options.ts";
+import type { StepStats, WriteStats } from "./transaction/details.ts";
+import type { ScanForUpdateOptions } from "./transaction/api.ts";
+
 export type { TransactionOptions } from "./transactions.ts";
 export type { BeginOptions, CommitInfo, CommitWaitOptions, PlannedWrite } from "./transaction/options.ts";
 export type { PipelinedOptions } from "./pipelined/options.ts";
@@ -50,28 +63,24 @@ export type {
 export type { ResolvingLock } from "./locks/lock_registry.ts";
 export { ReadDetails } from "./snapshot/read_details.ts";
 export type {
-  PoolStats as PoolTally,
-  ReplicaStats as ReplicaTally,
-  RequestStats as RequestTally,
-  ScanStats as ScanTally,
-  TimeStats as TimeTally,
-  UnitStats as UnitTally,
+  PoolStats,
+  ReplicaStats,
+  RequestStats,
+  ScanStats,
+  TimeStats,
+  UnitStats,
 } from "./snapshot/read_details.ts";
-export type { TrafficStats as TrafficTally } from "../region/traffic.ts";
+export type { TrafficStats } from "../region/traffic.ts";
 export type { ReplicaRead, ReplicaReadOptions } from "./snapshot/read_route.ts";
 export type { Reader, ReaderLike, ReadScanOptions } from "./snapshot/reader.ts";
 export type { Snapshot, VersionedValue } from "./snapshot/snapshot.ts";
-export type {
-  ReadIsolation as IsolationLevel,
-  SnapshotOptions,
-  SnapshotScanOptions,
-} from "./snapshot/snapshot_options.ts";
+export type { ReadIsolation, SnapshotOptions, SnapshotScanOptions } from "./snapshot/snapshot_options.ts";
 export { TransactionDetails } from "./transaction/details.ts";
 export type {
   SlowestRequest,
-  StepStats as StepTally,
+  StepStats,
   TransactionStep,
-  WriteStats as WriteTally,
+  WriteStats,
   WriteTime,
 } from "./transaction/details.ts";
 export type { TransactionStateName } from "./transaction/state.ts";
@@ -80,7 +89,7 @@ export type {
   LockOptions,
   ReadLockOptions,
   Savepoint,
-  ScanForUpdateOptions as LockScanOptions,
+  ScanForUpdateOptions,
   StatementOptions,
   Transaction,
   UpdateOptions,
@@ -91,12 +100,46 @@ export type {
   ByteValues,
   KeyIn,
   KeyOut,
+  RawRange,
   ValueIn,
   ValueOut,
   ViewCodecs,
-  ViewRange as RawRange,
+  ViewRange,
 } from "../codec/coding.ts";
 export type { Changed, CountOf } from "../codec/counter.ts";
 export type { ResourceTagger, TaggedRequest } from "../rpc/commands/context.ts";
 export type { ScanPage, ScanResult } from "../plan/scan_result.ts";
 export type { TransactionIsolation } from "../types.ts";
+
+/** @deprecated Use {@linkcode PoolStats}. */
+export type PoolTally = PoolStats;
+
+/** @deprecated Use {@linkcode ReplicaStats}. */
+export type ReplicaTally = ReplicaStats;
+
+/** @deprecated Use {@linkcode RequestStats}. */
+export type RequestTally = RequestStats;
+
+/** @deprecated Use {@linkcode ScanStats}. */
+export type ScanTally = ScanStats;
+
+/** @deprecated Use {@linkcode TimeStats}. */
+export type TimeTally = TimeStats;
+
+/** @deprecated Use {@linkcode UnitStats}. */
+export type UnitTally = UnitStats;
+
+/** @deprecated Use {@linkcode TrafficStats}. */
+export type TrafficTally = TrafficStats;
+
+/** @deprecated Use {@linkcode ReadIsolation}. */
+export type IsolationLevel = ReadIsolation;
+
+/** @deprecated Use {@linkcode StepStats}. */
+export type StepTally = StepStats;
+
+/** @deprecated Use {@linkcode WriteStats}. */
+export type WriteTally = WriteStats;
+
+/** @deprecated Use {@linkcode ScanForUpdateOptions}. */
+export type LockScanOptions<K = never> = ScanForUpdateOptions<K>;

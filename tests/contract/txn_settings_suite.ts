@@ -124,7 +124,7 @@ export function txnSettingsSuite(backend: Backend): void {
       await write(scene, { z: "1" });
       await untilUnlocked(scene);
       // Each key has its own request, in order. The client crashes before it can roll back "a".
-      const client = { commitBatchBytes: 1, maxConcurrentParts: 1, asyncCommitWindowMs: 60_000 };
+      const client = { commitBatchBytes: 1, regionConcurrency: 1, asyncCommitWindowMs: 60_000 };
       await vanish(scene, { before: { KvBatchRollback: 0 }, client }, async (client) => {
         const txn = (await client.begin()).sub(scene.prefix);
         txn.put("a", "1");

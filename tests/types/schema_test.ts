@@ -3,14 +3,14 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CLIENT, type ClientOptions } from "../../src/config/client_options.ts";
+import { CLIENT, type CurrentOptions } from "../../src/config/client_options.ts";
 import * as schema from "../../src/config/schema.ts";
 
-interface Extended extends ClientOptions {
+interface Extended extends CurrentOptions {
   readonly speed?: "slow" | "fast" | undefined;
 }
 
-type Converted = typeof CLIENT extends schema.Schema<ClientOptions, infer S> ? S : never;
+type Converted = typeof CLIENT extends schema.Schema<CurrentOptions, infer S> ? S : never;
 
 test("a new client option compiles only with a matching row", () => {
   const define = schema.object<Extended, Converted>;

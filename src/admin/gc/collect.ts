@@ -43,7 +43,7 @@ export interface GcOptions extends CallOptions {
   /**
    * Regions scanned for locks in parallel.
    *
-   * @default {maxConcurrentParts} of the client
+   * @default {regionConcurrency} of the client
    */
   readonly concurrency?: number | undefined;
   /** Called at each step and after each region. Throwing stops the call. */

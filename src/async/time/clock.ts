@@ -32,6 +32,8 @@ export interface Clock {
    * Runs the callback after the object is garbage-collected, unless cancelled. Deterministic clocks omit it.
    */
   onCollected?(object: object, callback: () => void): Timer;
+  /** @deprecated Use `onCollected`. */
+  afterLife?(object: object, callback: () => void): Timer;
   /** Stops a virtual clock until real work, such as loading a module, has settled. Real clocks omit it. */
   pauseFor?<T>(work: Promise<T>): Promise<T>;
 }
@@ -124,12 +126,15 @@ export const systemClock: Clock = {
   turn: (callback) => {
     setImmediate(callback);
   },
-  onCollected(object, callback): Timer {
-    const timer = { cancel: () => void forgotten?.unregister(timer) };
-    forgotten?.register(object, callback, timer);
-    return timer;
-  },
+  onCollected,
+  afterLife: onCollected,
 };
+
+function onCollected(object: object, callback: () => void): Timer {
+  const timer = { cancel: () => void forgotten?.unregister(timer) };
+  forgotten?.register(object, callback, timer);
+  return timer;
+}
 
 /** Backed by `Math.random()`. */
 export const systemRandom: Random = { next: () => Math.random() };

@@ -71,10 +71,20 @@ export class Deadline {
     return this.isAborted || this.clock.now() >= this.at;
   }
 
+  /** @deprecated Use `isExpired()`. */
+  isOver(): boolean {
+    return this.isExpired();
+  }
+
   /** Throws the signal's reason if it is aborted, or a {@linkcode TimeoutError} if the deadline has passed. */
   throwIfExpired(what: string): void {
     if (this.signal?.aborted) throw this.signal.reason;
     if (this.clock.now() >= this.at) throw this.timeoutError(what);
+  }
+
+  /** @deprecated Use `throwIfExpired()`. */
+  throwIfOver(what: string): void {
+    this.throwIfExpired(what);
   }
 
   /** The error for an operation that timed out while doing `what`. */
@@ -134,6 +144,11 @@ export class Deadline {
       callback(signal.reason);
     });
     return stop;
+  }
+
+  /** @deprecated Use `onExpired()`. */
+  onOver(what: string, callback: (reason: unknown) => void): () => void {
+    return this.onExpired(what, callback);
   }
 
   /** Sleeps for `ms`. Rejects if the deadline expires or is aborted first. */

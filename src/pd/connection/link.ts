@@ -40,11 +40,11 @@ export interface PdLinkOptions extends PdChannelOptions {
   /** Forwards calls through a follower while the leader is unreachable. */
   readonly allowForwarding: boolean;
   /** Lets followers proxy TSO requests. */
-  readonly timestampsThroughFollowers: boolean;
+  readonly tsoFollowerProxy: boolean;
   /** How long the first caller waits for others; 0 batches those of one event loop turn. */
   readonly tsoBatchWaitMs: number;
   /** Maximum TSO requests in flight. */
-  readonly parallelTimestampRequests: number;
+  readonly tsoConcurrency: number;
 }
 
 /** Options of one PD call, across all its attempts. */
@@ -101,7 +101,7 @@ export interface PdRoute {
   readonly leader: string;
   readonly metadata?: Metadata | undefined;
   readonly isFollower: boolean;
-  /** The member was chosen at random, for `timestampsThroughFollowers`. */
+  /** The member was chosen at random, for `tsoFollowerProxy`. */
   readonly isRandom?: boolean | undefined;
 }
 
@@ -285,7 +285,7 @@ export class PdLink {
    * stream, which spreads clients and lets the member batch better than a choice per request would.
    */
   timestampRoute(): PdRoute {
-    if (!this.options.timestampsThroughFollowers || this.isForwarding) return this.leaderRoute();
+    if (!this.options.tsoFollowerProxy || this.isForwarding) return this.leaderRoute();
     const { leader } = this.members.current;
     const followers = this.#usableFollowers();
     const chosen = followers[Math.floor(this.environment.random.next() * (followers.length + 1))];

@@ -69,8 +69,8 @@ export class TsoSource {
   isOutdated({ service, address, isFollower, isRandom = false }: TsoRoute): boolean {
     const group = this.#usableGroup();
     if (group !== undefined) return service?.groupId !== group.id || address !== group.primary;
-    const { isForwarding, options: { timestampsThroughFollowers } } = this.#link;
-    return service !== undefined || (!isForwarding && (timestampsThroughFollowers ? !isRandom : isFollower));
+    const { isForwarding, options: { tsoFollowerProxy } } = this.#link;
+    return service !== undefined || (!isForwarding && (tsoFollowerProxy ? !isRandom : isFollower));
   }
 
   /** Records a response from the microservice, which names the keyspace's current group. */

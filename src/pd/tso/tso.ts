@@ -150,11 +150,11 @@ export class Tso {
   #schedule(): void {
     // Drain an outdated stream before switching routes.
     const isLeaving = this.#stream !== undefined && this.#source.isOutdated(this.#stream.route);
-    const { tsoBatchWaitMs, timestampsThroughFollowers, parallelTimestampRequests } = this.#link.options;
+    const { tsoBatchWaitMs, tsoFollowerProxy, tsoConcurrency } = this.#link.options;
     // Batch waiting and follower proxying both aim at fewer requests (`checkTSORPCConcurrency` of PD's Go
     // client).
-    const isSerial = isLeaving || tsoBatchWaitMs > 0 || timestampsThroughFollowers;
-    if (this.#batches.length >= (isSerial ? 1 : parallelTimestampRequests) || this.#flush !== undefined) {
+    const isSerial = isLeaving || tsoBatchWaitMs > 0 || tsoFollowerProxy;
+    if (this.#batches.length >= (isSerial ? 1 : tsoConcurrency) || this.#flush !== undefined) {
       return;
     }
     if (this.#isRecovering || this.#isClosed) return;

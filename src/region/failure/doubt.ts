@@ -41,7 +41,7 @@ export function doubtProposal(proposal: LostProposal, operation: Operation): voi
  */
 export function settleByAnswer<O>(command: Descriptor<unknown, O>, reply: O, operation: Operation): void {
   if (textErrorOf(reply) !== undefined) return;
-  if (command.meetsItself?.(reply) === true) {
+  if (command.maySeeOwnWrite?.(reply) === true) {
     throw new UndeterminedError(
       `Outcome of ${command.name} is undetermined: the retry may have seen the write of an earlier attempt`,
       { context: { method: command.name } },

@@ -40,13 +40,17 @@ export interface CommandFacts<I, O> extends MessageCodec<I, O> {
   /** Whether it is a read that a follower may serve. */
   readonly mayReadReplica?: boolean | undefined;
   /** If no supported TiKV version implements the RPC, the reason. */
-  readonly gone?: string | undefined;
+  readonly unsupportedReason?: string | undefined;
   /** The minimum TiKV version; absent if all supported versions have it. */
   readonly since?: string | undefined;
   /**
    * For a non-idempotent command: whether a retry's response may have been caused by the first attempt's
    * write.
    */
+  maySeeOwnWrite?(reply: O): boolean;
+  /** @deprecated Use `unsupportedReason`. */
+  readonly gone?: string | undefined;
+  /** @deprecated Use `maySeeOwnWrite`. */
   meetsItself?(reply: O): boolean;
 }
 
@@ -84,7 +88,7 @@ export interface Definition<I, O> extends Policies<I> {
   };
   readonly quirks?:
     & Quirks<I, O>
-    & Partial<Pick<CommandFacts<I, O>, "path" | "hasContext" | "gone" | "meetsItself">>;
+    & Partial<Pick<CommandFacts<I, O>, "path" | "hasContext" | "unsupportedReason" | "maySeeOwnWrite">>;
 }
 
 /** The checks before a request is sent, and its resource accounting. */
@@ -150,7 +154,7 @@ type Callback<A extends unknown[], R> = { call(...parameters: A): R }["call"];
 export function define<I, O>(name: string, definition: NoInfer<Definition<I, O>>): Descriptor<I, O> {
   const { codec, call: { batchTag, effect, isLong, needs }, keys, timestamp, guard, cost, origin } =
     definition;
-  const { path = `/tikvpb.Tikv/${name}`, hasContext = true, gone, meetsItself, ...quirks } =
+  const { path = `/tikvpb.Tikv/${name}`, hasContext = true, unsupportedReason, maySeeOwnWrite, ...quirks } =
     definition.quirks ?? {};
   const isBaseline = needs === TIKV_BASELINE;
   return {
@@ -163,7 +167,8 @@ export function define<I, O>(name: string, definition: NoInfer<Definition<I, O>>
     isIdempotent: effect !== "write-once",
     isLong,
     mayReadReplica: effect === "replica-read",
-    gone,
+    unsupportedReason,
+    gone: unsupportedReason,
     since: isBaseline ? undefined : needs.since[0],
     needs: isBaseline ? quirks.fieldNeeds : (body) => quirks.fieldNeeds?.(body) ?? needs,
     encode: codec.encode,
@@ -176,7 +181,7 @@ export function define<I, O>(name: string, definition: NoInfer<Definition<I, O>>
     cost,
     origin,
     quirks,
-    ...meetsItself === undefined ? {} : { meetsItself },
+    ...maySeeOwnWrite === undefined ? {} : { maySeeOwnWrite, meetsItself: maySeeOwnWrite },
   };
 }
 

@@ -254,7 +254,7 @@ export const KvGC: Generated<pb.GCRequest, pb.GCResponse> = define("KvGC", {
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
   // A batched KvGC never gets a response (`future_gc` in `src/server/service/kv.rs`).
-  quirks: { gone: OLD, isUnary: true },
+  quirks: { unsupportedReason: OLD, isUnary: true },
 });
 
 export const KvDeleteRange: Generated<pb.DeleteRangeRequest, pb.DeleteRangeResponse> = define(
@@ -426,7 +426,7 @@ export const RawCompareAndSwap: Generated<pb.RawCASRequest, pb.RawCASResponse> =
   origin: undefined,
   quirks: {
     fieldNeeds: (body) => body.delete === true ? capability.COMPARE_AND_DELETE : undefined,
-    meetsItself: ({ succeed }) => !succeed,
+    maySeeOwnWrite: ({ succeed }) => !succeed,
   },
 });
 
@@ -594,7 +594,7 @@ export const RegisterLockObserver: Generated<
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
-  quirks: { gone: OLD },
+  quirks: { unsupportedReason: OLD },
 });
 
 export const CheckLockObserver: Generated<pb.CheckLockObserverRequest, pb.CheckLockObserverResponse> = define(
@@ -607,7 +607,7 @@ export const CheckLockObserver: Generated<pb.CheckLockObserverRequest, pb.CheckL
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
-    quirks: { gone: OLD },
+    quirks: { unsupportedReason: OLD },
   },
 );
 
@@ -620,7 +620,7 @@ export const RemoveLockObserver: Generated<pb.RemoveLockObserverRequest, pb.Remo
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
-    quirks: { gone: OLD },
+    quirks: { unsupportedReason: OLD },
   });
 
 export const PhysicalScanLock: Generated<pb.PhysicalScanLockRequest, pb.PhysicalScanLockResponse> = define(
@@ -637,7 +637,7 @@ export const PhysicalScanLock: Generated<pb.PhysicalScanLockRequest, pb.Physical
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
     origin: undefined,
-    quirks: { gone: OLD },
+    quirks: { unsupportedReason: OLD },
   },
 );
 
@@ -650,7 +650,7 @@ export const Compact: Generated<pb.CompactRequest, pb.CompactResponse> = define(
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
   origin: undefined,
-  quirks: { gone: "only TiFlash supports this request", hasContext: false },
+  quirks: { unsupportedReason: "only TiFlash supports this request", hasContext: false },
 });
 
 export const Empty: Generated<tikv.BatchCommandsEmptyRequest, tikv.BatchCommandsEmptyResponse> = define(

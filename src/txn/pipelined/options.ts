@@ -15,7 +15,7 @@ export interface PipelinedOptions {
   /**
    * Maximum concurrent flush requests.
    *
-   * @default `maxConcurrentParts` of the client
+   * @default `regionConcurrency` of the client
    */
   readonly flushConcurrency?: number | undefined;
   /**

@@ -10,12 +10,12 @@ import type { ReadRoute } from "../../region/replica/selector.ts";
  *
  * - `"leader"`: the leader.
  * - `"follower"`: any other replica, falling back to the leader.
- * - `"mixed"`: any replica.
+ * - `"any"`: any replica. `"mixed"`, client-go's name, is a deprecated alias.
  * - `"prefer-leader"`: the leader, unless its store is slow.
  * - `"learner"`: non-voting replicas, if any.
  * - `"closest"`: replicas whose stores match all the client's `labels`, the leader first.
  */
-export type ReplicaRead = "leader" | "follower" | "mixed" | "prefer-leader" | "learner" | "closest";
+export type ReplicaRead = "leader" | "follower" | "any" | "mixed" | "prefer-leader" | "learner" | "closest";
 
 /** Follower read options. */
 export interface ReplicaReadOptions {
@@ -24,7 +24,7 @@ export interface ReplicaReadOptions {
    * leader, which costs a round trip. A function chooses per request from its key count (for a scan, the
    * maximum).
    *
-   * @default {"leader"} for stale reads, `"closest"` or, without labels, `"mixed"`
+   * @default {"leader"} for stale reads, `"closest"` or, without labels, `"any"`
    */
   readonly replicaRead?: ReplicaRead | ((keys: number) => ReplicaRead) | undefined;
   /**
@@ -91,9 +91,12 @@ export function routesOf(
       throw new TypeError('Cannot use "closest": expected the client to have "labels", or "matchLabels"');
     }
     if (mode === "leader" && shared.busyThresholdMs === 0) return undefined;
-    return mode === "closest"
-      ? { ...shared, mode: "mixed", isStale, labels: preferredLabels }
-      : { ...shared, mode, isStale: isStale && mode !== "leader", labels: matchLabels };
+    return mode === "closest" ? { ...shared, mode: "mixed", isStale, labels: preferredLabels } : {
+      ...shared,
+      mode: mode === "any" ? "mixed" : mode,
+      isStale: isStale && mode !== "leader",
+      labels: matchLabels,
+    };
   };
   if (typeof replicaRead === "function") {
     return {
@@ -141,6 +144,7 @@ function checkStores(name: string, ids: readonly bigint[]): ReadonlySet<bigint> 
 const REPLICAS = [
   "leader",
   "follower",
+  "any",
   "mixed",
   "prefer-leader",
   "learner",

@@ -176,7 +176,7 @@ export class TransactionCore implements TransactionData {
     const { pipeline, txn: { startTs, session } } = this;
     if (pipeline === undefined) return;
     const { environment: { clock }, observe } = session.settings;
-    this.#finalizer = clock.onCollected?.(handle, async () => {
+    this.#finalizer = (clock.onCollected ?? clock.afterLife)?.call(clock, handle, async () => {
       // A caller may still be awaiting a read.
       await this.#calls.settled();
       if (this.#state.name !== "active" || !pipeline.hasFlushed) return;

@@ -396,7 +396,7 @@ test("[PD-043] [PD-015] timestamps increase through any order of elections, stop
     }, {
       seed,
       cluster: { services: { tso: 3 } },
-      pd: { parallelTimestampRequests: seed % 2 === 0 ? 1 : 4 },
+      pd: { tsoConcurrency: seed % 2 === 0 ? 1 : 4 },
     });
   }
 });

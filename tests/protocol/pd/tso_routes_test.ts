@@ -6,7 +6,7 @@ import { Pd } from "../../../src/pd/mod.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { SeededRandom } from "../../../src/testing/mod.ts";
 
-test("[PD-038] [PD-002] timestampsThroughFollowers spreads clients over all members, and survives their ends", async () => {
+test("[PD-038] [PD-002] tsoFollowerProxy spreads clients over all members, and survives their ends", async () => {
   const clock = new ManualClock();
   const cluster = await Playground.start({ clock, pdMembers: 3 });
   const { transport, pd: addresses } = cluster.connectOptions();
@@ -14,7 +14,7 @@ test("[PD-038] [PD-002] timestampsThroughFollowers spreads clients over all memb
     Pd.connect(addresses, {
       transport,
       environment: { clock, random: new SeededRandom(seed + 1) },
-      timestampsThroughFollowers: true,
+      tsoFollowerProxy: true,
     }))));
   const names = cluster.members().map(({ name }) => name);
   let last = 0n;

@@ -58,11 +58,11 @@ test("[PD-031] callers that come while a request is under way share the next, 10
   await pd.close();
 });
 
-test("[PD-033] parallelTimestampRequests lets as many requests be under way, on one stream", async () => {
+test("[PD-033] tsoConcurrency lets as many requests be under way, on one stream", async () => {
   const rows = [
-    [{ parallelTimestampRequests: 3 }, [1, 1, 1, 1, 2]],
+    [{ tsoConcurrency: 3 }, [1, 1, 1, 1, 2]],
     [{}, [1, 1, 4]],
-    [{ parallelTimestampRequests: 3, timestampsThroughFollowers: true }, [1, 1, 4]],
+    [{ tsoConcurrency: 3, tsoFollowerProxy: true }, [1, 1, 4]],
   ] as const;
   for (const [options, counts] of rows) {
     const { clock, network, cluster, pd } = await pdSetup({ pd: options });
@@ -78,11 +78,11 @@ test("[PD-033] parallelTimestampRequests lets as many requests be under way, on 
     assert.deepEqual([cluster.tsoCounts, cluster.tsoStreams], [counts, 1]);
     await pd.close();
   }
-  await assert.rejects(pdSetup({ pd: { parallelTimestampRequests: 11 } }), RangeError);
+  await assert.rejects(pdSetup({ pd: { tsoConcurrency: 11 } }), RangeError);
 });
 
 test("[PD-033] [PD-032] after a wrong answer the requests behind it are sent anew", async () => {
-  const { clock, network, cluster, pd } = await pdSetup({ pd: { parallelTimestampRequests: 3 } });
+  const { clock, network, cluster, pd } = await pdSetup({ pd: { tsoConcurrency: 3 } });
   const before = await clock.run(pd.timestamp());
   network.setLink("pd-1:2379", "silent");
   let answers = 0;
@@ -313,8 +313,8 @@ test("[PD-040] [ORA-011] [TXN-005] [ORA-002] minTimestamp() asks PD, and takes a
 test("[PD-033] timestamps increase through any order of breaks, leader changes and silences", async () => {
   for (let seed = 1; seed <= 60; seed++) {
     const random = new SeededRandom(seed);
-    const parallelTimestampRequests = seed % 2 === 0 ? 1 : 4;
-    const setup = await pdSetup({ addresses: TWO, pd: { parallelTimestampRequests } });
+    const tsoConcurrency = seed % 2 === 0 ? 1 : 4;
+    const setup = await pdSetup({ addresses: TWO, pd: { tsoConcurrency } });
     const { clock, network, cluster, pd } = setup;
     const got: Timestamp[] = [];
     const ends: Promise<void>[] = [];

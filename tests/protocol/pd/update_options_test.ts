@@ -38,14 +38,14 @@ test("[PD-003] updateOptions() changes TSO batching, and keeps the options that 
     return cluster.tsoCounts.slice(from);
   };
   assert.deepEqual(await batches(), [1, 3]);
-  pd.updateOptions({ parallelTimestampRequests: 3 });
+  pd.updateOptions({ tsoConcurrency: 3 });
   assert.deepEqual(await batches(), [1, 1, 1, 1]);
   pd.updateOptions({ tsoBatchWaitMs: 10 });
   assert.deepEqual(await batches(), [4]);
-  pd.updateOptions({ tsoBatchWaitMs: 0, parallelTimestampRequests: undefined });
+  pd.updateOptions({ tsoBatchWaitMs: 0, tsoConcurrency: undefined });
   assert.deepEqual(await batches(), [1, 1, 1, 1]);
 
-  assert.throws(() => pd.updateOptions({ parallelTimestampRequests: 1, tsoBatchWaitMs: 11 }), RangeError);
+  assert.throws(() => pd.updateOptions({ tsoConcurrency: 1, tsoBatchWaitMs: 11 }), RangeError);
   assert.throws(() => pd.updateOptions({ pdTimeoutMs: 1 } as never), /unknown option "pdTimeoutMs"/);
   assert.deepEqual(await batches(), [1, 1, 1, 1], "a rejected update changes nothing");
   await pd.close();
@@ -67,9 +67,9 @@ test("[PD-003] updateOptions() moves the timestamps and region lookups of a clie
     return ["Tso", "GetRegion"].map((call) => followers.some((name) => cluster.calls.get(call, name) > 0));
   };
   assert.deepEqual(await servedByFollowers(), [false, false]);
-  client.pd.updateOptions({ timestampsThroughFollowers: true });
+  client.pd.updateOptions({ tsoFollowerProxy: true });
   assert.deepEqual(await servedByFollowers(), [true, false]);
-  client.pd.updateOptions({ timestampsThroughFollowers: false, allowFollowers: true });
+  client.pd.updateOptions({ tsoFollowerProxy: false, allowFollowers: true });
   assert.deepEqual(await servedByFollowers(), [false, true]);
   await clock.run(client.close());
 });

@@ -34,7 +34,7 @@ test("parseBigJson() refuses what is no JSON", () => {
 test("formatBigJson() writes every digit, and the rest as JSON.stringify()", () => {
   const value = {
     id: 7400000000000000001n,
-    gone: undefined,
+    unsupportedReason: undefined,
     list: [1, undefined, null, "ä\n"],
     at: new Date(0),
   };

@@ -197,7 +197,7 @@ for (const commit of ["2pc", "async"] as const) {
     const reason = new Error("gone");
     await using world = await CommitWorld.start({
       client: {
-        maxConcurrentParts: 1,
+        regionConcurrency: 1,
         interceptors: [async (call, next) => {
           const reply = await next(call);
           if (call.method === "KvPrewrite") caller.abort(reason);

@@ -105,7 +105,7 @@ test("[TXN-080] [T-20] also one after the other they are all tried", async () =>
   await using world = await CommitWorld.start({
     limits: { batchBytes: 1 },
     client: {
-      maxConcurrentParts: 1,
+      regionConcurrency: 1,
       interceptors: [async (call, next) => {
         const { keys } = call.request as { keys?: readonly Uint8Array[] };
         if (call.method === "KvCommit" && textOf(keys ?? [])[0] === "b") {
@@ -121,12 +121,12 @@ test("[TXN-080] [T-20] also one after the other they are all tried", async () =>
   assert.deepEqual(await world.locked(), ["b"]);
 });
 
-test("[CFG-023] as many requests of a commit are under way as maxConcurrentParts allows", async () => {
+test("[CFG-023] as many requests of a commit are under way as regionConcurrency allows", async () => {
   let [now, most] = [0, 0];
   await using world = await CommitWorld.start({
     limits: { batchBytes: 1 },
     client: {
-      maxConcurrentParts: 2,
+      regionConcurrency: 2,
       interceptors: [async (call, next) => {
         if (call.method !== "KvPrewrite") return await next(call);
         most = Math.max(most, ++now);

@@ -273,7 +273,7 @@ test("[TXN-096] [T-04] a key that is not as asserted leaves no doubt either, wha
 });
 
 test("[TXN-096] [T-04] a key that was not sent anywhere leaves no doubt, whatever a store says of others", async () => {
-  await using world = await CommitWorld.start({ client: { maxConcurrentParts: 1 } });
+  await using world = await CommitWorld.start({ client: { regionConcurrency: 1 } });
   const txn = await world.writing(["a", "x"], { commit: "async" });
   world.fault("KvPrewrite", fault.undeterminedResult());
   await assert.rejects(world.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });

@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+// Each deprecated name behaves as the name that replaced it.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type * as root from "../../mod.ts";
+import { connect, Kv, Rpc, TikvError } from "../../mod.ts";
+import { systemClock } from "../../src/async/time/clock.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
+import { resolveSettings } from "../../src/config/settings.ts";
+import type * as pd from "../../src/pd/mod.ts";
+import { checkUpdate, resolvePdSettings } from "../../src/pd/options.ts";
+import type * as plan from "../../src/plan/mod.ts";
+import type * as playground from "../../src/playground/mod.ts";
+import { fault, ManualClock, Playground } from "../../src/playground/mod.ts";
+
+type Same<A, B> = [A, B] extends [B, A] ? true : false;
+
+test("deprecated type names are the types that replaced them", () => {
+  const pairs: [
+    Same<root.WriteFate, root.WriteOutcome>,
+    Same<root.RawRange<root.ByteKeys>, root.ViewRange<root.ByteKeys>>,
+    Same<root.IsolationLevel, root.ReadIsolation>,
+    Same<root.LockScanOptions<string>, root.ScanForUpdateOptions<string>>,
+    Same<
+      [root.PoolTally, root.ReplicaTally, root.RequestTally, root.ScanTally, root.TimeTally],
+      [root.PoolStats, root.ReplicaStats, root.RequestStats, root.ScanStats, root.TimeStats]
+    >,
+    Same<
+      [root.UnitTally, root.TrafficTally, root.StepTally, root.WriteTally, root.RangeTally],
+      [root.UnitStats, root.TrafficStats, root.StepStats, root.WriteStats, root.RangeStats]
+    >,
+    Same<[plan.KvName, plan.KvCommands], [plan.RpcName, plan.RpcCommands]>,
+    Same<[pd.ApiVersion, playground.ApiVersion], [pd.ApiVersionName, playground.ApiVersionName]>,
+    Same<playground.FeedTrouble, playground.FeedFaults>,
+  ] = [true, true, true, true, true, true, true, true, true];
+  assert.ok(pairs.every(Boolean));
+});
+
+test("deprecated client options set the current ones, which take precedence", () => {
+  const old = {
+    mode: "txn",
+    gc: { keepMs: 3_600_000 },
+    parallelTimestampRequests: 3,
+    timestampsThroughFollowers: true,
+    maxConcurrentParts: 5,
+  } as const;
+  // An object with a prototype is read option by option, a plain one by its own names.
+  for (const options of [old, Object.create(old)]) {
+    const { dataMode, gcSchedule, tsoConcurrency, tsoFollowerProxy, regionConcurrency } = resolveSettings(
+      options,
+    );
+    assert.deepEqual(
+      [dataMode, gcSchedule?.keepMs, tsoConcurrency, tsoFollowerProxy, regionConcurrency],
+      ["txn", 3_600_000, 3, true, 5],
+    );
+  }
+  assert.equal(resolveSettings({ ...old, regionConcurrency: 7 }).regionConcurrency, 7);
+  assert.equal(resolveSettings({ regionConcurrency: 7, ...old }).regionConcurrency, 7);
+  assert.throws(() => resolveSettings({ maxConcurrentParts: 0 }), /"maxConcurrentParts"/);
+});
+
+test("the PD client accepts the deprecated TSO options, also in an update", () => {
+  const old = { parallelTimestampRequests: 3, timestampsThroughFollowers: true };
+  const { tsoConcurrency, tsoFollowerProxy } = resolvePdSettings(old);
+  assert.deepEqual([tsoConcurrency, tsoFollowerProxy], [3, true]);
+  assert.deepEqual(checkUpdate(old), { tsoConcurrency: 3, tsoFollowerProxy: true });
+  assert.throws(() => resolvePdSettings({ maxConcurrentParts: 1 } as never), TypeError);
+});
+
+for (const name of ["mode", "dataMode"]) {
+  test(`"${name}" selects the data mode of a playground, a client and a feed`, async () => {
+    await assert.rejects(Playground.start({ apiVersion: "v1ttl", [name]: "txn" }), /v1ttl/);
+    await using cluster = await Playground.start({ dataMode: "txn" });
+    await using client = await connect(cluster, { [name]: "raw" });
+    await assert.rejects(client.begin(), { kind: "unsupported" });
+    await using reader = await connect(cluster);
+    const feed = reader.changes({ prefix: "a" }, { [name]: "raw" })[Symbol.asyncIterator]();
+    await assert.rejects(feed.next(), /API (version |V)2/);
+  });
+}
+
+test("a feed resumes from a cursor given as `cursor` or as `since`", async () => {
+  await using cluster = await Playground.start({ feedIntervalMs: 10 });
+  await using client = await connect(cluster);
+  const { ts } = await client.snapshot();
+  for (const key of ["a", "b"]) await client.transaction((txn) => txn.put(key, key));
+  const first = async (options: root.ChangesOptions): Promise<root.ChangeEvent> => {
+    for await (const event of client.changes({ end: "c" }, options)) {
+      if (event.changes.length > 0) return event;
+    }
+    assert.fail("the feed ended");
+  };
+  const { cursor } = await first({ since: ts });
+  for (const options of [{ cursor }, { cursor, since: ts }, { since: cursor }]) {
+    assert.deepEqual((await first(options)).changes.map(({ key }) => key), [Uint8Array.of(98)]);
+  }
+});
+
+test("deprecated methods and result fields of a client still work", async () => {
+  await using cluster = await Playground.start({ apiVersion: "v2", stores: 3 });
+  await using client = await connect(cluster);
+  const txn = await client.begin();
+  await txn.put("a", "1");
+  const { commitTs } = await txn.commit();
+  assert.deepEqual(await client.locks.endOf({ startTs: txn.startTs, primary: "a" }), {
+    state: "committed",
+    commitTs,
+  });
+  assert.deepEqual(
+    await client.locks.resolve([], { onlyThese: true }),
+    await client.locks.resolve([], { lite: true }),
+  );
+  for (const replicaRead of ["mixed", "any"] as const) {
+    assert.deepEqual(await (await client.snapshot({ replicaRead })).get("a"), Uint8Array.of(49));
+  }
+  const { borders, boundaries } = await client.ranges.split({ start: "m", end: "n" }, { regions: 1 });
+  assert.deepEqual([borders.length, borders], [2, boundaries]);
+  const { regionIds } = await client.pd.split(["x"]);
+  assert.equal((await client.pd.scatter(regionIds)).finishedPercentage, 100);
+  assert.equal(client.pd.gc, client.pd.safePoints);
+  await client.raw.put("k", "v");
+  const { keys, bytes, totalKeys, totalBytes } = await client.raw.checksum({});
+  assert.deepEqual([keys, bytes, totalKeys, totalBytes], [1, 6, 1n, 6n]);
+  await using writer = await connect(cluster, { dataMode: "txn" });
+  await writer.ranges.destroy({ prefix: "a" });
+  assert.equal(await (await client.snapshot()).get("a"), undefined);
+});
+
+test("an error has its backoffs as both `waits` and `causes`", async () => {
+  await using cluster = await Playground.start();
+  await using client = await connect(cluster);
+  cluster.faults.add({ method: "RawGet", times: 1_000 }, fault.staleCommand());
+  const error = await client.raw.get("a", { timeoutMs: 300 }).catch((error) => error);
+  assert.ok(error.context.waits.length > 0);
+  assert.equal(error.context.causes, error.context.waits);
+  const causes = [{ reason: "regionMiss", count: 1, waitedMs: 2 }];
+  assert.equal(new TikvError("timeout", "Timed out", { context: { causes } }).context.waits, causes);
+});
+
+test("deprecated members of commands, deadlines and clocks still work", () => {
+  assert.equal(Kv, Rpc);
+  assert.equal(Kv.rawCompareAndSwap.meetsItself?.({ succeed: false } as never), true);
+  assert.equal(Kv.compact.gone, "only TiFlash supports this request");
+  assert.equal(systemClock.afterLife, systemClock.onCollected);
+  const deadline = Deadline.after(new ManualClock(), 0);
+  assert.equal(deadline.isOver(), true);
+  assert.throws(() => deadline.throwIfOver("read"), { kind: "timeout" });
+  const kinds: unknown[] = [];
+  deadline.onOver("read", (reason) => kinds.push((reason as TikvError).kind));
+  assert.deepEqual(kinds, ["timeout"]);
+});
+
+test("deprecated playground actions call their replacements", async () => {
+  await using cluster = await Playground.start();
+  const calls: unknown[][] = [];
+  for (const name of ["splitBuckets", "setFeedFaults", "disconnectStore", "disconnectPd"] as const) {
+    cluster[name] = (...args: unknown[]) => void calls.push([name, ...args]) as never;
+  }
+  await cluster.cutBuckets("a", ["b"], { isEncoded: true });
+  cluster.troubleFeeds({ repeats: 1 });
+  cluster.cutStore(1n);
+  cluster.cutPd("pd-1");
+  assert.deepEqual(calls, [
+    ["splitBuckets", "a", ["b"], { isEncoded: true }],
+    ["setFeedFaults", { repeats: 1 }],
+    ["disconnectStore", 1n],
+    ["disconnectPd", "pd-1"],
+  ]);
+});
