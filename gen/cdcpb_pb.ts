@@ -331,19 +331,13 @@ export const Event_RowSchema: GenMessage<Event_Row> = /*@__PURE__*/
  * @generated from enum cdcpb.Event.Row.OpType
  */
 export const Event_Row_OpType = {
-  /**
-   * @generated from enum value: UNKNOWN = 0;
-   */
+  /** @generated from enum value: UNKNOWN = 0; */
   UNKNOWN: 0,
 
-  /**
-   * @generated from enum value: PUT = 1;
-   */
+  /** @generated from enum value: PUT = 1; */
   PUT: 1,
 
-  /**
-   * @generated from enum value: DELETE = 2;
-   */
+  /** @generated from enum value: DELETE = 2; */
   DELETE: 2,
 } as const;
 
@@ -404,34 +398,22 @@ export const Event_LongTxnSchema: GenMessage<Event_LongTxn> = /*@__PURE__*/
  * @generated from enum cdcpb.Event.LogType
  */
 export const Event_LogType = {
-  /**
-   * @generated from enum value: UNKNOWN = 0;
-   */
+  /** @generated from enum value: UNKNOWN = 0; */
   UNKNOWN: 0,
 
-  /**
-   * @generated from enum value: PREWRITE = 1;
-   */
+  /** @generated from enum value: PREWRITE = 1; */
   PREWRITE: 1,
 
-  /**
-   * @generated from enum value: COMMIT = 2;
-   */
+  /** @generated from enum value: COMMIT = 2; */
   COMMIT: 2,
 
-  /**
-   * @generated from enum value: ROLLBACK = 3;
-   */
+  /** @generated from enum value: ROLLBACK = 3; */
   ROLLBACK: 3,
 
-  /**
-   * @generated from enum value: COMMITTED = 4;
-   */
+  /** @generated from enum value: COMMITTED = 4; */
   COMMITTED: 4,
 
-  /**
-   * @generated from enum value: INITIALIZED = 5;
-   */
+  /** @generated from enum value: INITIALIZED = 5; */
   INITIALIZED: 5,
 } as const;
 
@@ -623,19 +605,13 @@ export const ChangeDataRequest_DeregisterSchema: GenMessage<ChangeDataRequest_De
  * @generated from enum cdcpb.ChangeDataRequest.KvAPI
  */
 export const ChangeDataRequest_KvAPI = {
-  /**
-   * @generated from enum value: TiDB = 0;
-   */
+  /** @generated from enum value: TiDB = 0; */
   TiDB: 0,
 
-  /**
-   * @generated from enum value: RawKV = 1;
-   */
+  /** @generated from enum value: RawKV = 1; */
   RawKV: 1,
 
-  /**
-   * @generated from enum value: TxnKV = 2;
-   */
+  /** @generated from enum value: TxnKV = 2; */
   TxnKV: 2,
 } as const;
 
@@ -658,19 +634,13 @@ export const ChangeDataRequest_KvAPISchema: GenEnum<ChangeDataRequest_KvAPI> = /
  * @generated from enum cdcpb.ScanPriority
  */
 export const ScanPriority = {
-  /**
-   * @generated from enum value: SCAN_PRIORITY_UNKNOWN = 0;
-   */
+  /** @generated from enum value: SCAN_PRIORITY_UNKNOWN = 0; */
   UNKNOWN: 0,
 
-  /**
-   * @generated from enum value: SCAN_PRIORITY_LOW = 1;
-   */
+  /** @generated from enum value: SCAN_PRIORITY_LOW = 1; */
   LOW: 1,
 
-  /**
-   * @generated from enum value: SCAN_PRIORITY_HIGH = 2;
-   */
+  /** @generated from enum value: SCAN_PRIORITY_HIGH = 2; */
   HIGH: 2,
 } as const;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Written by tools/gen.ts. Do not edit.
+// Written by `deno task gen`. Do not edit.
 
 import type { DescEnum } from "@bufbuild/protobuf";
 import { enumeration, list, map, message, method } from "./compact_descriptors.ts";

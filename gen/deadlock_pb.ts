@@ -213,19 +213,13 @@ export const DeadlockResponseSchema: GenMessage<DeadlockResponse> = /*@__PURE__*
  * @generated from enum deadlock.DeadlockRequestType
  */
 export const DeadlockRequestType = {
-  /**
-   * @generated from enum value: Detect = 0;
-   */
+  /** @generated from enum value: Detect = 0; */
   Detect: 0,
 
-  /**
-   * @generated from enum value: CleanUpWaitFor = 1;
-   */
+  /** @generated from enum value: CleanUpWaitFor = 1; */
   CleanUpWaitFor: 1,
 
-  /**
-   * @generated from enum value: CleanUp = 2;
-   */
+  /** @generated from enum value: CleanUp = 2; */
   CleanUp: 2,
 } as const;
 

@@ -19,19 +19,13 @@ export const file_disk_usage: GenFile = /*@__PURE__*/
  * @generated from enum disk_usage.DiskUsage
  */
 export const DiskUsage = {
-  /**
-   * @generated from enum value: Normal = 0;
-   */
+  /** @generated from enum value: Normal = 0; */
   Normal: 0,
 
-  /**
-   * @generated from enum value: AlmostFull = 1;
-   */
+  /** @generated from enum value: AlmostFull = 1; */
   AlmostFull: 1,
 
-  /**
-   * @generated from enum value: AlreadyFull = 2;
-   */
+  /** @generated from enum value: AlreadyFull = 2; */
   AlreadyFull: 2,
 } as const;
 

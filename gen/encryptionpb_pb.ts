@@ -490,34 +490,22 @@ export const MasterKeyBasedSchema: GenMessage<MasterKeyBased> = /*@__PURE__*/
  * @generated from enum encryptionpb.EncryptionMethod
  */
 export const EncryptionMethod = {
-  /**
-   * @generated from enum value: UNKNOWN = 0;
-   */
+  /** @generated from enum value: UNKNOWN = 0; */
   UNKNOWN: 0,
 
-  /**
-   * @generated from enum value: PLAINTEXT = 1;
-   */
+  /** @generated from enum value: PLAINTEXT = 1; */
   PLAINTEXT: 1,
 
-  /**
-   * @generated from enum value: AES128_CTR = 2;
-   */
+  /** @generated from enum value: AES128_CTR = 2; */
   AES128_CTR: 2,
 
-  /**
-   * @generated from enum value: AES192_CTR = 3;
-   */
+  /** @generated from enum value: AES192_CTR = 3; */
   AES192_CTR: 3,
 
-  /**
-   * @generated from enum value: AES256_CTR = 4;
-   */
+  /** @generated from enum value: AES256_CTR = 4; */
   AES256_CTR: 4,
 
-  /**
-   * @generated from enum value: SM4_CTR = 5;
-   */
+  /** @generated from enum value: SM4_CTR = 5; */
   SM4_CTR: 5,
 } as const;
 

@@ -360,19 +360,13 @@ export const ConfChangeV2Schema: GenMessage<ConfChangeV2> = /*@__PURE__*/
  * @generated from enum eraftpb.EntryType
  */
 export const EntryType = {
-  /**
-   * @generated from enum value: EntryNormal = 0;
-   */
+  /** @generated from enum value: EntryNormal = 0; */
   EntryNormal: 0,
 
-  /**
-   * @generated from enum value: EntryConfChange = 1;
-   */
+  /** @generated from enum value: EntryConfChange = 1; */
   EntryConfChange: 1,
 
-  /**
-   * @generated from enum value: EntryConfChangeV2 = 2;
-   */
+  /** @generated from enum value: EntryConfChangeV2 = 2; */
   EntryConfChangeV2: 2,
 } as const;
 
@@ -395,99 +389,61 @@ export const EntryTypeSchema: GenEnum<EntryType> = /*@__PURE__*/
  * @generated from enum eraftpb.MessageType
  */
 export const MessageType = {
-  /**
-   * @generated from enum value: MsgHup = 0;
-   */
+  /** @generated from enum value: MsgHup = 0; */
   MsgHup: 0,
 
-  /**
-   * @generated from enum value: MsgBeat = 1;
-   */
+  /** @generated from enum value: MsgBeat = 1; */
   MsgBeat: 1,
 
-  /**
-   * @generated from enum value: MsgPropose = 2;
-   */
+  /** @generated from enum value: MsgPropose = 2; */
   MsgPropose: 2,
 
-  /**
-   * @generated from enum value: MsgAppend = 3;
-   */
+  /** @generated from enum value: MsgAppend = 3; */
   MsgAppend: 3,
 
-  /**
-   * @generated from enum value: MsgAppendResponse = 4;
-   */
+  /** @generated from enum value: MsgAppendResponse = 4; */
   MsgAppendResponse: 4,
 
-  /**
-   * @generated from enum value: MsgRequestVote = 5;
-   */
+  /** @generated from enum value: MsgRequestVote = 5; */
   MsgRequestVote: 5,
 
-  /**
-   * @generated from enum value: MsgRequestVoteResponse = 6;
-   */
+  /** @generated from enum value: MsgRequestVoteResponse = 6; */
   MsgRequestVoteResponse: 6,
 
-  /**
-   * @generated from enum value: MsgSnapshot = 7;
-   */
+  /** @generated from enum value: MsgSnapshot = 7; */
   MsgSnapshot: 7,
 
-  /**
-   * @generated from enum value: MsgHeartbeat = 8;
-   */
+  /** @generated from enum value: MsgHeartbeat = 8; */
   MsgHeartbeat: 8,
 
-  /**
-   * @generated from enum value: MsgHeartbeatResponse = 9;
-   */
+  /** @generated from enum value: MsgHeartbeatResponse = 9; */
   MsgHeartbeatResponse: 9,
 
-  /**
-   * @generated from enum value: MsgUnreachable = 10;
-   */
+  /** @generated from enum value: MsgUnreachable = 10; */
   MsgUnreachable: 10,
 
-  /**
-   * @generated from enum value: MsgSnapStatus = 11;
-   */
+  /** @generated from enum value: MsgSnapStatus = 11; */
   MsgSnapStatus: 11,
 
-  /**
-   * @generated from enum value: MsgCheckQuorum = 12;
-   */
+  /** @generated from enum value: MsgCheckQuorum = 12; */
   MsgCheckQuorum: 12,
 
-  /**
-   * @generated from enum value: MsgTransferLeader = 13;
-   */
+  /** @generated from enum value: MsgTransferLeader = 13; */
   MsgTransferLeader: 13,
 
-  /**
-   * @generated from enum value: MsgTimeoutNow = 14;
-   */
+  /** @generated from enum value: MsgTimeoutNow = 14; */
   MsgTimeoutNow: 14,
 
-  /**
-   * @generated from enum value: MsgReadIndex = 15;
-   */
+  /** @generated from enum value: MsgReadIndex = 15; */
   MsgReadIndex: 15,
 
-  /**
-   * @generated from enum value: MsgReadIndexResp = 16;
-   */
+  /** @generated from enum value: MsgReadIndexResp = 16; */
   MsgReadIndexResp: 16,
 
-  /**
-   * @generated from enum value: MsgRequestPreVote = 17;
-   */
+  /** @generated from enum value: MsgRequestPreVote = 17; */
   MsgRequestPreVote: 17,
 
-  /**
-   * @generated from enum value: MsgRequestPreVoteResponse = 18;
-   */
+  /** @generated from enum value: MsgRequestPreVoteResponse = 18; */
   MsgRequestPreVoteResponse: 18,
 } as const;
 
@@ -510,19 +466,13 @@ export const MessageTypeSchema: GenEnum<MessageType> = /*@__PURE__*/
  * @generated from enum eraftpb.ConfChangeTransition
  */
 export const ConfChangeTransition = {
-  /**
-   * @generated from enum value: Auto = 0;
-   */
+  /** @generated from enum value: Auto = 0; */
   Auto: 0,
 
-  /**
-   * @generated from enum value: Implicit = 1;
-   */
+  /** @generated from enum value: Implicit = 1; */
   Implicit: 1,
 
-  /**
-   * @generated from enum value: Explicit = 2;
-   */
+  /** @generated from enum value: Explicit = 2; */
   Explicit: 2,
 } as const;
 
@@ -545,19 +495,13 @@ export const ConfChangeTransitionSchema: GenEnum<ConfChangeTransition> = /*@__PU
  * @generated from enum eraftpb.ConfChangeType
  */
 export const ConfChangeType = {
-  /**
-   * @generated from enum value: AddNode = 0;
-   */
+  /** @generated from enum value: AddNode = 0; */
   AddNode: 0,
 
-  /**
-   * @generated from enum value: RemoveNode = 1;
-   */
+  /** @generated from enum value: RemoveNode = 1; */
   RemoveNode: 1,
 
-  /**
-   * @generated from enum value: AddLearnerNode = 2;
-   */
+  /** @generated from enum value: AddLearnerNode = 2; */
   AddLearnerNode: 2,
 } as const;
 

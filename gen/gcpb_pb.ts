@@ -357,29 +357,19 @@ export const UpdateServiceSafePointResponseSchema: GenMessage<UpdateServiceSafeP
  * @generated from enum gcpb.ErrorType
  */
 export const ErrorType = {
-  /**
-   * @generated from enum value: OK = 0;
-   */
+  /** @generated from enum value: OK = 0; */
   OK: 0,
 
-  /**
-   * @generated from enum value: UNKNOWN = 1;
-   */
+  /** @generated from enum value: UNKNOWN = 1; */
   UNKNOWN: 1,
 
-  /**
-   * @generated from enum value: NOT_BOOTSTRAPPED = 2;
-   */
+  /** @generated from enum value: NOT_BOOTSTRAPPED = 2; */
   NOT_BOOTSTRAPPED: 2,
 
-  /**
-   * @generated from enum value: REVISION_MISMATCH = 3;
-   */
+  /** @generated from enum value: REVISION_MISMATCH = 3; */
   REVISION_MISMATCH: 3,
 
-  /**
-   * @generated from enum value: SAFEPOINT_ROLLBACK = 4;
-   */
+  /** @generated from enum value: SAFEPOINT_ROLLBACK = 4; */
   SAFEPOINT_ROLLBACK: 4,
 } as const;
 

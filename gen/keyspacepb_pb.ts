@@ -676,24 +676,16 @@ export const GetAllKeyspacesResponseSchema: GenMessage<GetAllKeyspacesResponse> 
  * @generated from enum keyspacepb.KeyspaceState
  */
 export const KeyspaceState = {
-  /**
-   * @generated from enum value: ENABLED = 0;
-   */
+  /** @generated from enum value: ENABLED = 0; */
   ENABLED: 0,
 
-  /**
-   * @generated from enum value: DISABLED = 1;
-   */
+  /** @generated from enum value: DISABLED = 1; */
   DISABLED: 1,
 
-  /**
-   * @generated from enum value: ARCHIVED = 2;
-   */
+  /** @generated from enum value: ARCHIVED = 2; */
   ARCHIVED: 2,
 
-  /**
-   * @generated from enum value: TOMBSTONE = 3;
-   */
+  /** @generated from enum value: TOMBSTONE = 3; */
   TOMBSTONE: 3,
 } as const;
 

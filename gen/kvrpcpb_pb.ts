@@ -315,19 +315,13 @@ export const PrewriteRequest_ForUpdateTSConstraintSchema: GenMessage<PrewriteReq
  * @generated from enum kvrpcpb.PrewriteRequest.PessimisticAction
  */
 export const PrewriteRequest_PessimisticAction = {
-  /**
-   * @generated from enum value: SKIP_PESSIMISTIC_CHECK = 0;
-   */
+  /** @generated from enum value: SKIP_PESSIMISTIC_CHECK = 0; */
   SKIP_PESSIMISTIC_CHECK: 0,
 
-  /**
-   * @generated from enum value: DO_PESSIMISTIC_CHECK = 1;
-   */
+  /** @generated from enum value: DO_PESSIMISTIC_CHECK = 1; */
   DO_PESSIMISTIC_CHECK: 1,
 
-  /**
-   * @generated from enum value: DO_CONSTRAINT_CHECK = 2;
-   */
+  /** @generated from enum value: DO_CONSTRAINT_CHECK = 2; */
   DO_CONSTRAINT_CHECK: 2,
 } as const;
 
@@ -3133,39 +3127,25 @@ export const WriteConflictSchema: GenMessage<WriteConflict> = /*@__PURE__*/
  * @generated from enum kvrpcpb.WriteConflict.Reason
  */
 export const WriteConflict_Reason = {
-  /**
-   * @generated from enum value: Unknown = 0;
-   */
+  /** @generated from enum value: Unknown = 0; */
   Unknown: 0,
 
-  /**
-   * @generated from enum value: Optimistic = 1;
-   */
+  /** @generated from enum value: Optimistic = 1; */
   Optimistic: 1,
 
-  /**
-   * @generated from enum value: PessimisticRetry = 2;
-   */
+  /** @generated from enum value: PessimisticRetry = 2; */
   PessimisticRetry: 2,
 
-  /**
-   * @generated from enum value: SelfRolledBack = 3;
-   */
+  /** @generated from enum value: SelfRolledBack = 3; */
   SelfRolledBack: 3,
 
-  /**
-   * @generated from enum value: RcCheckTs = 4;
-   */
+  /** @generated from enum value: RcCheckTs = 4; */
   RcCheckTs: 4,
 
-  /**
-   * @generated from enum value: LazyUniquenessCheck = 5;
-   */
+  /** @generated from enum value: LazyUniquenessCheck = 5; */
   LazyUniquenessCheck: 5,
 
-  /**
-   * @generated from enum value: NotLockedKeyConflict = 6;
-   */
+  /** @generated from enum value: NotLockedKeyConflict = 6; */
   NotLockedKeyConflict: 6,
 } as const;
 
@@ -5438,14 +5418,10 @@ export const BroadcastTxnStatusResponseSchema: GenMessage<BroadcastTxnStatusResp
  * @generated from enum kvrpcpb.PessimisticLockWakeUpMode
  */
 export const PessimisticLockWakeUpMode = {
-  /**
-   * @generated from enum value: WakeUpModeNormal = 0;
-   */
+  /** @generated from enum value: WakeUpModeNormal = 0; */
   WakeUpModeNormal: 0,
 
-  /**
-   * @generated from enum value: WakeUpModeForceLock = 1;
-   */
+  /** @generated from enum value: WakeUpModeForceLock = 1; */
   WakeUpModeForceLock: 1,
 } as const;
 
@@ -5468,19 +5444,13 @@ export const PessimisticLockWakeUpModeSchema: GenEnum<PessimisticLockWakeUpMode>
  * @generated from enum kvrpcpb.PessimisticLockKeyResultType
  */
 export const PessimisticLockKeyResultType = {
-  /**
-   * @generated from enum value: LockResultNormal = 0;
-   */
+  /** @generated from enum value: LockResultNormal = 0; */
   LockResultNormal: 0,
 
-  /**
-   * @generated from enum value: LockResultLockedWithConflict = 1;
-   */
+  /** @generated from enum value: LockResultLockedWithConflict = 1; */
   LockResultLockedWithConflict: 1,
 
-  /**
-   * @generated from enum value: LockResultFailed = 2;
-   */
+  /** @generated from enum value: LockResultFailed = 2; */
   LockResultFailed: 2,
 } as const;
 
@@ -5503,19 +5473,13 @@ export const PessimisticLockKeyResultTypeSchema: GenEnum<PessimisticLockKeyResul
  * @generated from enum kvrpcpb.CommitRole
  */
 export const CommitRole = {
-  /**
-   * @generated from enum value: Unknown = 0;
-   */
+  /** @generated from enum value: Unknown = 0; */
   Unknown: 0,
 
-  /**
-   * @generated from enum value: Primary = 1;
-   */
+  /** @generated from enum value: Primary = 1; */
   Primary: 1,
 
-  /**
-   * @generated from enum value: Secondary = 2;
-   */
+  /** @generated from enum value: Secondary = 2; */
   Secondary: 2,
 } as const;
 
@@ -5538,14 +5502,10 @@ export const CommitRoleSchema: GenEnum<CommitRole> = /*@__PURE__*/
  * @generated from enum kvrpcpb.RequestOrigin
  */
 export const RequestOrigin = {
-  /**
-   * @generated from enum value: RequestOriginUnknown = 0;
-   */
+  /** @generated from enum value: RequestOriginUnknown = 0; */
   RequestOriginUnknown: 0,
 
-  /**
-   * @generated from enum value: RequestOriginTiDB = 1;
-   */
+  /** @generated from enum value: RequestOriginTiDB = 1; */
   RequestOriginTiDB: 1,
 } as const;
 
@@ -5568,24 +5528,16 @@ export const RequestOriginSchema: GenEnum<RequestOrigin> = /*@__PURE__*/
  * @generated from enum kvrpcpb.APIVersion
  */
 export const APIVersion = {
-  /**
-   * @generated from enum value: V1 = 0;
-   */
+  /** @generated from enum value: V1 = 0; */
   V1: 0,
 
-  /**
-   * @generated from enum value: V1TTL = 1;
-   */
+  /** @generated from enum value: V1TTL = 1; */
   V1TTL: 1,
 
-  /**
-   * @generated from enum value: V2 = 2;
-   */
+  /** @generated from enum value: V2 = 2; */
   V2: 2,
 
-  /**
-   * @generated from enum value: V3 = 3;
-   */
+  /** @generated from enum value: V3 = 3; */
   V3: 3,
 } as const;
 
@@ -5608,19 +5560,13 @@ export const APIVersionSchema: GenEnum<APIVersion> = /*@__PURE__*/
  * @generated from enum kvrpcpb.CommandPri
  */
 export const CommandPri = {
-  /**
-   * @generated from enum value: Normal = 0;
-   */
+  /** @generated from enum value: Normal = 0; */
   Normal: 0,
 
-  /**
-   * @generated from enum value: Low = 1;
-   */
+  /** @generated from enum value: Low = 1; */
   Low: 1,
 
-  /**
-   * @generated from enum value: High = 2;
-   */
+  /** @generated from enum value: High = 2; */
   High: 2,
 } as const;
 
@@ -5643,19 +5589,13 @@ export const CommandPriSchema: GenEnum<CommandPri> = /*@__PURE__*/
  * @generated from enum kvrpcpb.IsolationLevel
  */
 export const IsolationLevel = {
-  /**
-   * @generated from enum value: SI = 0;
-   */
+  /** @generated from enum value: SI = 0; */
   SI: 0,
 
-  /**
-   * @generated from enum value: RC = 1;
-   */
+  /** @generated from enum value: RC = 1; */
   RC: 1,
 
-  /**
-   * @generated from enum value: RCCheckTS = 2;
-   */
+  /** @generated from enum value: RCCheckTS = 2; */
   RCCheckTS: 2,
 } as const;
 
@@ -5678,19 +5618,13 @@ export const IsolationLevelSchema: GenEnum<IsolationLevel> = /*@__PURE__*/
  * @generated from enum kvrpcpb.DiskFullOpt
  */
 export const DiskFullOpt = {
-  /**
-   * @generated from enum value: NotAllowedOnFull = 0;
-   */
+  /** @generated from enum value: NotAllowedOnFull = 0; */
   NotAllowedOnFull: 0,
 
-  /**
-   * @generated from enum value: AllowedOnAlmostFull = 1;
-   */
+  /** @generated from enum value: AllowedOnAlmostFull = 1; */
   AllowedOnAlmostFull: 1,
 
-  /**
-   * @generated from enum value: AllowedOnAlreadyFull = 2;
-   */
+  /** @generated from enum value: AllowedOnAlreadyFull = 2; */
   AllowedOnAlreadyFull: 2,
 } as const;
 
@@ -5713,49 +5647,31 @@ export const DiskFullOptSchema: GenEnum<DiskFullOpt> = /*@__PURE__*/
  * @generated from enum kvrpcpb.Op
  */
 export const Op = {
-  /**
-   * @generated from enum value: Put = 0;
-   */
+  /** @generated from enum value: Put = 0; */
   Put: 0,
 
-  /**
-   * @generated from enum value: Del = 1;
-   */
+  /** @generated from enum value: Del = 1; */
   Del: 1,
 
-  /**
-   * @generated from enum value: Lock = 2;
-   */
+  /** @generated from enum value: Lock = 2; */
   Lock: 2,
 
-  /**
-   * @generated from enum value: Rollback = 3;
-   */
+  /** @generated from enum value: Rollback = 3; */
   Rollback: 3,
 
-  /**
-   * @generated from enum value: Insert = 4;
-   */
+  /** @generated from enum value: Insert = 4; */
   Insert: 4,
 
-  /**
-   * @generated from enum value: PessimisticLock = 5;
-   */
+  /** @generated from enum value: PessimisticLock = 5; */
   PessimisticLock: 5,
 
-  /**
-   * @generated from enum value: CheckNotExists = 6;
-   */
+  /** @generated from enum value: CheckNotExists = 6; */
   CheckNotExists: 6,
 
-  /**
-   * @generated from enum value: SharedLock = 7;
-   */
+  /** @generated from enum value: SharedLock = 7; */
   SharedLock: 7,
 
-  /**
-   * @generated from enum value: SharedPessimisticLock = 8;
-   */
+  /** @generated from enum value: SharedPessimisticLock = 8; */
   SharedPessimisticLock: 8,
 } as const;
 
@@ -5778,19 +5694,13 @@ export const OpSchema: GenEnum<Op> = /*@__PURE__*/
  * @generated from enum kvrpcpb.Assertion
  */
 export const Assertion = {
-  /**
-   * @generated from enum value: None = 0;
-   */
+  /** @generated from enum value: None = 0; */
   None: 0,
 
-  /**
-   * @generated from enum value: Exist = 1;
-   */
+  /** @generated from enum value: Exist = 1; */
   Exist: 1,
 
-  /**
-   * @generated from enum value: NotExist = 2;
-   */
+  /** @generated from enum value: NotExist = 2; */
   NotExist: 2,
 } as const;
 
@@ -5813,19 +5723,13 @@ export const AssertionSchema: GenEnum<Assertion> = /*@__PURE__*/
  * @generated from enum kvrpcpb.AssertionLevel
  */
 export const AssertionLevel = {
-  /**
-   * @generated from enum value: Off = 0;
-   */
+  /** @generated from enum value: Off = 0; */
   Off: 0,
 
-  /**
-   * @generated from enum value: Fast = 1;
-   */
+  /** @generated from enum value: Fast = 1; */
   Fast: 1,
 
-  /**
-   * @generated from enum value: Strict = 2;
-   */
+  /** @generated from enum value: Strict = 2; */
   Strict: 2,
 } as const;
 
@@ -5848,34 +5752,22 @@ export const AssertionLevelSchema: GenEnum<AssertionLevel> = /*@__PURE__*/
  * @generated from enum kvrpcpb.Action
  */
 export const Action = {
-  /**
-   * @generated from enum value: NoAction = 0;
-   */
+  /** @generated from enum value: NoAction = 0; */
   NoAction: 0,
 
-  /**
-   * @generated from enum value: TTLExpireRollback = 1;
-   */
+  /** @generated from enum value: TTLExpireRollback = 1; */
   TTLExpireRollback: 1,
 
-  /**
-   * @generated from enum value: LockNotExistRollback = 2;
-   */
+  /** @generated from enum value: LockNotExistRollback = 2; */
   LockNotExistRollback: 2,
 
-  /**
-   * @generated from enum value: MinCommitTSPushed = 3;
-   */
+  /** @generated from enum value: MinCommitTSPushed = 3; */
   MinCommitTSPushed: 3,
 
-  /**
-   * @generated from enum value: TTLExpirePessimisticRollback = 4;
-   */
+  /** @generated from enum value: TTLExpirePessimisticRollback = 4; */
   TTLExpirePessimisticRollback: 4,
 
-  /**
-   * @generated from enum value: LockNotExistDoNothing = 5;
-   */
+  /** @generated from enum value: LockNotExistDoNothing = 5; */
   LockNotExistDoNothing: 5,
 } as const;
 
@@ -5898,14 +5790,10 @@ export const ActionSchema: GenEnum<Action> = /*@__PURE__*/
  * @generated from enum kvrpcpb.ExtraOp
  */
 export const ExtraOp = {
-  /**
-   * @generated from enum value: Noop = 0;
-   */
+  /** @generated from enum value: Noop = 0; */
   Noop: 0,
 
-  /**
-   * @generated from enum value: ReadOldValue = 1;
-   */
+  /** @generated from enum value: ReadOldValue = 1; */
   ReadOldValue: 1,
 } as const;
 
@@ -5928,9 +5816,7 @@ export const ExtraOpSchema: GenEnum<ExtraOp> = /*@__PURE__*/
  * @generated from enum kvrpcpb.ChecksumAlgorithm
  */
 export const ChecksumAlgorithm = {
-  /**
-   * @generated from enum value: Crc64_Xor = 0;
-   */
+  /** @generated from enum value: Crc64_Xor = 0; */
   Crc64_Xor: 0,
 } as const;
 

@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-// Descriptors for the generated modules, written by hand. The library reads the definitions of all types when the
-// modules are imported, which takes longer than all else that importing the client does. These become the
-// library's own at the first look.
+// Lazy descriptors for the generated modules; written by hand. protobuf-es builds every descriptor at import, which
+// would dominate the client's import time. These are built on first property access.
 
 import type { DescEnum, DescFile, DescMessage, DescMethod, DescService } from "@bufbuild/protobuf";
 import * as library from "@bufbuild/protobuf/codegenv2";
 
-/** Returns a descriptor that is made on first access. */
+/** Returns a descriptor that is built on first access. */
 type Lazy<T> = <Own extends T>(make: () => Own) => Own;
 
-/** Makes descriptors of one kind, which has these fields. */
+/** Returns the lazy constructor for one kind of descriptor, given its fields. */
 function lazyKind<T extends object>(fields: readonly (keyof T)[]): Lazy<T> {
   const makers = new WeakMap<object, () => T>();
   const prototype = {};
@@ -18,7 +17,7 @@ function lazyKind<T extends object>(fields: readonly (keyof T)[]): Lazy<T> {
       get(this: T): unknown {
         const make = makers.get(this);
         if (make === undefined) return undefined;
-        // From here on it is as good as the library's: what looks next finds the field itself.
+        // Copy the real descriptor's properties, so that later reads bypass these getters.
         Object.defineProperties(this, Object.getOwnPropertyDescriptors(make()));
         Object.setPrototypeOf(this, Object.prototype);
         makers.delete(this);

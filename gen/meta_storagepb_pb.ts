@@ -436,14 +436,10 @@ export const EventSchema: GenMessage<Event> = /*@__PURE__*/
  * @generated from enum meta_storagepb.Event.EventType
  */
 export const Event_EventType = {
-  /**
-   * @generated from enum value: PUT = 0;
-   */
+  /** @generated from enum value: PUT = 0; */
   PUT: 0,
 
-  /**
-   * @generated from enum value: DELETE = 1;
-   */
+  /** @generated from enum value: DELETE = 1; */
   DELETE: 1,
 } as const;
 
@@ -466,19 +462,13 @@ export const Event_EventTypeSchema: GenEnum<Event_EventType> = /*@__PURE__*/
  * @generated from enum meta_storagepb.ErrorType
  */
 export const ErrorType = {
-  /**
-   * @generated from enum value: OK = 0;
-   */
+  /** @generated from enum value: OK = 0; */
   OK: 0,
 
-  /**
-   * @generated from enum value: UNKNOWN = 1;
-   */
+  /** @generated from enum value: UNKNOWN = 1; */
   UNKNOWN: 1,
 
-  /**
-   * @generated from enum value: DATA_COMPACTED = 2;
-   */
+  /** @generated from enum value: DATA_COMPACTED = 2; */
   DATA_COMPACTED: 2,
 } as const;
 

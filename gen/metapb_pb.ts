@@ -367,19 +367,13 @@ export const PeerSchema: GenMessage<Peer> = /*@__PURE__*/
  * @generated from enum metapb.StoreState
  */
 export const StoreState = {
-  /**
-   * @generated from enum value: Up = 0;
-   */
+  /** @generated from enum value: Up = 0; */
   Up: 0,
 
-  /**
-   * @generated from enum value: Offline = 1;
-   */
+  /** @generated from enum value: Offline = 1; */
   Offline: 1,
 
-  /**
-   * @generated from enum value: Tombstone = 2;
-   */
+  /** @generated from enum value: Tombstone = 2; */
   Tombstone: 2,
 } as const;
 
@@ -402,24 +396,16 @@ export const StoreStateSchema: GenEnum<StoreState> = /*@__PURE__*/
  * @generated from enum metapb.NodeState
  */
 export const NodeState = {
-  /**
-   * @generated from enum value: Preparing = 0;
-   */
+  /** @generated from enum value: Preparing = 0; */
   Preparing: 0,
 
-  /**
-   * @generated from enum value: Serving = 1;
-   */
+  /** @generated from enum value: Serving = 1; */
   Serving: 1,
 
-  /**
-   * @generated from enum value: Removing = 2;
-   */
+  /** @generated from enum value: Removing = 2; */
   Removing: 2,
 
-  /**
-   * @generated from enum value: Removed = 3;
-   */
+  /** @generated from enum value: Removed = 3; */
   Removed: 3,
 } as const;
 
@@ -442,24 +428,16 @@ export const NodeStateSchema: GenEnum<NodeState> = /*@__PURE__*/
  * @generated from enum metapb.PeerRole
  */
 export const PeerRole = {
-  /**
-   * @generated from enum value: Voter = 0;
-   */
+  /** @generated from enum value: Voter = 0; */
   Voter: 0,
 
-  /**
-   * @generated from enum value: Learner = 1;
-   */
+  /** @generated from enum value: Learner = 1; */
   Learner: 1,
 
-  /**
-   * @generated from enum value: IncomingVoter = 2;
-   */
+  /** @generated from enum value: IncomingVoter = 2; */
   IncomingVoter: 2,
 
-  /**
-   * @generated from enum value: DemotingVoter = 3;
-   */
+  /** @generated from enum value: DemotingVoter = 3; */
   DemotingVoter: 3,
 } as const;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Written by tools/gen.ts. Do not edit.
+// Written by `deno task gen --all`. Do not edit.
 
 /**
  * The messages and services of TiKV and PD, one namespace per definition file, for callers of RPCs that the

@@ -4663,14 +4663,10 @@ export const GetMinTSResponseSchema: GenMessage<GetMinTSResponse> = /*@__PURE__*
  * @generated from enum pdpb.EventType
  */
 export const EventType = {
-  /**
-   * @generated from enum value: PUT = 0;
-   */
+  /** @generated from enum value: PUT = 0; */
   PUT: 0,
 
-  /**
-   * @generated from enum value: DELETE = 1;
-   */
+  /** @generated from enum value: DELETE = 1; */
   DELETE: 1,
 } as const;
 
@@ -4693,69 +4689,43 @@ export const EventTypeSchema: GenEnum<EventType> = /*@__PURE__*/
  * @generated from enum pdpb.ErrorType
  */
 export const ErrorType = {
-  /**
-   * @generated from enum value: OK = 0;
-   */
+  /** @generated from enum value: OK = 0; */
   OK: 0,
 
-  /**
-   * @generated from enum value: UNKNOWN = 1;
-   */
+  /** @generated from enum value: UNKNOWN = 1; */
   UNKNOWN: 1,
 
-  /**
-   * @generated from enum value: NOT_BOOTSTRAPPED = 2;
-   */
+  /** @generated from enum value: NOT_BOOTSTRAPPED = 2; */
   NOT_BOOTSTRAPPED: 2,
 
-  /**
-   * @generated from enum value: STORE_TOMBSTONE = 3;
-   */
+  /** @generated from enum value: STORE_TOMBSTONE = 3; */
   STORE_TOMBSTONE: 3,
 
-  /**
-   * @generated from enum value: ALREADY_BOOTSTRAPPED = 4;
-   */
+  /** @generated from enum value: ALREADY_BOOTSTRAPPED = 4; */
   ALREADY_BOOTSTRAPPED: 4,
 
-  /**
-   * @generated from enum value: INCOMPATIBLE_VERSION = 5;
-   */
+  /** @generated from enum value: INCOMPATIBLE_VERSION = 5; */
   INCOMPATIBLE_VERSION: 5,
 
-  /**
-   * @generated from enum value: REGION_NOT_FOUND = 6;
-   */
+  /** @generated from enum value: REGION_NOT_FOUND = 6; */
   REGION_NOT_FOUND: 6,
 
-  /**
-   * @generated from enum value: GLOBAL_CONFIG_NOT_FOUND = 7;
-   */
+  /** @generated from enum value: GLOBAL_CONFIG_NOT_FOUND = 7; */
   GLOBAL_CONFIG_NOT_FOUND: 7,
 
-  /**
-   * @generated from enum value: DUPLICATED_ENTRY = 8;
-   */
+  /** @generated from enum value: DUPLICATED_ENTRY = 8; */
   DUPLICATED_ENTRY: 8,
 
-  /**
-   * @generated from enum value: ENTRY_NOT_FOUND = 9;
-   */
+  /** @generated from enum value: ENTRY_NOT_FOUND = 9; */
   ENTRY_NOT_FOUND: 9,
 
-  /**
-   * @generated from enum value: INVALID_VALUE = 10;
-   */
+  /** @generated from enum value: INVALID_VALUE = 10; */
   INVALID_VALUE: 10,
 
-  /**
-   * @generated from enum value: DATA_COMPACTED = 11;
-   */
+  /** @generated from enum value: DATA_COMPACTED = 11; */
   DATA_COMPACTED: 11,
 
-  /**
-   * @generated from enum value: REGIONS_NOT_CONTAIN_ALL_KEY_RANGE = 12;
-   */
+  /** @generated from enum value: REGIONS_NOT_CONTAIN_ALL_KEY_RANGE = 12; */
   REGIONS_NOT_CONTAIN_ALL_KEY_RANGE: 12,
 } as const;
 
@@ -4778,19 +4748,13 @@ export const ErrorTypeSchema: GenEnum<ErrorType> = /*@__PURE__*/
  * @generated from enum pdpb.ServiceMode
  */
 export const ServiceMode = {
-  /**
-   * @generated from enum value: UNKNOWN_SVC_MODE = 0;
-   */
+  /** @generated from enum value: UNKNOWN_SVC_MODE = 0; */
   UNKNOWN_SVC_MODE: 0,
 
-  /**
-   * @generated from enum value: PD_SVC_MODE = 1;
-   */
+  /** @generated from enum value: PD_SVC_MODE = 1; */
   PD_SVC_MODE: 1,
 
-  /**
-   * @generated from enum value: API_SVC_MODE = 2;
-   */
+  /** @generated from enum value: API_SVC_MODE = 2; */
   API_SVC_MODE: 2,
 } as const;
 
@@ -4813,19 +4777,13 @@ export const ServiceModeSchema: GenEnum<ServiceMode> = /*@__PURE__*/
  * @generated from enum pdpb.CheckPolicy
  */
 export const CheckPolicy = {
-  /**
-   * @generated from enum value: SCAN = 0;
-   */
+  /** @generated from enum value: SCAN = 0; */
   SCAN: 0,
 
-  /**
-   * @generated from enum value: APPROXIMATE = 1;
-   */
+  /** @generated from enum value: APPROXIMATE = 1; */
   APPROXIMATE: 1,
 
-  /**
-   * @generated from enum value: USEKEY = 2;
-   */
+  /** @generated from enum value: USEKEY = 2; */
   USEKEY: 2,
 } as const;
 
@@ -4848,19 +4806,13 @@ export const CheckPolicySchema: GenEnum<CheckPolicy> = /*@__PURE__*/
  * @generated from enum pdpb.SplitReason
  */
 export const SplitReason = {
-  /**
-   * @generated from enum value: ADMIN = 0;
-   */
+  /** @generated from enum value: ADMIN = 0; */
   ADMIN: 0,
 
-  /**
-   * @generated from enum value: SIZE = 1;
-   */
+  /** @generated from enum value: SIZE = 1; */
   SIZE: 1,
 
-  /**
-   * @generated from enum value: LOAD = 2;
-   */
+  /** @generated from enum value: LOAD = 2; */
   LOAD: 2,
 } as const;
 
@@ -4883,14 +4835,10 @@ export const SplitReasonSchema: GenEnum<SplitReason> = /*@__PURE__*/
  * @generated from enum pdpb.ControlGrpcEvent
  */
 export const ControlGrpcEvent = {
-  /**
-   * @generated from enum value: PAUSE = 0;
-   */
+  /** @generated from enum value: PAUSE = 0; */
   PAUSE: 0,
 
-  /**
-   * @generated from enum value: RESUME = 1;
-   */
+  /** @generated from enum value: RESUME = 1; */
   RESUME: 1,
 } as const;
 
@@ -4913,29 +4861,19 @@ export const ControlGrpcEventSchema: GenEnum<ControlGrpcEvent> = /*@__PURE__*/
  * @generated from enum pdpb.OperatorStatus
  */
 export const OperatorStatus = {
-  /**
-   * @generated from enum value: SUCCESS = 0;
-   */
+  /** @generated from enum value: SUCCESS = 0; */
   SUCCESS: 0,
 
-  /**
-   * @generated from enum value: TIMEOUT = 1;
-   */
+  /** @generated from enum value: TIMEOUT = 1; */
   TIMEOUT: 1,
 
-  /**
-   * @generated from enum value: CANCEL = 2;
-   */
+  /** @generated from enum value: CANCEL = 2; */
   CANCEL: 2,
 
-  /**
-   * @generated from enum value: REPLACE = 3;
-   */
+  /** @generated from enum value: REPLACE = 3; */
   REPLACE: 3,
 
-  /**
-   * @generated from enum value: RUNNING = 4;
-   */
+  /** @generated from enum value: RUNNING = 4; */
   RUNNING: 4,
 } as const;
 
@@ -4958,64 +4896,40 @@ export const OperatorStatusSchema: GenEnum<OperatorStatus> = /*@__PURE__*/
  * @generated from enum pdpb.QueryKind
  */
 export const QueryKind = {
-  /**
-   * @generated from enum value: Others = 0;
-   */
+  /** @generated from enum value: Others = 0; */
   Others: 0,
 
-  /**
-   * @generated from enum value: GC = 1;
-   */
+  /** @generated from enum value: GC = 1; */
   GC: 1,
 
-  /**
-   * @generated from enum value: Get = 2;
-   */
+  /** @generated from enum value: Get = 2; */
   Get: 2,
 
-  /**
-   * @generated from enum value: Scan = 3;
-   */
+  /** @generated from enum value: Scan = 3; */
   Scan: 3,
 
-  /**
-   * @generated from enum value: Coprocessor = 4;
-   */
+  /** @generated from enum value: Coprocessor = 4; */
   Coprocessor: 4,
 
-  /**
-   * @generated from enum value: Delete = 5;
-   */
+  /** @generated from enum value: Delete = 5; */
   Delete: 5,
 
-  /**
-   * @generated from enum value: DeleteRange = 6;
-   */
+  /** @generated from enum value: DeleteRange = 6; */
   DeleteRange: 6,
 
-  /**
-   * @generated from enum value: Put = 7;
-   */
+  /** @generated from enum value: Put = 7; */
   Put: 7,
 
-  /**
-   * @generated from enum value: Prewrite = 8;
-   */
+  /** @generated from enum value: Prewrite = 8; */
   Prewrite: 8,
 
-  /**
-   * @generated from enum value: AcquirePessimisticLock = 9;
-   */
+  /** @generated from enum value: AcquirePessimisticLock = 9; */
   AcquirePessimisticLock: 9,
 
-  /**
-   * @generated from enum value: Commit = 10;
-   */
+  /** @generated from enum value: Commit = 10; */
   Commit: 10,
 
-  /**
-   * @generated from enum value: Rollback = 11;
-   */
+  /** @generated from enum value: Rollback = 11; */
   Rollback: 11,
 } as const;
 

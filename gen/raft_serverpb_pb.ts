@@ -995,29 +995,19 @@ export const ExtraMessageSchema: GenMessage<ExtraMessage> = /*@__PURE__*/
  * @generated from enum raft_serverpb.PeerState
  */
 export const PeerState = {
-  /**
-   * @generated from enum value: Normal = 0;
-   */
+  /** @generated from enum value: Normal = 0; */
   Normal: 0,
 
-  /**
-   * @generated from enum value: Applying = 1;
-   */
+  /** @generated from enum value: Applying = 1; */
   Applying: 1,
 
-  /**
-   * @generated from enum value: Tombstone = 2;
-   */
+  /** @generated from enum value: Tombstone = 2; */
   Tombstone: 2,
 
-  /**
-   * @generated from enum value: Merging = 3;
-   */
+  /** @generated from enum value: Merging = 3; */
   Merging: 3,
 
-  /**
-   * @generated from enum value: Unavailable = 4;
-   */
+  /** @generated from enum value: Unavailable = 4; */
   Unavailable: 4,
 } as const;
 
@@ -1040,99 +1030,61 @@ export const PeerStateSchema: GenEnum<PeerState> = /*@__PURE__*/
  * @generated from enum raft_serverpb.ExtraMessageType
  */
 export const ExtraMessageType = {
-  /**
-   * @generated from enum value: MsgRegionWakeUp = 0;
-   */
+  /** @generated from enum value: MsgRegionWakeUp = 0; */
   MsgRegionWakeUp: 0,
 
-  /**
-   * @generated from enum value: MsgWantRollbackMerge = 1;
-   */
+  /** @generated from enum value: MsgWantRollbackMerge = 1; */
   MsgWantRollbackMerge: 1,
 
-  /**
-   * @generated from enum value: MsgCheckStalePeer = 2;
-   */
+  /** @generated from enum value: MsgCheckStalePeer = 2; */
   MsgCheckStalePeer: 2,
 
-  /**
-   * @generated from enum value: MsgCheckStalePeerResponse = 3;
-   */
+  /** @generated from enum value: MsgCheckStalePeerResponse = 3; */
   MsgCheckStalePeerResponse: 3,
 
-  /**
-   * @generated from enum value: MsgHibernateRequest = 4;
-   */
+  /** @generated from enum value: MsgHibernateRequest = 4; */
   MsgHibernateRequest: 4,
 
-  /**
-   * @generated from enum value: MsgHibernateResponse = 5;
-   */
+  /** @generated from enum value: MsgHibernateResponse = 5; */
   MsgHibernateResponse: 5,
 
-  /**
-   * @generated from enum value: MsgRejectRaftLogCausedByMemoryUsage = 6;
-   */
+  /** @generated from enum value: MsgRejectRaftLogCausedByMemoryUsage = 6; */
   MsgRejectRaftLogCausedByMemoryUsage: 6,
 
-  /**
-   * @generated from enum value: MsgAvailabilityRequest = 7;
-   */
+  /** @generated from enum value: MsgAvailabilityRequest = 7; */
   MsgAvailabilityRequest: 7,
 
-  /**
-   * @generated from enum value: MsgAvailabilityResponse = 8;
-   */
+  /** @generated from enum value: MsgAvailabilityResponse = 8; */
   MsgAvailabilityResponse: 8,
 
-  /**
-   * @generated from enum value: MsgVoterReplicatedIndexRequest = 9;
-   */
+  /** @generated from enum value: MsgVoterReplicatedIndexRequest = 9; */
   MsgVoterReplicatedIndexRequest: 9,
 
-  /**
-   * @generated from enum value: MsgVoterReplicatedIndexResponse = 10;
-   */
+  /** @generated from enum value: MsgVoterReplicatedIndexResponse = 10; */
   MsgVoterReplicatedIndexResponse: 10,
 
-  /**
-   * @generated from enum value: MsgGcPeerRequest = 11;
-   */
+  /** @generated from enum value: MsgGcPeerRequest = 11; */
   MsgGcPeerRequest: 11,
 
-  /**
-   * @generated from enum value: MsgGcPeerResponse = 12;
-   */
+  /** @generated from enum value: MsgGcPeerResponse = 12; */
   MsgGcPeerResponse: 12,
 
-  /**
-   * @generated from enum value: MsgFlushMemtable = 13;
-   */
+  /** @generated from enum value: MsgFlushMemtable = 13; */
   MsgFlushMemtable: 13,
 
-  /**
-   * @generated from enum value: MsgRefreshBuckets = 14;
-   */
+  /** @generated from enum value: MsgRefreshBuckets = 14; */
   MsgRefreshBuckets: 14,
 
-  /**
-   * @generated from enum value: MsgSnapGenPrecheckRequest = 15;
-   */
+  /** @generated from enum value: MsgSnapGenPrecheckRequest = 15; */
   MsgSnapGenPrecheckRequest: 15,
 
-  /**
-   * @generated from enum value: MsgSnapGenPrecheckResponse = 16;
-   */
+  /** @generated from enum value: MsgSnapGenPrecheckResponse = 16; */
   MsgSnapGenPrecheckResponse: 16,
 
-  /**
-   * @generated from enum value: MsgPreLoadRegionRequest = 17;
-   */
+  /** @generated from enum value: MsgPreLoadRegionRequest = 17; */
   MsgPreLoadRegionRequest: 17,
 
-  /**
-   * @generated from enum value: MsgPreLoadRegionResponse = 18;
-   */
+  /** @generated from enum value: MsgPreLoadRegionResponse = 18; */
   MsgPreLoadRegionResponse: 18,
 } as const;
 

@@ -135,14 +135,10 @@ export const StoreDRAutoSyncStatusSchema: GenMessage<StoreDRAutoSyncStatus> = /*
  * @generated from enum replication_modepb.ReplicationMode
  */
 export const ReplicationMode = {
-  /**
-   * @generated from enum value: MAJORITY = 0;
-   */
+  /** @generated from enum value: MAJORITY = 0; */
   MAJORITY: 0,
 
-  /**
-   * @generated from enum value: DR_AUTO_SYNC = 1;
-   */
+  /** @generated from enum value: DR_AUTO_SYNC = 1; */
   DR_AUTO_SYNC: 1,
 } as const;
 
@@ -165,24 +161,16 @@ export const ReplicationModeSchema: GenEnum<ReplicationMode> = /*@__PURE__*/
  * @generated from enum replication_modepb.DRAutoSyncState
  */
 export const DRAutoSyncState = {
-  /**
-   * @generated from enum value: SYNC = 0;
-   */
+  /** @generated from enum value: SYNC = 0; */
   SYNC: 0,
 
-  /**
-   * @generated from enum value: ASYNC_WAIT = 1;
-   */
+  /** @generated from enum value: ASYNC_WAIT = 1; */
   ASYNC_WAIT: 1,
 
-  /**
-   * @generated from enum value: ASYNC = 2;
-   */
+  /** @generated from enum value: ASYNC = 2; */
   ASYNC: 2,
 
-  /**
-   * @generated from enum value: SYNC_RECOVER = 3;
-   */
+  /** @generated from enum value: SYNC_RECOVER = 3; */
   SYNC_RECOVER: 3,
 } as const;
 
@@ -205,19 +193,13 @@ export const DRAutoSyncStateSchema: GenEnum<DRAutoSyncState> = /*@__PURE__*/
  * @generated from enum replication_modepb.RegionReplicationState
  */
 export const RegionReplicationState = {
-  /**
-   * @generated from enum value: UNKNOWN = 0;
-   */
+  /** @generated from enum value: UNKNOWN = 0; */
   UNKNOWN: 0,
 
-  /**
-   * @generated from enum value: SIMPLE_MAJORITY = 1;
-   */
+  /** @generated from enum value: SIMPLE_MAJORITY = 1; */
   SIMPLE_MAJORITY: 1,
 
-  /**
-   * @generated from enum value: INTEGRITY_OVER_LABEL = 2;
-   */
+  /** @generated from enum value: INTEGRITY_OVER_LABEL = 2; */
   INTEGRITY_OVER_LABEL: 2,
 } as const;
 

@@ -929,9 +929,7 @@ export const ParticipantSchema: GenMessage<Participant> = /*@__PURE__*/
  * @generated from enum resource_manager.RequestUnitType
  */
 export const RequestUnitType = {
-  /**
-   * @generated from enum value: RU = 0;
-   */
+  /** @generated from enum value: RU = 0; */
   RU: 0,
 } as const;
 
@@ -954,19 +952,13 @@ export const RequestUnitTypeSchema: GenEnum<RequestUnitType> = /*@__PURE__*/
  * @generated from enum resource_manager.RawResourceType
  */
 export const RawResourceType = {
-  /**
-   * @generated from enum value: CPU = 0;
-   */
+  /** @generated from enum value: CPU = 0; */
   CPU: 0,
 
-  /**
-   * @generated from enum value: IOReadFlow = 1;
-   */
+  /** @generated from enum value: IOReadFlow = 1; */
   IOReadFlow: 1,
 
-  /**
-   * @generated from enum value: IOWriteFlow = 2;
-   */
+  /** @generated from enum value: IOWriteFlow = 2; */
   IOWriteFlow: 2,
 } as const;
 
@@ -989,19 +981,13 @@ export const RawResourceTypeSchema: GenEnum<RawResourceType> = /*@__PURE__*/
  * @generated from enum resource_manager.GroupMode
  */
 export const GroupMode = {
-  /**
-   * @generated from enum value: Unknown = 0;
-   */
+  /** @generated from enum value: Unknown = 0; */
   Unknown: 0,
 
-  /**
-   * @generated from enum value: RUMode = 1;
-   */
+  /** @generated from enum value: RUMode = 1; */
   RUMode: 1,
 
-  /**
-   * @generated from enum value: RawMode = 2;
-   */
+  /** @generated from enum value: RawMode = 2; */
   RawMode: 2,
 } as const;
 
@@ -1024,29 +1010,19 @@ export const GroupModeSchema: GenEnum<GroupMode> = /*@__PURE__*/
  * @generated from enum resource_manager.RunawayAction
  */
 export const RunawayAction = {
-  /**
-   * @generated from enum value: NoneAction = 0;
-   */
+  /** @generated from enum value: NoneAction = 0; */
   NoneAction: 0,
 
-  /**
-   * @generated from enum value: DryRun = 1;
-   */
+  /** @generated from enum value: DryRun = 1; */
   DryRun: 1,
 
-  /**
-   * @generated from enum value: CoolDown = 2;
-   */
+  /** @generated from enum value: CoolDown = 2; */
   CoolDown: 2,
 
-  /**
-   * @generated from enum value: Kill = 3;
-   */
+  /** @generated from enum value: Kill = 3; */
   Kill: 3,
 
-  /**
-   * @generated from enum value: SwitchGroup = 4;
-   */
+  /** @generated from enum value: SwitchGroup = 4; */
   SwitchGroup: 4,
 } as const;
 
@@ -1069,24 +1045,16 @@ export const RunawayActionSchema: GenEnum<RunawayAction> = /*@__PURE__*/
  * @generated from enum resource_manager.RunawayWatchType
  */
 export const RunawayWatchType = {
-  /**
-   * @generated from enum value: NoneWatch = 0;
-   */
+  /** @generated from enum value: NoneWatch = 0; */
   NoneWatch: 0,
 
-  /**
-   * @generated from enum value: Exact = 1;
-   */
+  /** @generated from enum value: Exact = 1; */
   Exact: 1,
 
-  /**
-   * @generated from enum value: Similar = 2;
-   */
+  /** @generated from enum value: Similar = 2; */
   Similar: 2,
 
-  /**
-   * @generated from enum value: Plan = 3;
-   */
+  /** @generated from enum value: Plan = 3; */
   Plan: 3,
 } as const;
 

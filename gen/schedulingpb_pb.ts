@@ -625,34 +625,22 @@ export const RegionBucketsResponseSchema: GenMessage<RegionBucketsResponse> = /*
  * @generated from enum schedulingpb.ErrorType
  */
 export const ErrorType = {
-  /**
-   * @generated from enum value: OK = 0;
-   */
+  /** @generated from enum value: OK = 0; */
   OK: 0,
 
-  /**
-   * @generated from enum value: UNKNOWN = 1;
-   */
+  /** @generated from enum value: UNKNOWN = 1; */
   UNKNOWN: 1,
 
-  /**
-   * @generated from enum value: NOT_BOOTSTRAPPED = 2;
-   */
+  /** @generated from enum value: NOT_BOOTSTRAPPED = 2; */
   NOT_BOOTSTRAPPED: 2,
 
-  /**
-   * @generated from enum value: ALREADY_BOOTSTRAPPED = 3;
-   */
+  /** @generated from enum value: ALREADY_BOOTSTRAPPED = 3; */
   ALREADY_BOOTSTRAPPED: 3,
 
-  /**
-   * @generated from enum value: INVALID_VALUE = 4;
-   */
+  /** @generated from enum value: INVALID_VALUE = 4; */
   INVALID_VALUE: 4,
 
-  /**
-   * @generated from enum value: CLUSTER_MISMATCHED = 5;
-   */
+  /** @generated from enum value: CLUSTER_MISMATCHED = 5; */
   CLUSTER_MISMATCHED: 5,
 } as const;
 

@@ -390,14 +390,10 @@ export const WatchKeyOutputSchema: GenMessage<WatchKeyOutput> = /*@__PURE__*/
  * @generated from enum com.deno.kv.datapath.SnapshotReadStatus
  */
 export const SnapshotReadStatus = {
-  /**
-   * @generated from enum value: SR_UNSPECIFIED = 0;
-   */
+  /** @generated from enum value: SR_UNSPECIFIED = 0; */
   SR_UNSPECIFIED: 0,
 
-  /**
-   * @generated from enum value: SR_SUCCESS = 1;
-   */
+  /** @generated from enum value: SR_SUCCESS = 1; */
   SR_SUCCESS: 1,
 } as const;
 
@@ -420,19 +416,13 @@ export const SnapshotReadStatusSchema: GenEnum<SnapshotReadStatus> = /*@__PURE__
  * @generated from enum com.deno.kv.datapath.AtomicWriteStatus
  */
 export const AtomicWriteStatus = {
-  /**
-   * @generated from enum value: AW_UNSPECIFIED = 0;
-   */
+  /** @generated from enum value: AW_UNSPECIFIED = 0; */
   AW_UNSPECIFIED: 0,
 
-  /**
-   * @generated from enum value: AW_SUCCESS = 1;
-   */
+  /** @generated from enum value: AW_SUCCESS = 1; */
   AW_SUCCESS: 1,
 
-  /**
-   * @generated from enum value: AW_CHECK_FAILURE = 2;
-   */
+  /** @generated from enum value: AW_CHECK_FAILURE = 2; */
   AW_CHECK_FAILURE: 2,
 } as const;
 
@@ -455,39 +445,25 @@ export const AtomicWriteStatusSchema: GenEnum<AtomicWriteStatus> = /*@__PURE__*/
  * @generated from enum com.deno.kv.datapath.MutationType
  */
 export const MutationType = {
-  /**
-   * @generated from enum value: M_UNSPECIFIED = 0;
-   */
+  /** @generated from enum value: M_UNSPECIFIED = 0; */
   M_UNSPECIFIED: 0,
 
-  /**
-   * @generated from enum value: M_SET = 1;
-   */
+  /** @generated from enum value: M_SET = 1; */
   M_SET: 1,
 
-  /**
-   * @generated from enum value: M_DELETE = 2;
-   */
+  /** @generated from enum value: M_DELETE = 2; */
   M_DELETE: 2,
 
-  /**
-   * @generated from enum value: M_SUM = 3;
-   */
+  /** @generated from enum value: M_SUM = 3; */
   M_SUM: 3,
 
-  /**
-   * @generated from enum value: M_MAX = 4;
-   */
+  /** @generated from enum value: M_MAX = 4; */
   M_MAX: 4,
 
-  /**
-   * @generated from enum value: M_MIN = 5;
-   */
+  /** @generated from enum value: M_MIN = 5; */
   M_MIN: 5,
 
-  /**
-   * @generated from enum value: M_SET_SUFFIX_VERSIONSTAMPED_KEY = 9;
-   */
+  /** @generated from enum value: M_SET_SUFFIX_VERSIONSTAMPED_KEY = 9; */
   M_SET_SUFFIX_VERSIONSTAMPED_KEY: 9,
 } as const;
 

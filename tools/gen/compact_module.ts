@@ -2,7 +2,7 @@
 // Writes gen/compact.ts: one export for each message and method that the client uses, so that a bundler drops
 // the others. `gen/compact_descriptors.ts` describes the format.
 
-import type { DescEnum, DescField, DescMessage, DescMethod, FileRegistry } from "@bufbuild/protobuf";
+import type { DescEnum, DescField, DescMessage, DescMethod, Registry } from "@bufbuild/protobuf";
 import { DefinitionError } from "./entry_module.ts";
 
 type Desc = DescMessage | DescEnum | DescMethod;
@@ -13,7 +13,7 @@ export function usedNames(sources: Iterable<string>): Set<string> {
 }
 
 /** Returns the module's text. Messages are named `package_Message`, and methods `Service_Method`. */
-export function compactModule(registry: FileRegistry, names: Iterable<string>): string {
+export function compactModule(registry: Registry, names: Iterable<string>): string {
   const known = new Map<string, Desc>();
   for (const type of registry) {
     const descriptors = type.kind === "service" ? type.methods : type.kind === "message" ? [type] : [];
@@ -35,7 +35,7 @@ export function compactModule(registry: FileRegistry, names: Iterable<string>): 
     .sort()
     .map((file) => `import type * as ${namespaceOf(file)} from "./${file}_pb.ts";\n`);
   return [
-    "// SPDX-License-Identifier: Apache-2.0\n// Written by tools/gen/main.ts. Do not edit.\n",
+    "// SPDX-License-Identifier: Apache-2.0\n// Written by `deno task gen`. Do not edit.\n",
     'import type { DescEnum } from "@bufbuild/protobuf";',
     `import { enumeration, list, map, message, method } from "./compact_descriptors.ts";\n${
       imports.join("")

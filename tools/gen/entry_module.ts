@@ -39,7 +39,7 @@ function versionOf(pin: string): string {
 
 function moduleDocs(version: string): string {
   return `// SPDX-License-Identifier: Apache-2.0
-// Written by tools/gen/main.ts. Do not edit.
+// Written by \`deno task gen --all\`. Do not edit.
 
 /**
  * The messages and services of TiKV and PD, one namespace per definition file, for callers of RPCs that the

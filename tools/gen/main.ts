@@ -1,11 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-// Generates gen/ from proto/, and proto/ from the pinned Go module.
+// `deno task gen`: generates gen/ from proto/, and proto/ from the pinned kvproto Go module.
 //
-//   deno run -A tools/gen/main.ts                 proto/ and gen/ anew, at the version that is pinned
-//   deno run -A tools/gen/main.ts --pin VERSION   moves the pin first
-//   deno run -A tools/gen/main.ts --check         regenerates beside them and names what differs
+//   deno task gen                 updates gen/compact.ts with the descriptors that src/ uses; needs no Go
+//   deno task gen --all           regenerates proto/ and gen/ from the pinned version
+//   deno task gen --pin VERSION   changes the pinned version, then does the same
+//   deno task gen --check         lists the files that are out of date
 
-import { create, createFileRegistry, fromBinary, toBinary } from "@bufbuild/protobuf";
+import {
+  create,
+  createFileRegistry,
+  createRegistry,
+  type DescFile,
+  fromBinary,
+  toBinary,
+} from "@bufbuild/protobuf";
 import {
   CodeGeneratorRequestSchema,
   CodeGeneratorResponseSchema,
@@ -15,6 +23,7 @@ import {
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
+import { pathToFileURL } from "node:url";
 import { compactModule, usedNames } from "./compact_module.ts";
 import { DefinitionError, entryModule } from "./entry_module.ts";
 import { ROOT } from "../runtimes.ts";
@@ -28,6 +37,8 @@ const LICENSE_LINE = "// SPDX-License-Identifier: Apache-2.0\n";
 /** Hand-written modules in gen/ that build the descriptors. */
 const LAZY = "lazy.ts";
 const COMPACT_DESCRIPTORS = "compact_descriptors.ts";
+
+const COMPACT = "compact.ts";
 
 /** Internal to the KV Connect server, and not part of the `./proto` entry point. */
 const KV_CONNECT = "denokv/datapath.proto";
@@ -62,16 +73,6 @@ async function run(
     );
   }
   return stdout;
-}
-
-async function hasGo(): Promise<boolean> {
-  try {
-    await run("go", ["version"]);
-    return true;
-  } catch (error) {
-    if (error instanceof Deno.errors.NotFound) return false;
-    throw error;
-  }
 }
 
 /** Returns the text files below a folder by their path inside it; a missing folder is empty. */
@@ -115,14 +116,28 @@ async function generateModules(definitions: Files): Promise<Files> {
     for (const name of [LAZY, COMPACT_DESCRIPTORS]) {
       modules.set(name, await readFile(join(ROOT, "gen", name), "utf8"));
     }
-    const used = usedNames((await readTree(join(ROOT, "src"))).values());
-    modules.set("compact.ts", compactModule(createFileRegistry(set), used));
+    modules.set(COMPACT, compactModule(createFileRegistry(set), await usedDescriptors()));
     const exported = set.file.map(({ name }) => name).filter((name) => name !== KV_CONNECT);
     modules.set("mod.ts", entryModule(exported, definitions.get("PIN") ?? ""));
     return modules;
   } finally {
     await rm(folder, { recursive: true });
   }
+}
+
+async function usedDescriptors(): Promise<Set<string>> {
+  return usedNames((await readTree(join(ROOT, "src"))).values());
+}
+
+/** Returns `gen/compact.ts`, built without Go from the file descriptors that the `*_pb.ts` modules embed. */
+export async function generateCompact(): Promise<string> {
+  const files: DescFile[] = [];
+  for (const name of await readdir(join(ROOT, "gen"), { recursive: true })) {
+    if (!name.endsWith("_pb.ts")) continue;
+    const module: Record<string, DescFile> = await import(pathToFileURL(join(ROOT, "gen", name)).href);
+    files.push(...Object.entries(module).flatMap(([key, file]) => key.startsWith("file_") ? [file] : []));
+  }
+  return compactModule(createRegistry(...files), await usedDescriptors());
 }
 
 async function runPlugin(files: FileDescriptorProto[]): Promise<Map<string, string>> {
@@ -136,7 +151,9 @@ async function runPlugin(files: FileDescriptorProto[]): Promise<Map<string, stri
   const response = fromBinary(CodeGeneratorResponseSchema, output);
   if (response.error !== "") throw new DefinitionError(`Cannot generate: ${response.error}`);
   return new Map(
-    response.file.map(({ name, content }) => [name, LICENSE_LINE + withLazy(name, withSentences(content))]),
+    response.file.map((
+      { name, content },
+    ) => [name, LICENSE_LINE + withLazy(name, withOneLineEnumComments(withSummaries(content)))]),
   );
 }
 
@@ -150,12 +167,24 @@ function withLazy(name: string, code: string): string {
 }
 
 /** Adds a summary to each exported type, for which the generator writes only a `@generated` tag. */
-function withSentences(code: string): string {
+function withSummaries(code: string): string {
   return code.replaceAll(
     /^\/\*\*\n( \* @generated from (message|enum|service) (\S+)\n)/gm,
     (_, tag, kind, name) => {
       return `/**\n * The ${kind} \`${name}\`.\n *\n${tag}`;
     },
+  );
+}
+
+/**
+ * JSR's declaration emitter puts the comment of an `as const` member after `readonly`, where a line break is a
+ * syntax error.
+ */
+function withOneLineEnumComments(code: string): string {
+  return code.replaceAll(
+    /\/\*\*\n {3}\* (@generated from enum value: .*)\n(?: {3}\* (@deprecated)\n)? {3}\*\//g,
+    (_, generated, deprecated) =>
+      `/** ${deprecated === undefined ? generated : `${generated} ${deprecated}`} */`,
   );
 }
 
@@ -170,7 +199,7 @@ function differences(folder: string, expected: Files, actual: Files): string[] {
   return lines;
 }
 
-async function definitionsAnew(): Promise<Files> {
+async function loadDefinitions(): Promise<Files> {
   const definitions = new Map(await extractDefinitions());
   const kept = await readTree(join(ROOT, "proto"));
   for (const name of HAND_WRITTEN) {
@@ -184,26 +213,20 @@ async function definitionsAnew(): Promise<Files> {
 }
 
 async function check(): Promise<number> {
-  if (!await hasGo()) {
-    console.log(
-      "gen: skipped, because Go is not installed: gen/ and proto/ were not compared with their source",
-    );
-    return 0;
-  }
-  const definitions = await definitionsAnew();
+  const definitions = await loadDefinitions();
   const modules = await generateModules(definitions);
   const found = [
     ...differences("proto", definitions, await readTree(join(ROOT, "proto"))),
     ...differences("gen", modules, await readTree(join(ROOT, "gen"))),
   ];
   for (const line of found) console.error(`gen: ${line}`);
-  if (found.length > 0) console.error('gen: run "deno run -A tools/gen/main.ts" and commit the result');
-  else console.log(`gen: ${definitions.size} definitions and ${modules.size} modules equal their source`);
+  if (found.length > 0) console.error('gen: run "deno task gen --all" and commit the result');
+  else console.log(`gen: ${definitions.size} definitions and ${modules.size} modules are up to date`);
   return found.length > 0 ? 1 : 0;
 }
 
-async function generate(): Promise<number> {
-  const definitions = await definitionsAnew();
+async function generateAll(): Promise<number> {
+  const definitions = await loadDefinitions();
   const modules = await generateModules(definitions);
   for (const [folder, files] of [["proto", definitions], ["gen", modules]] as const) {
     const before = await readTree(join(ROOT, folder));
@@ -214,7 +237,7 @@ async function generate(): Promise<number> {
   return 0;
 }
 
-async function movePin(version: string): Promise<void> {
+async function updatePin(version: string): Promise<void> {
   await run("go", ["get", `${KVPROTO}@${version}`]);
   await run("go", ["mod", "tidy"]);
 }
@@ -222,13 +245,18 @@ async function movePin(version: string): Promise<void> {
 async function main(args: readonly string[]): Promise<number> {
   const [mode, version] = args;
   try {
-    if (mode === undefined) return await generate();
+    if (mode === undefined) {
+      await writeFile(join(ROOT, "gen", COMPACT), await generateCompact());
+      console.log(`gen: wrote gen/${COMPACT}`);
+      return 0;
+    }
+    if (mode === "--all" && args.length === 1) return await generateAll();
     if (mode === "--check" && args.length === 1) return await check();
     if (mode === "--pin" && version !== undefined && args.length === 2) {
-      await movePin(version);
-      return await generate();
+      await updatePin(version);
+      return await generateAll();
     }
-    console.error('gen: want no argument, "--check" or "--pin VERSION"');
+    console.error('gen: expected no argument, "--all", "--check" or "--pin VERSION"');
     return 2;
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) console.error("gen: Go is not installed");

@@ -57,24 +57,16 @@ export const HealthCheckResponseSchema: GenMessage<HealthCheckResponse> = /*@__P
  * @generated from enum grpc.health.v1.HealthCheckResponse.ServingStatus
  */
 export const HealthCheckResponse_ServingStatus = {
-  /**
-   * @generated from enum value: UNKNOWN = 0;
-   */
+  /** @generated from enum value: UNKNOWN = 0; */
   UNKNOWN: 0,
 
-  /**
-   * @generated from enum value: SERVING = 1;
-   */
+  /** @generated from enum value: SERVING = 1; */
   SERVING: 1,
 
-  /**
-   * @generated from enum value: NOT_SERVING = 2;
-   */
+  /** @generated from enum value: NOT_SERVING = 2; */
   NOT_SERVING: 2,
 
-  /**
-   * @generated from enum value: SERVICE_UNKNOWN = 3;
-   */
+  /** @generated from enum value: SERVICE_UNKNOWN = 3; */
   SERVICE_UNKNOWN: 3,
 } as const;
 
