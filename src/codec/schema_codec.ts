@@ -115,6 +115,11 @@ export function versioningOf({ decode }: Codec<unknown>): Versioning | undefined
   return (decode as { readonly [VERSIONING]?: Versioning })[VERSIONING];
 }
 
+/** Whether the codec is a schema codec, or a wrapper that exposes the `schema` of one. */
+export function isVersioned(codec: Codec<unknown>): boolean {
+  return "schema" in codec || VERSIONING in codec.decode;
+}
+
 /** Returns the decoding error of a value that a later release wrote. The codec may wrap a schema codec. */
 export function newerVersionError(codec: Codec<unknown>, encoded: Uint8Array): unknown {
   const versioning = versioningOf(codec);

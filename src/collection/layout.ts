@@ -6,7 +6,7 @@ import { concatBytes } from "../bytes/concat.ts";
 import type { Codec, KeyCodec, PrefixKeyCodec } from "../codec/codec.ts";
 import type { Coding } from "../codec/coding.ts";
 import { json } from "../codec/json.ts";
-import * as scalars from "../codec/scalars.ts";
+import { boolean, bytes, float64, int64, uint64, utf8 } from "../codec/scalars.ts";
 import { type Versioning, versioningOf } from "../codec/schema_codec.ts";
 import { structured } from "../codec/structured.ts";
 import { tuple, type TupleItem, type TuplePrefix } from "../codec/tuple.ts";
@@ -48,6 +48,8 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly rules: readonly IndexRule[];
   /** Whether the value codec is a built-in one without a schema, which returns exactly what is stored. */
   readonly isPlain: boolean;
+  /** Whether it is a scalar codec, whose values cannot be version 1 of a schema. */
+  readonly isScalar: boolean;
   /** Undefined unless the value codec has a schema. */
   readonly versioning: Versioning | undefined;
 
@@ -62,10 +64,9 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     this.indexPrefix = indexPrefix;
     this.coding = coding;
     this.rules = rules;
-    const plain = [json(), structured(), scalars.bytes, scalars.utf8, scalars.uint64, scalars.int64];
-    this.isPlain = [...plain, scalars.float64, scalars.boolean].some((one) =>
-      one.decode === coding.values.decode
-    );
+    const { decode } = coding.values;
+    this.isScalar = [bytes, utf8, uint64, int64, float64, boolean].some((scalar) => scalar.decode === decode);
+    this.isPlain = this.isScalar || decode === json().decode || decode === structured().decode;
     this.versioning = versioningOf(coding.values);
   }
 

@@ -9,7 +9,7 @@ import { KeyExistsError, TikvError } from "../errors.ts";
 import { prefixOfView } from "../plan/typed_reader.ts";
 import { checkCallOptions, namesOf } from "../config/checks.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
-import { runComposed } from "../txn/transaction/composed_call.ts";
+import { runComposed, viewInternalsOf } from "../txn/transaction/composed_call.ts";
 import { IndexUpdate } from "./index_update.ts";
 import type { Layout } from "./layout.ts";
 import { BoundReader } from "./reader.ts";
@@ -109,10 +109,15 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   async #write({ own, next, accepts, isRead = false, options }: EntryWrite): Promise<void> {
     const txn = this.#txn;
     const key = this.#layout.keyOf(own);
-    const { rules, versioning } = this.#layout;
+    const { rules, versioning, isScalar } = this.#layout;
     if (rules.length === 0 && accepts === undefined && versioning === undefined) {
       checkCallOptions(options, UPDATE_NAMES);
-      return next === undefined ? txn.delete(key) : txn.put(key, next);
+      if (next === undefined) txn.delete(key);
+      else txn.put(key, next);
+      if (isScalar) return;
+      // The write stays blind, and the commit checks the stored versions in batches.
+      const { core, prefix } = viewInternalsOf(txn);
+      return core.guard(concatBytes(prefix, key), (stored) => this.#coding.assertNotNewer(stored, own));
     }
     const indexes = new IndexUpdate(txn, this.#layout, { own, next, options });
     if (!isRead) await indexes.prefetch();

@@ -6,13 +6,12 @@ import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { Coding, KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
-import { versioningOf } from "../codec/schema_codec.ts";
+import { isVersioned } from "../codec/schema_codec.ts";
 import { CALL_NAMES, checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import { prefixOfView, TypedReader } from "../plan/typed_reader.ts";
 import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { CORE } from "../txn/transaction/composed_call.ts";
-import type { ViewInternals } from "../txn/transaction/view.ts";
+import { viewInternalsOf } from "../txn/transaction/composed_call.ts";
 import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
 import {
   decodeExpiring,
@@ -152,8 +151,8 @@ export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown
   /** With a schema codec, a blind write must not replace a live entry of a later version. */
   #guardVersion(entryKey: Uint8Array): void {
     const { layout: { coding }, nowMs } = this;
-    if (versioningOf(coding.values) === undefined) return;
-    const { core, prefix } = (this.#entries as Transaction & { [CORE](): ViewInternals })[CORE]();
+    if (!isVersioned(coding.values)) return;
+    const { core, prefix } = viewInternalsOf(this.#entries);
     core.guard(concatBytes(prefix, entryKey), (stored, key) => {
       let entry: ExpiringValue;
       try {

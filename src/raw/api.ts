@@ -55,6 +55,9 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
    * If the response is lost, the write is retried and may overwrite a concurrent write. Use
    * {@linkcode AtomicRaw.compareAndSwap} where that matters. An oversized entry fails with `too-large` before
    * it is sent.
+   *
+   * On an atomic view with a schema codec it uses compare-and-swap instead: it rejects with a `DecodeError` if
+   * the stored value has a later version, and with `undetermined` if the response is lost.
    */
   put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void>;
 

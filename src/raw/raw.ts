@@ -17,6 +17,7 @@ import {
   type ViewCodecs,
 } from "../codec/coding.ts";
 import { type Changed, type CountOf, countUp, stepOf } from "../codec/counter.ts";
+import { isVersioned } from "../codec/schema_codec.ts";
 import { checkCallOptions, checkNames, namesOf } from "../config/checks.ts";
 import type { Session } from "../plan/session.ts";
 import type { CallOptions } from "../types.ts";
@@ -101,6 +102,12 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     this.#coding = coding;
   }
 
+  override put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void> {
+    return isVersioned(this.#coding.values)
+      ? this.#putChecked(key, value, options)
+      : super.put(key, value, options);
+  }
+
   async compareAndSwap(key: KeyIn<K>, swap: Swap<V>, options?: CallOptions): Promise<SwapResult<V>> {
     checkCallOptions(options);
     checkNames("the swap", swap, SWAP_NAMES);
@@ -166,6 +173,20 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
 
   columnFamily(name: string): AtomicRaw<K, V> {
     return this.with({ columnFamily: name });
+  }
+
+  /** Writes with compare-and-swap, so that a value of a later version is never replaced. */
+  async #putChecked(key: KeyIn<K>, value: ValueIn<V>, options: PutOptions | undefined): Promise<void> {
+    const ttl = checkPutOptions(options, this.#scope.ttl);
+    const entry = new ViewEncoder(this.#scope, this.#coding).entry(key, value, ttl);
+    const change = (current: Uint8Array | undefined): Promise<Uint8Array> => {
+      if (current !== undefined) this.#coding.assertNotNewer(current, entry.key);
+      return Promise.resolve(entry.value);
+    };
+    await runCall(this.#scope, "raw.put", {
+      options,
+      work: (operation) => changeValue(this.#scope, { key: entry.key, ttl, change }, operation),
+    });
   }
 
   async #change(

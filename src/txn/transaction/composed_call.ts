@@ -2,6 +2,8 @@
 // Library calls that consist of several transaction calls, such as a collection's `put`. The transaction
 // tracks each as a whole, so that commit detects a missing `await`.
 
+import type { ViewInternals } from "./view.ts";
+
 export interface ComposedCall {
   /** The name used in errors, such as `"collection.put"`. */
   readonly name: string;
@@ -14,7 +16,7 @@ export interface ComposedCall {
 export const COMPOSED: unique symbol = Symbol.for("@tikv/client/composedCall");
 /** The transaction method that returns a view's maximum key length. */
 export const MAX_KEY_BYTES: unique symbol = Symbol.for("@tikv/client/maxKeyBytes");
-/** The transaction method that exposes the core and the view's prefix to logs and live queries. */
+/** The transaction method that exposes the core and the view's prefix to the library's upper layers. */
 export const CORE: unique symbol = Symbol.for("@tikv/client/transactionCore");
 
 export interface Composing {
@@ -25,6 +27,11 @@ export interface Composing {
 /** Runs `work` as one tracked call if `target` is a transaction. */
 export function runComposed<T>(target: object, call: ComposedCall, work: () => Promise<T>): Promise<T> {
   return COMPOSED in target ? (target as Composing)[COMPOSED](call, work) : work();
+}
+
+/** Returns the core and the prefix of a transaction view. */
+export function viewInternalsOf(txn: object): ViewInternals {
+  return (txn as { [CORE](): ViewInternals })[CORE]();
 }
 
 /** Returns the length of the longest key that a transaction, or a view of one, accepts. */

@@ -21,7 +21,7 @@ import {
 } from "../../codec/coding.ts";
 import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../../config/checks.ts";
 import { type Changed, type CountOf, countUp, stepOf } from "../../codec/counter.ts";
-import { versioningOf } from "../../codec/schema_codec.ts";
+import { isVersioned } from "../../codec/schema_codec.ts";
 import { checkScanOptions } from "../../plan/scan_options.ts";
 import { remainingRange } from "../../plan/scan_request.ts";
 import { TypedReader } from "../../plan/typed_reader.ts";
@@ -478,7 +478,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   /** With a schema codec, a blind write must not replace a value of a later version. */
   #guardVersion(key: KeyIn<K>): void {
     const coding = this.#coding;
-    if (versioningOf(coding.values) === undefined) return;
+    if (!isVersioned(coding.values)) return;
     this.#core.guard(coding.encodeKey(key), (stored, fullKey) => coding.assertNotNewer(stored, fullKey));
   }
 

@@ -2,10 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, codec, type Transaction } from "../../../mod.ts";
+import { type Client, type Codec, codec, connect, type Transaction } from "../../../mod.ts";
+import type { SchemaCodec } from "../../../src/codec/mod.ts";
+import { defineCollection } from "../../../src/collection/mod.ts";
 import { defineExpiring } from "../../../src/expiry/mod.ts";
+import { Playground } from "../../../src/playground/mod.ts";
 import { inWorld } from "../../helpers/adapter_world.ts";
-import { FIRST_SCHEMA, SECOND_SCHEMA, UPGRADES } from "../../helpers/user_releases.ts";
+import { FIRST_SCHEMA, SECOND_SCHEMA, UPGRADES, type User } from "../../helpers/user_releases.ts";
 
 const FIRST = { key: codec.utf8, value: codec.json(FIRST_SCHEMA) };
 const SECOND = { key: codec.utf8, value: codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }) };
@@ -107,3 +110,86 @@ test("the check costs one request for all keys, and none for keys that were read
     };
     assert.equal(await requests(readAndWrite), 2);
   }));
+
+function inverted(inner: SchemaCodec<User, User>): Codec<User> {
+  const invert = (bytes: Uint8Array): Uint8Array => bytes.map((byte) => ~byte);
+  return { encode: (user) => invert(inner.encode(user)), decode: (bytes) => inner.decode(invert(bytes)) };
+}
+
+test("a blind write with a wrapper that exposes its schema does not commit over a later version", () =>
+  inWorld(async ({ client }) => {
+    const [older, newer] = [FIRST, SECOND].map(({ key, value }) => ({
+      key,
+      value: { ...inverted(value), schema: value.schema },
+    })) as [typeof FIRST, typeof FIRST];
+    await client.transaction((txn) => {
+      txn.sub("u/", newer).put("a", ADA);
+      defineExpiring({ prefix: "s/", ...newer }).in(txn).put("a", ADA);
+    });
+    const writes: ((txn: Transaction) => void)[] = [
+      (txn) => txn.sub("u/", older).put("a", ADA),
+      (txn) => txn.sub("u/", older).delete("a"),
+      (txn) => defineExpiring({ prefix: "s/", ...older }).in(txn).put("a", ADA),
+    ];
+    for (const write of writes) await assert.rejects(client.transaction(write), codec.DecodeError);
+  }));
+
+for (const [mode, options] of Object.entries(MODES)) {
+  test(`a collection without indexes or a schema does not commit over a later version (${mode})`, () =>
+    inWorld(async ({ client }) => {
+      const releases: [Codec<User>, Codec<User>][] = [
+        [codec.json(), SECOND.value],
+        [codec.structured(), codec.structured(SECOND_SCHEMA, { upgrades: UPGRADES })],
+        [inverted(FIRST.value), inverted(SECOND.value)],
+      ];
+      for (const [i, [older, value]] of releases.entries()) {
+        await client.transaction((txn) => txn.sub(`${i}/u/`, { value }).put("a", ADA));
+        const users = defineCollection({ prefix: "u/", key: codec.utf8, value: older });
+        for (const action of ["put", "delete"]) {
+          const write = (key: string): Promise<void> =>
+            client.transaction((txn) => {
+              const all = users.in(txn.sub(`${i}/`));
+              return action === "put" ? all.put(key, ADA) : all.delete(key);
+            }, options);
+          await assert.rejects(write("a"), { name: "DecodeError", key: codec.utf8.encode(`${i}/u/a`) });
+          await write("b");
+        }
+      }
+    }));
+}
+
+test("a collection without indexes checks versions in one request, and not with a scalar codec", () =>
+  inWorld(async ({ client, cost }) => {
+    const requests = [];
+    for (const value of [codec.json<string>(), codec.utf8]) {
+      const texts = defineCollection({ prefix: "t/", key: codec.utf8, value });
+      const write = async (txn: Transaction): Promise<void> => {
+        for (const key of ["a", "b", "c"]) await texts.in(txn).put(key, "v2:x");
+      };
+      requests.push((await cost(() => client.transaction(write)))[1]);
+    }
+    assert.deepEqual(requests, [2, 1]);
+  }));
+
+test("put() of an atomic raw view rejects a later version, also one written after its read", async () => {
+  let race: (() => Promise<void>) | undefined;
+  await using cluster = await Playground.start();
+  await using client = await connect(cluster, {
+    interceptors: [async (call, next) => {
+      const [response, run] = [await next(call), race];
+      race = undefined;
+      await run?.();
+      return response;
+    }],
+  });
+  const atomic = client.raw.atomic();
+  const [older, newer] = [atomic.sub("u/", FIRST), atomic.sub("u/", SECOND)];
+  await atomic.put("u/a", "{");
+  await older.put("a", ADA);
+  assert.deepEqual(await older.get("a"), ADA);
+  race = () => newer.put("a", ADA);
+  for (let i = 0; i < 2; i++) {
+    await assert.rejects(older.put("a", ADA), { name: "DecodeError", key: codec.utf8.encode("u/a") });
+  }
+  assert.deepEqual(await newer.get("a"), { ...ADA, role: "member" });
+});
