@@ -134,8 +134,8 @@ class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   #bind(root: Transaction | Raw | ReaderLike): unknown {
     const { name, prefix, coding: { keys: key, values: value }, rules } = this.#layout;
-    if ("commit" in root) return new BoundWriter(root, this.#layout);
-    if (!("checksum" in root)) return new BoundReader(root, this.#layout);
+    if ("commit" in root) return new BoundWriter(root, new Layout(this.#layout, root));
+    if (!("checksum" in root)) return new BoundReader(root, new Layout(this.#layout, root));
     if (rules.length === 0) return root.sub<K, V>(prefix, { key, value });
     const names = rules.map((rule) => `"${rule.name}"`).join(", ");
     throw new TypeError(

@@ -5,10 +5,16 @@
 import { equalBytes } from "../bytes/compare.ts";
 import { kindOf, TikvError } from "../errors.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
-import { maxKeyBytesOf } from "../txn/transaction/composed_call.ts";
 import { hasEntry, type IndexEntry, type Indexing, type IndexRule } from "./layout.ts";
 import { ReadCache } from "./read_cache.ts";
 import { type AnyLayout, StoredRecord } from "./stored_record.ts";
+
+export interface RecordWrite {
+  readonly own: Uint8Array;
+  /** The encoded value; undefined for a delete. */
+  readonly next: Uint8Array | undefined;
+  readonly options: UpdateOptions | undefined;
+}
 
 /** The index entries to delete and to write. */
 export interface IndexChanges {
@@ -22,25 +28,15 @@ export class IndexUpdate {
   readonly #layout: AnyLayout;
   readonly #own: Uint8Array;
   readonly #wanted: Indexing;
-  readonly #options: UpdateOptions | undefined;
   readonly #reads: ReadCache;
   readonly #found = new Map<IndexRule, IndexEntry[]>();
   #searches: { readonly rule: IndexRule; readonly old: StoredRecord }[] = [];
 
-  constructor(
-    txn: Transaction,
-    layout: AnyLayout,
-    { own, next, options }: {
-      readonly own: Uint8Array;
-      readonly next: Uint8Array | undefined;
-      readonly options: UpdateOptions | undefined;
-    },
-  ) {
+  constructor(txn: Transaction, layout: AnyLayout, { own, next, options }: RecordWrite) {
     this.#txn = txn;
     this.#layout = layout;
     this.#own = own;
-    this.#wanted = layout.index(own, next, maxKeyBytesOf(txn));
-    this.#options = options;
+    this.#wanted = layout.index(own, next);
     this.#reads = new ReadCache(txn, options);
   }
 
@@ -60,7 +56,7 @@ export class IndexUpdate {
 
   plan(current: Uint8Array | undefined): IndexChanges | undefined {
     const [reads, { entries: wanted, failures }] = [this.#reads, this.#wanted];
-    const old = this.#record(this.#own, current);
+    const old = new StoredRecord(this.#layout, this.#own, current);
     // A record that an index could not hold before may stay out of it; any other must fit.
     for (const { rule, error } of failures) {
       if (rule === undefined || !old.isDecodable || !old.fails(rule)) throw error;
@@ -80,7 +76,8 @@ export class IndexUpdate {
       // The codec that indexed the record otherwise may also have put it in an index where it now has no value.
       const isOutdated = derived.some((entry) => !hasEntry(held, entry));
       this.#searches = this.#layout.rules
-        .filter((rule) => !isHeld(rule) && !this.#found.has(rule) && (isOutdated || mayHaveEntry(old, rule)))
+        .filter((rule) => !isHeld(rule) && !this.#found.has(rule))
+        .filter((rule) => isOutdated || old.hasCandidate(rule) || old.fails(rule) || old.isOpaque(rule))
         .map((rule) => ({ rule, old }));
       if (this.#searches.length > 0) return undefined;
     }
@@ -117,7 +114,7 @@ export class IndexUpdate {
     if (value === undefined) return true;
     const own = this.#layout.ownerOf(rule, [], value);
     if (equalBytes(own, this.#own)) return true;
-    const owner = this.#record(own, this.#reads.get(this.#layout.keyOf(own)));
+    const owner = new StoredRecord(this.#layout, own, this.#reads.get(this.#layout.keyOf(own)));
     const current = owner.entryOf(rule);
     if (current === undefined) return !owner.fails(rule) && !hasEntry(owner.candidates, { key });
     // Until the owner is indexed under its current value, this entry may be another codec's form of that value.
@@ -127,13 +124,12 @@ export class IndexUpdate {
   async #search(rule: IndexRule, old: StoredRecord): Promise<IndexEntry[]> {
     const layout = this.#layout;
     const isOpaque = old.isOpaque(rule);
-    const isRequired = isOpaque && old.candidates.some((entry) => entry.rule === rule);
+    const isRequired = isOpaque && old.hasCandidate(rule);
     // reindex() and migrate() cannot help a value that does not decode, so its search has no limit.
     const limit = isOpaque && !old.isDecodable ? Infinity : isRequired ? REQUIRED_ENTRIES : OPTIONAL_ENTRIES;
-    const call = { signal: this.#options?.signal, timeoutMs: this.#options?.timeoutMs, limit: limit + 1 };
     const found: IndexEntry[] = [];
     let entries = 0;
-    for await (const { key, value } of this.#reads.base.scan(layout.prefixOf(rule), call)) {
+    for await (const { key, value } of this.#reads.scan(layout.prefixOf(rule), limit + 1)) {
       entries++;
       // An index of this name may have been of the other kind.
       const lead = value.length > 1 && !rule.isUnique ? undefined : layout.leadOf(key, value);
@@ -146,15 +142,6 @@ export class IndexUpdate {
         `the index has more than ${limit} entries to search; run migrate() first`,
     );
   }
-
-  #record(own: Uint8Array, encoded: Uint8Array | undefined): StoredRecord {
-    return new StoredRecord(this.#layout, { own, encoded, maxKeyBytes: maxKeyBytesOf(this.#txn) });
-  }
-}
-
-function mayHaveEntry(record: StoredRecord, rule: IndexRule): boolean {
-  return record.candidates.some((entry) => entry.rule === rule) || record.fails(rule) ||
-    record.isOpaque(rule);
 }
 
 /** How far an index is searched before a write is rejected. */

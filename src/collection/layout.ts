@@ -11,6 +11,8 @@ import { type Versioning, versioningOf } from "../codec/schema_codec.ts";
 import { structured } from "../codec/structured.ts";
 import { tuple, type TupleItem, type TuplePrefix } from "../codec/tuple.ts";
 import { TikvError } from "../errors.ts";
+import { prefixOfView } from "../plan/typed_reader.ts";
+import { maxKeyBytesOf } from "../txn/transaction/composed_call.ts";
 import { UniqueIndexError } from "./unique_index_error.ts";
 
 /** The codec of what follows the prefix of the indexes. */
@@ -38,6 +40,8 @@ export interface Indexing {
   readonly failures: readonly { readonly rule?: IndexRule; readonly error: unknown }[];
 }
 
+type LayoutOption = "name" | "prefix" | "indexPrefix" | "coding" | "rules";
+
 /** The keys and the codecs of a collection. Keys are those of the view that the collection is used on. */
 export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   /** For errors. */
@@ -52,17 +56,18 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly isScalar: boolean;
   /** Undefined unless the value codec has a schema. */
   readonly versioning: Versioning | undefined;
+  readonly #maxKeyBytes: number;
 
+  /** With a `view`, errors report whole keys and index keys are checked against its size limit. */
   constructor(
-    { name, prefix, indexPrefix, coding, rules }: Pick<
-      Layout<K, V>,
-      "name" | "prefix" | "indexPrefix" | "coding" | "rules"
-    >,
+    { name, prefix, indexPrefix, coding, rules }: Pick<Layout<K, V>, LayoutOption>,
+    view: object = {},
   ) {
     this.name = name;
     this.prefix = prefix;
     this.indexPrefix = indexPrefix;
-    this.coding = coding;
+    this.coding = coding.under(concatBytes(prefixOfView(view), prefix));
+    this.#maxKeyBytes = maxKeyBytesOf(view);
     this.rules = rules;
     const { decode } = coding.values;
     this.isScalar = [bytes, utf8, uint64, int64, float64, boolean].some((scalar) => scalar.decode === decode);
@@ -94,7 +99,7 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
    * Indexes an encoded value, so index functions see what readers will see. Failures are returned instead of thrown,
    * because a stored record may predate an index or the codec.
    */
-  index(own: Uint8Array, encoded: Uint8Array | undefined, maxKeyBytes: number): Indexing {
+  index(own: Uint8Array, encoded: Uint8Array | undefined): Indexing {
     if (this.rules.length === 0 || encoded === undefined) return { entries: [], failures: [] };
     let value: unknown;
     try {
@@ -102,19 +107,19 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     } catch (error) {
       return { entries: [], failures: [{ error }] };
     }
-    return this.indexValue(own, value, maxKeyBytes);
+    return this.indexValue(own, value);
   }
 
   /** The same for a decoded value. */
-  indexValue(own: Uint8Array, value: unknown, maxKeyBytes: number): Indexing {
+  indexValue(own: Uint8Array, value: unknown): Indexing {
     const entries: IndexEntry[] = [];
     const failures: Indexing["failures"][number][] = [];
     for (const rule of this.rules) {
       try {
         const entry = this.indexEntry(rule, own, value);
         if (entry === undefined) continue;
-        if (entry.key.length > maxKeyBytes) {
-          const size = `${entry.key.length} bytes, the limit is ${maxKeyBytes} ("maxKeyBytes")`;
+        if (entry.key.length > this.#maxKeyBytes) {
+          const size = `${entry.key.length} bytes, the limit is ${this.#maxKeyBytes} ("maxKeyBytes")`;
           throw new TikvError("too-large", `Key of index "${rule.name}" is too large: ${size}`);
         }
         entries.push(entry);

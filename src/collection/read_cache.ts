@@ -1,9 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { equalBytes } from "../bytes/compare.ts";
+import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import { KeyMap, KeySet } from "../bytes/key_map.ts";
+import { toRange } from "../bytes/key_range.ts";
+import { pageCallsOf } from "../plan/scan.ts";
+import { checkScanOptions } from "../plan/scan_options.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
-import { WRITE_BASE, type WriteBase } from "../txn/transaction/write_base.ts";
+import { type ViewInternals, viewInternalsOf } from "../txn/transaction/composed_call.ts";
 import type { Entry } from "../types.ts";
 
 /**
@@ -11,16 +15,16 @@ import type { Entry } from "../types.ts";
  * writes take precedence, so its last run sees what concurrent calls of the transaction have written.
  */
 export class ReadCache {
-  readonly base: WriteBase;
   readonly #txn: Transaction;
+  readonly #view: ViewInternals;
   readonly #options: UpdateOptions | undefined;
   #cache = new KeyMap<Uint8Array | null>();
   #generation: bigint | undefined;
   #missed = new KeySet();
 
   constructor(txn: Transaction, options?: UpdateOptions) {
-    this.base = (txn as Transaction & { [WRITE_BASE](): WriteBase })[WRITE_BASE]();
     this.#txn = txn;
+    this.#view = viewInternalsOf(txn);
     this.#options = options;
   }
 
@@ -35,8 +39,9 @@ export class ReadCache {
 
   /** Returns undefined also for a key that is not loaded yet. */
   get(key: Uint8Array): Uint8Array | undefined {
-    const buffered = this.base.buffered(key);
-    if (buffered !== undefined) return buffered.value;
+    const write = this.#view.core.buffer.get(concatBytes(this.#view.prefix, key));
+    if (write?.kind === "value") return copyBytes(write.value);
+    if (write !== undefined && write.kind !== "lock-only") return undefined;
     if (!this.isLoaded(key)) this.#missed.add(key);
     return this.#values.get(key) ?? undefined;
   }
@@ -60,9 +65,24 @@ export class ReadCache {
     this.#missed = new KeySet();
   }
 
+  /** Scans committed entries at the latest `forUpdateTs`, or else the snapshot. Bypasses the read set. */
+  async *scan(prefix: Uint8Array, limit: number): AsyncIterable<Entry> {
+    const { core, core: { reads, locks, txn, defaults }, prefix: within } = this.#view;
+    const name = "txn.scan";
+    const options = { signal: this.#options?.signal, timeoutMs: this.#options?.timeoutMs };
+    const range = toRange({ prefix: concatBytes(within, prefix) });
+    const source = locks.size > 0 && locks.forUpdateTs > reads.ts ? reads.atLocks() : reads.snapshot;
+    const scan = { ...checkScanOptions(options), name, range, limit, isKeysOnly: false };
+    const calls = pageCallsOf(txn.session, { name, options, defaults });
+    for await (const page of source.scanPages(scan, calls)) {
+      core.assertActive(name);
+      for (const { key, value } of page) yield { key: key.subarray(within.length), value };
+    }
+  }
+
   /** A flush of a pipelined transaction takes writes out of the buffer, so it invalidates what was read before. */
   get #values(): KeyMap<Uint8Array | null> {
-    const generation = this.base.generation();
+    const generation = this.#view.core.pipeline?.generation;
     if (generation !== this.#generation) [this.#generation, this.#cache] = [generation, new KeyMap()];
     return this.#cache;
   }

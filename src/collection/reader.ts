@@ -10,7 +10,6 @@ import { bytes } from "../codec/scalars.ts";
 import type { TupleItem } from "../codec/tuple.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
 import type { ScanResult } from "../plan/scan_result.ts";
-import { prefixOfView } from "../plan/typed_reader.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
 import { runComposed } from "../txn/transaction/composed_call.ts";
 import type { CallOptions, Entry } from "../types.ts";
@@ -153,7 +152,7 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
     leads: readonly Lead[],
     options: CallOptions | undefined,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]> {
-    const coding = this.#layout.coding.under(concatBytes(prefixOfView(this.#root), this.#layout.prefix));
+    const { coding } = this.#layout;
     const found = await this.#root.batchGet(leads.map(({ own }) => this.#layout.keyOf(own)), options);
     const entries: Entry<KeyOut<K>, ValueOut<V>>[] = [];
     for (const { own, indexKey } of leads) {

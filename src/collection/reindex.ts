@@ -13,7 +13,7 @@ import { kindOf, TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
 import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
 import { Claims } from "./claims.ts";
-import type { IndexEntry, Layout } from "./layout.ts";
+import { type IndexEntry, Layout } from "./layout.ts";
 import { PageRepair, removeStale, repairRecords } from "./repair.ts";
 import type { AnyLayout } from "./stored_record.ts";
 import type {
@@ -94,10 +94,8 @@ async function* repair(
     );
   const claimed = dryRun ? new Claims(onFull) : undefined;
   // The cursor of a dry run must not make a real run skip records.
-  const scope = {
-    range: toRange({ prefix: concatBytes(toBytes(within), layout.prefix) }),
-    isReverse: dryRun,
-  };
+  const range = toRange({ prefix: concatBytes(toBytes(within), layout.prefix) });
+  const scope = { range, isReverse: dryRun };
   const start = job.cursor === undefined ? undefined : decodeCursor(scope, job.cursor);
   const passes = [[layout.prefix, repairRecords], [layout.indexPrefix, removeStale]] as const;
   let totals = NOTHING;
@@ -106,7 +104,7 @@ async function* repair(
     client.transaction(async (root) => {
       const txn = root.sub(within, BYTES);
       const before = dryRun ? txn.savepoint() : undefined;
-      const page = await step({ layout, txn, rewrites, claimed }, keys);
+      const page = await step({ layout: new Layout(layout, txn), txn, rewrites, claimed }, keys);
       if (before !== undefined) txn.rollbackTo(before);
       else if (page.changed.length > 0) await txn.lock(page.changed);
       return page;
@@ -140,11 +138,8 @@ async function* repair(
           }
           if (!isTooLarge || step !== repairRecords) throw error;
           page.entries++;
-          page.problems.push({
-            own: keys[0].subarray(prefix.length),
-            index: undefined,
-            reason: String(error),
-          });
+          const own = keys[0].subarray(prefix.length);
+          page.problems.push({ own, index: undefined, reason: String(error) });
         }
         for (const entry of page.added) claimed?.add(entry);
         totals = {

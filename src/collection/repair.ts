@@ -6,7 +6,6 @@ import { equalBytes } from "../bytes/compare.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { writeCbor } from "../codec/cbor_write.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { maxKeyBytesOf } from "../txn/transaction/composed_call.ts";
 import type { Claims } from "./claims.ts";
 import { hasEntry, type IndexEntry, type Indexing } from "./layout.ts";
 import { ReadCache } from "./read_cache.ts";
@@ -43,11 +42,9 @@ export class PageRepair {
 
 /** Gives records their entries, deleting in the same transaction those of their earlier forms. */
 export async function repairRecords(
-  context: RepairContext,
+  { layout, txn, rewrites, claimed }: RepairContext,
   keys: readonly Uint8Array[],
 ): Promise<PageRepair> {
-  const { layout, txn, rewrites, claimed } = context;
-  const maxKeyBytes = maxKeyBytesOf(txn);
   const reads = new ReadCache(txn);
   const page = new PageRepair();
   const isFree = (entry: IndexEntry): boolean => {
@@ -55,17 +52,17 @@ export async function repairRecords(
     if (claimed?.isOwn(entry) === false) return false;
     if (value === undefined || !entry.rule.isUnique || reads.has(entry)) return true;
     const own = layout.ownerOf(entry.rule, [], value);
-    const owner = new StoredRecord(layout, { own, encoded: reads.get(layout.keyOf(own)), maxKeyBytes });
+    const owner = new StoredRecord(layout, own, reads.get(layout.keyOf(own)));
     return !owner.fails(entry.rule) && !hasEntry(owner.indexing.entries, entry);
   };
   await reads.load(keys);
   const records = keys.flatMap((key) => {
     const [own, encoded] = [key.subarray(layout.prefix.length), reads.get(key)];
     if (encoded === undefined) return [];
-    const old = new StoredRecord(layout, { own, encoded, maxKeyBytes });
+    const old = new StoredRecord(layout, own, encoded);
     const { next, error } = rewrites ? reencode(layout, encoded) : {};
     if (error !== undefined && old.isDecodable) page.problems.push({ own, index: undefined, reason: error });
-    const wanted = next && layout.index(own, next, maxKeyBytes);
+    const wanted = next && layout.index(own, next);
     return [{ key, own, encoded, old, next, wanted }];
   });
   const entries = records.flatMap(({ old, wanted }) => [...old.candidates, ...wanted?.entries ?? []]);
@@ -74,20 +71,17 @@ export async function repairRecords(
   await reads.load();
   for (const { key, own, encoded, old, next, wanted } of records) {
     page.entries++;
+    const reportDuplicate = (duplicate: IndexEntry): number =>
+      page.problems.push({ own, index: duplicate.rule.name, reason: DUPLICATE, duplicate });
     const duplicates = wanted?.entries.filter((entry) => !isFree(entry)) ?? [];
-    if (duplicates.length > 0) {
-      // It keeps its stored form and therefore all its entries: the previous release derives them from that form.
-      for (const duplicate of duplicates) {
-        page.problems.push({ own, index: duplicate.rule.name, reason: DUPLICATE, duplicate });
-      }
-      continue;
-    }
-    const isRewritten = next !== undefined && wanted !== undefined;
-    if (isRewritten) {
+    duplicates.forEach(reportDuplicate);
+    // It keeps its stored form and therefore all its entries: the previous release derives them from that form.
+    if (duplicates.length > 0) continue;
+    if (next !== undefined) {
       txn.put(key, next);
       page.rewritten++;
     }
-    const target = isRewritten ? wanted : stableOf(old.indexing, layout.index(own, encoded, maxKeyBytes));
+    const target = wanted ?? stableOf(old.indexing, layout.index(own, encoded));
     for (const { rule, error } of target.failures) {
       page.problems.push({ own, index: rule?.name, reason: reasonOf(error) });
     }
@@ -95,7 +89,7 @@ export async function repairRecords(
     for (const entry of target.entries) {
       if (!reads.has(entry)) {
         if (!isFree(entry)) {
-          page.problems.push({ own, index: entry.rule.name, reason: DUPLICATE, duplicate: entry });
+          reportDuplicate(entry);
           continue;
         }
         if (reads.get(entry.key) !== undefined) page.removed++;
@@ -136,12 +130,11 @@ export async function removeStale(
       continue;
     }
     const { rule, own } = lead;
-    const { entries, failures } = layout.index(own, encoded, maxKeyBytesOf(txn));
+    const { entries, failures } = layout.index(own, encoded);
     // A live record keeps an entry until it has the successor, and also if that is unknown.
     const isUnknown = failures.some((one) => one.rule === undefined || (one.rule === rule && rule.isUnique));
     if (isUnknown || hasEntry(entries, { key })) continue;
-    const successor = entries.find((entry) => entry.rule === rule);
-    stale.push({ key, owner: layout.keyOf(own), successor });
+    stale.push({ key, owner: layout.keyOf(own), successor: entries.find((entry) => entry.rule === rule) });
   }
   await reads.load(stale.flatMap(({ successor }) => successor === undefined ? [] : [successor.key]));
   for (const { key, owner, successor } of stale) {

@@ -23,22 +23,15 @@ export class StoredRecord {
   /** The entries of the undecoded forms; undefined if the bytes have no such form. */
   #earlier: IndexEntry[] | undefined;
 
-  constructor(
-    layout: AnyLayout,
-    { own, encoded, maxKeyBytes }: {
-      readonly own: Uint8Array;
-      readonly encoded: Uint8Array | undefined;
-      readonly maxKeyBytes: number;
-    },
-  ) {
+  constructor(layout: AnyLayout, own: Uint8Array, encoded: Uint8Array | undefined) {
     this.#layout = layout;
     this.#encoded = encoded;
-    this.indexing = layout.index(own, encoded, maxKeyBytes);
+    this.indexing = layout.index(own, encoded);
     this.isDecodable = this.indexing.failures.every(({ rule }) => rule !== undefined);
     if (encoded !== undefined && layout.rules.length > 0 && !(layout.isPlain && this.isDecodable)) {
       try {
         for (const form of layout.versioning?.formsOf(encoded) ?? [json().decode(encoded)]) {
-          (this.#earlier ??= []).push(...layout.indexValue(own, form, maxKeyBytes).entries);
+          (this.#earlier ??= []).push(...layout.indexValue(own, form).entries);
         }
       } catch {
         // The bytes are not JSON, or an upgrade failed: there are no further forms.
@@ -51,6 +44,10 @@ export class StoredRecord {
   /** The entry in an index according to the current codec. */
   entryOf(rule: IndexRule): IndexEntry | undefined {
     return this.indexing.entries.find((entry) => entry.rule === rule);
+  }
+
+  hasCandidate(rule: IndexRule): boolean {
+    return this.candidates.some((entry) => entry.rule === rule);
   }
 
   /** Whether the value does not decode, or the index rejects it. */

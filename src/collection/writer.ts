@@ -3,28 +3,22 @@
 import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import type { Coding, KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
+import type { KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import type { Changed } from "../codec/counter.ts";
 import { KeyExistsError, TikvError } from "../errors.ts";
-import { prefixOfView } from "../plan/typed_reader.ts";
 import { checkCallOptions, namesOf } from "../config/checks.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
 import { runComposed, viewInternalsOf } from "../txn/transaction/composed_call.ts";
-import { IndexUpdate } from "./index_update.ts";
+import { IndexUpdate, type RecordWrite } from "./index_update.ts";
 import type { Layout } from "./layout.ts";
 import { BoundReader } from "./reader.ts";
 import type { EntryWriter } from "./types.ts";
 
-/** One write of an entry, in bytes. */
-interface EntryWrite {
-  readonly own: Uint8Array;
-  /** Undefined to remove it. */
-  readonly next: Uint8Array | undefined;
+interface CheckedWrite extends RecordWrite {
   /** Whether to go on, when it is known what is there. */
   readonly accepts?: ((current: Uint8Array | undefined) => boolean) | undefined;
   /** The transaction has already read the record, so there is no request to share with the unique checks. */
   readonly isRead?: boolean;
-  readonly options: UpdateOptions | undefined;
 }
 
 /** The entries of a collection in a transaction. */
@@ -88,9 +82,10 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     for (let rounds = 0; rounds < MOST_ROUNDS; rounds++) {
       // The lock, or the conflict at the commit, keeps others away from here on.
       const current = await this.#txn.update(this.#layout.keyOf(own), () => undefined, options);
-      // A copy: the function may change the bytes in place, and these are compared with.
-      const value = await change(current === undefined ? undefined : this.#decode(own, copyBytes(current)));
-      if (value === undefined) return current === undefined ? undefined : this.#decode(own, current);
+      // Decodes a copy, because the callback may modify the bytes and `current` is compared later.
+      const decode = (): ValueOut<V> | undefined => current && coding.decodeValue(copyBytes(current), own);
+      const value = await change(decode());
+      if (value === undefined) return decode();
       const next = coding.encodeValue(value);
       let isLate = false;
       const accepts = (now: Uint8Array | undefined): boolean => {
@@ -98,7 +93,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
         return !isLate;
       };
       await this.#write({ own, next, accepts, isRead: true, options });
-      if (!isLate) return this.#decode(own, next);
+      if (!isLate) return coding.decodeValue(next, own);
     }
     throw new TikvError(
       "misuse",
@@ -106,10 +101,11 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     );
   }
 
-  async #write({ own, next, accepts, isRead = false, options }: EntryWrite): Promise<void> {
+  async #write(write: CheckedWrite): Promise<void> {
+    const { own, next, accepts, isRead = false, options } = write;
     const txn = this.#txn;
     const key = this.#layout.keyOf(own);
-    const { rules, versioning, isScalar } = this.#layout;
+    const { coding, rules, versioning, isScalar } = this.#layout;
     if (rules.length === 0 && accepts === undefined && versioning === undefined) {
       checkCallOptions(options, UPDATE_NAMES);
       if (next === undefined) txn.delete(key);
@@ -117,16 +113,16 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       if (isScalar) return;
       // The write stays blind, and the commit checks the stored versions in batches.
       const { core, prefix } = viewInternalsOf(txn);
-      return core.guard(concatBytes(prefix, key), (stored) => this.#coding.assertNotNewer(stored, own));
+      return core.guard(concatBytes(prefix, key), (stored) => coding.assertNotNewer(stored, own));
     }
-    const indexes = new IndexUpdate(txn, this.#layout, { own, next, options });
+    const indexes = new IndexUpdate(txn, this.#layout, write);
     if (!isRead) await indexes.prefetch();
     for (;;) {
       let isDone = true;
       // All of it in one go: nobody else of this transaction comes in between.
       await txn.update(key, (current) => {
         if (accepts?.(current) === false) return undefined;
-        if (current !== undefined) this.#coding.assertNotNewer(current, own);
+        if (current !== undefined) coding.assertNotNewer(current, own);
         const changes = indexes.plan(current);
         isDone = changes !== undefined;
         if (changes === undefined) return undefined;
@@ -144,16 +140,6 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       if (isDone) return;
       await indexes.load();
     }
-  }
-
-  #decode(own: Uint8Array, encoded: Uint8Array): ValueOut<V> {
-    return this.#coding.decodeValue(encoded, own);
-  }
-
-  /** Its errors have whole keys. */
-  get #coding(): Coding<K, V> {
-    const { coding, prefix } = this.#layout;
-    return coding.under(concatBytes(prefixOfView(this.#txn), prefix));
   }
 }
 

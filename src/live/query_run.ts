@@ -13,10 +13,9 @@ import type { ByteSource, Found, ReadNames, ScanPass } from "../plan/typed_reade
 import type { Reads } from "../txn/serializable/read_set.ts";
 import { validate } from "../txn/serializable/validation.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
-import { CORE } from "../txn/transaction/composed_call.ts";
+import { viewInternalsOf } from "../txn/transaction/composed_call.ts";
 import type { TransactionCore } from "../txn/transaction/core.ts";
 import { StatementReader, TransactionSource } from "../txn/transaction/reader.ts";
-import type { ViewInternals } from "../txn/transaction/view.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 
 export interface Query<T> {
@@ -66,7 +65,7 @@ function inTransaction<T>(
   body: (core: TransactionCore) => Promise<T>,
 ): Promise<T> {
   return client.transaction(
-    (txn) => body((txn as unknown as { [CORE](): ViewInternals })[CORE]().core),
+    (txn) => body(viewInternalsOf(txn).core),
     { signal, mode: "optimistic", isolation: "serializable", maxAttempts: 1 },
   );
 }

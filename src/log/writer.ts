@@ -9,8 +9,7 @@ import { assertKeySize } from "../plan/key_size.ts";
 import { STAMP_BYTES } from "../txn/buffer/stamped_write.ts";
 import type { TxnIdentity } from "../txn/identity.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { CORE } from "../txn/transaction/composed_call.ts";
-import type { ViewInternals } from "../txn/transaction/view.ts";
+import { CORE, type ViewInternals } from "../txn/transaction/composed_call.ts";
 import { physicalMsOf, timestampOf } from "../types.ts";
 import {
   decodeHeader,

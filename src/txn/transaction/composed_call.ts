@@ -2,7 +2,7 @@
 // Library calls that consist of several transaction calls, such as a collection's `put`. The transaction
 // tracks each as a whole, so that commit detects a missing `await`.
 
-import type { ViewInternals } from "./view.ts";
+import type { TransactionCore } from "./core.ts";
 
 export interface ComposedCall {
   /** The name used in errors, such as `"collection.put"`. */
@@ -18,6 +18,12 @@ export const COMPOSED: unique symbol = Symbol.for("@tikv/client/composedCall");
 export const MAX_KEY_BYTES: unique symbol = Symbol.for("@tikv/client/maxKeyBytes");
 /** The transaction method that exposes the core and the view's prefix to the library's upper layers. */
 export const CORE: unique symbol = Symbol.for("@tikv/client/transactionCore");
+
+/** The result of a transaction view's `CORE` method. */
+export interface ViewInternals {
+  readonly core: TransactionCore;
+  readonly prefix: Uint8Array;
+}
 
 export interface Composing {
   [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T>;

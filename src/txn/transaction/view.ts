@@ -49,9 +49,15 @@ import type { TransactionCore } from "./core.ts";
 import type { CommitResult } from "./data.ts";
 import { lockKeys, type LockRequest } from "./locks.ts";
 import { assertKey, deleteKey, insertKey, putKey } from "./writes.ts";
-import { createWriteBase, WRITE_BASE, type WriteBase } from "./write_base.ts";
 import { StatementReader, TransactionSource } from "./reader.ts";
-import { COMPOSED, type ComposedCall, type Composing, CORE, MAX_KEY_BYTES } from "./composed_call.ts";
+import {
+  COMPOSED,
+  type ComposedCall,
+  type Composing,
+  CORE,
+  MAX_KEY_BYTES,
+  type ViewInternals,
+} from "./composed_call.ts";
 
 /**
  * Creates the root view of a transaction. Every view references `handle`, so it is reachable while the
@@ -73,12 +79,6 @@ export function createTransactionView(core: TransactionCore, handle: object = {}
  */
 export function putEmpty(txn: Transaction, key: Uint8Array): void {
   TransactionView.putEmpty(txn as TransactionView<ByteKeys, ByteValues>, key);
-}
-
-/** What a view of a transaction returns for `CORE`. */
-export interface ViewInternals {
-  readonly core: TransactionCore;
-  readonly prefix: Uint8Array;
 }
 
 /** A transaction with a key prefix and codecs. Its methods are documented in `api.ts`. */
@@ -428,10 +428,6 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   [CORE](): ViewInternals {
     return { core: this.#core, prefix: this.#coding.prefix };
-  }
-
-  [WRITE_BASE](): WriteBase {
-    return createWriteBase(this.#core, this.#coding.prefix);
   }
 
   [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T> {
