@@ -31,7 +31,7 @@
 
 import * as codec from "./src/codec/mod.ts";
 
-// What users need. `codec` has all codecs; see the entry `./codec`.
+// The application API. `codec` contains all codecs of the `./codec` entry point.
 import type { WriteOutcome } from "./src/errors.ts";
 
 export { codec };
@@ -227,7 +227,7 @@ export type {
 export { logicalOf, physicalMsOf, timestampOf } from "./src/types.ts";
 export { VERSION } from "./src/version.ts";
 
-// What authors of libraries on top need.
+// Building blocks for libraries.
 export { compareBytes } from "./src/bytes/compare.ts";
 export { keyAfter, prefixEnd } from "./src/bytes/key_range.ts";
 export type { BoundsInput, KeyRange, PrefixInput, RangeInput } from "./src/bytes/key_range.ts";

@@ -6,8 +6,8 @@ import { jsonFieldsOf } from "./bytes/json_form.ts";
 import type { CallOptions, Timestamp } from "./types.ts";
 
 /**
- * What a caller may do after an error: `"call"` the same operation again, run the whole
- * `"transaction"` again on a new timestamp, or `"never"` retry unchanged.
+ * What can be retried after an error: the `"call"`, the whole `"transaction"` with a new timestamp, or
+ * nothing (`"never"`).
  */
 export type RetryAdvice = "never" | "call" | "transaction";
 
@@ -38,20 +38,19 @@ export type ErrorKind =
   | "protocol"
   | "server";
 
-/** The advice that goes with each kind. */
 const RETRY_ADVICE: Readonly<Record<ErrorKind, RetryAdvice>> = {
-  // The caller's program has to change.
+  // Programming errors.
   "closed": "never",
   "misuse": "never",
   "unsupported": "never",
   "codec": "never",
   "too-large": "never",
-  // The set-up has to change.
+  // Configuration errors.
   "keyspace-not-found": "never",
   "cluster-mismatch": "never",
   "mixed-mode": "never",
   "tls": "never",
-  // The cluster did not serve in time.
+  // Transient cluster failures.
   "timeout": "call",
   "connection": "call",
   "region-unavailable": "call",
@@ -65,9 +64,9 @@ const RETRY_ADVICE: Readonly<Record<ErrorKind, RetryAdvice>> = {
   "snapshot-too-old": "transaction",
   "key-exists": "never",
   "assertion-failed": "never",
-  // It may or may not have happened.
+  // The write may have been applied.
   "undetermined": "never",
-  // The other side answered something that cannot be used.
+  // Invalid or failed responses.
   "protocol": "never",
   "server": "never",
 };
@@ -88,7 +87,7 @@ export interface ErrorContext {
   readonly operation?: string | undefined;
   /** The RPC of the last attempt, such as `"RawGet"`. */
   readonly method?: string | undefined;
-  /** How many requests were sent. */
+  /** Number of requests sent. */
   readonly attempts?: number | undefined;
   /** Number of times the transaction callback ran. */
   readonly transactionAttempts?: number | undefined;
@@ -98,7 +97,7 @@ export interface ErrorContext {
   readonly regionId?: bigint | undefined;
   /** The store of the last attempt. */
   readonly storeId?: bigint | undefined;
-  /** Address as dialled. */
+  /** The address of the last attempt. */
   readonly address?: string | undefined;
   /** Backoffs by reason, longest first. */
   readonly waits?: readonly RetryCause[] | undefined;
@@ -163,7 +162,7 @@ export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
   }
 }
 
-/** How observers are told of an error: `other` is one that is not of this library, such as the caller's own. */
+/** Returns the `error` field of events: the error's kind, or `other` if it is not from this library. */
 export function kindOf(error: unknown): ErrorKind | "other" {
   return TikvError.is(error) ? error.kind : "other";
 }
@@ -177,7 +176,7 @@ function jsonOf(error: TikvError, depth: number): Record<string, unknown> {
   return { ...facts, cause: isError ? { name: cause.name, message: cause.message } : String(cause) };
 }
 
-// Of a chain of causes; a circle, which only a caller can make, ends there.
+// The depth limit for a chain of causes, which may be cyclic.
 const MAX_CAUSES = 8;
 
 /** An operation timed out. An atomic write was not applied; a multi-key raw write may be partly applied. */
@@ -224,7 +223,7 @@ export class UndeterminedError extends TikvError<"undetermined"> {
     this.name = "UndeterminedError";
     this.startTs = options.startTs;
     this.#resolve = options.resolve;
-    // Not among what is printed: it is a key of the user.
+    // Non-enumerable, so that logging the error does not leak the key.
     Object.defineProperty(this, "primary", { value: options.primary && copyBytes(options.primary) });
   }
 
@@ -296,7 +295,7 @@ export interface WriteConflictErrorOptions extends TikvErrorOptions {
   readonly reason: WriteConflictReason;
 }
 
-/** Another transaction has written, or is about to write, what this one read or writes. */
+/** Another transaction has written, or is about to write, a key that this one read or writes. */
 export class WriteConflictError extends TikvError<"write-conflict"> {
   /** The conflicting key. */
   declare readonly key: Uint8Array;
@@ -524,8 +523,8 @@ export type AnyTikvError = {
 }[ErrorKind];
 
 /**
- * The same error once more, for one more caller: each is told of its own operation. Errors that carry more
- * than facts belong to one caller anyway, and come back as they are.
+ * Copies a shared error, so that each caller can add its own context. Subclasses with extra fields are never
+ * shared, and are returned unchanged.
  */
 export function copyOf<E>(error: E): E | TikvError {
   if (!(error instanceof TikvError)) return error;
@@ -534,7 +533,7 @@ export function copyOf<E>(error: E): E | TikvError {
   return error.constructor === TimeoutError ? new TimeoutError(message, { cause, context }) : error;
 }
 
-/** Adds facts to an error on its way out; the innermost value of each fact wins. */
+/** Adds context to an error in place. Existing fields win. */
 export function withContext<E>(error: E, context: ErrorContext): E {
   if (!TikvError.is(error)) return error;
   const merged: Record<string, unknown> = { ...context };
@@ -548,7 +547,7 @@ function withAlias(context: ErrorContext): ErrorContext {
   return waits === undefined ? context : { ...context, waits, causes: waits };
 }
 
-// Keys are the user's: whoever logs the error does not log them.
+// Defines a non-enumerable field, so that logging the error does not leak user keys.
 function hide<T extends object, N extends keyof T>(error: T, name: N, value: T[N]): void {
   // The original may be part of a write buffer, or a key that a retry still needs.
   const own = value instanceof Uint8Array ? copyBytes(value) : value;

@@ -1,4 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** The version of this package; the manifests carry the same. */
+/** The version of this package. */
 export const VERSION: string = "0.1.0";

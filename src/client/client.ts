@@ -59,7 +59,7 @@ export interface Client extends AsyncDisposable {
    * @experimental
    */
   readonly ranges: Ranges;
-  /** Identifies the cluster; the same for its whole life. */
+  /** The cluster ID, which never changes. */
   readonly clusterId: bigint;
   /** Whether {@linkcode Client.close} was called. */
   readonly isClosed: boolean;
@@ -291,8 +291,8 @@ export interface Client extends AsyncDisposable {
   plan<I, O>(command: Command<I, O>, body: Partial<I>): PlanStart<I, O>;
 
   /**
-   * The same client with other defaults for the calls of `raw`, transactions, snapshots, plans, `health`
-   * and `warmUp`; `pd` keeps its own. Closing one closes both.
+   * Returns a view with other default call options for `raw`, transactions, snapshots, plans, `health` and
+   * `warmUp`; `pd` is unaffected. Closing either closes both.
    */
   with(options: CallOptions): Client;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What `connect()` and `connectTxn()` share. It must not import the full client: the npm package groups modules into
-// files by their imports, and a bundler cannot drop all of a file that is partly used.
+// Code shared by `connect()` and `connectTxn()`. It must not import the full client: the npm package groups
+// modules into files by their imports, and a bundler cannot drop all of a file that is partly used.
 
 import { type Environment, systemClock } from "../async/time/clock.ts";
 import { Deadline } from "../async/time/deadline.ts";
@@ -37,7 +37,7 @@ export interface ConnectOptions extends ClientOptions {
  * clock, the usual defaults apply.
  */
 export interface EmbeddedCluster {
-  /** How the cluster is reached from within this process. */
+  /** Returns the options for connecting in-process. */
   connectOptions(): {
     readonly pd: readonly string[];
     readonly transport: Transport;
@@ -47,19 +47,19 @@ export interface EmbeddedCluster {
   };
 }
 
-/** The steps in which the kinds of client differ. */
+/** The steps that differ between `connect()` and `connectTxn()`. */
 interface ClientKind<P> {
   readonly resolve: (options: ClientOptions) => Settings;
   readonly assemble: (options: AssembleOptions, deadline: Deadline) => Promise<P>;
 }
 
-/** Checks the arguments of a connect function, and returns the client's parts. */
+/** Validates the arguments of a connect function, and assembles the client's layers. */
 export async function connectWith<P>(
   pd: string | readonly string[] | EmbeddedCluster,
   options: ConnectOptions,
   { resolve, assemble }: ClientKind<P>,
 ): Promise<P> {
-  // What can be iterated has no fields, and would be no options at all.
+  // An iterable, such as a `Map`, would be read as empty options.
   if (typeof options !== "object" || options === null || Symbol.iterator in options) {
     throw new TypeError(`Cannot use ${nameOf(options)} as the options: expected an object`);
   }
@@ -67,7 +67,7 @@ export async function connectWith<P>(
   const { signal, transport = target.transport, ...own } = options;
   checkSignal(signal);
   checkTransport(transport);
-  // Only what is undefined is absent: a keyspace that is null is a mistake, and not the default one.
+  // Only undefined selects a default; a null keyspace is an error.
   const { keyspace = target.keyspace, environment = target.environment } = own;
   const { mode = target.mode, dataMode = mode } = own;
   const { apiVersion = own.keyspace === undefined ? target.apiVersion : undefined } = own;
@@ -121,7 +121,7 @@ function targetOf(pd: string | readonly string[] | EmbeddedCluster): Target {
   };
 }
 
-/** The limits of a client whose cluster is in this process; see {@linkcode EmbeddedCluster}. */
+/** The default timeouts for an {@linkcode EmbeddedCluster}. */
 function limitsInProcess(
   { timeoutMs = 4_000, attemptTimeoutMs = 1_000, pdTimeoutMs = 1_000, closeTimeoutMs = 1_000 }:
     ConnectOptions,

@@ -91,7 +91,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
 
   plan<I, O>(command: Command<I, O>, body: Partial<I>): PlanStart<I, O> {
     const { storeTargets: stores } = this.#parts;
-    // What is no request at all is refused by the plan.
+    // `createPlan()` rejects an invalid command.
     const keys: Command<I, O>["keys"] = command?.keys;
     return createPlan({ session: this.#sessionOf(keys), stores, defaults: this.#defaults }, command, body);
   }
@@ -112,7 +112,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
     return startFeeds(this.#parts, { mode, defaults: this.#defaults });
   }
 
-  /** Each kind of data has keys of its own, and regions by them. */
+  /** Each data mode has its own key encoding and region cache. */
   #sessionOf(keys: Command<unknown, unknown>["keys"]): Session {
     if (keys === "raw") return this.#parts.session;
     return keys === "txn" ? this.#parts.txn().session : this.#parts.anySession();

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Puts together the layers that every client has, each on those below. `layers.ts` adds the rest, so that a bundle
-// with only `connectTxn()` does not contain it.
+// Wires the layers that every client has. `layers.ts` adds the rest, so that a bundle with only
+// `connectTxn()` omits it.
 
 import type { Deadline } from "../async/time/deadline.ts";
 import type { Idleness } from "../async/time/idle_detector.ts";
@@ -41,17 +41,17 @@ import { type DataMode, ModeGuard } from "./mode_guard.ts";
 import { Shutdown } from "./shutdown.ts";
 import { createTxnLayers, type SafeTsStores, type TxnCoreLayers } from "../admin/txn_layers.ts";
 
-/** What every client is made of. */
+/** The layers of every client. */
 export interface CoreParts {
-  /** For raw data. */
+  /** The session for raw data. */
   readonly session: Session;
-  /** For what is of neither kind, such as the health, with the keys of the one that is used. */
+  /** A session for mode-independent calls, such as health checks, with the keys of the mode in use. */
   readonly anySession: () => Session;
   readonly clusterId: bigint;
-  /** The cache of the regions of the kind of data that is used. */
+  /** The region cache of the mode in use. */
   readonly regions: () => RegionCache;
   readonly storeTargets: StoreTargets;
-  /** What transactions are built on, made when the first one begins. */
+  /** The transaction layers, created on first use. */
   readonly txn: () => TxnCoreLayers;
   readonly keyspace: Keyspace | undefined;
   readonly guard: ModeGuard;
@@ -60,11 +60,10 @@ export interface CoreParts {
   readonly ofMode: (mode: DataMode) => OfMode;
   /** Creates a region cache and a sender for keys outside the client's keyspace. */
   readonly routingOf: (keys: ApiKeyCodec, meta: PdMeta) => OfMode["routing"];
-  /** Asks the server at an address whether it is alive. */
+  /** Checks the liveness of the store at an address. */
   readonly probe: (address: string, deadline: Deadline) => Promise<Liveness>;
-  /** The calls that are under way. */
   readonly running: Running;
-  /** Lets what runs finish, and ends all of it, within the time: see {@linkcode Shutdown}. */
+  /** Drains and closes the client; see {@linkcode Shutdown}. */
   close(timeoutMs?: number): Promise<void>;
 }
 
@@ -74,18 +73,17 @@ export interface Throttle {
   close(reason: unknown): void;
 }
 
-/** What the core layers are made with. */
 export interface CoreOptions {
   readonly endpoints: readonly string[];
   readonly settings: Settings;
-  /** The client closes only what it makes. */
+  /** The client closes only a transport that it created from a factory. */
   readonly transport: Transport | TransportMaker;
   readonly throttleOf?: (pd: PdService, settings: Settings) => Throttle | undefined;
   /** Loads metadata before it is needed, to save the first call round trips. */
   readonly prefetches?: boolean | undefined;
 }
 
-/** Connects to PD and makes the layers of a client. What fails leaves nothing behind. */
+/** Connects to PD and creates the core layers. Releases all resources on failure. */
 export async function assembleCore(options: CoreOptions, deadline: Deadline): Promise<CoreParts> {
   const { settings, throttleOf, prefetches = false } = options;
   const endpoints = parsePdAddresses(options.endpoints);
@@ -96,7 +94,7 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   const parts = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
   const pd = await openPdCore(parts, deadline);
   try {
-    // The first timestamp of a keyspace needs it.
+    // Prefetch the service mode, which the keyspace's first timestamp needs.
     if (prefetchKeyspace !== undefined) pd.mode.keepFresh(0);
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
     return layersOf(settings, { pd, running, transport, keyspace, prefetches, throttleOf });
@@ -122,30 +120,27 @@ async function lookUpKeyspace(
   );
 }
 
-/** What differs between raw data and transactions. */
+/** The layers that exist once per data mode. */
 export interface OfMode {
   readonly pd: PdService;
   readonly routing: Routing & { readonly regions: RegionCache };
 }
 
-/** How stores are reached. */
+/** The store-level layers, shared by both data modes. */
 interface StoreLayers {
-  /** Sends requests to them. */
   readonly client: StoreClient;
-  /** What is known of each. */
   readonly stores: StoreCache;
-  /** Asks each as a whole. */
   readonly targets: StoreTargets;
 }
 
-/** What the layers of a client are made of. */
+/** The dependencies of the store and region layers. */
 interface Foundation {
   readonly settings: Settings;
-  /** With the keys of raw data. */
+  /** With raw key encoding. */
   readonly pd: PdService;
   readonly transport: Transport;
   readonly idleness: Idleness | undefined;
-  /** Of resource groups, where the client keeps to them. */
+  /** Present with `resourceControl`. */
   readonly throttle: Throttle | undefined;
 }
 
@@ -164,7 +159,7 @@ function storeLayersOf(
     dials: settings.dials,
     interceptors: settings.interceptors,
     time: pd.tso,
-    // Answers come later than `stores`, which is made of the client.
+    // `stores` is assigned below, before any response can arrive.
     onHealthFeedback: (_, { storeId, slowScore }) => stores.onSlowScore(storeId, slowScore),
   });
   const targets = createStoreTargets({
@@ -191,7 +186,7 @@ function storeLayersOf(
   return { client, stores, targets };
 }
 
-/** The way to the regions of one kind of data: their borders look different to each. */
+/** Creates the region cache and sender of one data mode. The modes encode region boundaries differently. */
 function routingOf(
   { settings, throttle, idleness, pd: { clusterId } }: Foundation,
   { client, stores }: StoreLayers,
@@ -200,7 +195,7 @@ function routingOf(
   const { environment, observe } = settings;
   const loader = new RegionLoader({ meta, stores, environment, settings, observe });
   const { regionCacheBytes, regionsRefreshMs } = settings;
-  // What is read anew at an interval must live until then.
+  // Cached regions must survive until the next refresh.
   const regionCacheTtlMs = Math.max(settings.regionCacheTtlMs, 2 * regionsRefreshMs);
   const cacheSettings = { regionCacheBytes, regionCacheTtlMs };
   const regions = new RegionCache({
@@ -216,7 +211,7 @@ function routingOf(
   return { regions, sender, concurrency: settings.regionConcurrency };
 }
 
-/** How transactions ask stores up to which timestamp they have everything. */
+/** Adapts the store layers for `GetStoreSafeTS` queries. */
 function safeTsStoresOf({ pd: { meta } }: Foundation, { targets }: StoreLayers): SafeTsStores {
   return {
     stores: async ({ deadline }) => {
@@ -262,7 +257,7 @@ function layersOf(
     isCold = false;
     outside(() => {
       stores.prefetch();
-      // A raw call looks up its region at once, but a transaction has no key until its timestamp has arrived.
+      // A raw call looks up its region immediately, but a transaction has no key until its timestamp arrives.
       if (mode === "txn") txn?.routing.regions.prefetch(closing.signal);
     });
   };
@@ -300,8 +295,8 @@ function layersOf(
     clock: settings.environment.clock,
     running,
     end: async (deadline) => {
-      // From the top: first those who wait, then what works in the background, then what both
-      // are built on. PD goes last, and takes the client's own transport along.
+      // Close from the top down: waiters, background work, then the layers below. PD goes last, because it
+      // also closes the client's transport.
       closing.abort(new TikvError("closed", "The client was closed"));
       throttle?.close(closing.signal.reason);
       await txn?.layers.finish(deadline);

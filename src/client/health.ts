@@ -14,7 +14,7 @@ import type { CallOptions, StoreId } from "../types.ts";
 
 /** The health of one store. */
 export interface StoreHealth {
-  /** Identifies the store in the cluster. */
+  /** The store ID. */
   readonly id: StoreId;
   /** `host:port` as registered in PD. */
   readonly address: string;
@@ -37,7 +37,7 @@ export interface Health {
   };
   /** All stores except removed ones; empty if PD was unreachable. */
   readonly stores: readonly StoreHealth[];
-  /** How many regions the cache has. */
+  /** Number of cached regions. */
   readonly cachedRegions: number;
   /** Approximate size of the region cache. */
   readonly cachedRegionBytes: number;
@@ -46,14 +46,14 @@ export interface Health {
 /** Options of `warmUp()`. */
 export interface WarmUpOptions extends CallOptions {
   /**
-   * What to load.
+   * The key ranges to load.
    *
    * @default {[{}]} everything
    */
   readonly ranges?: Iterable<RangeInput> | undefined;
 }
 
-/** What `warmUp()` did. */
+/** The result of `warmUp()`. */
 export interface WarmUp {
   /** Regions in the ranges. */
   readonly regions: number;
@@ -61,13 +61,12 @@ export interface WarmUp {
   readonly stores: number;
 }
 
-/** How these calls are made. */
 interface Call<O> {
   readonly options: O | undefined;
   readonly defaults: CallOptions;
 }
 
-/** Asks everybody at once. */
+/** Queries PD, and then probes all stores in parallel. */
 export async function checkHealth(
   parts: ClientParts,
   { options, defaults }: Call<CallOptions>,
@@ -83,7 +82,7 @@ export async function checkHealth(
       signal: deadline.signal,
     };
     const [members, stores] = await Promise.allSettled([pd.members(ofPd), pd.stores(ofPd)]);
-    // The caller's abort and the end of the client are no news about the cluster.
+    // An abort or a closed client is not a cluster failure.
     if (deadline.isAborted) throw deadline.signal?.reason;
     if (session.closing.aborted) throw session.closing.reason;
     const list = stores.status === "fulfilled" ? stores.value : [];
@@ -108,7 +107,7 @@ export async function checkHealth(
   });
 }
 
-/** Whether the client can do its work; see {@linkcode Client.isHealthy}. Fails by an abort only. */
+/** Implements {@linkcode Client.isHealthy}. Rejects only on abort or invalid options. */
 export async function isServing(
   parts: ClientParts,
   { options, defaults }: Call<CallOptions>,
@@ -119,7 +118,7 @@ export async function isServing(
     const serving = stores.filter(({ liveness }) => liveness !== "unreachable");
     return pd.isReachable && serving.length * 2 > stores.length;
   } catch (error) {
-    // A client that is closed, or has no time left, is the answer.
+    // A closed client or a timeout counts as unhealthy.
     if (TikvError.is(error) && options?.signal?.aborted !== true) return false;
     throw error;
   }
@@ -157,6 +156,6 @@ export async function loadRegions(
   });
 }
 
-// Kubernetes waits one second for a probe unless it is told otherwise.
+// Below the default probe timeout of Kubernetes, one second.
 const PROBE_MS = 800;
 const WARM_UP = schema.call<WarmUpOptions>({ ranges: schema.any() });

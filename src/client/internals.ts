@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the layers on top of a client (expiry, KV, adapters) need of it beyond its public interface.
+// Non-public client features for the layers above it (expiry, KV, adapters).
 
 import { type Environment, systemEnvironment } from "../async/time/clock.ts";
 import { sessionOfBegun } from "../plan/session.ts";
@@ -20,14 +20,13 @@ export interface ClientInternals {
   warn(message: string, cause?: unknown): void;
   /** Estimates PD's clock from the last timestamp received, without a request; undefined before the first. */
   clusterTimeMs(): number | undefined;
-  /** Throws in another Worker request than the one that created the client. */
+  /** Throws in a Worker request other than the one that created the client. */
   assertInScope?(): void;
 }
 
 /** Registered globally, because after a hot reload the client belongs to another copy of this module. */
 export const INTERNALS: unique symbol = Symbol.for("@tikv/client/internals");
 
-/** Creates the internals of a connected client. */
 export function createInternals(parts: CoreParts, feeds: ClientInternals["feeds"]): ClientInternals {
   const { environment, observe } = parts.session.settings;
   return {
@@ -48,7 +47,7 @@ export function createInternals(parts: CoreParts, feeds: ClientInternals["feeds"
   };
 }
 
-/** Returns the internals of a client. A caller's own wrapper of one has the system clock and no logger. */
+/** Returns the internals of a client. A user's wrapper gets the system clock and no logger. */
 export function internalsOf(client: object): ClientInternals {
   return (client as { readonly [INTERNALS]?: ClientInternals })[INTERNALS] ?? OF_WRAPPER;
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// In which form requests of a client carry their keys.
+// Selects the key encoding of a client's requests.
 
 import { EMPTY } from "../bytes/concat.ts";
 import { type ApiKeyCodec, type KeyMode, v1Codec, v1TtlCodec, v2Codec } from "../codec/keyspace.ts";
@@ -9,14 +9,13 @@ import type { BodyOf } from "../rpc/commands/table.ts";
 import type { Settings } from "../config/settings.ts";
 import type { ModeGuard } from "./mode_guard.ts";
 
-/** The keyspace of a client. */
 export interface Keyspace {
   readonly id: number;
   readonly name: string;
   readonly hasOwnGc: boolean;
 }
 
-/** The keys of one kind of data. */
+/** Returns the key codec of a data mode. */
 export function keysOf(settings: Settings, keyspace: Keyspace | undefined, mode: KeyMode): ApiKeyCodec {
   if (keyspace !== undefined) return v2Codec(mode, keyspace.id);
   if (settings.apiVersion !== "v1ttl") return v1Codec(mode);
@@ -24,7 +23,7 @@ export function keysOf(settings: Settings, keyspace: Keyspace | undefined, mode:
   throw new TikvError("unsupported", 'Cannot use transactions: API version "v1ttl" supports raw data only');
 }
 
-/** The keys of requests to a store as a whole, which tell by nothing else which kind of data is meant. */
+/** Selects the key codec for store-level requests, which do not name a data mode. */
 export function storeApis(
   raw: ApiCodec,
   keyspace: Keyspace | undefined,
@@ -38,7 +37,7 @@ export function storeApis(
         return raw.encodeRequest(command, body);
       },
     };
-    // Without keyspaces both kinds have the same keys in requests.
+    // Without keyspaces, both modes encode request keys alike.
     return ({ quirks }) => quirks.destroysRange ? destroying : raw;
   }
   const txn = createApiCodec(v2Codec("txn", keyspace.id), keyspace.name);
@@ -54,9 +53,9 @@ export function storeApis(
 }
 
 /**
- * Stores take the bounds of a range to destroy for keys of transactions (`unsafe_destroy_range` in
- * `src/server/service/kv.rs` of TiKV), which have a byte behind every eight. Raw keys of API version 1 have
- * none: with longer bounds keys outside of the range go, and those inside stay.
+ * TiKV memcomparable-encodes the bounds of `UnsafeDestroyRange` (`src/server/service/kv.rs`), which inserts a
+ * marker after every 8 bytes. API V1 stores raw keys unencoded, so longer bounds would delete keys outside
+ * the range and miss keys inside it.
  */
 function assertPlainBounds({ startKey = EMPTY, endKey = EMPTY }: BodyOf<"UnsafeDestroyRange">): void {
   if (Math.max(startKey.length, endKey.length) < 8) return;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Adds what only a full client has to the core layers: the public PD client, GC, change feeds, resource control and
-// pipelined transactions.
+// Adds the full client's features to the core layers: the public PD client, GC, change feeds, resource
+// control and pipelined transactions.
 
 import { type BackupRegistry, internalRegistry } from "../admin/backup_registry.ts";
 import { GcBarriers } from "../admin/gc/barriers.ts";
@@ -27,29 +27,28 @@ import { keysOf } from "./keys.ts";
 import { assertMode } from "./mode_check.ts";
 import type { DataMode } from "./mode_guard.ts";
 
-/** What a client is made of. */
+/** The layers of a full client. */
 export interface ClientParts extends CoreParts {
-  /** With the keys of the kind of data that is used. */
+  /** The public PD client, with the keys of the mode in use. */
   readonly pd: () => Pd;
   /** The backups that a range deletion must respect. */
   readonly backups: () => BackupRegistry;
-  /** What transactions are built on, made when the first one begins. */
+  /** The transaction layers, created on first use. */
   readonly txn: () => TxnLayers;
-  /** What change feeds share; most clients have none. */
+  /** The state shared by change feeds, created on first use. */
   readonly feeds: (mode: "raw" | "txn") => Promise<FeedParts>;
-  /** Where transactions can be that a state of garbage collection holds for. */
+  /** Returns the key ranges that a GC state governs. */
   readonly gcSpace: (state: PdGcState) => GcSpace;
-  /** What stands in front of every key of transactions where they are stored: that of the keyspace. */
+  /** The keyspace prefix of stored transactional keys. */
   readonly txnKeyPrefix: () => Uint8Array;
 }
 
-/** What a client is made with. */
 export interface AssembleOptions extends Pick<CoreOptions, "endpoints" | "settings" | "prefetches"> {
-  /** The client closes only what it makes. */
+  /** The client closes only a transport that it created from a factory. */
   readonly transport: Transport | TransportMaker | undefined;
 }
 
-/** Connects to PD and makes the layers of a client. What fails leaves nothing behind. */
+/** Connects to PD and creates all layers. Releases all resources on failure. */
 export async function assemble(options: AssembleOptions, deadline: Deadline): Promise<ClientParts> {
   const { settings, transport = createHttp2Transport } = options;
   const core = await assembleCore({ ...options, transport, throttleOf }, deadline);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Whether a client knows its data mode well enough to write keys to PD.
+// Verifies a client's data mode before it sends keys to PD.
 
 import type { Operation } from "../async/operation/operation.ts";
 import { TikvError } from "../errors.ts";
@@ -9,14 +9,13 @@ import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 import type { DataMode, ModeGuard } from "./mode_guard.ts";
 import type { TxnCoreLayers } from "../admin/txn_layers.ts";
 
-/** What the data mode is determined with. */
 export interface ModeSources {
   readonly guard: ModeGuard;
   readonly raw: Session;
   readonly txn: () => TxnCoreLayers;
 }
 
-/** Rejects unless the client was told this mode, has used only it, or finds nothing but raw data. */
+/** Rejects unless the client is configured for this mode, has used only this mode, or finds only raw data. */
 export async function assertMode(sources: ModeSources, mode: DataMode, operation: Operation): Promise<void> {
   const { guard: { known, hasUsedBoth }, raw } = sources;
   if (known === mode || raw.settings.apiVersion === "v1ttl") return;

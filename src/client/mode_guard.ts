@@ -2,12 +2,11 @@
 
 import { TikvError } from "../errors.ts";
 
-/** The two kinds of data that a cluster can have. */
 export type DataMode = "raw" | "txn";
 
 /**
- * Keeps raw data and transactions apart in a cluster of API version 1. Both would use the same keys
- * there, write over each other, and cut regions at keys that the other cannot read.
+ * Keeps a client from mixing raw and transactional data in API V1, where they would overwrite each other's
+ * keys and create region boundaries that the other cannot decode.
  */
 export class ModeGuard {
   readonly #fixed: DataMode | undefined;
@@ -17,8 +16,8 @@ export class ModeGuard {
   #hasUsedBoth = false;
 
   /**
-   * @param mode what the user says that there is; the first use decides when that is nothing
-   * @param hasOwnKeys whether each kind has keys of its own, as in API version 2
+   * @param mode the configured mode; if undefined, the first use decides
+   * @param hasSeparateKeys whether the modes have disjoint key spaces, as in API V2
    */
   constructor(mode: DataMode | "mixed" | undefined, hasOwnKeys: boolean) {
     this.#fixed = mode === "mixed" ? undefined : mode;
@@ -26,22 +25,21 @@ export class ModeGuard {
     this.#allowsBoth = mode === "mixed" || (hasOwnKeys && mode === undefined);
   }
 
-  /** The kind whose keys PD is asked with. */
+  /** The mode whose key encoding PD calls use. */
   get mode(): DataMode {
     return this.#fixed ?? this.#first ?? "raw";
   }
 
-  /** The kind that is used for certain; undefined while none was, and when both are. */
+  /** The only mode in use; undefined before the first use, and if both are used. */
   get known(): DataMode | undefined {
     return this.#hasUsedBoth ? undefined : this.#fixed ?? this.#first;
   }
 
-  /** Both kinds were used: what is of neither can be meant for either. */
   get hasUsedBoth(): boolean {
     return this.#hasUsedBoth;
   }
 
-  /** Notes that one kind is used, or refuses it. */
+  /** Records the use of a mode, or throws if it is not allowed. */
   use(mode: DataMode): void {
     const first = this.#fixed ?? (this.#first ??= mode);
     if (first === mode) return;

@@ -7,7 +7,7 @@ import { internalsOf } from "./internals.ts";
 /** A background task. */
 export interface Task {
   readonly client: object;
-  /** Names it in the log. */
+  /** The name in log messages. */
   readonly name: string;
   readonly signal: AbortSignal;
 }

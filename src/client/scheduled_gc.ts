@@ -17,7 +17,7 @@ export function clientWithGc(parts: ClientParts): Client {
     return parts.close(timeoutMs);
   };
   const client = new ConnectedClient({ ...parts, close }, {});
-  // Processes that are deployed together must not all collect at once.
+  // Add jitter, so that processes deployed together do not run GC together.
   const delayMs = environment.random.next() * Math.min(gc.everyMs, FIRST_RUN_MS);
   const warn = (message: string, cause?: unknown): void => void observe({ type: "warning", message, cause });
   void outside(() => runGcSchedule(client, { ...gc, delayMs, environment, warn, signal: stop.signal }));

@@ -4,24 +4,23 @@ import type { Clock, Timer } from "../async/time/clock.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import type { Running } from "../async/operation/in_flight_calls.ts";
 
-/** Options of a new {@linkcode Shutdown}. */
 export interface ShutdownOptions {
   readonly clock: Clock;
   readonly running: Running;
-  /** Ends what still runs, and everything else; work in the background has until the deadline. */
+  /** Cancels the remaining calls and releases all resources. Background work may run until the deadline. */
   readonly end: (deadline: Deadline) => Promise<void>;
 }
 
 /**
- * The end of a client: nothing new begins, what runs may finish, and then everything is ended. Both have to fit
- * the time that is given. Whoever closes again with less time makes it shorter.
+ * Graceful shutdown: rejects new calls, drains those in flight, and then tears down the client, all within
+ * one timeout. A later `close()` can shorten it.
  */
 export class Shutdown {
   readonly #options: ShutdownOptions;
   readonly #timers = new Set<Timer>();
-  /** Aborted when calls have had their time. */
+  /** Aborted when the drain period ends. */
   readonly #callsAreLate = new AbortController();
-  /** Aborted when everything has. */
+  /** Aborted when the whole timeout ends. */
   readonly #allIsLate = new AbortController();
   #closing: Promise<void> | undefined;
   #isOver = false;
@@ -30,7 +29,7 @@ export class Shutdown {
     this.#options = options;
   }
 
-  /** Closes within the time; 0 is at once. */
+  /** A timeout of 0 skips the drain. */
   close(timeoutMs: number): Promise<void> {
     this.#options.running.shut();
     if (!this.#isOver) {
@@ -58,5 +57,5 @@ export class Shutdown {
   }
 }
 
-/** The rest is for locks that are taken away, and for commits of keys that nobody waits for. */
+/** The remaining time is for background rollbacks and secondary commits. */
 const SHARE_OF_CALLS = 0.75;

@@ -2,7 +2,7 @@
 
 import { checkNames } from "../config/checks.ts";
 
-/** A `tikv://` URL in its two parts. */
+/** A parsed `tikv://` URL. */
 export interface TikvUrl {
   /** The addresses of PD, without the options. */
   readonly endpoints: string;
@@ -10,8 +10,8 @@ export interface TikvUrl {
 }
 
 /**
- * Takes the options off an address of PD: `tikv://pd1:2379,pd2:2379?keyspaceName=orders`, the form
- * that programs on TiKV keep in their configuration. Other addresses take no options.
+ * Splits the options off a PD address such as `tikv://pd1:2379,pd2:2379?keyspaceName=orders`, the form that
+ * TiDB and other TiKV applications use. Other schemes take no options.
  */
 export function splitTikvUrl(text: string): TikvUrl {
   const at = text.indexOf("?");
@@ -21,7 +21,7 @@ export function splitTikvUrl(text: string): TikvUrl {
   }
   const parameters = new URLSearchParams(text.slice(at + 1).trim());
   const options = Object.fromEntries(parameters);
-  // Other programs name files there, by which they take certificates.
+  // Other clients accept certificate file paths here.
   const file = ["ca", "cert", "key"].find((name) => name in options);
   if (file !== undefined) {
     throw new TypeError(
@@ -42,7 +42,7 @@ export function splitTikvUrl(text: string): TikvUrl {
   return { endpoints: text.slice(0, at), keyspace };
 }
 
-/** The keyspace that is named, however often; several are refused, because data would end up in any of them. */
+/** Returns the one keyspace named. Different names are an error, since data could end up in the wrong one. */
 export function oneKeyspace(names: readonly (string | undefined)[]): string | undefined {
   const [name, other] = new Set(names.filter((one) => one !== undefined));
   if (other === undefined) return name;

@@ -5,9 +5,9 @@ import * as schema from "./schema.ts";
 /** A `batchPolicy` with its own parameters, like client-go's `custom`. Its `t` is `maxBatchWaitMs`. */
 export interface CustomBatchPolicy {
   /**
-   * What decides on a wait (`v`). `"interval"`: the average time between requests, in units of `maxBatchWaitMs`, is
-   * below `threshold`. `"probability"`: the fraction of requests that follow another within `maxBatchWaitMs` is
-   * above it.
+   * The condition for waiting (`v`). `"interval"`: the average time between requests, in units of
+   * `maxBatchWaitMs`, is below `threshold`. `"probability"`: the fraction of requests that follow another
+   * within `maxBatchWaitMs` is above it.
    */
   readonly strategy: "interval" | "probability";
   /**
@@ -23,8 +23,7 @@ export interface CustomBatchPolicy {
    */
   readonly weight?: number | undefined;
   /**
-   * The most that one interval counts for, in units of `maxBatchWaitMs`, so that the average recovers after a pause
-   * (`n`).
+   * The cap on one interval, in units of `maxBatchWaitMs`, so that the average recovers after a pause (`n`).
    *
    * @default {5}
    */

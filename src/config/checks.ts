@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Checks of what callers pass in options. A wrong type is a `TypeError`, a wrong value a
-// `RangeError`; the message names the option, what it was and what it may be.
+// Option validation. A wrong type is a `TypeError` and a wrong value a `RangeError`; the message names the
+// option, the actual value and the expected one.
 
 import { nameOf } from "../bytes/utf8.ts";
 import type { ApiVersionInput, CallOptions } from "../types.ts";
@@ -8,23 +8,23 @@ import type { ApiVersionInput, CallOptions } from "../types.ts";
 /** The options that every call has. */
 export const CALL_NAMES: ReadonlySet<string> = new Set(["signal", "timeoutMs"]);
 
-// As many as one reads in a message.
+// The most option names to list in an error message.
 const FEW_NAMES = 8;
 
-/** The bounds of a number, both allowed. */
+/** Inclusive bounds of a number. */
 export interface NumberRule {
   readonly min: number;
   readonly max: number;
-  /** Fractions are refused. */
+  /** Rejects fractions. */
   readonly isWhole?: boolean | undefined;
 }
 
-/** The names of an interface, for {@linkcode checkNames}; it does not compile when one of them is missing. */
+/** Returns the field names of an interface for {@linkcode checkNames}. Omitting one does not compile. */
 export function namesOf<T extends object>(names: { readonly [N in keyof T]-?: true }): ReadonlySet<string> {
   return new Set(Object.keys(names));
 }
 
-/** Refuses fields that are not known, and names the nearest that is. */
+/** Rejects unknown fields, and suggests the closest known name. */
 export function checkNames(what: string, options: object, known: ReadonlySet<string>): void {
   if (options === null || typeof options !== "object" || Array.isArray(options)) {
     throw new TypeError(`Cannot use ${nameOf(options)} as ${what}: expected an object`);
@@ -39,7 +39,7 @@ export function checkNames(what: string, options: object, known: ReadonlySet<str
   }
 }
 
-/** Refuses options of a call that are not known; without `known`, all but those that every call has. */
+/** Rejects unknown call options. By default only `signal` and `timeoutMs` are known. */
 export function checkCallOptions(
   options: object | undefined,
   known: ReadonlySet<string> = CALL_NAMES,
@@ -47,13 +47,13 @@ export function checkCallOptions(
   if (options !== undefined) checkNames("the options of the call", options, known);
 }
 
-/** Checks what ends a call at once, and not first when the call begins. */
+/** Validates `signal` and `timeoutMs` eagerly, for calls that start later. */
 export function checkCallEnd({ signal, timeoutMs }: CallOptions): void {
   checkSignal(signal);
   if (timeoutMs !== undefined) checkTimeout("timeoutMs", timeoutMs);
 }
 
-/** What a table has for the value, which has to be one of its names. */
+/** Looks up the value in the table; throws if it is not a key. */
 export function checkOneOf<T>(name: string, value: string, table: Readonly<Record<string, T>>): T {
   if (typeof value !== "string") {
     throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a string`);
@@ -65,7 +65,7 @@ export function checkOneOf<T>(name: string, value: string, table: Readonly<Recor
   return table[value] as T;
 }
 
-/** The API version by its one name in the code; absent is version 1. */
+/** Normalizes the API version; the default is V1. */
 export function checkApiVersion(value: unknown): "v1" | "v1ttl" | "v2" {
   if (value === undefined) return "v1";
   const isNamed = typeof value === "string" || typeof value === "number";
@@ -75,7 +75,6 @@ export function checkApiVersion(value: unknown): "v1" | "v1ttl" | "v2" {
   throw isNamed ? new RangeError(message) : new TypeError(message);
 }
 
-/** Returns the value when it is a number within the rule. */
 export function checkNumber(name: string, value: unknown, rule: NumberRule): number {
   if (typeof value !== "number") {
     throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a number`);
@@ -92,7 +91,7 @@ export function checkNumber(name: string, value: unknown, rule: NumberRule): num
   return value;
 }
 
-/** Returns the time limit when it is one. */
+/** Validates a positive, finite number of milliseconds. */
 export function checkTimeout(name: string, value: unknown): number {
   if (typeof value !== "number") {
     throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a number of milliseconds`);
@@ -105,13 +104,12 @@ export function checkTimeout(name: string, value: unknown): number {
   return value;
 }
 
-/** Returns the value when it is a boolean. */
 export function checkBoolean(name: string, value: unknown): boolean {
   if (typeof value === "boolean") return value;
   throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a boolean`);
 }
 
-/** Returns labels of stores as a map; none when absent. */
+/** Converts store labels to a map; empty if undefined. */
 export function checkLabels(name: string, labels: unknown): ReadonlyMap<string, string> {
   if (labels === undefined) return new Map();
   const entries = entriesOf(name, labels);
@@ -122,7 +120,7 @@ export function checkLabels(name: string, labels: unknown): ReadonlyMap<string, 
   return new Map(entries as [string, string][]);
 }
 
-/** The entries of an object or a `Map`, also of one of another realm, which has no fields. */
+/** Returns the entries of an object or a `Map`, including a `Map` from another realm. */
 export function entriesOf(name: string, value: unknown): [string, unknown][] {
   const isMap = Object.prototype.toString.call(value) === "[object Map]";
   if (isMap) return [...value as Map<string, unknown>];
@@ -132,29 +130,29 @@ export function entriesOf(name: string, value: unknown): [string, unknown][] {
   throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected an object or a Map`);
 }
 
-/** Refuses what is not a text; absent is allowed. */
+/** Accepts a string or undefined. */
 export function checkText(name: string, value: string | undefined): string | undefined {
   if (value === undefined || typeof value === "string") return value;
   throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a string`);
 }
 
-/** Refuses what is not a function; absent is allowed. */
+/** Accepts a function or undefined. */
 export function checkFunction(name: string, value: unknown): void {
   if (value === undefined || typeof value === "function") return;
   throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a function`);
 }
 
-/** Refuses what is not an `AbortSignal`; absent is allowed. */
+/** Accepts an `AbortSignal` or undefined. */
 export function checkSignal(value: unknown): void {
   if (value === undefined) return;
-  // By structure, so that a signal of another realm or of a polyfill works too.
+  // A structural check, so that signals from other realms and polyfills pass.
   if (typeof value === "object" && value !== null && "aborted" in value && "addEventListener" in value) {
     return;
   }
   throw new TypeError(`Cannot use ${nameOf(value)} as "signal": expected an AbortSignal`);
 }
 
-/** Refuses an object that lacks one of the methods; absent is allowed. */
+/** Accepts an object with all of the methods, or undefined. */
 export function checkMethods(name: string, value: unknown, methods: readonly string[]): void {
   if (value === undefined) return;
   for (const method of methods) {
@@ -169,7 +167,7 @@ export function checkMethods(name: string, value: unknown, methods: readonly str
   }
 }
 
-/** The known name that is most like one that is not, if any is near. */
+/** Returns the closest known name, if it is close enough to be a typo. */
 export function nearestName(name: string, known: ReadonlySet<string>): string | undefined {
   let best: string | undefined;
   let bestDistance = Math.max(2, Math.floor(name.length / 3)) + 1;
@@ -183,7 +181,7 @@ export function nearestName(name: string, known: ReadonlySet<string>): string | 
   return best;
 }
 
-/** How many characters have to be changed, added or removed to make `b` of `a`. */
+/** The Levenshtein distance. */
 function editDistance(a: string, b: string): number {
   let previous = Array.from({ length: b.length + 1 }, (_, index) => index);
   for (let i = 1; i <= a.length; i++) {
@@ -202,11 +200,11 @@ const API_VERSIONS = { 1: "v1", 2: "v2", v1: "v1", v1ttl: "v1ttl", v2: "v2" } as
   string
 >;
 
-/** Refuses what cannot be a timestamp of the cluster. */
+/** Rejects a value that PD cannot have issued as a timestamp. */
 export function assertOfCluster(name: string, ts: bigint): void {
   if (ts > 0n && ts < FIRST_RESERVED_TS) return;
   throw new RangeError(`Cannot use ${ts} as "${name}": expected a timestamp of the cluster`);
 }
 
-/** From here on there are no timestamps of the cluster: they mean something of their own to stores. */
+/** Values from here on are not TSO timestamps; stores treat them as sentinels. */
 export const FIRST_RESERVED_TS = 0x7fff_ffff_ffff_ffffn;

@@ -93,7 +93,7 @@ export interface PdCircuitBreakerOptions {
 
 /** Weights and scale factor for version 2 request units (RU). */
 export interface Version2Weights {
-  /** @default {2.1} so that the units are about as many as those of version 1 */
+  /** @default {2.1} which makes the totals comparable to version 1 */
   readonly scale: number;
   /** Per write request. @default {0.09642181} */
   readonly write: number;
@@ -401,9 +401,9 @@ export interface ClientOptions {
    */
   readonly maxEntryBytes?: number | undefined;
   /**
-   * Target size of a request that locks, writes or commits a transaction's keys, up to 1 MiB. One-phase commit
-   * needs all writes in one request, so a larger value extends it to larger transactions. Each lock repeats the
-   * primary key, so a request is also cut where its locks would take half of `maxEntryBytes`.
+   * Target size of a request that locks, writes or commits a transaction's keys, up to 1 MiB. One-phase
+   * commit needs all writes in one request, so a larger value extends it to larger transactions. Each lock
+   * repeats the primary key, so a request is also split where its locks would take half of `maxEntryBytes`.
    *
    * @default {16384} `TxnCommitBatchSize` of client-go
    */
@@ -444,8 +444,8 @@ export interface ClientOptions {
    */
   readonly lockBackoffMs?: number | undefined;
   /**
-   * Size of a transaction, in keys per region, from which meeting one of its abandoned locks resolves all its
-   * locks in that region. That scans the region's locks; below this size, only the locks that were met are resolved.
+   * Transaction size, in keys per region, from which encountering one abandoned lock resolves all of that
+   * transaction's locks in the region, by a lock scan. Below it, only the encountered locks are resolved.
    *
    * @default {512} `resolve-lock-lite-threshold`
    */
@@ -552,7 +552,7 @@ export interface ClientOptions {
    * @default {false} keys are the caller's data
    */
   readonly revealKeys?: boolean | undefined;
-  /** Refuses a cluster with another id. */
+  /** Rejects a cluster with a different ID. */
   readonly expectClusterId?: bigint | undefined;
   /**
    * Transport for PD calls, such as gRPC-web through a proxy: one for all members, or one per address
@@ -590,7 +590,7 @@ interface Converted {
   environment: Environment;
 }
 
-/** {@linkcode ClientOptions}, each checked by itself and completed with its default. */
+/** Individually validated {@linkcode ClientOptions} with defaults applied. */
 export type CheckedClientOptions = schema.Checked<CurrentOptions, Converted>;
 
 const pem = schema.asGiven<string | Uint8Array>((name, value) => {

@@ -23,7 +23,7 @@ import {
 } from "./checks.ts";
 
 /**
- * What a schema returns for the options `O`. Numbers, booleans and unions of string literals have a default;
+ * The validated form of the options `O`. Numbers, booleans and unions of string literals have a default;
  * other options may be undefined. `Changed` lists the exceptions, and the options that are converted.
  */
 export type Checked<O, Changed = unknown> =

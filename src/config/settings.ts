@@ -11,18 +11,18 @@ import { type CheckedClientOptions, CLIENT, type ClientOptions, TLS } from "./cl
 
 export type { ClientOptions, DialTarget, ResolveAddress } from "./client_options.ts";
 
-/** {@linkcode ClientOptions} checked, completed and frozen: what every layer reads. */
+/** Validated and frozen {@linkcode ClientOptions} with defaults applied, shared by all layers. */
 export interface Settings
   extends Omit<CheckedClientOptions, "zone" | "logger" | "meter" | "tracer" | "requestTrace"> {
   readonly apiVersion: "v1" | "v1ttl" | "v2";
-  /** Set when, and only when, the API version is 2. */
+  /** Set if and only if the API version is 2. */
   readonly keyspace: string | undefined;
   readonly tracer: GuardedTracer | undefined;
-  /** What requests say of their trace; absent where nothing could say it. */
+  /** Supplies the trace fields of requests; undefined without `tracer` and `requestTrace`. */
   readonly requestTrace: RequestTracer | undefined;
-  /** Never throws, whatever was given as `observe` and `logger`. */
+  /** Never throws, even if the user's `observe` or `logger` does. */
   readonly observe: Observer;
-  /** When connections were made; only there with `slowCallMs`. */
+  /** Connection timings; present only with `slowCallMs`. */
   readonly dials: DialTimes | undefined;
 }
 
@@ -31,7 +31,7 @@ export function resolveSettings(options: ClientOptions = {}): Settings {
   return settingsOf(checkOptions(options), meteringObserver);
 }
 
-/** Checks each option by itself, and fills in its default. */
+/** Validates each option individually, and applies its default. */
 export function checkOptions(options: ClientOptions): CheckedClientOptions {
   const loose = Object.keys(options ?? {}).find((name) => TLS.names.has(name));
   if (loose !== undefined) {

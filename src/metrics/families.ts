@@ -1,29 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
-// Measurements as Prometheus reads them: families of series that differ in their labels.
+// Prometheus metric families and their text exposition format.
 
-/** What a family is. */
 export interface FamilyOptions {
   readonly name: string;
   readonly help: string;
-  /** Names of the labels, in the order in which values are given. */
+  /** Label names, in the order in which their values are passed. */
   readonly labels: readonly string[];
 }
 
 type Kind = "counter" | "gauge" | "histogram" | "summary";
 
-/** Where the values of labels lead to, one after the other: cheaper to follow than one text made of all of them. */
+/** A node in a trie of label values, which is cheaper to look up than a concatenated key. */
 interface Branch<S> {
   readonly branches: Map<string, Branch<S>>;
   readonly from: { readonly parent: Branch<S>; readonly value: string } | undefined;
   series: { readonly values: readonly string[]; readonly state: S } | undefined;
 }
 
-/** The series of one family. */
+/** A metric family: one series per combination of label values. */
 abstract class Family<S> {
   readonly #kind: Kind;
   readonly #options: FamilyOptions;
   readonly #root: Branch<S> = { branches: new Map(), from: undefined, series: undefined };
-  /** Those that have a series, in the order in which these began. */
+  /** The nodes that hold a series, in creation order. */
   readonly #ends = new Set<Branch<S>>();
 
   constructor(kind: Kind, options: FamilyOptions) {
@@ -31,14 +30,14 @@ abstract class Family<S> {
     this.#options = options;
   }
 
-  /** Forgets every series in which a label has this value. */
+  /** Deletes every series in which the label has this value. */
   forget(label: string, value: string): void {
     const at = this.#options.labels.indexOf(label);
     if (at < 0) return;
     for (const end of this.#ends) if (end.series?.values[at] === value) this.#cut(end);
   }
 
-  /** The lines of the family; nothing before it has a series. */
+  /** Renders the family; empty if it has no series. */
   lines(common: readonly string[]): string[] {
     if (this.#ends.size === 0) return [];
     const { name, help, labels } = this.#options;
@@ -78,7 +77,7 @@ abstract class Family<S> {
     return at;
   }
 
-  /** Takes a series away, and what led to it alone. */
+  /** Deletes a series and prunes its empty ancestors. */
   #cut(end: Branch<S>): void {
     end.series = undefined;
     this.#ends.delete(end);
@@ -93,7 +92,7 @@ abstract class Family<S> {
   protected abstract samples(name: string, labels: readonly string[], state: S): string[];
 }
 
-/** One number for each series: a counter only grows, a gauge is set. */
+/** A counter or a gauge. */
 export class NumberFamily extends Family<{ value: number }> {
   constructor(kind: "counter" | "gauge", options: FamilyOptions) {
     super(kind, options);
@@ -103,7 +102,7 @@ export class NumberFamily extends Family<{ value: number }> {
     this.series(values).value += value;
   }
 
-  /** `NaN` ends the series. */
+  /** `NaN` deletes the series. */
   set(value: number, ...values: readonly string[]): void {
     if (Number.isNaN(value)) this.end(values);
     else this.series(values).value = value;
@@ -118,7 +117,7 @@ export class NumberFamily extends Family<{ value: number }> {
   }
 }
 
-/** How many values there were, and their sum. */
+/** A summary with only a count and a sum. */
 export class SummaryFamily extends Family<{ count: number; sum: number }> {
   constructor(options: FamilyOptions) {
     super("summary", options);
@@ -144,12 +143,11 @@ export class SummaryFamily extends Family<{ count: number; sum: number }> {
 }
 
 interface Distribution {
-  /** For each bound how many values were not above it and above the one before; the last has the others. */
+  /** Non-cumulative counts per bucket; the last is the overflow bucket. */
   readonly counts: number[];
   sum: number;
 }
 
-/** How often a value was in each of several ranges. */
 export class HistogramFamily extends Family<Distribution> {
   readonly #bounds: readonly number[];
 
@@ -182,7 +180,7 @@ export class HistogramFamily extends Family<Distribution> {
   }
 }
 
-/** A label as it stands in a sample; whatever the value is, it stays one. */
+/** Formats a label pair, escaping its value. */
 export function labelText(name: string, value: string): string {
   const escaped = value.replaceAll("\\", "\\\\").replaceAll('"', '\\"').replaceAll("\n", "\\n");
   return `${name}="${escaped}"`;

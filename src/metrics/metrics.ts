@@ -11,7 +11,7 @@ export interface MetricsOptions {
   /**
    * Prefix of metric names. TiDB dashboards expect `tidb_tikvclient_`.
    *
-   * @default {"tikv_client_go_"} as client-go has them, so that its dashboards work
+   * @default {"tikv_client_go_"} as in client-go, so that its dashboards work
    */
   readonly prefix?: string | undefined;
   /** Labels of every sample, such as `{ service: "shop" }`. */
@@ -20,9 +20,9 @@ export interface MetricsOptions {
 
 /** Prometheus metrics of one or more clients. */
 export interface Metrics {
-  /** The `observe` option of each client that is to be measured. */
+  /** Pass this as the `observe` option of each client to measure. */
   readonly observe: Observer;
-  /** The `content-type` of the text. */
+  /** The `content-type` of the exposition format. */
   readonly contentType: string;
   /** Renders all metrics in the Prometheus text format. */
   text(): string;
@@ -77,15 +77,15 @@ export function createMetrics(options: MetricsOptions = {}): Metrics {
   };
 }
 
-/** The numbers of all clients of a page. */
+/** The metric families of all clients that share one scrape endpoint. */
 class ClientFamilies {
   /** The label names in use. Prometheus rejects a scrape in which a sample has a label twice. */
   readonly labels: Set<string> = new Set(["le", "quantile"]);
-  /** By their names, in the order in which they were made. */
+  /** By name, in creation order. */
   readonly #families = new Map<string, Family>();
   readonly #prefix: string;
   readonly #measure: Observer;
-  /** Addresses of stores that have left since the text was read last. */
+  /** Addresses of the stores that were removed or moved since the last scrape. */
   readonly #left = new Set<string>();
 
   constructor(prefix: string) {
@@ -96,13 +96,13 @@ class ClientFamilies {
   take(event: ClientEvent): void {
     this.#measure(event);
     if (event.type !== "store") return;
-    // Nobody is at this address any more: its series would stand still for ever.
+    // The address is unused now, so its series would never change again.
     if (event.state === "removed") this.#forget(event.address);
     if (event.state === "moved" && event.previousAddress !== undefined) this.#forget(event.previousAddress);
   }
 
   lines(common: readonly string[]): string[] {
-    // Requests that were under way to them have begun series anew.
+    // Requests that were still in flight may have recreated their series.
     for (const address of this.#left) this.#forget(address);
     this.#left.clear();
     return [...this.#families.values()].flatMap((family) => family.lines(common));
@@ -136,7 +136,7 @@ function familyOf({ kind, bounds = [] }: InstrumentSpec, options: FamilyOptions)
   return kind === "summary" ? new SummaryFamily(options) : new NumberFamily(kind, options);
 }
 
-/** Those that have the address of a store. */
+/** The labels whose value is a store address. */
 const STORE_LABELS = ["store", "target", "address", "store_ip", "from_store", "to_store", "scope"] as const;
 
 const NAME = /^[a-zA-Z_][a-zA-Z0-9_]*$/;

@@ -1,42 +1,40 @@
 // SPDX-License-Identifier: Apache-2.0
-// The tracing channels of `node:diagnostics_channel`, which tools for whole processes listen to. Every runtime
-// has them without an import.
+// Tracing channels of `node:diagnostics_channel`, for process-wide instrumentation such as APM agents.
 
 import { runtimeModule } from "../async/runtime.ts";
 
-/** What subscribers get of each call. Keys and values are in none, nor is the result. */
+/** The message that subscribers receive. It never contains keys, values or the result. */
 export interface ChannelMessage {
-  /** Such as `raw.get`; of connections `dial`. */
+  /** Such as `raw.get`, or `dial` for a connection. */
   readonly operation: string;
   readonly keyspace?: string | undefined;
-  /** Of connections: who is called. */
+  /** The server, for connections. */
   readonly serverAddress?: string | undefined;
   readonly serverPort?: number | undefined;
 }
 
-/** One channel, for the calls of one kind. */
 export class TracingChannel {
   readonly #channel: RuntimeChannel | undefined;
 
-  /** @param channel undefined where the runtime has none */
+  /** @param channel undefined if the runtime lacks tracing channels */
   constructor(channel: RuntimeChannel | undefined) {
     this.#channel = channel;
   }
 
-  /** Whether anybody listens: otherwise nothing is done for it. */
+  /** Callers skip tracing when this is false. */
   get isHeard(): boolean {
     const channel = this.#channel;
-    // The channel as a whole cannot be asked in Bun.
+    // Bun lacks `hasSubscribers` on the tracing channel itself.
     return channel !== undefined && (
       channel.start.hasSubscribers || channel.end.hasSubscribers || channel.asyncStart.hasSubscribers ||
       channel.asyncEnd.hasSubscribers || channel.error.hasSubscribers
     );
   }
 
-  /** Does work that subscribers hear the beginning and the end of. */
+  /** Runs the work, and publishes its start and end. */
   async run<T>(message: ChannelMessage, work: () => Promise<T>): Promise<T> {
     let result: { readonly value: T } | undefined;
-    // Subscribers get what the promise resolves with, and values are none of their business.
+    // Subscribers receive the promise's result, so keep user data out of it.
     const trace = async (): Promise<void> => {
       result = { value: await work() };
     };
@@ -45,13 +43,12 @@ export class TracingChannel {
   }
 }
 
-/** The channels of this library. */
 export interface TracingChannels {
   /** `tikv:command`: each call, and each page of a scan. */
   readonly command: TracingChannel;
   /** `tikv:transaction`: `client.transaction()` as a whole. */
   readonly transaction: TracingChannel;
-  /** `tikv:connect`: each connection, until it can be used. */
+  /** `tikv:connect`: each connection attempt. */
   readonly connect: TracingChannel;
 }
 
@@ -75,7 +72,7 @@ interface RuntimeChannel {
 
 const RUNTIME = runtimeModule<DiagnosticsChannel>("node:diagnostics_channel");
 
-/** They are those of the process, as whoever listens is. */
+/** Process-wide, like their subscribers. */
 export const TRACING_CHANNELS: TracingChannels = {
   command: new TracingChannel(RUNTIME?.tracingChannel?.("tikv:command")),
   transaction: new TracingChannel(RUNTIME?.tracingChannel?.("tikv:transaction")),

@@ -4,13 +4,13 @@ import type { Clock } from "../async/time/clock.ts";
 import type { ClientEvent } from "./events.ts";
 
 interface Dial {
-  /** Connections that are being made. */
+  /** Number of connection attempts in progress. */
   open: number;
   startedAt: number;
   endedAt: number;
 }
 
-/** When connections to each address were made last, as the events of a client tell it. */
+/** Tracks the latest connection attempt to each address, from `connection` events. */
 export class DialTimes {
   readonly #clock: Clock;
   readonly #dials = new Map<string, Dial>();
@@ -19,7 +19,6 @@ export class DialTimes {
     this.#clock = clock;
   }
 
-  /** Takes an event of the client. */
   hear(event: ClientEvent): void {
     if (event.type !== "connection") return;
     const { address, state } = event;
@@ -31,7 +30,7 @@ export class DialTimes {
     } else if (dial !== undefined && dial.open > 0 && --dial.open === 0) dial.endedAt = now;
   }
 
-  /** How much of the time between the two moments went by while a connection was being made. */
+  /** Returns how much of the interval was spent connecting to the address. */
   within(address: string, from: number, to: number): number {
     const dial = this.#dials.get(address);
     return dial === undefined ? 0 : Math.max(0, Math.min(to, dial.endedAt) - Math.max(from, dial.startedAt));

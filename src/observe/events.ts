@@ -37,9 +37,9 @@ export type ClientEvent =
     readonly peer?: "store" | "pd" | undefined;
     readonly durationMs: number;
     readonly isError: boolean;
-    /** The `kind` of the error that it ended with; `other` for the caller's own, such as an abort. */
+    /** The error's `kind`; `other` for errors from outside this library, such as an abort. */
     readonly error?: ErrorKind | "other" | undefined;
-    /** The call that it was sent for, such as `raw.get`. */
+    /** The public call, such as `raw.get`. */
     readonly operation?: string | undefined;
     readonly storeId?: bigint | undefined;
     readonly regionId?: bigint | undefined;
@@ -61,11 +61,11 @@ export type ClientEvent =
     readonly isStaleRead?: boolean | undefined;
     /** Whether the request used batching. */
     readonly isBatched?: boolean | undefined;
-    /** The store is in the zone of this client, by their `labels`; absent when one of them has none. */
+    /** Whether the store is in this client's zone; absent if either has no zone label. */
     readonly isSameZone?: boolean | undefined;
-    /** Of `RawPut`. */
+    /** The key size of a `RawPut`. */
     readonly keyBytes?: number | undefined;
-    /** Of `RawPut`. */
+    /** The value size of a `RawPut`. */
     readonly valueBytes?: number | undefined;
     /** Of `KvGet` and `KvBatchGet`: the keys returned. */
     readonly readKeys?: number | undefined;
@@ -112,7 +112,7 @@ export type ClientEvent =
     readonly regionId: bigint;
     readonly address: string;
     readonly isLeader: boolean;
-    /** The read was one with `replicaRead: "prefer-leader"`. */
+    /** Whether the read used `replicaRead: "prefer-leader"`. */
     readonly prefersLeader: boolean;
     readonly attempts: number;
     readonly isStaleRead: boolean;
@@ -121,7 +121,7 @@ export type ClientEvent =
     /** A region has no usable replica and will be reloaded. */
     readonly type: "no-replica";
     readonly regionId: bigint;
-    /** `exhausted`: all were tried; `invalid`: the region had been invalidated meanwhile. */
+    /** `exhausted`: all replicas were tried; `invalid`: the region was invalidated concurrently. */
     readonly reason: "exhausted" | "invalid";
   }
   | {
@@ -155,7 +155,7 @@ export type ClientEvent =
     readonly sizeBytes: number;
     /** Regions that it wrote to; 0 if it failed earlier. */
     readonly regions: number;
-    /** Keys that were asserted to exist, and not to. */
+    /** The number of keys asserted to exist, and asserted not to exist. */
     readonly asserted: readonly [exist: number, notExist: number];
     /** Backoffs by reason. */
     readonly waits: readonly RetryCause[];
@@ -180,7 +180,7 @@ export type ClientEvent =
     /** Keys were locked with fair locking. */
     readonly type: "fair-lock";
     readonly keys: number;
-    /** Those that had been written since the timestamp of the lock. */
+    /** The number of keys locked with a conflict: written after the for-update timestamp. */
     readonly conflicts: number;
     /** Keys whose locks a rerun statement kept from its previous run, without a request. Not part of `keys`. */
     readonly reused?: number | undefined;
@@ -221,9 +221,9 @@ export type ClientEvent =
     readonly group: string;
     /** The request source. */
     readonly source?: string | undefined;
-    /** Request units of reading. */
+    /** Read request units. */
     readonly read: number;
-    /** Request units of writing. */
+    /** Write request units. */
     readonly write: number;
     /** Total in version 2 units, where stores report them. */
     readonly version2?: number | undefined;
@@ -248,7 +248,7 @@ export type ClientEvent =
     readonly lagMs?: number | undefined;
   }
   | {
-    /** The latency breakdown of a call that exceeded `slowCallMs`. Concurrent parts are summed. */
+    /** The latency breakdown of a call that exceeded `slowCallMs`. Concurrent requests are summed. */
     readonly type: "slow-call";
     readonly operation: string;
     readonly durationMs: number;
@@ -294,7 +294,7 @@ export type ClientEvent =
     readonly address: string;
     /** The highest latency since the previous event. */
     readonly durationMs: number;
-    /** How many requests were slow since then. */
+    /** Number of slow requests since the previous event. */
     readonly requests: number;
   }
   | {
@@ -405,8 +405,8 @@ export type ClientEvent =
 export type Observer = (event: ClientEvent) => void;
 
 /**
- * Marks an observer that only counts. Requests are told to it without what lets an event be written as JSON, which
- * costs more than the counting.
+ * Marks an observer that only aggregates. Its `rpc` events lack `toJSON()`, which costs more to attach than
+ * the aggregation does.
  */
 export const ONLY_COUNTS: unique symbol = Symbol.for("@tikv/client/onlyCounts");
 

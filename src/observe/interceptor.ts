@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** One attempt of a request, as an interceptor sees it. */
+/** One attempt of a request, as passed to an interceptor. */
 export interface InterceptedCall {
   /** Name of the RPC, such as `"RawGet"`. */
   readonly method: string;
@@ -8,21 +8,20 @@ export interface InterceptedCall {
   readonly attempt: number;
   /** The public operation that the attempt belongs to, such as `"raw.get"`. */
   readonly operation: string;
-  /** The store that is called. */
+  /** The target store. */
   readonly store?: { readonly id?: bigint | undefined; readonly address: string } | undefined;
   /** The target region. */
   readonly regionId?: bigint | undefined;
   /** The body of the request. Treat it as read-only: it is sent again when the attempt fails. */
   readonly request: unknown;
-  /** Aborted when the operation was. */
+  /** The operation's abort signal. */
   readonly signal?: AbortSignal | undefined;
 }
 
 /**
- * Wraps each attempt of each request to a store: it runs once per attempt, before requests are
- * batched, so what it measures includes the wait for a batch. What it returns or throws is what the
- * attempt returns or throws. The first one in the list is the outermost. Callers who share one request,
- * because they resolve the same locks at the same time, share the call as well.
+ * Wraps each attempt of each store request. It runs before batching, so its timing includes the batch wait,
+ * and its result or error becomes the attempt's. The first interceptor in the list is the outermost. A
+ * request shared by several callers, such as for concurrent lock resolution, is intercepted once.
  */
 export type Interceptor = (
   call: InterceptedCall,

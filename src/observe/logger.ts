@@ -24,7 +24,7 @@ export interface LoggerLike {
 
 type Level = "debug" | "info" | "warn";
 
-/** At which level an event is logged; `undefined` for what happens per request and would drown the rest. */
+/** The log level of each event; `undefined` for per-request events, which would flood the log. */
 const LEVEL_OF = {
   "call": undefined,
   "retry": "debug",
@@ -73,7 +73,7 @@ export function loggingObserver(logger: LoggerLike): Observer {
     const level: Level | undefined = LEVEL_OF[event.type];
     if (level === undefined) return;
     const message = `tikv: ${messageOf(event)}`;
-    // Some take an object first, whatever the type of a logger says.
+    // pino and bunyan take the details first, despite the declared type.
     return logger[level](...argumentsOf(message, event) as [string]);
   };
 }
@@ -132,21 +132,21 @@ type Format = (message: string, event: ClientEvent) => readonly unknown[];
 
 function formatOf({ child, bindings, fields, handlers, setup, getChild }: Record<string, unknown>): Format {
   if (typeof getChild === "function") {
-    // Its messages are templates: what is in braces is looked up in the details, and `{*}` is all of them.
+    // LogTape messages are templates: escape the braces, and print all details with `{*}`.
     return (message, event) => [`${message.replace(/[{}]/g, "$&$&")} {*}`, detailsOf(event)];
   }
-  // A logger of its, or the module itself.
+  // An `@std/log` logger, or the module itself.
   if (Array.isArray(handlers) || typeof setup === "function") {
     return (message, event) => [`${message} ${JSON.stringify(detailsOf(event))}`, event];
   }
-  // A copy has no `toJSON()`, which the console of Bun would print.
+  // Pass a copy without `toJSON()`, which Bun's console would print.
   if (typeof child !== "function") return (message, event) => [message, { ...event }];
   return typeof bindings === "function" || typeof fields === "object"
     ? (message, event) => [detailsOf(event), message]
     : (message, event) => [message, detailsOf(event)];
 }
 
-/** Plain data, without the message of a warning: loggers would write it twice, or over their own. */
+/** Returns the event as plain data, without `message`, which loggers would duplicate or use as their own. */
 function detailsOf(event: ClientEvent): Record<string, unknown> {
   const { message: _, ...details } = jsonFieldsOf(event);
   return details;

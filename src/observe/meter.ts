@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The part of OpenTelemetry's metrics API that is used here, by structure, as for the tracer.
+// The subset of OpenTelemetry's metrics API that is used, typed structurally to avoid a dependency.
 
 import type { Observer } from "./events.ts";
 import { CALL_SECONDS } from "./measures/calls.ts";
@@ -9,7 +9,7 @@ import type { SpanValue } from "./tracer.ts";
 
 /** Options of an OpenTelemetry instrument. */
 export interface InstrumentOptions {
-  /** What it measures. */
+  /** A description of the metric. */
   description?: string;
   /** Such as `s` for seconds. */
   unit?: string;
@@ -33,7 +33,10 @@ export interface MeterLike {
   };
 }
 
-/** An observer that measures with the names that OpenTelemetry has for databases, and `tikv.client.` for the rest. */
+/**
+ * Returns an observer that records OpenTelemetry's database metrics, and the client's own under
+ * `tikv.client.`.
+ */
 export function meteringObserver(meter: MeterLike, namespace: string | undefined): Observer {
   const seconds = (name: string, description: string): ReturnType<MeterLike["createHistogram"]> =>
     meter.createHistogram(name, {
@@ -90,7 +93,7 @@ export function meteringObserver(meter: MeterLike, namespace: string | undefined
   };
 }
 
-/** What is measured where OpenTelemetry collects it; nothing for what another instrument has as an attribute. */
+/** Creates an OpenTelemetry instrument; a no-op for a metric without an OpenTelemetry name. */
 function instrumentOf(
   meter: MeterLike,
   { kind, otel, help: description, unit, labels, bounds }: InstrumentSpec,
@@ -120,7 +123,7 @@ function instrumentOf(
   return (value, ...values) => histogram.record(value, attributesOf(values));
 }
 
-/** Labels that the conventions have a name for. */
+/** Labels that map to semantic convention attributes. */
 const ATTRIBUTES: Readonly<Record<string, string>> = {
   store: "server.address",
   target: "server.address",

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Those who are told what a client does: what they throw fails no call, and does not vanish either.
+// Fans events out to the user's observer, logger and meter. Their errors are reported, but never fail a call.
 
 import { isPromise } from "../async/is_promise.ts";
 import { withJson } from "../bytes/json_form.ts";
@@ -7,7 +7,7 @@ import type { DialTimes } from "./dial_times.ts";
 import { type ClientEvent, noObserver, type Observer, ONLY_COUNTS } from "./events.ts";
 import { type LoggerLike, loggingObserver } from "./logger.ts";
 
-/** Who is told, as the options of a client name them. */
+/** The event sinks from the client's options. */
 export interface Listeners {
   readonly observe?: Observer | undefined;
   readonly logger?: LoggerLike | undefined;
@@ -20,8 +20,8 @@ interface Listener {
 }
 
 /**
- * One observer for all of them, which never throws. What one of them throws, or rejects with, is a
- * warning for the other, or for itself when it is alone, once for each type of event.
+ * Combines the sinks into one observer that never throws. A sink's error becomes a warning to the other sinks
+ * (or to itself, if it is the only one), once per event type.
  */
 export function observerOf(
   { observe, logger, meter, dials }: Listeners & {
@@ -32,7 +32,7 @@ export function observerOf(
   if (logger !== undefined) listeners.push({ name: "logger", hear: loggingObserver(logger) });
   if (meter !== undefined) listeners.push({ name: "meter", hear: meter });
   if (observe !== undefined) listeners.push({ name: "observe", hear: observe });
-  // Errors have the account of a call also when nobody listens.
+  // Error contexts include connection times even without a sink.
   if (listeners.length === 0) return dials === undefined ? noObserver : (event) => dials.hear(event);
   const isWritten = observe !== undefined && !(ONLY_COUNTS in observe);
   const told = new Set<string>();
@@ -43,13 +43,14 @@ export function observerOf(
     const warning: ClientEvent = withJson({ type: "warning", message, cause });
     const others = listeners.filter((other) => other !== listener);
     for (const other of others.length > 0 ? others : listeners) {
-      // Nobody else is left, and silence would hide it: the one place where the library writes by itself.
+      // The warning failed too, so use the console as a last resort. This is the library's only direct
+      // output.
       // deno-lint-ignore style/no-runtime
       tell(other, warning, () => console.error(`tikv: ${message}`, cause));
     }
   };
   return (event) => {
-    // Calls have nothing that JSON could not write, and no logger gets requests.
+    // Skip `toJSON()` where it is not needed: `call` events have no bigints, and `rpc` events are not logged.
     if (event.type === "rpc" ? isWritten : event.type !== "call") withJson(event);
     dials?.hear(event);
     for (const listener of listeners) tell(listener, event, onFault);
@@ -63,7 +64,7 @@ function tell(
 ): void {
   try {
     const result = listener.hear(event);
-    // An async function is an observer too; what it rejects with would end the process.
+    // An async observer's rejection would otherwise crash the process.
     if (isPromise(result)) result.then(undefined, (cause) => onFault(listener, event, cause));
   } catch (cause) {
     onFault(listener, event, cause);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What requests say of the trace that they belong to, as the options of a client name it.
+// The `requestTrace` option: the trace ID and flags in the context of store requests.
 
 import { copyBytes } from "../bytes/concat.ts";
 import { parseHex } from "../bytes/hex.ts";
@@ -7,10 +7,10 @@ import { asBytes, nameOf } from "../bytes/utf8.ts";
 import { checkNames, checkOneOf, namesOf } from "../config/checks.ts";
 import type { Observer } from "./events.ts";
 
-/** What a store may log about a request. */
+/** A category of store-side trace logging. */
 export type RequestLog = "requests" | "reads" | "writes" | "immediately";
 
-/** Which trace a request belongs to, and what stores log about it. */
+/** The trace of a request, and the categories that stores log for it. */
 export interface RequestTrace {
   /**
    * The trace ID, as bytes or a hex string.
@@ -27,16 +27,16 @@ export interface RequestTrace {
   readonly log?: readonly RequestLog[] | undefined;
 }
 
-/** The same in the form of the wire. */
+/** The corresponding fields of `kvrpcpb.Context`. */
 export interface RequestTraceFields {
   readonly traceId: Uint8Array | undefined;
   readonly traceControlFlags: bigint;
 }
 
-/** Tells what a request says of its trace; `active` is the trace of the span that is active. */
+/** Returns a request's trace fields, given the trace ID of the active span. */
 export type RequestTracer = (active: string | undefined) => RequestTraceFields | undefined;
 
-/** What requests say of their trace when the client was given this; a function is asked for each of them. */
+/** Converts the option. A function is called for each request. */
 export function requestTracerOf(
   given: RequestTrace | (() => RequestTrace | undefined) | undefined,
   observe: Observer,
@@ -50,7 +50,7 @@ export function requestTracerOf(
       const asked = given();
       return withActive(asked === undefined ? undefined : fieldsOf(asked), active);
     } catch (cause) {
-      // It is for logs: the request is sent all the same.
+      // Tracing must not fail the request.
       observe({ type: "warning", message: 'Ignored an error from "requestTrace"', cause });
       return undefined;
     }

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The part of OpenTelemetry's tracing API that is used here, by structure, so that a real tracer
-// fits as it is and nothing is imported for it.
+// The subset of OpenTelemetry's tracing API that is used, typed structurally to avoid a dependency.
 
 import { type Clock, systemClock } from "../async/time/clock.ts";
 import { callValue } from "../async/context.ts";
@@ -47,7 +46,7 @@ export interface SpanStart {
 
 /** The subset of an OpenTelemetry `Tracer` that is used. */
 export interface TracerLike {
-  /** Begins a span. */
+  /** Starts a span. */
   startSpan(name: string, options?: SpanStart): SpanLike;
   /**
    * Starts a span that is the parent of spans started during the callback. Without this method, calls get no
@@ -60,18 +59,18 @@ const KIND_INTERNAL = 0;
 const KIND_CLIENT = 2;
 const STATUS_ERROR = 2;
 
-/** A tracer that can neither fail an operation nor hide what became of it. */
+/** Wraps the user's tracer, so that its errors can neither fail an operation nor mask its result. */
 export class GuardedTracer implements Tracing {
   readonly #tracer: TracerLike;
   readonly #observe: Observer;
   readonly #clock: Clock;
-  /** From the clock to the time of day. */
+  /** Wall time minus monotonic time. */
   #offsetMs = 0;
   #hasFailed = false;
-  /** Whether there is a call of the program that a part belongs to. */
+  /** Set within a public call, so that background work creates no orphan spans. */
   readonly #isCalled = callValue<true>();
 
-  /** @param about.observe is told of the first error that the tracer throws */
+  /** @param options.observe receives a warning for the tracer's first error */
   constructor(
     tracer: TracerLike,
     { observe, clock = systemClock }: { readonly observe: Observer; readonly clock?: Clock | undefined },
@@ -81,7 +80,7 @@ export class GuardedTracer implements Tracing {
     this.#clock = clock;
   }
 
-  /** For the parts of calls; undefined when the tracer could not tell where they belong. */
+  /** The tracer for child spans; undefined if it lacks `startActiveSpan()` and so cannot parent them. */
   get ofParts(): Tracing | undefined {
     return typeof this.#tracer.startActiveSpan === "function" ? this : undefined;
   }
@@ -113,11 +112,11 @@ export class GuardedTracer implements Tracing {
         result ??= this.#during(span, work);
       });
     });
-    // Whatever the tracer did or did not do, the work is done.
+    // Run the work even if the tracer threw or never called back.
     return result ?? this.#during(undefined, work);
   }
 
-  /** Adds a part that is over to what is active. */
+  /** Adds a finished span as a child of the active one. */
   add({ name, startedAt, durationMs, parts = [] }: PastSpan): void {
     const tracer = this.#tracer;
     const options = { kind: KIND_INTERNAL, attributes: {}, startTime: this.wallTimeAt(startedAt) };
@@ -131,12 +130,12 @@ export class GuardedTracer implements Tracing {
     });
   }
 
-  /** The time of day at a moment of the clock. */
+  /** Converts monotonic time to wall time. */
   wallTimeAt(at: number = this.#clock.now()): number {
     return at + this.#offsetMs;
   }
 
-  /** Lets nothing out that the tracer throws. */
+  /** Runs a tracer call, and reports its error instead of throwing. */
   guarded<T>(action: () => T): T | undefined {
     try {
       return action();
@@ -149,9 +148,9 @@ export class GuardedTracer implements Tracing {
   }
 
   /**
-   * All times are taken from one clock, so that a part never seems to begin before its whole. The time of day
-   * comes in whole milliseconds, so the latest that it was seen to be is the nearest to the truth, unless somebody
-   * has set it.
+   * Returns the start time of a span. All times derive from the monotonic clock, so that a child never starts
+   * before its parent. Wall time is truncated to milliseconds, so the largest offset seen is the most
+   * accurate, unless the clock was set back.
    */
   #beginning(): number {
     const now = this.#clock.now();
@@ -192,7 +191,7 @@ class RunningSpan implements ActiveSpan {
 
   get traceId(): string | undefined {
     const traceId = this.#tracer.guarded(() => this.#span?.spanContext?.().traceId);
-    // All zeros is OpenTelemetry's word for none.
+    // OpenTelemetry uses all zeros for an invalid trace ID.
     return traceId !== undefined && TRACE_ID.test(traceId) && traceId !== NO_TRACE ? traceId : undefined;
   }
 
@@ -211,7 +210,7 @@ class RunningSpan implements ActiveSpan {
   }
 }
 
-/** The facts about a server that OpenTelemetry has names for. */
+/** Returns OpenTelemetry's `server.*` attributes for an address. */
 export function attributesOfServer(address: string): SpanAttributes {
   const [, host = address, port] = /^(.*):(\d+)$/.exec(address) ?? [];
   return port === undefined

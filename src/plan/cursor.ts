@@ -1,23 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-// Cursors: where a page has ended, as a text that goes into a URL.
+// Pagination cursors: a scan position as a URL-safe string.
 
 import { concatBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import { nameOf } from "../bytes/utf8.ts";
 
-/** What a cursor belongs to. */
+/** The scan that a cursor is valid for. */
 export interface CursorScope {
-  /** The whole range, whichever page of it is read. */
+  /** The full range of the scan, not the remainder. */
   readonly range: KeyRange;
   readonly isReverse: boolean;
 }
 
 /**
- * The cursor behind a key: a version, a mark of the range and the direction, the key, and a checksum, in the
- * alphabet of URLs.
+ * Encodes the position after a key as base64url: a version, a fingerprint of the range and direction, the
+ * key, and a checksum.
  *
- * @param key as the caller's view has it
+ * @param key the last key, without the view's prefix
  */
 export function encodeCursor(scope: CursorScope, key: Uint8Array): string {
   const body = concatBytes(VERSION, markOf(scope), key);
@@ -26,7 +26,10 @@ export function encodeCursor(scope: CursorScope, key: Uint8Array): string {
   return btoa(binary).replaceAll("+", "-").replaceAll("/", "_").replace(/=+$/, "");
 }
 
-/** The key of a cursor. One that is damaged, or of another range or direction, is a `RangeError`. */
+/**
+ * Returns the key of a cursor. Throws a `RangeError` if it is corrupt or belongs to another range or
+ * direction.
+ */
 export function decodeCursor(scope: CursorScope, cursor: unknown): Uint8Array {
   if (typeof cursor !== "string") {
     throw new TypeError(`Cannot use ${nameOf(cursor)} as "cursor": expected the string returned with a page`);
@@ -47,7 +50,7 @@ export function decodeCursor(scope: CursorScope, cursor: unknown): Uint8Array {
 }
 
 function markOf({ range, isReverse }: CursorScope): Uint8Array {
-  // The length keeps the two bounds apart.
+  // The length prefix makes the concatenation of the bounds unambiguous.
   const length = `${isReverse ? "-" : "+"}${range.start.length}:`;
   return checksumOf(concatBytes(new TextEncoder().encode(length), range.start, range.end));
 }
@@ -59,7 +62,7 @@ function checksumOf(bytes: Uint8Array): Uint8Array {
 }
 
 function bytesOf(cursor: string): Uint8Array {
-  // Other texts would be decoded as well, with what `atob()` leaves out.
+  // `atob()` ignores whitespace and padding, so reject them here.
   if (!/^[\w-]+$/.test(cursor)) return new Uint8Array(0);
   try {
     return Uint8Array.from(

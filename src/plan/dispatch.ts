@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// How requests find their regions, with the same promise in each form: what comes back because its
-// region has changed is sent again, that part of it alone.
+// Routes requests to regions by key, by batch of keys or by range. When a region has changed, only the
+// affected shard is routed and sent again.
 
 import type { Operation } from "../async/operation/operation.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
@@ -19,23 +19,22 @@ import {
   shardRange,
 } from "./shard.ts";
 
-/** Sends a request to a region; the region sender is one. */
+/** Sends requests to a region. Implemented by `RegionSender` and its wrappers. */
 export interface RequestSender {
-  /** Makes a request of a body in the caller's keys. */
+  /** Builds a request from a body with user keys. */
   request<I, O>(command: Descriptor<I, O>, body: I, options?: RequestOptions): RegionRequest<I, O>;
-  /** The reply, or `STALE` when the region has to be looked up again. */
+  /** Returns the response, or `STALE` if the region must be looked up again. */
   send<I, O>(region: Region, request: RegionRequest<I, O>, operation: Operation): Promise<O | typeof STALE>;
 }
 
-/** What requests are routed with. */
 export interface Routing {
   readonly regions: RegionSource;
   readonly sender: RequestSender;
-  /** Parts of one operation that are under way at a time. */
+  /** Maximum concurrent requests of one operation. */
   readonly concurrency: number;
 }
 
-/** Sends a request to the region that has the key. */
+/** Sends a request to the region that contains the key. */
 export async function sendToKey<I, O>(
   { regions, sender }: Routing,
   key: Uint8Array,
@@ -49,8 +48,8 @@ export async function sendToKey<I, O>(
 }
 
 /**
- * Sends a request to the cached region of a key; `STALE` when there is none, or it is not right. Hot calls try
- * this before {@linkcode sendToKey}: it is no async function, so what goes right costs no further promise.
+ * Sends a request to the key's cached region; `STALE` on a cache miss or a stale entry. Hot paths try this
+ * before {@linkcode sendToKey}: it is not async, so it saves a promise.
  */
 export function sendToCached<I, O>(
   { regions, sender }: Routing,
@@ -62,25 +61,24 @@ export function sendToCached<I, O>(
   return region === undefined ? STALE : sender.send(region, request, operation);
 }
 
-/** What is sent for items with keys. */
+/** A multi-key request, to be split by region and size. */
 export interface ItemsWork<T, I, O> {
   readonly items: readonly T[];
   readonly keyOf: (item: T) => Uint8Array;
-  /** The most that goes into one request, in whatever `sizeOf` counts; an item that is larger goes alone. */
+  /** Maximum size of one request, in the unit of `sizeOf`. A larger item is sent alone. */
   readonly most: number;
   /** @default {1} for each item */
   readonly sizeOf?: ((item: T) => number) | undefined;
-  /** Leaves items out; it sees the last one first if `isReverse`. */
+  /** Filters the items; called in reverse order if `isReverse`. */
   readonly admits?: ((item: T) => boolean) | undefined;
   readonly isReverse?: boolean | undefined;
   readonly request: (items: readonly T[]) => RegionRequest<I, O>;
-  /** Takes the reply to the request of these items; what it throws ends the operation. */
+  /** Handles the response for these items. An exception fails the operation. */
   readonly take: (reply: O, items: readonly T[]) => void;
 }
 
 /**
- * Sends items to the regions of their keys, several requests at a time. What is too large together, such as
- * an answer with all the values, is asked for in halves.
+ * Sends items to their regions concurrently. A batch whose request or response is too large is split in half.
  */
 export async function sendItems<T, I, O>(
   { regions, sender, concurrency }: Routing,
@@ -107,17 +105,17 @@ function one(): number {
   return 1;
 }
 
-/** What is sent for a range. */
+/** A range request, to be split by region. */
 export interface RangeWork<I, O> {
   readonly range: KeyRange;
-  /** The request reads all of the range: one for each bucket of a region, where there are any. */
+  /** Splits further by bucket, for requests that read the whole range. */
   readonly isByBucket?: boolean | undefined;
   readonly request: (range: KeyRange) => RegionRequest<I, O>;
-  /** Takes the reply for a part of the range; what it throws ends the operation. */
+  /** Handles the response for one subrange. An exception fails the operation. */
   readonly take: (reply: O) => void;
 }
 
-/** Sends a request to every region of a range, several at a time, each for its part of the range. */
+/** Sends a request to each region of a range concurrently, clipped to that region. */
 export async function sendRange<I, O>(
   { regions, sender, concurrency }: Routing,
   { range, isByBucket = false, request, take }: RangeWork<I, O>,
@@ -128,7 +126,7 @@ export async function sendRange<I, O>(
     const reply = part.region === undefined
       ? STALE
       : await sender.send(part.region, request(part.range), ofPart);
-    // Only this part is cut anew: the others are under way or done.
+    // Reshard only this subrange; the others are in flight or done.
     if (reply === STALE) {
       const parts = await shardRange(part.range, regions, ofPart);
       return isByBucket ? parts.flatMap(cutAtBuckets) : parts;

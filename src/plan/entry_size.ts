@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-// A store limits the Raft entry of a write, which is larger than its key and value.
 
 import type { ApiVersionName } from "../codec/keyspace.ts";
 
-/** How an entry is written: by a transaction, or as raw data of an API version. */
+/** The storage encoding of a write: transactional, or raw in an API version. */
 export type EntryFormat = "txn" | ApiVersionName;
 
 /**
- * The longest value that can fit into a Raft entry with a key. It assumes the smallest request header and, for a
- * transaction, one-phase commit, so that no value is rejected that a store accepts.
+ * Returns the largest value that fits in a Raft entry together with the key and TiKV's overhead. It assumes
+ * the smallest request header and 1PC, so it never rejects a value that a store would accept.
  */
 export function mostValueBytes(
   keyBytes: number,
@@ -23,7 +22,7 @@ function overheadBytes(keyBytes: number, format: EntryFormat): number {
     case "v1":
       return RAW_FRAMING_BYTES + keyBytes;
     case "v1ttl":
-      // The value ends in its expiry time.
+      // The value has an 8-byte expiry suffix.
       return RAW_FRAMING_BYTES + keyBytes + 8;
     case "v2":
       // The key has a keyspace prefix and a timestamp, and the value a byte of flags.
@@ -42,5 +41,5 @@ function encodedBytes(keyBytes: number): number {
 const DEFAULT_ENTRY_BYTES = 8 * 1024 * 1024;
 /** The header and protobuf framing of a `RaftCmdRequest` with one put. */
 const RAW_FRAMING_BYTES = 35;
-/** The same with two puts, their timestamps and a commit record. */
+/** The framing of two puts, with their timestamps and a commit record. */
 const TXN_FRAMING_BYTES = 80;

@@ -7,7 +7,7 @@ import type { CommandName, Commands } from "../rpc/commands/table.ts";
 export type RpcName<C extends CommandName = CommandName> = C extends `KV${infer Rest}` ? `kv${Rest}`
   : Uncapitalize<C>;
 
-/** All requests that stores take, by {@linkcode RpcName}. */
+/** All store RPCs, by {@linkcode RpcName}. */
 export type RpcCommands = { readonly [C in CommandName as RpcName<C>]: Commands[C] };
 
 /**

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** How replies become one result: where it starts, and what one more reply makes of it. */
+/** A reducer that folds responses into one result. */
 export interface Merge<A, O> {
   readonly initial: () => A;
   readonly step: (result: A, reply: O) => A;
 }
 
-/** All replies in a list, in no particular order. */
+/** Collects the responses in arrival order. */
 export function collect<O>(): Merge<O[], O> {
   return {
     initial: () => [],
@@ -17,7 +17,7 @@ export function collect<O>(): Merge<O[], O> {
   };
 }
 
-/** The sum of one number of each reply. */
+/** Sums one field of each response. */
 export function sum<O>(pick: (reply: O) => bigint): Merge<bigint, O> {
   return { initial: () => 0n, step: (total, reply) => total + pick(reply) };
 }

@@ -6,27 +6,26 @@ import type { Region } from "../region/cache/region.ts";
 import type { PartSource } from "./run.ts";
 import type { ItemsPart, RegionSource } from "./shard.ts";
 
-/** What is cut, and how. */
 export interface ItemsSourceOptions<T> {
   readonly regions: RegionSource;
   readonly items: readonly T[];
   readonly keyOf: (item: T) => Uint8Array;
-  /** The most that goes into one request, in whatever `sizeOf` counts; an item that is larger goes alone. */
+  /** Maximum size of one request, in the unit of `sizeOf`. A larger item is sent alone. */
   readonly most: number;
   readonly sizeOf: (item: T) => number;
-  /** Leaves items out. It is asked once for each, in order. */
+  /** Filters the items; called once per item, in order. */
   readonly admits?: ((item: T) => boolean) | undefined;
-  /** Begins with the last item, for an `admits` that has to see that one first. */
+  /** Processes the items from last to first, for a filter that needs that order. */
   readonly isReverse?: boolean | undefined;
 }
 
 /**
- * Cuts items into requests, by region and size, as they are needed: the first ones are on their way while
- * most of a long list has not been looked at.
+ * Lazily batches items by region and size, so that the first requests are in flight before a long list is
+ * fully processed.
  */
 export class ItemsSource<T> implements PartSource<ItemsPart<T>> {
   readonly #options: ItemsSourceOptions<T>;
-  /** What has not filled a request yet. */
+  /** The partly filled batch of each region. */
   readonly #open = new Map<Region, OpenPart<T>>();
   #seen = 0;
   isOver = false;
@@ -35,7 +34,7 @@ export class ItemsSource<T> implements PartSource<ItemsPart<T>> {
     this.#options = options;
   }
 
-  /** The next requests, at least one unless there is no more. */
+  /** Returns the next batches; at least one unless the items are exhausted. */
   async next(operation: Operation): Promise<ItemsPart<T>[]> {
     const { items } = this.#options;
     if (this.#seen === 0 && items.length > WINDOW) await this.#locateSome(operation);
@@ -53,7 +52,7 @@ export class ItemsSource<T> implements PartSource<ItemsPart<T>> {
     }
   }
 
-  /** Puts items to those of their region. Returns the requests that are full by that. */
+  /** Adds items to their regions' batches, and returns the batches that became full. */
   async #sort(items: readonly T[], operation: Operation): Promise<ItemsPart<T>[]> {
     if (items.length === 0) return [];
     const { regions, keyOf, sizeOf, most } = this.#options;
@@ -75,7 +74,7 @@ export class ItemsSource<T> implements PartSource<ItemsPart<T>> {
     return full;
   }
 
-  /** The next items that are not left out. */
+  /** Returns the next window of items that pass the filter. */
   #take(): readonly T[] {
     const { items, admits, isReverse = false } = this.#options;
     const from = isReverse ? Math.max(0, items.length - this.#seen - WINDOW) : this.#seen;
@@ -85,7 +84,7 @@ export class ItemsSource<T> implements PartSource<ItemsPart<T>> {
     return isReverse ? some.reverse().filter(admits).reverse() : some.filter(admits);
   }
 
-  /** Looks up regions all over the list at once, so that not each part of it has to wait for its own. */
+  /** Warms the region cache from a sample of the list, so that each window need not wait for a lookup. */
   async #locateSome(operation: Operation): Promise<void> {
     const { regions, items, keyOf } = this.#options;
     const step = items.length / SAMPLES;
@@ -99,7 +98,7 @@ interface OpenPart<T> {
   size: number;
 }
 
-/** Items that are looked at in one go: a fraction of a millisecond. */
+/** Items per step, which takes a fraction of a millisecond. */
 const WINDOW = 1_024;
-/** As many as PD answers with at a time. */
+/** The number of regions in one PD response. */
 const SAMPLES = 128;

@@ -24,12 +24,9 @@ import { cutByCount, shardItems, shardRange } from "./shard.ts";
 
 /** A plan that has a request but no target yet. */
 export interface PlanStart<I, O> {
-  /**
-   * Sends the request to every region of a range. `bodyOf` adds what differs: the part of the range
-   * that the region has.
-   */
+  /** Sends the request to every region of a range. `bodyOf` returns the fields for one region's subrange. */
   toRegionsOf(range: RangeInput, bodyOf: (range: KeyRange) => Partial<I>): Plan<O, O[]>;
-  /** Sends the request to the region of each key, with the keys that are in it. */
+  /** Groups the keys by region and sends one request per group. `bodyOf` returns the fields for a group. */
   toKeys(keys: Iterable<KeyInput>, bodyOf: (keys: readonly Uint8Array[]) => Partial<I>): Plan<O, O[]>;
   /**
    * Sends the request to every TiKV store, including those being decommissioned, but not removed stores or
@@ -40,11 +37,11 @@ export interface PlanStart<I, O> {
   toStores(): Plan<O, O[]>;
 }
 
-/** A plan with a target: `O` is the reply of each part, `A` the result. Immutable. */
+/** An immutable plan with a target. `O` is the response type and `A` the result. */
 export interface Plan<O, A> {
   /**
-   * Reloads a region that has split or moved, and retries its part of the plan. Without this,
-   * the plan fails with `region-unavailable`.
+   * Reloads a region that has split or moved, and retries its request. Without this, the plan fails with
+   * `region-unavailable`.
    */
   retryRegionErrors(): Plan<O, A>;
   /**
@@ -53,10 +50,7 @@ export interface Plan<O, A> {
    * @param parts the default is `regionConcurrency` of the client
    */
   concurrency(parts: number): Plan<O, A>;
-  /**
-   * Combines the replies, in the order in which they come, instead of collecting them in a list.
-   * `initial` must not be changed by `step`.
-   */
+  /** Folds the responses in arrival order instead of collecting them. `step` must not mutate `initial`. */
   merge<B>(initial: B, step: (result: B, reply: O) => B): Plan<O, B>;
   /**
    * Runs the plan and resolves with its result. The first failure, including an error string in a response,
@@ -65,20 +59,19 @@ export interface Plan<O, A> {
   run(options?: CallOptions): Promise<A>;
 }
 
-/** Sends a request that is not for a region to one store. */
+/** Sends store-level requests, which have no region. */
 export interface StoreTargets {
-  /** The stores that have data. */
+  /** Lists the TiKV stores that hold data. */
   list(operation: Operation): Promise<readonly PlanStore[]>;
   send<I, O>(store: PlanStore, request: StoreRequest<I, O>, operation: Operation): Promise<O>;
 }
 
-/** A store that a plan can send to. */
 export interface PlanStore {
   readonly id: bigint;
   readonly address: string;
 }
 
-/** A request as it goes to a store as a whole. */
+/** A store-level request. */
 export interface StoreRequest<I, O> {
   readonly command: Descriptor<I, O>;
   readonly body: I;
@@ -86,14 +79,13 @@ export interface StoreRequest<I, O> {
   readonly attemptTimeoutMs?: number | undefined;
 }
 
-/** What plans are made with. */
 export interface PlanContext {
   readonly session: Session;
   readonly stores: StoreTargets;
   readonly defaults: CallOptions;
 }
 
-/** Begins a plan for a request; see {@linkcode PlanStart}. */
+/** Starts a plan for a request; see {@linkcode PlanStart}. */
 export function createPlan<I, O>(
   context: PlanContext,
   given: Command<I, O>,
@@ -107,7 +99,7 @@ export function createPlan<I, O>(
     throw new TypeError(`Cannot use ${nameOf(body)} as the body of ${command.name}: expected an object`);
   }
   const common = copyTree(body);
-  // The two halves of a body make a whole one; the caller's types see to that.
+  // The caller's types guarantee that the two partial bodies form a complete one.
   const whole = (rest: Partial<I>): I => ({ ...common, ...copyTree(rest) }) as I;
   const plan = (target: Target<O>): Plan<O, O[]> =>
     new PlanBuilder(context, { command, target }, planDefaults(collect<O>()));
@@ -135,9 +127,9 @@ function descriptorOf<I, O>(given: Command<I, O>): Descriptor<I, O> {
   };
 }
 
-/** One request of a plan, with what becomes of it when its region has changed. */
+/** One request of a plan, and how to reshard it after a region error. */
 interface Part<O> {
-  /** Absent for a range whose regions are not looked up yet. */
+  /** Absent for a range whose regions have not been looked up yet. */
   readonly send?: ((operation: Operation) => Promise<O | typeof STALE>) | undefined;
   again(operation: Operation): Promise<readonly Part<O>[]>;
 }
@@ -219,7 +211,7 @@ class PlanBuilder<O, A> implements Plan<O, A> {
   }
 }
 
-/** Says of a request that the stores do not know that this is no mistake of theirs. */
+/** Adds the descriptor's hint to the error for an RPC that TiKV has removed. */
 function withHint({ unsupportedReason: hint }: Descriptor<unknown, unknown>, error: unknown): unknown {
   if (hint === undefined || !TikvError.is(error) || error.kind !== "unsupported") return error;
   return new TikvError("unsupported", `${error.message}; ${hint}`, { cause: error, context: error.context });
@@ -281,5 +273,5 @@ function storesTarget<I, O>({ stores }: PlanContext, request: StoreRequest<I, O>
   };
 }
 
-// As raw batches are cut; a plan for other sizes cuts its keys itself.
+// The same as for raw batches. For other sizes, the caller splits the keys.
 const KEYS_PER_REQUEST = 512;

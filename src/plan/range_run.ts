@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Callers' own work over the regions of a range.
+// `ranges.run()`: runs a user callback over the regions of a range.
 
 import type { Operation } from "../async/operation/operation.ts";
 import { concatBytes } from "../bytes/concat.ts";
@@ -20,7 +20,7 @@ import { decodeCursor, encodeCursor } from "./cursor.ts";
 import { runShares } from "./range_task.ts";
 import { runOperation, type Session, startOfLongCall } from "./session.ts";
 
-/** What a task has done, for {@linkcode RangeTask.count}. */
+/** The work done by a task, for {@linkcode RangeTask.count}. */
 export interface RangeStats {
   /** @default {0} */
   readonly keys?: number | undefined;
@@ -30,7 +30,7 @@ export interface RangeStats {
 
 /** The subrange handled by one invocation of the callback. */
 export interface RangeTask {
-  /** Its keys; an empty `end` is unbounded. */
+  /** The task's key range; an empty `end` is unbounded. */
   readonly range: KeyRange;
   /** Number of regions covered. With `byBuckets`, a region counts towards its last task. */
   readonly regions: number;
@@ -42,22 +42,22 @@ export interface RangeTask {
 
 /** The progress of a range job. */
 export interface RangeProgress {
-  /** Regions that are done. */
+  /** Number of completed regions. */
   readonly regions: number;
-  /** Tasks that are done. */
+  /** Number of completed tasks. */
   readonly tasks: number;
-  /** Keys that tasks have counted. */
+  /** Total keys reported by tasks. */
   readonly keys: number;
-  /** Bytes that tasks have counted. */
+  /** Total bytes reported by tasks. */
   readonly bytes: number;
-  /** Time since the call. */
+  /** Time since the job started. */
   readonly elapsedMs: number;
   /**
    * Cursor for resuming; undefined when the job is complete. Tasks after the first unfinished one are
    * repeated on resume.
    */
   readonly cursor: string | undefined;
-  /** All regions, if they were counted. */
+  /** Total number of regions, if they were counted. */
   readonly totalRegions: number | undefined;
   /** Estimated time remaining, if regions were counted. */
   readonly remainingMs: number | undefined;
@@ -102,17 +102,15 @@ export interface RangeRunOptions extends CallOptions {
   readonly onProgress?: ((progress: RangeProgress) => void) | undefined;
 }
 
-/** What work over ranges is made with. */
 export interface RangeRunContext {
   readonly session: Session;
   readonly defaults: CallOptions;
-  /** Names the cluster and the keyspace, so that a cursor of another one is refused. */
+  /** Identifies the cluster and keyspace, so that a foreign cursor is rejected. */
   readonly place: string;
-  /** Counts the regions of a range. */
   readonly countRegions: (range: KeyRange, operation: Operation) => Promise<number>;
 }
 
-/** Does the caller's work for each part of a range; see {@linkcode Ranges.run}. */
+/** Implements {@linkcode Ranges.run}. */
 export async function runOnRange(
   { session, defaults, place, countRegions }: RangeRunContext,
   { range: input, work }: {
@@ -185,7 +183,7 @@ export async function runOnRange(
           },
         };
         try {
-          // Work that does not hear its signal cannot keep the caller.
+          // A callback that ignores its signal must not block the caller.
           await deadline.race(Promise.resolve().then(() => work(task)), WHAT);
         } finally {
           release();
@@ -218,7 +216,7 @@ function restOf(whole: KeyRange, owner: Uint8Array, cursor: string): KeyRange {
     );
   }
   const start = body.slice(OWNER_BYTES);
-  // Also one that somebody has made up does not lead out of the range.
+  // A forged cursor must not escape the range.
   if (!contains(whole, start)) throw new RangeError('Cannot use "cursor": its key is outside of the range');
   return { start, end: whole.end };
 }

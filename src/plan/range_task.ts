@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Work over all regions of a range, a few at a time, that can go on where it has stopped.
+// Resumable, concurrent tasks over the regions of a range, like client-go's `rangetask`.
 
 import type { Operation } from "../async/operation/operation.ts";
 import { compareEnds, isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
@@ -8,30 +8,32 @@ import { STALE, type Stale } from "../region/stale.ts";
 import { type PartSource, runParts } from "./run.ts";
 import { cutAtBuckets, type RangePart, type RegionSource, shardRange } from "./shard.ts";
 
-/** A part of a range, with the borders of regions. */
+/** A subrange aligned to region or bucket boundaries. */
 export interface RangeShare {
   readonly range: KeyRange;
-  /** Regions that had it when they were looked up; of several shares of one region, the last one has it. */
+  /** Number of regions at lookup time. A region split by bucket counts towards its last subrange. */
   readonly regions: number;
 }
 
-/** What {@linkcode runShares} does. */
 export interface SharesWork {
   readonly range: KeyRange;
   readonly regionsPerTask: number;
-  /** A share for each bucket of a region, where there are any; with one region for each task only. */
+  /** Creates one subrange per bucket, if the region has buckets. Requires one region per task. */
   readonly isByBucket?: boolean | undefined;
   readonly concurrency: number;
-  /** Time to look up the regions of the next shares. */
+  /** Timeout of each region lookup. */
   readonly lookUpMs: number;
   readonly work: (share: RangeShare, operation: Operation) => Promise<void>;
-  /** Called after each share, with the key up to which nothing is left; undefined when all is done. */
+  /**
+   * Called after each subrange with the key below which all work is done; undefined when the range is
+   * complete.
+   */
   readonly onDone?: ((share: RangeShare, upTo: Uint8Array | undefined) => void) | undefined;
 }
 
 /**
- * Does the work for each share of a range. The shares have every key once, whatever becomes of the regions
- * meanwhile. The first failure ends the rest.
+ * Runs the work for each subrange. The subranges cover each key exactly once, even across splits and merges.
+ * The first failure cancels the rest.
  */
 export async function runShares(
   regions: Pick<RegionSource, "locateRange">,
@@ -48,8 +50,8 @@ export async function runShares(
 }
 
 /**
- * Does something with each region of a range, one after the other. What is {@linkcode STALE} there is done again
- * with the regions that there are by then.
+ * Runs the work for each region of a range sequentially. A subrange that returns {@linkcode STALE} is
+ * resharded and retried.
  */
 export async function runByRegion(
   regions: RegionSource,
@@ -69,7 +71,7 @@ export async function runByRegion(
 class Shares implements PartSource<RangeShare> {
   readonly #regions: Pick<RegionSource, "locateRange">;
   readonly #options: Omit<SharesWork, "work" | "onDone">;
-  /** In the order of their keys, from the first one that is not done; whether each is. */
+  /** Whether each subrange is done, in key order, starting at the first unfinished one. */
   readonly #open = new Map<RangeShare, boolean>();
   #at: Uint8Array;
   #doneUpTo: Uint8Array;
@@ -111,7 +113,7 @@ class Shares implements PartSource<RangeShare> {
     return shares;
   }
 
-  /** Notes that a share is done. Returns the key up to which all are; undefined when none is left. */
+  /** Marks a subrange as done. Returns the key below which all are done; undefined when none remain. */
   finish(share: RangeShare): Uint8Array | undefined {
     this.#open.set(share, true);
     for (const [first, isDone] of this.#open) {
@@ -123,5 +125,5 @@ class Shares implements PartSource<RangeShare> {
   }
 }
 
-/** Shares that are looked up at a time, so that the regions of a large cluster are not all in memory. */
+/** Maximum subranges per lookup, which bounds memory on a large cluster. */
 const MAX_AHEAD = 32;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Requests in the name of a resource group. A client without one sends past all of this.
+// `RequestSender` wrappers for resource groups. A client without one bypasses them.
 
 import { create, toBinary } from "@bufbuild/protobuf";
 import type { ExecDetailsV2 } from "../../gen/kvrpcpb_pb.ts";
@@ -24,7 +24,7 @@ import { measuredOf } from "../rpc/attempt_record.ts";
 import { execDetailsOf, type MeasuredReply } from "../rpc/commands/exec_details.ts";
 import type { RequestSender } from "./dispatch.ts";
 
-/** Names a group in the requests that name no other. */
+/** Sets the default resource group of requests. */
 export function namedSender(sender: RequestSender, resourceGroup: string): RequestSender {
   return {
     request: (command, body, options) =>
@@ -36,15 +36,14 @@ export function namedSender(sender: RequestSender, resourceGroup: string): Reque
   };
 }
 
-/** How {@linkcode budgetedSender} counts, and who hears of it. */
 export interface BudgetedOptions {
   readonly observe?: Observer | undefined;
-  /** Where the client is. */
+  /** The client's availability zone. */
   readonly zone?: string | undefined;
   readonly version2: Version2Weights;
 }
 
-/** Holds requests back that name a group which has used up its units. */
+/** Throttles requests whose resource group is out of request units, and charges their cost. */
 export function budgetedSender(
   sender: RequestSender,
   budgets: ResourceBudgets,
@@ -131,7 +130,7 @@ interface Pair {
   readonly value?: Uint8Array | undefined;
 }
 
-/** Whatever requests that write data have it in. */
+/** The fields that carry data in any write request. */
 interface WrittenBody extends Partial<Pair> {
   readonly mutations?: readonly Pair[];
   readonly pairs?: readonly Pair[];
@@ -145,7 +144,7 @@ function sizeOfBody({ key, value, mutations, pairs, keys, primaryLock, secondari
     sumOf(keys, sizeOf) + sumOf(secondaries, sizeOf);
 }
 
-/** Whatever answers have data in. */
+/** The fields that carry data in any response. */
 interface Answer {
   readonly value?: Uint8Array;
   readonly previousValue?: Uint8Array;

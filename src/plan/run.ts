@@ -5,29 +5,27 @@ import type { Operation } from "../async/operation/operation.ts";
 import { Pace } from "../async/time/time_slice.ts";
 
 /**
- * Does one part. Returns the parts that take its place when it could not be done as it was (its
- * region has split or moved), and nothing when it is done.
+ * Processes one shard. Returns its replacements if it must be resharded (its region split or moved), and
+ * undefined when it is done.
  */
 export type PartWork<P> = (part: P, operation: Operation) => Promise<readonly P[] | undefined>;
 
-/** Parts that are made while others are worked on. */
+/** Produces shards lazily, while earlier ones run. */
 export interface PartSource<P> {
-  /** Whether there are no more. */
   readonly isOver: boolean;
-  /** The next parts; none only when it is over. */
+  /** Returns the next shards; empty only when exhausted. */
   next(operation: Operation): Promise<readonly P[]>;
 }
 
-/** Options of {@linkcode runParts}. */
 export interface RunOptions {
   readonly operation: Operation;
-  /** Parts that are worked on at a time. */
+  /** Maximum shards in flight. */
   readonly concurrency: number;
 }
 
 /**
- * Works on all parts, a few at a time. The first failure ends the rest: parts that wait are
- * dropped, those under way are aborted and waited for, so that nothing runs on behind the caller.
+ * Processes all shards with bounded concurrency. After the first failure, queued shards are dropped, and
+ * those in flight are aborted and awaited, so that no work outlives the call.
  */
 export async function runParts<P>(
   parts: readonly P[] | PartSource<P>,
@@ -37,7 +35,7 @@ export async function runParts<P>(
   const source = "next" in parts ? parts : undefined;
   let rest = "next" in parts ? await parts.next(operation) : parts;
   const isAll = source === undefined || source.isOver;
-  // A single part is the common case, and needs neither a signal nor an account of its own.
+  // Fast path: a single shard needs neither an abort signal nor a child operation.
   while (isAll && rest.length === 1) rest = await work(rest[0] as P, operation) ?? [];
   if (rest.length > 0) await new Run(work, { operation, concurrency }, isAll ? undefined : source).run(rest);
 }
@@ -58,7 +56,7 @@ class Run<P> {
   readonly #pace: Pace;
   #running = 0;
   #isLoading = false;
-  /** Others have their turn before the next parts begin. */
+  /** Set while yielding to the event loop. */
   #isPausing = false;
   #failure: { readonly error: unknown } | undefined;
   #isInDoubt = false;
@@ -82,11 +80,11 @@ class Run<P> {
     this.#add(parts);
     this.#startNext();
     await settled;
-    // Ends the listeners that the parts' signals keep.
+    // Release the listeners on the shards' signals.
     this.#stop.abort(DONE);
     if (this.#failure === undefined) return;
-    // When time or patience ran out for all of them, a write of any part may have happened. A
-    // failure of one part speaks for itself: that others were cut short says nothing about it.
+    // On timeout or abort, any shard's write may have been applied. Otherwise the first failure decides the
+    // error, and shards that it canceled do not make it undetermined.
     if (this.#isInDoubt && this.#whole.deadline.isExpired()) this.#whole.markUndetermined("open");
     throw this.#failure.error;
   }
@@ -106,10 +104,10 @@ class Run<P> {
       if (task === undefined) break;
       this.#running++;
       void this.#do(task);
-      // A request is made and written before the next part has its turn.
+      // Starting a shard encodes its request synchronously, so yield when the time slice expires.
       if (this.#pace.isOver(PART_STEPS)) return void this.#pause();
     }
-    // One step ahead, so that nobody has to wait for what can be made meanwhile.
+    // Prefetch the next shards while the current ones run.
     if (this.#waiting.length === 0 && this.#failure === undefined) this.#loadNext();
     if (this.#running === 0 && !this.#isLoading) this.#settle();
   }
@@ -128,7 +126,7 @@ class Run<P> {
     void this.#load(source);
   }
 
-  /** Never rejects either. */
+  /** Never rejects. */
   async #load(source: PartSource<P>): Promise<void> {
     const operation = this.#fork();
     try {
@@ -141,12 +139,12 @@ class Run<P> {
     this.#startNext();
   }
 
-  /** Never rejects: what fails is kept for `run`. */
+  /** Never rejects: `run()` throws the recorded failure. */
   async #do({ part, operation }: Task<P>): Promise<void> {
     try {
       const instead = await this.#work(part, operation) ?? [];
       const [only] = instead;
-      // A part that did not fall apart goes on with its own account of waits.
+      // A shard that was not split keeps its backoff state.
       if (instead.length === 1 && only !== undefined) this.#waiting.unshift({ part: only, operation });
       else this.#add(instead);
     } catch (error) {
@@ -159,7 +157,7 @@ class Run<P> {
     this.#startNext();
   }
 
-  /** The first failure ends the rest. */
+  /** The first failure cancels the other shards. */
   #fail(error: unknown): void {
     if (this.#failure !== undefined) return;
     this.#failure = { error };
@@ -167,8 +165,8 @@ class Run<P> {
   }
 }
 
-/** A part is worth a look at the clock. */
+/** Enough steps to make the time slicer read the clock after every shard. */
 const PART_STEPS = 64;
 
-// Made once: an error of its own each time would cost more than the rest of a small call.
+// Preallocated: creating an error would cost more than the rest of a small call.
 const DONE = new DOMException("All parts are done", "AbortError");

@@ -28,40 +28,36 @@ import type { PageTiming } from "./scan_result.ts";
 import type { RegionSource } from "./shard.ts";
 import type { Pages } from "./typed_reader.ts";
 
-/** One request of a scan: at most `limit` entries of a range that is within the region. */
+/** One scan request: at most `limit` entries of a range within the region. */
 export interface PageRequest {
   readonly region: Region;
   readonly range: KeyRange;
   readonly limit: number;
 }
 
-/** A page of which not everything that the store sent is an entry. */
+/** A page from which some of the store's pairs were filtered out. */
 export interface PartialPage<E> {
   readonly entries: readonly E[];
-  /** The last key that the store sent; undefined when the range has no more. */
+  /** The last key that the store returned; undefined if the range is exhausted. */
   readonly lastKey: Uint8Array | undefined;
 }
 
-/** How the pages of a scan are loaded: each is an operation of its own. */
+/** The context for loading a scan's pages. */
 export interface PageCalls {
   readonly regions: RegionSource;
-  /** About how many bytes a page should have. */
+  /** Target page size. */
   readonly pageBytes: number;
-  /** Ends the scan; what is under way is cancelled down to the wire. */
+  /** Cancels the scan, including the request in flight. */
   readonly signal: AbortSignal | undefined;
-  /** Begins the operation that loads one page; it has to end with the signal. */
   readonly startOperation: (signal: AbortSignal | undefined) => Operation;
-  /** Does the work of one page in a span. */
   readonly inSpan?: InSpan | undefined;
-  /** Counts each page as a call in flight. */
   readonly running?: Running | undefined;
-  /** Called for each page that was read, or could not be. */
   readonly onPage?: ((operation: Operation, error: unknown) => void) | undefined;
   /** @default {"ahead"} */
   readonly timing?: PageTiming | undefined;
 }
 
-/** Sends one request. Fewer entries than its `limit` mean that the range has no more. */
+/** Sends one request. Fewer entries than `limit` means that the range is exhausted. */
 export type LoadPage<E> = (
   page: PageRequest,
   operation: Operation,
@@ -69,7 +65,7 @@ export type LoadPage<E> = (
 
 type PageEntry = Entry<Uint8Array, Uint8Array | undefined>;
 
-/** How the pages of one public call are loaded. */
+/** Loads each page as a separate call, with its own timeout, span and events. */
 export function pageCallsOf(
   session: Session,
   { name, options, defaults }: OperationStart,
@@ -108,8 +104,8 @@ export function pageCallsWithin({ routing, settings }: Session, operation: Opera
 }
 
 /**
- * Reads a range page by page, each from one region, and one page ahead of the caller unless `timing` says
- * otherwise. Pages are never empty. Leaving early cancels what is under way.
+ * Reads a range in non-empty pages, each from one region. Prefetches one page unless `timing` is
+ * `"on-demand"`. An early exit cancels the request in flight.
  */
 export function scanPages<E extends PageEntry>(
   scan: ScanRequest,
@@ -124,7 +120,7 @@ export function scanPages<E extends PageEntry>(
   return endWith(pages, signal);
 }
 
-/** A scan that the caller aborted has to end even if the next page is there already. */
+/** Ends an aborted scan even if the next page has already been prefetched. */
 async function* endWith<T>(
   pages: AsyncGenerator<T, void, undefined>,
   signal: AbortSignal | undefined,
@@ -192,7 +188,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
           running?.leave();
         }
       } catch (error) {
-        // Whoever has left early wants no more.
+        // The consumer exited early, which is not a failure.
         if (error !== LEFT) onPage?.(operation, error);
         throw operation.fail(error);
       }
@@ -202,7 +198,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
     return { done: true, value: undefined };
   }
 
-  /** Loads the next page of `rest`, with as many tries as its operation allows. */
+  /** Loads the next page of `rest`, retrying until the deadline. */
   async #read(rest: KeyRange, operation: Operation): Promise<readonly E[]> {
     const { regions } = this.#calls;
     for (;;) {
@@ -223,7 +219,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
         if (loaded === STALE) continue;
         return this.#advance(isWhole(loaded) ? pageOf(loaded, limit) : loaded, range, rest);
       } catch (error) {
-        // The same request would be too large again; a smaller one need not be.
+        // Retry with a smaller page.
         if (!TikvError.is(error) || error.kind !== "too-large" || !this.#size.shrink(limit)) throw error;
       }
     }
@@ -252,14 +248,13 @@ function pageOf<E extends PageEntry>(
 }
 
 /**
- * What a store has sent, as entries for the caller. What interceptors answer may have more in it than the
- * codec of the scan reads.
+ * Returns a response's pairs as entries. An interceptor's response may have extra fields, which are dropped.
  */
 export function entriesOf(pairs: readonly Entry[], { interceptors }: Settings): readonly Entry[] {
   return interceptors.length === 0 ? pairs : pairs.map(({ key, value }) => ({ key, value }));
 }
 
-/** The bounds of a scan as a request has them: a reverse one starts at its exclusive upper bound. */
+/** Returns the request bounds of a scan. A reverse scan starts at its exclusive upper bound. */
 export function requestBounds(
   { start, end }: KeyRange,
   isReverse: boolean,
@@ -271,9 +266,8 @@ export function requestBounds(
 }
 
 /**
- * A store takes an empty upper bound of a reverse scan for "before the first key", and so finds nothing. In
- * API version 2 the keyspace has an end; before that, a key that is longer than any and has the highest
- * bytes stands for it.
+ * TiKV treats an empty upper bound of a reverse scan as "before the first key" and returns nothing. In API V2
+ * the keyspace provides a bound; in V1, use a key above all valid keys.
  */
 function upperBound(
   end: Uint8Array,
@@ -283,7 +277,7 @@ function upperBound(
   return new Uint8Array(maxKeyBytes + 1).fill(0xff);
 }
 
-/** What is left when a region has no more. */
+/** Returns the remaining range after a region is exhausted. */
 function beyond(done: KeyRange, rest: KeyRange, isReverse: boolean): KeyRange | undefined {
   if (isReverse) {
     return compareBytes(done.start, rest.start) <= 0 ? undefined : { start: rest.start, end: done.start };
@@ -291,14 +285,14 @@ function beyond(done: KeyRange, rest: KeyRange, isReverse: boolean): KeyRange | 
   return compareEnds(rest.end, done.end) <= 0 ? undefined : { start: done.end, end: rest.end };
 }
 
-/** What is left of a range behind a key. */
+/** Returns the remaining range after a key, in the scan direction. */
 export function after(key: Uint8Array, rest: KeyRange, isReverse: boolean): KeyRange | undefined {
-  // An exclusive end that is empty would be unbounded; nothing comes before the empty key.
+  // Nothing precedes the empty key, and an empty end would mean unbounded.
   if (isReverse) return key.length === 0 ? undefined : { start: rest.start, end: copyBytes(key) };
   return { start: keyAfter(key), end: rest.end };
 }
 
-/** How many keys to ask for: from what the entries so far weighed, and what was refused. */
+/** Adapts the page limit to the average entry size and to `too-large` errors. */
 class PageSize {
   readonly #isFixed: boolean;
   readonly #pageBytes: number;
@@ -311,7 +305,6 @@ class PageSize {
     this.#keys = batchSize ?? FIRST_PAGE_KEYS;
   }
 
-  /** How many keys to ask for next. */
   next(): number {
     return this.#keys;
   }
@@ -322,11 +315,11 @@ class PageSize {
     let bytes = 0;
     for (const { key, value } of entries) bytes += key.length + (value?.length ?? 0);
     const ideal = Math.floor(this.#pageBytes / Math.max(1, bytes / entries.length));
-    // Grows step by step: the entries that come need not be as small as those that were.
+    // Grow gradually, since later entries may be larger.
     this.#keys = Math.max(1, Math.min(ideal, this.#keys * 4, this.#ceiling));
   }
 
-  /** Asks for half as much from now on; false when that is not possible. */
+  /** Halves the limit permanently. Returns false if it cannot shrink further. */
   shrink(refused: number): boolean {
     if (refused <= 1) return false;
     this.#keys = Math.floor(refused / 2);
@@ -336,6 +329,6 @@ class PageSize {
 }
 
 const FIRST_PAGE_KEYS = 256;
-// The largest page that client-go asks for (`MaxRawKVScanLimit`); stores are known to serve it.
+// client-go's largest page (`MaxRawKVScanLimit`), which stores are known to serve.
 const MAX_PAGE_KEYS = 10_240;
 const LEFT = new DOMException("The scan was closed early", "AbortError");

@@ -38,7 +38,7 @@ export interface ScanOptions<K = never> extends CallOptions {
   readonly batchSize?: number | undefined;
 }
 
-/** {@linkcode ScanOptions} checked and completed. */
+/** Validated {@linkcode ScanOptions} with defaults applied. */
 export type CheckedScan = schema.Checked<ScanOptions<unknown>, ScanDefaults>;
 
 /** The numeric options that have no default. */

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The one description of a scan, which every layer receives whole.
 
 import { EMPTY } from "../bytes/concat.ts";
 import { contains, intersect, keyAfter, type KeyRange } from "../bytes/key_range.ts";
@@ -9,7 +8,7 @@ import type { Coding, KeyIn, ViewRange } from "../codec/coding.ts";
 import { type CursorScope, decodeCursor } from "./cursor.ts";
 import type { CheckedScan } from "./scan_options.ts";
 
-/** A scan in bytes: its checked options, and what the called method adds. */
+/** An encoded scan with its validated options. Every layer receives the whole object. */
 export interface ScanRequest extends CheckedScan {
   /** For errors and spans, such as `"raw.scan"`. */
   readonly name: string;
@@ -40,9 +39,9 @@ export function remainingRange<K extends KeyCodec<unknown>>(
   return { rest: behind(key, scope), scope };
 }
 
-/** What is left of a range behind a key. */
+/** Returns the remaining range after a key, in the scan direction. */
 function behind(key: Uint8Array, { range, isReverse }: CursorScope): KeyRange {
-  // An exclusive end that is empty would be unbounded; nothing comes before the empty key.
+  // Nothing precedes the empty key, and an empty end would mean unbounded.
   if (isReverse && key.length === 0) return NOTHING;
   const rest = isReverse ? { start: EMPTY, end: key } : { start: keyAfter(key), end: EMPTY };
   return intersect(range, rest) ?? NOTHING;

@@ -4,15 +4,15 @@ import { withCallerFrames } from "../async/operation/caller_frames.ts";
 
 /** One page of scan results, with the cursor of the next. */
 export interface ScanPage<T> {
-  /** In the order of the scan; fewer than its `limit` only at the end of the range. */
+  /** The entries in scan order; fewer than `limit` only at the end of the range. */
   readonly items: T[];
-  /** For {@linkcode ScanOptions.cursor} of the next page; `undefined` when there is none. */
+  /** The {@linkcode ScanOptions.cursor} of the next page; `undefined` after the last one. */
   readonly cursor: string | undefined;
 }
 
 /**
- * When the pages of a scan are read: while the caller works on the one before, or when they are asked for,
- * which costs less and is as quick for who only collects them.
+ * Whether the next page is prefetched or read on demand. On demand is cheaper, and as fast for a caller that
+ * only collects the pages.
  */
 export type PageTiming = "ahead" | "on-demand";
 
@@ -103,7 +103,10 @@ export class ScanResult<T> implements AsyncIterable<T> {
     });
   }
 
-  /** Its promise is the one that `run` has seen: a transaction takes it for handled when it is forgotten. */
+  /**
+   * Returns the very promise that `run` tracks, so that a transaction can mark it as handled if it is never
+   * awaited.
+   */
   #run<R>(work: () => Promise<R>): Promise<R> {
     const told = async (): Promise<R> => {
       try {
@@ -116,7 +119,7 @@ export class ScanResult<T> implements AsyncIterable<T> {
   }
 }
 
-/** Concatenates the changed pages. */
+/** Maps and concatenates pages. */
 export async function collect<T, U>(
   pages: AsyncIterable<readonly T[]>,
   change: (page: readonly T[]) => readonly U[],
@@ -130,9 +133,8 @@ export async function collect<T, U>(
 }
 
 /**
- * Changes pages one by one, and leaves out those that nothing is left of. A generator that is made within a call
- * would be another one each time: V8 gives it a map among the old objects, which keeps what the call had until the
- * next full collection.
+ * Maps pages and drops empty results. Declared at the top level: for a generator function created per call,
+ * V8 allocates a map in the old generation, which retains the call's state until the next full GC.
  */
 export async function* mapEach<T, U>(
   pages: AsyncIterable<readonly T[]>,
@@ -145,8 +147,8 @@ export async function* mapEach<T, U>(
 }
 
 /**
- * The pages, and what ends them with the frames of whoever reads them. Not a generator itself: not every
- * runtime tells who waits for one.
+ * Adds the consumer's stack frames to errors. Not a generator, because not every runtime has async stack
+ * traces through generators.
  */
 class PageIterator<T> implements AsyncGenerator<readonly T[], void, undefined> {
   readonly #source: AsyncGenerator<readonly T[], void, undefined>;
@@ -180,7 +182,7 @@ class PageIterator<T> implements AsyncGenerator<readonly T[], void, undefined> {
   }
 }
 
-/** By hand rather than as a generator: an entry that is there costs one resolved promise. */
+/** Not a generator, so that a buffered entry costs only one resolved promise. */
 class EntryIterator<T> implements AsyncIterableIterator<T> {
   readonly #pages: AsyncGenerator<readonly T[], void, undefined>;
   #page: readonly T[] = [];
@@ -211,12 +213,12 @@ class EntryIterator<T> implements AsyncIterableIterator<T> {
     return { done: true, value: undefined };
   }
 
-  /** One after the other, also when the caller does not wait for the entry before. */
+  /** Serializes page reads when the caller does not await the previous `next()`. */
   async #nextAfter(before: Promise<unknown>): Promise<IteratorResult<T>> {
     try {
       await before;
     } catch {
-      // Whoever asked for that entry was told.
+      // The previous `next()` has already rejected with this error.
     }
     return await this.#nextPage();
   }

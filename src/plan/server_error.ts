@@ -3,20 +3,19 @@
 import { type ErrorKind, TikvError } from "../errors.ts";
 
 interface KnownText {
-  /** What the text has in it: as the error is shown, and as it is shown for debugging. */
+  /** Substrings of the message, in Rust's `Display` and `Debug` forms. */
   readonly texts: readonly string[];
   readonly kind: ErrorKind;
-  /** What the caller can do about it. */
+  /** The remedy to show. */
   readonly hint: string;
-  /** The store's text has a key in it, which is the user's and not for logs. */
+  /** The store's message contains a user key, which must not be logged. */
   readonly hasKey?: boolean | undefined;
 }
 
 /**
- * Raw answers carry their error as text only, without a code. These are the ones that a caller can
- * do something about (`src/storage/errors.rs` of TiKV); all others are of kind `server`. Scans and batch reads
- * put the debug form of the same errors into a pair. Errors that pass, or leave a write in doubt, do not get
- * here: see `region/failure/reply_error.ts`.
+ * Raw responses report errors only as strings. These are the actionable ones (`src/storage/errors.rs` of
+ * TiKV); all others have the kind `server`. Scans and batch gets put the `Debug` form into a pair. Transient
+ * errors, and those that leave a write undetermined, are handled earlier, in `region/failure/reply_error.ts`.
  */
 const KNOWN_TEXTS: readonly KnownText[] = [
   {
@@ -65,7 +64,7 @@ const KNOWN_TEXTS: readonly KnownText[] = [
   },
 ];
 
-/** The error of an answer that says that the store could not do it. */
+/** Converts the error string of a response to a `TikvError`. */
 export function serverError(method: string, text: string): TikvError {
   const known = KNOWN_TEXTS.find(({ texts }) => texts.some((part) => text.includes(part)));
   if (known === undefined) {

@@ -16,37 +16,34 @@ import type { Settings } from "../config/settings.ts";
 import type { CallOptions } from "../types.ts";
 import type { Routing } from "./dispatch.ts";
 
-/** What every public operation of a client is built on. */
+/** The client state that every public call needs. */
 export interface Session {
   readonly routing: Routing;
   readonly settings: Settings;
   /** Aborted when the client is closed, with a `closed` error as the reason. */
   readonly closing: AbortSignal;
-  /** The calls that are under way. */
   readonly running?: Running | undefined;
-  /** Its calls belong to something that has begun: they go on while the client waits for what runs. */
+  /** Its calls belong to work that was already admitted, so they may run while the client drains. */
   readonly isBegun?: boolean | undefined;
-  /** Called for every operation; throws where this kind of data must not be used. */
+  /** Called for every operation; throws if the client's data mode forbids it. */
   readonly onUse?: (() => void) | undefined;
-  /** The account of the call that all its operations belong to. */
+  /** The timings of the enclosing call. */
   readonly times?: CallTimes | undefined;
-  /** Where very many operations that begin at once wait for their turn. */
   readonly turnstile?: Turnstile | undefined;
 }
 
-/** How a public operation begins. */
+/** The name and options of a public call. */
 export interface OperationStart {
   /** Such as `"raw.get"`. */
   readonly name: string;
-  /** What the caller gave for this call. */
   readonly options: CallOptions | undefined;
-  /** What holds for all calls of the caller's view; the signals of both count. */
+  /** The view's defaults. Both its signal and the call's apply. */
   readonly defaults: CallOptions;
 }
 
 /**
- * How a call begins that takes as long as there is to do: the time of a client is for ordinary calls. What within
- * it calls nobody hears of the end of the client, too.
+ * Describes a call without the client's default timeout. Closing the client aborts it, even while it waits on
+ * something other than an RPC.
  */
 export function startOfLongCall(
   { closing }: Pick<Session, "closing">,
@@ -60,18 +57,18 @@ export function startOfLongCall(
   };
 }
 
-/** Begins an operation; throws when the client is closed, the signal is aborted or an option is bad. */
+/** Starts an operation. Throws if the client is closed, the signal is aborted or an option is invalid. */
 export function startOperation(session: Session, start: OperationStart): Operation {
   if (session.isBegun !== true) session.running?.assertOpen(start.name);
   return begin(session, start);
 }
 
-/** The session of what has begun, such as a transaction: see {@linkcode Session.isBegun}. */
+/** Returns the session for admitted work, such as a transaction; see {@linkcode Session.isAdmitted}. */
 export function sessionOfBegun<S extends Session>(session: S): S {
   return { ...session, isBegun: true };
 }
 
-/** Counts a call until `session.running.leave()`. Returns a promise if it has to wait for its turn. */
+/** Counts a call as in flight until `leave()`. Returns a promise if admission control delays it. */
 export function admit({ running, isBegun, turnstile }: Session, name: string): Promise<void> | undefined {
   if (isBegun !== true) running?.assertOpen(name);
   running?.enter();
@@ -106,7 +103,7 @@ export function begin(session: Session, { name, options, defaults }: OperationSt
   });
 }
 
-/** Does the work of a public call as one operation, in a span if there is a tracer. */
+/** Runs a public call as one operation. */
 export function runOperation<T>(
   session: Session,
   start: OperationStart,
@@ -122,7 +119,7 @@ export function runOperation<T>(
   );
 }
 
-/** Does the work with an account of what takes how long, and tells it if it was slow. */
+/** Runs the call with a latency breakdown, and emits `slow-call` if it applies. */
 async function performTimed<T>(
   session: Session,
   start: OperationStart,
@@ -151,7 +148,7 @@ async function performTimed<T>(
   }
 }
 
-/** Tells the observers of a client how the work ended, and how long it took. */
+/** Runs the work and emits a `call` event with its duration and outcome. */
 export async function told<T>(
   { settings }: Pick<Session, "settings">,
   operation: string,
@@ -180,7 +177,7 @@ async function perform<T>(
     if (turn !== undefined) await turn;
     const operation = begin(session, start);
     const inSpan = spanFor(session, start.name);
-    // Most calls have nobody who traces them, and one promise less.
+    // The untraced path saves a promise.
     if (inSpan !== undefined) return await inSpan(() => workOf(operation, work));
     try {
       return await work(operation);
@@ -192,7 +189,7 @@ async function perform<T>(
   }
 }
 
-/** The error is the one that the caller gets, also for whoever traces the call. */
+/** Converts the error inside the span, so that the span records what the caller gets. */
 async function workOf<T>(operation: Operation, work: (operation: Operation) => Promise<T>): Promise<T> {
   try {
     return await work(operation);
@@ -202,8 +199,8 @@ async function workOf<T>(operation: Operation, work: (operation: Operation) => P
 }
 
 /**
- * Does the work of a public call that consists of several operations: once it has begun, all of them may, and the
- * client waits for the whole.
+ * Runs a public call that consists of several operations. It is admitted once, and `close()` waits for all of
+ * it.
  */
 export async function runWhole<S extends Session, T>(
   session: S,
@@ -220,10 +217,10 @@ export async function runWhole<S extends Session, T>(
   }
 }
 
-/** Does work in a span. */
+/** Runs work in a span. */
 export type InSpan = <T>(work: () => Promise<T>) => Promise<T>;
 
-/** How work of this name is shown to those who trace calls; undefined when nobody does. */
+/** Returns the span wrapper of a call; undefined without a tracer or a diagnostics channel subscriber. */
 export function spanFor({ settings }: Pick<Session, "settings">, name: string): InSpan | undefined {
   const { tracer, keyspace } = settings;
   const channel = name === "transaction" ? TRACING_CHANNELS.transaction : TRACING_CHANNELS.command;
@@ -235,14 +232,14 @@ export function spanFor({ settings }: Pick<Session, "settings">, name: string): 
 }
 
 function spanOf(tracer: Tracing, name: string, keyspace: string | undefined): InSpan {
-  // The names of OpenTelemetry for database calls. Keys and values never appear.
+  // OpenTelemetry's database conventions. Keys and values never appear.
   const attributes: Record<string, string> = { "db.system.name": "tikv", "db.operation.name": name };
   if (keyspace !== undefined) attributes["db.namespace"] = keyspace;
   const spanName = keyspace === undefined ? name : `${name} ${keyspace}`;
   return (work) => tracer.run(spanName, { isWhole: true, isCall: true, attributes, work });
 }
 
-/** Defaults of calls within others: the time of the inner ones counts, and the signals of both. */
+/** Merges nested defaults: the inner timeout wins, and both signals apply. */
 export function narrowDefaults(outer: CallOptions, { timeoutMs, signal }: CallOptions): CallOptions {
   checkSignal(signal);
   return {
@@ -251,7 +248,7 @@ export function narrowDefaults(outer: CallOptions, { timeoutMs, signal }: CallOp
   };
 }
 
-/** A signal that is aborted as soon as one of the two is. */
+/** Combines two optional signals. */
 export function eitherOf(a: AbortSignal | undefined, b: AbortSignal | undefined): AbortSignal | undefined {
   const ownA = ownSignal(a);
   const ownB = ownSignal(b);

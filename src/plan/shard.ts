@@ -5,13 +5,13 @@ import { compareEnds, isEmptyRange, type KeyRange } from "../bytes/key_range.ts"
 import { TikvError } from "../errors.ts";
 import type { Region } from "../region/cache/region.ts";
 
-/** Where regions are looked up; the region cache is one. */
+/** Region lookups. Implemented by the region cache. */
 export interface RegionSource {
-  /** The region of a key if it is known, without waiting. */
+  /** Returns the key's region if it is cached. */
   peek(key: Uint8Array): Region | undefined;
-  /** The region that has the key. */
+  /** Returns the region that contains the key. */
   locate(key: Uint8Array, operation: Operation): Promise<Region>;
-  /** The region in which a range with this exclusive end (empty: unbounded) ends. */
+  /** Returns the region that contains an exclusive end key; empty means unbounded. */
   locateByEnd(key: Uint8Array, operation: Operation): Promise<Region>;
   /**
    * The regions of a range, in order: all of them, or the first `limit`. Each contains the end key of the one
@@ -22,35 +22,34 @@ export interface RegionSource {
     operation: Operation,
     options: { readonly limit: number },
   ): Promise<readonly Region[]>;
-  /** Positions of the keys, by region. */
+  /** Groups the indexes of the keys by region. */
   groupKeys(
     keys: readonly Uint8Array[],
     operation: Operation,
   ): Promise<readonly { readonly region: Region; readonly indexes: readonly number[] }[]>;
 }
 
-/** Things with keys that go to one region in one request. */
+/** The items of one request to one region. */
 export interface ItemsPart<T> {
   readonly region: Region;
   readonly items: readonly T[];
 }
 
-/** A range that has to be worked on: within a region, or one whose regions are not looked up yet. */
+/** A subrange within one region, or a remainder whose regions have not been looked up. */
 export interface RangePart {
   readonly region: Region | undefined;
   readonly range: KeyRange;
 }
 
-/** Options of {@linkcode shardItems}. */
 export interface ShardItemsOptions<T> {
   readonly regions: RegionSource;
   readonly operation: Operation;
   readonly keyOf: (item: T) => Uint8Array;
-  /** Cuts the items of one region into requests. */
+  /** Splits one region's items into batches. */
   readonly cut: (items: readonly T[]) => readonly (readonly T[])[];
 }
 
-/** Sorts items by the region of their keys, and cuts those of a region into requests. */
+/** Groups items by region, and splits each group into batches. */
 export async function shardItems<T>(
   items: readonly T[],
   { regions, operation, keyOf, cut }: ShardItemsOptions<T>,
@@ -64,8 +63,8 @@ export async function shardItems<T>(
 }
 
 /**
- * Cuts a range at region boundaries, into parts that contain each key exactly once. To bound memory, only the first
- * regions are looked up; the remainder is one part without a region.
+ * Splits a range at region boundaries, covering each key exactly once. To bound memory, only the first
+ * regions are looked up; the remainder is one shard without a region.
  */
 export async function shardRange(
   range: KeyRange,
@@ -87,8 +86,8 @@ export async function shardRange(
 }
 
 /**
- * Cuts a part that is within a region at the borders of its buckets, where the region has some: stores keep them for
- * regions of gigabytes, of which one request would read too much.
+ * Splits a shard at its region's bucket boundaries, if any. Stores keep buckets for regions of several
+ * gigabytes, too much to read in one request.
  */
 export function cutAtBuckets({ region, range }: RangePart): RangePart[] {
   if (region?.buckets === undefined) return [{ region, range }];
@@ -103,7 +102,7 @@ export function cutAtBuckets({ region, range }: RangePart): RangePart[] {
   return [...parts, { region, range: { start, end: range.end } }];
 }
 
-/** Cuts a list into pieces of at most `limit` items. */
+/** Splits a list into batches of at most `limit` items. */
 export function cutByCount<T>(items: readonly T[], limit: number): readonly (readonly T[])[] {
   if (items.length <= limit) return [items];
   const pieces: T[][] = [];
@@ -112,9 +111,8 @@ export function cutByCount<T>(items: readonly T[], limit: number): readonly (rea
 }
 
 /**
- * Cuts a list into pieces of at most `limitBytes`. An item that has more is a piece of its own: in company
- * it could go over what a store takes in one entry of its log, although it fits alone. (client-go lets the
- * last item of a piece reach beyond the limit.)
+ * Splits a list into batches of at most `limitBytes`; a larger item gets a batch to itself. Unlike in
+ * client-go, the last item never overshoots the limit, since the batch could then exceed the Raft entry size.
  */
 export function cutByBytes<T>(
   items: readonly T[],
@@ -139,8 +137,8 @@ export function cutByBytes<T>(
 }
 
 /**
- * The two parts that take the place of one that was refused because it, or its answer, is too large. Throws
- * the error when it says something else, or when there is nothing to halve.
+ * Splits a batch in half after a `too-large` error. Rethrows other errors, and if the batch has a single
+ * item.
  */
 export function halvesOf<T>({ region, items }: ItemsPart<T>, error: unknown): readonly ItemsPart<T>[] {
   if (items.length < 2 || !TikvError.is(error) || error.kind !== "too-large") throw error;
@@ -148,5 +146,5 @@ export function halvesOf<T>({ region, items }: ItemsPart<T>, error: unknown): re
   return [items.slice(0, middle), items.slice(middle)].map((half) => ({ region, items: half }));
 }
 
-/** Regions of a range that are looked up at a time: some rounds of the usual concurrency. */
+/** Regions per lookup: several rounds at the default concurrency. */
 const WINDOW = 256;

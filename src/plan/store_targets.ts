@@ -10,25 +10,24 @@ import { encodeRegionContext } from "../rpc/commands/context.ts";
 import type { StoreClient } from "../rpc/store/client.ts";
 import type { PlanStore, StoreRequest, StoreTargets } from "./plan.ts";
 
-/** What {@linkcode createStoreTargets} needs. */
 export interface StoreTargetsOptions {
   readonly client: Pick<StoreClient, "call">;
-  /** For the kind of data that the command is about. */
+  /** Selects the key codec for a command's data mode. */
   readonly apiOf: ApiOf;
   readonly clusterId: bigint;
-  /** Time for one request: a store may have to walk all that it has. */
+  /** Timeout of one request, which may have to scan the whole store. */
   readonly attemptTimeoutMs: number;
-  /** The stores that were not removed. */
+  /** Lists the stores, excluding tombstones. */
   readonly stores: (operation: Operation) => Promise<readonly PdStore[]>;
 }
 
-/** Sends requests to stores as a whole, once each: they know no regions, and nothing is tried again. */
+/** Sends store-level requests, without region routing or retries. */
 export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
   const { client, apiOf, clusterId } = options;
   return {
     async list(operation: Operation): Promise<readonly PlanStore[]> {
-      // One that is being removed has data too, and passes it on. As client-go does for its garbage
-      // collection (`tikv/gc.go`).
+      // Include offline stores, which still hold data and replicate it, as client-go's GC does
+      // (`tikv/gc.go`).
       const stores = (await options.stores(operation)).filter((store) => !isTiFlash(store));
       const silent = stores.find(({ address }) => address === "");
       if (silent === undefined) return stores;
@@ -83,7 +82,7 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
   };
 }
 
-/** Everything but an error that says that the request never arrived. */
+/** True unless the error proves that the request was not executed. */
 function isDoubtful(error: unknown): boolean {
   return !(typeof error === "object" && error !== null && "isMaybeExecuted" in error &&
     error.isMaybeExecuted === false);

@@ -32,7 +32,7 @@ export interface Pages<E = Entry> {
 /** Starts one pass over the range of a scan, of at most `limit` entries. */
 export type ScanPass = (limit: number, timing: PageTiming) => Pages;
 
-/** A value, alone or in a record with more facts, which saves a source from copying its maps. */
+/** A value, bare or in a record with metadata, so that a source need not copy its maps. */
 export type Found = Uint8Array | { readonly value: Uint8Array };
 
 /** The name of each read method in errors, events and spans. */

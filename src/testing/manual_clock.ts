@@ -19,7 +19,7 @@ export class ManualClock implements Clock {
   /**
    * Creates the clock.
    *
-   * @param startMs where both the clock and the wall clock start
+   * @param startMs the initial monotonic and wall time
    */
   constructor(startMs: number = 1_000_000) {
     this.#now = startMs;
@@ -61,7 +61,7 @@ export class ManualClock implements Clock {
     return this.#pending.length;
   }
 
-  /** When the next timer fires, or undefined when none waits. */
+  /** The due time of the next timer; undefined if none is pending. */
   get nextTimerAt(): number | undefined {
     return this.#pending[0]?.at;
   }
@@ -116,7 +116,7 @@ export class ManualClock implements Clock {
     }
   }
 
-  /** Where a timer is, or belongs: behind those that fire before it. */
+  /** Binary search for a timer's index or insertion point. */
   #placeOf({ at, order }: Pending): number {
     let [low, high] = [0, this.#pending.length];
     while (low < high) {

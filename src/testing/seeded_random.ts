@@ -15,7 +15,7 @@ export class SeededRandom implements Random {
     this.#state = seed >>> 0;
   }
 
-  // The mulberry32 generator: 32 bits of state, passes the usual batteries for its size.
+  // mulberry32, which has 32 bits of state and good statistical quality for its size.
   next(): number {
     this.#state = (this.#state + 0x6d2b79f5) >>> 0;
     let mixed = this.#state;
@@ -24,12 +24,12 @@ export class SeededRandom implements Random {
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 4_294_967_296;
   }
 
-  /** A whole number in `[0, below)`. */
+  /** Returns an integer in `[0, below)`. */
   int(below: number): number {
     return Math.floor(this.next() * below);
   }
 
-  /** One element of a list that is not empty. */
+  /** Returns a random element of a non-empty list. */
   pick<T>(list: readonly T[]): T {
     const value = list[this.int(list.length)];
     if (value === undefined) throw new RangeError("Cannot pick: the list is empty");

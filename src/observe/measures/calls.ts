@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Calls of the program, and transactions.
+// Metrics of API calls and transactions.
 
 import type { ClientEvent } from "../events.ts";
 import { doubling, growing, type InstrumentMaker } from "./instrument.ts";
@@ -7,7 +7,6 @@ import { backoffType, rawType, txnType } from "./names.ts";
 
 type EventOf<T extends ClientEvent["type"]> = Extract<ClientEvent, { type: T }>;
 
-/** What is measured of calls. */
 export function callMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
   const calls = make({
     kind: "histogram",
@@ -61,7 +60,7 @@ export function callMeasures(make: InstrumentMaker): (event: ClientEvent) => voi
   };
 }
 
-/** What is measured of the writes and locks of transactions. */
+/** Metrics of commits, flushes and locks. */
 export function transactionMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
   const onCommit = commitMeasures(make);
   const onFlush = flushMeasures(make);
@@ -318,5 +317,5 @@ function flushMeasures(make: InstrumentMaker): (event: EventOf<"flush">) => void
   };
 }
 
-/** What OpenTelemetry advises for the duration of database operations. */
+/** OpenTelemetry's recommended buckets for database operation durations. */
 export const CALL_SECONDS = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10] as const;

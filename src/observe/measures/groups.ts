@@ -3,7 +3,7 @@
 import type { ClientEvent } from "../events.ts";
 import { doubling, type InstrumentMaker } from "./instrument.ts";
 
-/** What is measured of resource groups, with the names of PD's own client. */
+/** Resource group metrics, named as in PD's Go client. */
 export function groupMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
   const prefix = "resource_manager_client_";
   const units = make({

@@ -1,36 +1,35 @@
 // SPDX-License-Identifier: Apache-2.0
-// What is measured, apart from who collects it: Prometheus has the names of client-go, OpenTelemetry its own.
+// Metric definitions shared by both exporters: Prometheus with client-go's names, and OpenTelemetry.
 
-/** One thing that is measured. */
+/** The definition of one metric. */
 export interface InstrumentSpec {
-  /** A summary has no distribution: only how many there were, and their sum. */
+  /** A summary has only a count and a sum. */
   readonly kind: "counter" | "gauge" | "histogram" | "summary";
-  /** As client-go has it; absent where that tells it in another way. */
+  /** The Prometheus name, as in client-go; absent for metrics exported only to OpenTelemetry. */
   readonly name?: string | undefined;
-  /** What stands before the name; by default that of client-go, which users may change. */
+  /** Overrides the configurable default prefix. */
   readonly prefix?: string | undefined;
   readonly help: string;
   readonly labels: readonly string[];
-  /** Of a histogram. */
+  /** The bucket bounds of a histogram. */
   readonly bounds?: readonly number[] | undefined;
-  /** The name for OpenTelemetry; absent where that has it as an attribute of another one. */
+  /** The OpenTelemetry name; absent if another instrument's attributes cover the metric. */
   readonly otel?: string | undefined;
-  /** As OpenTelemetry writes it. */
+  /** The OpenTelemetry unit. */
   readonly unit?: string | undefined;
 }
 
-/** Takes a value with those of the labels. For a counter it is what is added; a gauge that is `NaN` is gone. */
+/** Records a value with its label values. A counter adds the value; `NaN` deletes a gauge's series. */
 export type Instrument = (value: number, ...labels: readonly string[]) => void;
 
-/** Makes an instrument where numbers are collected. */
+/** Creates an instrument in an exporter. */
 export type InstrumentMaker = (spec: InstrumentSpec) => Instrument;
 
-/** `count` bounds, each twice the one before. */
+/** Exponential buckets with a factor of 2. */
 export function doubling(first: number, count: number): readonly number[] {
   return growing(first, 2, count);
 }
 
-/** `count` bounds, each so many times the one before. */
 export function growing(first: number, factor: number, count: number): readonly number[] {
   return Array.from({ length: count }, (_, index) => first * factor ** index);
 }

@@ -9,7 +9,7 @@ import { requestMeasures } from "./requests.ts";
 import { connectionMeasures, storeMeasures } from "./stores.ts";
 import { timestampMeasures } from "./timestamps.ts";
 
-/** An observer that measures all there is, wherever the numbers are collected. */
+/** Returns an observer that records all metrics with an exporter's instruments. */
 export function measuringObserver(make: InstrumentMaker): Observer {
   const calls = callMeasures(make);
   const transactions = transactionMeasures(make);

@@ -1,35 +1,34 @@
 // SPDX-License-Identifier: Apache-2.0
-// What client-go calls what is measured here: the values of the label `type`.
+// Maps this client's names to the values of client-go's `type` label.
 
-/** A call of a transaction or a snapshot; undefined for those that client-go does not measure. */
+/** The label of a transaction or snapshot call; undefined if client-go does not measure it. */
 export function txnType(operation: string): string | undefined {
   const [owner, name = ""] = operation.split(".");
   return owner === "txn" || owner === "snapshot" ? TXN_TYPES[name] : undefined;
 }
 
-/** A call for raw data. */
+/** The label of a raw call. */
 export function rawType(operation: string): string | undefined {
   const [owner, name = ""] = operation.split(".");
   return owner === "raw" ? RAW_TYPES[name] ?? snake(name) : undefined;
 }
 
-/** A request to a store: commands of transactions go without the `Kv` of their names. */
+/** The label of a store RPC, without the `Kv` prefix. */
 export function commandType(method: string): string {
   return method.startsWith("Kv") || method.startsWith("KV") ? method.slice(2) : method;
 }
 
-/** Why a request had no answer: the kind of its error, but for two that client-go names. */
+/** The label of a failed request: the error kind, except for two that client-go names differently. */
 export function requestErrorType(error: string | undefined): string {
   if (error === "other") return "context-canceled";
   return error === "closed" ? "shutting-down" : error ?? "unknown";
 }
 
-/** Why something is tried again. */
 export function backoffType(reason: string): string {
   return BACKOFF_TYPES[reason] ?? reason;
 }
 
-/** What a store has said of a region, by the field of `errorpb.Error`. */
+/** The label of a region error, from its field in `errorpb.Error`. */
 export function regionErrorType(field: string): string {
   return field === "isWitness" ? "peer_is_witness" : snake(field);
 }

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// Regions: what stores cannot serve, what PD is asked for, and what follows.
+// Metrics of region errors, the region cache and replica selection.
 
 import type { ClientEvent } from "../events.ts";
 import { doubling, type InstrumentMaker } from "./instrument.ts";
 import { regionErrorType } from "./names.ts";
 
-/** What is measured of regions. */
 export function regionMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
   const errors = make({
     kind: "counter",
@@ -107,7 +106,7 @@ export function regionMeasures(make: InstrumentMaker): (event: ClientEvent) => v
         }
         return;
       case "store":
-        // The regions that it has are looked up again.
+        // An unreachable store invalidates its regions.
         if (event.state === "unreachable") cache(1, "invalidate_store_regions", "ok");
         return;
       case "rpc":
@@ -120,14 +119,14 @@ export function regionMeasures(make: InstrumentMaker): (event: ClientEvent) => v
   };
 }
 
-/** How client-go says why a region is looked up. */
+/** Maps the cause of a cache miss to client-go's `reason` label. */
 function reasonOf(why: string | undefined): string {
   if (why === undefined || why === "missing") return "Missing";
   if (why === "expired") return "Expired:Normal";
   return why === "reload" ? "Reload:OnAccess" : `Expired:Invalid:${why}`;
 }
 
-/** How client-go names the questions to PD. */
+/** client-go's labels for region lookups. */
 const LOADS: Readonly<Record<string, string>> = {
   "key": "get_region_when_miss",
   "keys": "get_region_when_miss",

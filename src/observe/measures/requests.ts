@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Requests to stores and to PD.
+// Metrics of requests to stores and PD.
 
 import type { ClientEvent } from "../events.ts";
 import { doubling, type InstrumentMaker } from "./instrument.ts";
@@ -7,7 +7,6 @@ import { commandType, requestErrorType } from "./names.ts";
 
 type RpcEvent = Extract<ClientEvent, { type: "rpc" }>;
 
-/** What is measured of each request. */
 export function requestMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
   const ofStores = storeRequestMeasures(make);
   const ofPd = pdRequestMeasures(make);
@@ -140,7 +139,7 @@ function readMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
   };
 }
 
-/** Bytes by zone; only where the client says in which one it is. */
+/** Traffic by zone, recorded only if the client has a zone. */
 function trafficMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
   const reads = make({
     kind: "summary",
@@ -208,7 +207,7 @@ function pdRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
   };
 }
 
-/** Where requests of the system itself and of others are told apart, by the source that they name. */
+/** client-go's `scope` label, derived from the request source. */
 function scopeOf(source: string | undefined): string {
   return source !== undefined && /(^|_)internal(_|$)/.test(source) ? "internal" : "general";
 }
@@ -219,7 +218,7 @@ function resultOf({ isError, error }: RpcEvent): string {
   return error === "other" ? "canceled" : "failed";
 }
 
-/** What is asked of an old PD is told apart. */
+/** The label suffix that distinguishes the legacy RPC. */
 const SAFE_POINT_CALLS: Readonly<Record<string, string>> = {
   "GetGCState": "",
   "GetGCSafePoint": "_compatible",

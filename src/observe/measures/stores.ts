@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// Stores, the connections to them, and the batches that they carry.
+// Metrics of stores, connections and batches.
 
 import type { ClientEvent } from "../events.ts";
 import { doubling, type InstrumentMaker } from "./instrument.ts";
 
 type EventOf<T extends ClientEvent["type"]> = Extract<ClientEvent, { type: T }>;
 
-/** What is measured of stores as a whole. */
 export function storeMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
   const liveness = make({
     kind: "gauge",
@@ -58,7 +57,7 @@ export function storeMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
     otel: "tikv.client.store.lag",
     unit: "s",
   });
-  // Nobody says of a store that it is well: the first answer does.
+  // No event reports a store as initially reachable, so use its first response.
   const known = new Set<string>();
   return (event) => {
     switch (event.type) {
@@ -86,7 +85,6 @@ export function storeMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
   };
 }
 
-/** What is measured of batches and connections. */
 export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
   const batchSizes = make({
     kind: "histogram",
@@ -192,7 +190,7 @@ export function connectionMeasures(make: InstrumentMaker): (event: ClientEvent) 
     if (event.outageMs !== undefined) outages(event.outageMs / 1_000);
     if (connection === undefined) return;
     for (const [one, name] of Object.entries(GRPC_STATES)) {
-      // A state that is over has no series: connections come and go.
+      // Delete the series of past states, so that closed connections leave none.
       states(one === state && state !== "closed" ? 1 : NaN, String(connection), address, name);
     }
   };

@@ -3,7 +3,7 @@
 import type { ClientEvent } from "../events.ts";
 import { doubling, type InstrumentMaker } from "./instrument.ts";
 
-/** What is measured of timestamps. */
+/** TSO metrics. */
 export function timestampMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
   const waits = make({
     kind: "histogram",
@@ -51,7 +51,7 @@ export function timestampMeasures(make: InstrumentMaker): (event: ClientEvent) =
   };
 }
 
-/** As PD's own client has them. */
+/** The buckets of PD's Go client. */
 const TSO_SIZES: readonly number[] = [
   ...[1, 2, 4, 8, 10, 14, 18, 22, 26, 30, 35, 40, 45, 50, 60, 70, 80, 90, 100],
   ...[110, 120, 140, 160, 180, 200, 500, 1_000],
