@@ -7,7 +7,7 @@ import { isUnimplemented } from "../src/pd/errors.ts";
 import { codeOf } from "../src/rpc/http2/connection_lost.ts";
 
 /** The failed step and the connection settings. */
-export interface Circumstances {
+export interface CheckContext {
   /** Connecting to PD, querying cluster metadata, or reading a key. */
   readonly step: "pd" | "cluster" | "read";
   /** Whether the dialled port uses TLS; undefined if unknown. */
@@ -16,46 +16,46 @@ export interface Circumstances {
   readonly hasCertificate: boolean;
   readonly hasAddressMap: boolean;
   /** An earlier check failed, which may be the cause. */
-  readonly hasBadRows: boolean;
+  readonly hasEarlierFailures: boolean;
 }
 
-interface Facts extends Circumstances {
+interface ErrorFacts extends CheckContext {
   readonly kind: TikvError["kind"] | undefined;
   /** The error code of the runtime or OpenSSL. */
   readonly code: string;
   /** The server returned gRPC UNIMPLEMENTED. */
-  readonly isOtherService: boolean;
+  readonly isUnknownService: boolean;
   /** The backoff reasons of the failed call. */
-  readonly waits: readonly string[];
+  readonly backoffReasons: readonly string[];
 }
 
 /** Returns advice for an error, or undefined if there is none. */
-export function adviceOf(error: unknown, about: Circumstances): string | undefined {
-  const facts: Facts = {
-    ...about,
+export function adviceOf(error: unknown, context: CheckContext): string | undefined {
+  const facts: ErrorFacts = {
+    ...context,
     kind: TikvError.is(error) ? error.kind : undefined,
     code: codeOf(error) ?? "",
-    isOtherService: hasCause(error, isUnimplemented),
-    waits: TikvError.is(error) ? (error.context.waits ?? []).map(({ reason }) => reason) : [],
+    isUnknownService: hasCause(error, isUnimplemented),
+    backoffReasons: TikvError.is(error) ? (error.context.waits ?? []).map(({ reason }) => reason) : [],
   };
   return ADVICE.find(({ when }) => when(facts))?.advice;
 }
 
-function hasCause(error: unknown, isIt: (error: unknown) => boolean): boolean {
-  for (let cause = error; cause instanceof Error; cause = cause.cause) if (isIt(cause)) return true;
+function hasCause(error: unknown, matches: (error: unknown) => boolean): boolean {
+  for (let cause = error; cause instanceof Error; cause = cause.cause) if (matches(cause)) return true;
   return false;
 }
 
 const PD_PORT = "--pd takes the client address of PD, port 2379 by default";
 
 /** The first match wins. */
-const ADVICE: readonly { readonly when: (facts: Facts) => boolean; readonly advice: string }[] = [
+const ADVICE: readonly { readonly when: (facts: ErrorFacts) => boolean; readonly advice: string }[] = [
   {
-    when: ({ step, isOtherService }) => step === "pd" && isOtherService,
+    when: ({ step, isUnknownService }) => step === "pd" && isUnknownService,
     advice: `this is not PD, but perhaps a store (port 20160): ${PD_PORT}`,
   },
   {
-    when: ({ step, isOtherService }) => step === "read" && isOtherService,
+    when: ({ step, isUnknownService }) => step === "read" && isUnknownService,
     advice:
       "the dialled address is not a store: look at --address-map, and at the addresses in the rows above",
   },
@@ -116,21 +116,25 @@ const ADVICE: readonly { readonly when: (facts: Facts) => boolean; readonly advi
     advice: "does --api-version fit storage.api-version of the stores (v1, v1ttl, v2)?",
   },
   {
-    when: ({ kind, hasBadRows }) => hasBadRows && NOT_SERVED.has(kind),
+    when: ({ kind, hasEarlierFailures }) => hasEarlierFailures && UNAVAILABLE_KINDS.has(kind),
     advice: "probably caused by the failures above",
   },
   {
-    when: ({ waits, hasAddressMap }) => hasAddressMap && waits.includes("regionMiss"),
+    when: ({ backoffReasons, hasAddressMap }) => hasAddressMap && backoffReasons.includes("regionMiss"),
     advice: "store IDs do not match: does --address-map lead each address to its own store?",
   },
   {
-    when: ({ waits }) => waits.includes("regionScheduling"),
+    when: ({ backoffReasons }) => backoffReasons.includes("regionScheduling"),
     advice: "a region has no leader: is a majority of its replicas running? tikv regions lists them",
   },
   {
-    when: ({ kind }) => NOT_SERVED.has(kind),
+    when: ({ kind }) => UNAVAILABLE_KINDS.has(kind),
     advice: "the request timed out: raise --timeout-ms, and look at the logs of the stores",
   },
 ];
 
-const NOT_SERVED: ReadonlySet<string | undefined> = new Set(["connection", "timeout", "region-unavailable"]);
+const UNAVAILABLE_KINDS: ReadonlySet<string | undefined> = new Set([
+  "connection",
+  "timeout",
+  "region-unavailable",
+]);

@@ -30,7 +30,7 @@ export function parseArguments(
   let isEnded = false;
   const rest = args.values();
   for (const word of rest) {
-    assertReadable(word);
+    assertValidUtf8(word);
     if (isEnded || !word.startsWith("-") || word === "-" || isNumber(word)) words.push(word);
     else if (word === "--") isEnded = words.length > 0;
     else if (word === "-h") options["help"] = true;
@@ -44,7 +44,7 @@ export function parseArguments(
         continue;
       }
       const value = inline ?? valueAfter(name, rest.next().value);
-      assertReadable(value);
+      assertValidUtf8(value);
       const before = options[name];
       options[name] = type === "text" ? value : [...(Array.isArray(before) ? before : []), value];
     }
@@ -61,11 +61,11 @@ function valueAfter(name: string, word: string | undefined): string {
 }
 
 function unknownOption(word: string, name: string, types: Readonly<Record<string, OptionType>>): UsageError {
-  const meant = name === "" ? "" : suggestion(name, Object.keys(types), "--");
+  const hint = name === "" ? "" : suggestion(name, Object.keys(types), "--");
   const asValue = "to use it as a value, write -- in front of it";
   return new UsageError(
     `unknown option "${name === "" ? word : `--${name}`}"${
-      meant === "" ? `: ${asValue}` : `${meant} Or ${asValue}`
+      hint === "" ? `: ${asValue}` : `${hint} Or ${asValue}`
     }`,
   );
 }
@@ -75,7 +75,7 @@ function isNumber(word: string): boolean {
 }
 
 // Runtimes decode invalid UTF-8 in arguments to U+FFFD, which loses the original bytes.
-function assertReadable(word: string): void {
+function assertValidUtf8(word: string): void {
   if (!word.includes("\ufffd")) return;
   throw new UsageError(
     `"${word}" was not typed in UTF-8, so its bytes are lost: set the terminal to UTF-8, or write the bytes ` +

@@ -3,7 +3,7 @@
 
 import { type Client, type Timestamp, timestampOf } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
-import { type Encodings, writtenAs } from "./dump.ts";
+import { encodeField, type Encodings } from "./dump.ts";
 import { parseDuration } from "./duration.ts";
 import { withInterrupt } from "./interrupt.ts";
 import { type CommandLine, numberOf, textOf } from "./options.ts";
@@ -69,8 +69,8 @@ function changeOf(
   },
   { keys, valuesAs }: Encodings,
 ): ShownChange {
-  const [keyText, keyEncoding] = writtenAs(key, keys);
-  const [valueText, valueEncoding] = value === undefined ? [null] : writtenAs(value, valuesAs);
-  const [oldText, oldValueEncoding] = oldValue === undefined ? [null] : writtenAs(oldValue, valuesAs);
+  const [keyText, keyEncoding] = encodeField(key, keys);
+  const [valueText, valueEncoding] = value === undefined ? [null] : encodeField(value, valuesAs);
+  const [oldText, oldValueEncoding] = oldValue === undefined ? [null] : encodeField(oldValue, valuesAs);
   return { key: keyText, value: valueText, oldValue: oldText, keyEncoding, valueEncoding, oldValueEncoding };
 }

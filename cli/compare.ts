@@ -19,16 +19,16 @@ export type Pages = AsyncIterable<readonly Entry[]>;
 /** Consumes both streams, holding one page of each in memory. */
 export async function compareEntries(expected: Pages, actual: Pages): Promise<Differences> {
   const differences: Differences = new Map();
-  const note = (kind: "missing" | "changed" | "extra", { key }: Entry): void => {
+  const record = (kind: "missing" | "changed" | "extra", { key }: Entry): void => {
     const found = differences.get(kind);
     if (found === undefined) differences.set(kind, { count: 1, firstKey: copyBytes(key) });
     else found.count++;
   };
   for await (const pairs of joinEntries(expected, actual)) {
-    for (const [wanted, found] of pairs) {
-      if (wanted === undefined) note("extra", found);
-      else if (found === undefined) note("missing", wanted);
-      else if (!equalBytes(wanted.value, found.value)) note("changed", wanted);
+    for (const [expectedEntry, found] of pairs) {
+      if (expectedEntry === undefined) record("extra", found);
+      else if (found === undefined) record("missing", expectedEntry);
+      else if (!equalBytes(expectedEntry.value, found.value)) record("changed", expectedEntry);
     }
   }
   return differences;

@@ -13,13 +13,13 @@ export function completionScript(commands: Commands, shell: string | undefined):
 }
 
 /** The completions after a command prefix such as `tikv`, `tikv txn` or `tikv txn export`. */
-interface Context {
+interface CompletionScope {
   readonly path: string;
   readonly words: readonly string[];
   readonly options: readonly Option[];
 }
 
-function contextsOf(commands: Commands): Context[] {
+function contextsOf(commands: Commands): CompletionScope[] {
   const names = Object.keys(commands);
   const firsts = [...new Set(names.map((name) => name.replace(/ .*/, "")))];
   return [
@@ -38,7 +38,7 @@ function contextsOf(commands: Commands): Context[] {
   ];
 }
 
-function valuedOptions(contexts: readonly Context[]): string[] {
+function valuedOptions(contexts: readonly CompletionScope[]): string[] {
   return [
     ...new Set(
       contexts.flatMap(({ options }) => options).filter(({ type }) => type !== "flag").map(({ name }) =>
@@ -48,7 +48,7 @@ function valuedOptions(contexts: readonly Context[]): string[] {
   ];
 }
 
-function bash(contexts: readonly Context[]): string {
+function bash(contexts: readonly CompletionScope[]): string {
   const valued = valuedOptions(contexts).join("|");
   const branches = contexts.flatMap(({ path, words, options }) => [
     `"${path}:") offers="${words.join(" ")}" ;;`,
@@ -75,7 +75,7 @@ function bash(contexts: readonly Context[]): string {
 complete -o default -F _tikv tikv`;
 }
 
-function fish(contexts: readonly Context[]): string {
+function fish(contexts: readonly CompletionScope[]): string {
   const rules = contexts.flatMap(({ path, words, options }) =>
     [
       ...words.length === 0 ? [] : [`-f -a "${words.join(" ")}"`],

@@ -17,11 +17,11 @@ import { utf8Encode } from "../src/bytes/utf8.ts";
 import { splitTikvUrl } from "../src/client/url.ts";
 import { NULL_KEYSPACE_ID } from "../src/codec/keyspace.ts";
 import { UsageError } from "./arguments.ts";
-import { withEntries } from "./checksum.ts";
+import { addToChecksum } from "./checksum.ts";
 import { compareEntries, type Pages, showDifferences } from "./compare.ts";
 import { assertWritable, type CopyState, readCopyState, writeCopyState } from "./copy_state.ts";
 import { assertTransactionalRange, checkDataMode } from "./data_mode.ts";
-import { durationOf, showDuration, showMoment } from "./duration.ts";
+import { durationOf, showDuration, showTimestamp } from "./duration.ts";
 import { showBytes } from "./encoding.ts";
 import { heldScan } from "./held_scan.ts";
 import { InputError } from "./input.ts";
@@ -49,7 +49,7 @@ export function copy(line: CommandLine): ClientWork {
     try {
       const range = toRange(rangeOf(line) ?? {});
       const bounds = [range.start, range.end].map((key) => showBytes(key, "escaped")).join('" to "');
-      const [from, into] = [placeOf(source), placeOf(target)];
+      const [from, into] = [clusterLabelOf(source), clusterLabelOf(target)];
       if (from === into) {
         throw new InputError(
           `source and target are the same, cluster ${from}: nothing is copied ` +
@@ -67,7 +67,7 @@ export function copy(line: CommandLine): ClientWork {
 /**
  * The cluster ID and keyspace ID. Part of the state file and the barrier name, so the format must not change.
  */
-function placeOf({ clusterId, pd }: Client): string {
+function clusterLabelOf({ clusterId, pd }: Client): string {
   const { keyspaceId } = pd.gcSteps.scope;
   return keyspaceId === NULL_KEYSPACE_ID ? `${clusterId}` : `${clusterId} keyspace ${keyspaceId}`;
 }
@@ -115,7 +115,7 @@ class Copy {
     try {
       const code = await withShutdown((signal) => this.#run(signal));
       if (this.#path === undefined) return code;
-      if (code === DIFFERENT) {
+      if (code === EXIT_DIFFERENT) {
         console.error(
           `(resuming does not repair the target: correct those keys, or remove "${this.#path}" and start over ` +
             "with --replace)",
@@ -124,11 +124,11 @@ class Copy {
       console.error(`(${await this.#pause()})`);
       return code;
     } catch (error) {
-      const how = this.#isTooLate(error)
+      const hint = this.#isPastSafePoint(error)
         ? `GC has passed the checkpoint: remove "${this.#path}" and start over with --replace`
         : await this.#pause();
-      if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${how}`, error.exitCode);
-      console.error(`tikv: the copy failed: ${how}`);
+      if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${hint}`, error.exitCode);
+      console.error(`tikv: the copy failed: ${hint}`);
       throw error;
     } finally {
       this.#status.end();
@@ -136,7 +136,7 @@ class Copy {
   }
 
   /** Whether GC has passed the checkpoint, so that resuming would fail too. */
-  #isTooLate(error: unknown): boolean {
+  #isPastSafePoint(error: unknown): boolean {
     return this.#path !== undefined && TikvError.is(error) && error.kind === "snapshot-too-old";
   }
 
@@ -166,7 +166,7 @@ class Copy {
     await checkDataMode(await targetLineOf(line), { action: "txn-write", range });
     if (this.#state === undefined) {
       await this.#assertFollowable(interrupt);
-      await this.#assertFree(interrupt);
+      await this.#prepareTarget(interrupt);
     }
     // Every run of a resumable copy takes over the same barrier, however the previous one ended.
     const resumable = this.#path === undefined ? {} : {
@@ -177,7 +177,7 @@ class Copy {
     this.#state ??= { what, ts: this.#history.ts, next: range.start, cursor: undefined, doneTs: undefined };
     await this.#save(true);
     const signal = AbortSignal.any([interrupt, this.#history.signal]);
-    if (this.#state.next !== undefined) await this.#copyMoment(signal);
+    if (this.#state.next !== undefined) await this.#copySnapshot(signal);
     return await this.#follow(signal);
   }
 
@@ -187,23 +187,23 @@ class Copy {
    */
   async #assertFollowable(signal: AbortSignal): Promise<void> {
     const { source, range } = this.#options;
-    const enough = AbortSignal.timeout(PROBE_MS);
+    const timeout = AbortSignal.timeout(PROBE_MS);
     try {
-      for await (const _ of source.changes(range, { signal: AbortSignal.any([signal, enough]) })) return;
+      for await (const _ of source.changes(range, { signal: AbortSignal.any([signal, timeout]) })) return;
     } catch (error) {
-      if (error !== enough.reason) throw error;
+      if (error !== timeout.reason) throw error;
     }
   }
 
   /** Throws if the target range has keys, which would mix with the copy. With `--replace`, deletes them. */
-  async #assertFree(signal: AbortSignal): Promise<void> {
+  async #prepareTarget(signal: AbortSignal): Promise<void> {
     const { target, range, line } = this.#options;
     const snapshot = await target.snapshot();
     // This is the first request to the target's stores, so an API version mismatch surfaces here.
     await snapshot.scanKeys(range, { limit: 1 }).toArray().catch((error) => {
       if (!TikvError.is(error) || error.kind !== "unsupported") throw error;
-      const how = "pass --to 'tikv://HOST:PORT?keyspaceName=NAME' if it has API version 2";
-      throw new InputError(`the target rejected a read: ${how} (${error.message})`);
+      const hint = "pass --to 'tikv://HOST:PORT?keyspaceName=NAME' if it has API version 2";
+      throw new InputError(`the target rejected a read: ${hint} (${error.message})`);
     });
     for await (const keys of snapshot.scanKeys(range, { signal }).pages()) {
       if (line.values.replace !== true) {
@@ -216,7 +216,7 @@ class Copy {
     }
   }
 
-  async #copyMoment(signal: AbortSignal): Promise<void> {
+  async #copySnapshot(signal: AbortSignal): Promise<void> {
     const { source, target, range } = this.#options;
     const state = this.#state;
     if (state === undefined) return;
@@ -244,9 +244,9 @@ class Copy {
     const { source, target, range, line } = this.#options;
     const state = this.#state;
     if (state === undefined) return 0;
-    const goal = await source.pd.timestamp();
+    const goalTs = await source.pd.timestamp();
     let isCompared = false;
-    let waiting = new KeyMap<Uint8Array | undefined>();
+    let pending = new KeyMap<Uint8Array | undefined>();
     let bytes = 0;
     let count = 0;
     const since = state.cursor ?? state.ts;
@@ -254,23 +254,23 @@ class Copy {
       for (const { key, value } of event.changes) {
         // The target may have unrelated data outside the range, which the comparison does not cover.
         if (!contains(range, key)) continue;
-        waiting.set(key, value);
+        pending.set(key, value);
         bytes += key.length + (value?.length ?? 0);
       }
       if (event.kind === "transaction") count++;
       if (event.kind === "transaction" && bytes < BATCH_BYTES) continue;
-      await commitWrites(target, Array.from(waiting, ([key, value]) => ({ key, value })));
+      await commitWrites(target, Array.from(pending, ([key, value]) => ({ key, value })));
       // Another transaction may have the same timestamp.
       const doneTs = (event.kind === "resolved" ? event.ts : event.ts - 1n) as Timestamp;
       this.#state = { ...state, cursor: event.cursor, doneTs };
-      waiting = new KeyMap();
+      pending = new KeyMap();
       bytes = 0;
       await this.#save(false);
-      this.#status.show(`follows: ${count} transactions, up to ${showMoment(event.ts)}`);
-      if (isCompared || event.kind !== "resolved" || event.ts < goal) continue;
+      this.#status.show(`follows: ${count} transactions, up to ${showTimestamp(event.ts)}`);
+      if (isCompared || event.kind !== "resolved" || event.ts < goalTs) continue;
       isCompared = true;
       const isEqual = await this.#compare(event.ts, signal);
-      if (line.values.once === true || !isEqual) return isEqual ? 0 : DIFFERENT;
+      if (line.values.once === true || !isEqual) return isEqual ? 0 : EXIT_DIFFERENT;
     }
     return 0;
   }
@@ -278,18 +278,23 @@ class Copy {
   /** No changes are applied during the comparison, so the target stays at the source's state at `ts`. */
   async #compare(ts: Timestamp, signal: AbortSignal): Promise<boolean> {
     const { source, target, range, line, print } = this.#options;
-    const [there, here] = [{ entries: 0, checksum: 0n }, { entries: 0, checksum: 0n }];
+    const [sourceTotals, targetTotals] = [{ entries: 0, checksum: 0n }, { entries: 0, checksum: 0n }];
     const differences = await compareEntries(
-      summed(heldScan(source, range, { ts, signal }), there),
-      summed(heldScan(target, range, { signal }), here),
+      withTotals(heldScan(source, range, { ts, signal }), sourceTotals),
+      withTotals(heldScan(target, range, { signal }), targetTotals),
     );
     const isEqual = differences.size === 0;
     this.#status.end();
-    if (line.isJson) await print(json({ isEqual, timestamp: ts, source: there, target: here }));
-    else if (isEqual) {
-      await print(`equal at ${showMoment(ts)}: ${here.entries} entries, checksum ${here.checksum}`);
+    if (line.isJson) {
+      await print(json({ isEqual, timestamp: ts, source: sourceTotals, target: targetTotals }));
+    } else if (isEqual) {
+      await print(
+        `equal at ${showTimestamp(ts)}: ${targetTotals.entries} entries, checksum ${targetTotals.checksum}`,
+      );
     } else {
-      await print(`different at ${showMoment(ts)}: entries in the target: ${showDifferences(differences)}`);
+      await print(
+        `different at ${showTimestamp(ts)}: entries in the target: ${showDifferences(differences)}`,
+      );
     }
     return isEqual;
   }
@@ -320,10 +325,10 @@ function* chunksOf(page: readonly Entry[]): Generator<readonly Entry[], void> {
 }
 
 /** Passes pages through, adding them to the totals that are reported. */
-async function* summed(pages: Pages, sum: { entries: number; checksum: bigint }): Pages {
+async function* withTotals(pages: Pages, sum: { entries: number; checksum: bigint }): Pages {
   for await (const page of pages) {
     sum.entries += page.length;
-    sum.checksum = withEntries(sum.checksum, page);
+    sum.checksum = addToChecksum(sum.checksum, page);
     yield page;
   }
 }
@@ -337,4 +342,4 @@ const KEEP_MS = 3_600_000;
 const MIN_KEEP_MS = 1_000;
 const MAX_KEEP_MS = 2 ** 31 - 1;
 /** The exit code of a failed comparison. */
-const DIFFERENT = 1;
+const EXIT_DIFFERENT = 1;

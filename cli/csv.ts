@@ -4,10 +4,17 @@
 // the file.
 
 import { Buffer } from "node:buffer";
-import { type Cutter, isBatchFull, MAX_COLUMNS, MAX_STRING_BYTES, placeIn, TextFault } from "./records.ts";
+import {
+  isBatchFull,
+  MAX_COLUMNS,
+  MAX_STRING_BYTES,
+  ParseError,
+  positionIn,
+  type RecordParser,
+} from "./records.ts";
 
 /** The delimiter and quoting rules of a CSV file. */
-export interface CsvForm {
+export interface CsvDialect {
   readonly separator: string;
   /** Skip one space after each separator. */
   readonly hasSpaces?: boolean | undefined;
@@ -24,7 +31,7 @@ export interface CsvRow {
 }
 
 /** Returns a parser of CSV rows that skips blank lines. */
-export function csvCutter(form: CsvForm): Cutter<readonly string[]> {
+export function csvParser(form: CsvDialect): RecordParser<readonly string[]> {
   return (text, isLast, records): number => {
     let end = 0;
     while (end < text.length && !isBatchFull(records, end)) {
@@ -46,7 +53,7 @@ export function isBlank(cells: readonly string[]): boolean {
 export function rowAt(
   text: string,
   start: number,
-  { form, isLast }: { readonly form: CsvForm; readonly isLast: boolean },
+  { form, isLast }: { readonly form: CsvDialect; readonly isLast: boolean },
 ): CsvRow | undefined {
   const separator = form.separator.charCodeAt(0);
   const { length } = text;
@@ -54,27 +61,27 @@ export function rowAt(
   let at = form.skipsBom === true && text.charCodeAt(start) === BOM ? start + 1 : start;
   for (;;) {
     if (cells.length === MAX_COLUMNS) {
-      throw new TextFault(start, `the row has more than ${MAX_COLUMNS} cells`);
+      throw new ParseError(start, `the row has more than ${MAX_COLUMNS} cells`);
     }
     if (form.hasSpaces === true && cells.length > 0 && text.charCodeAt(at) === SPACE) at++;
     if (text.charCodeAt(at) === QUOTE && form.isUnquoted !== true) {
       const closed = closingQuote(text, at);
       if (!isLast && (closed === undefined || closed === length - 1)) return undefined;
       if (closed === undefined) {
-        throw new TextFault(at, 'this quote is never closed, expected another " after the text');
+        throw new ParseError(at, 'this quote is never closed, expected another " after the text');
       }
-      if (closed - at > MAX_STRING_BYTES) throw new TextFault(at, "the cell is too long to be stored");
+      if (closed - at > MAX_STRING_BYTES) throw new ParseError(at, "the cell is too long to be stored");
       const cell = text.slice(at + 1, closed);
       cells.push(cell.includes('"') ? unquoted(cell) : cell);
       at = closed + 1;
-      if (at < length && !isEndOfCell(text.charCodeAt(at), separator)) throw behindQuote(text, at, cell);
+      if (at < length && !isEndOfCell(text.charCodeAt(at), separator)) throw errorAfterQuote(text, at, cell);
     } else {
       const from = at;
       for (; at < length; at++) {
         const code = text.charCodeAt(at);
         if (isEndOfCell(code, separator)) break;
         if (code === QUOTE && form.isUnquoted !== true) {
-          throw new TextFault(
+          throw new ParseError(
             at,
             "found a quote within a string that does not begin with one, expected the whole text in quotes and this " +
               "one twice; where quotes have no meaning, pass --no-quotes",
@@ -117,13 +124,13 @@ function closingQuote(text: string, open: number): number | undefined {
   return undefined;
 }
 
-function behindQuote(text: string, at: number, cell: string): TextFault {
-  const lines = placeIn(cell, cell.length).line - 1;
+function errorAfterQuote(text: string, at: number, cell: string): ParseError {
+  const lines = positionIn(cell, cell.length).line - 1;
   const opened = lines === 0
     ? ""
     : ` of a string that began ${lines} lines above, and may lack its end there`;
   const seen = `found "${text.charAt(at)}" after the closing quote${opened}`;
-  return new TextFault(
+  return new ParseError(
     at,
     `${seen}; expected a separator or the end of the line, and quotes within a string twice`,
   );

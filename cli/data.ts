@@ -7,11 +7,11 @@ import { joinBytes } from "../src/bytes/concat.ts";
 import { keyAfter } from "../src/bytes/key_range.ts";
 import { UsageError } from "./arguments.ts";
 import { assertSafeValue, checkDataMode, writeOf } from "./data_mode.ts";
-import { type Encoding, parseBytes, printable, showBytes, showInLine, textIn } from "./encoding.ts";
+import { type Encoding, parseBytes, printable, showBytes, showInLine, tryDecodeUtf8 } from "./encoding.ts";
 import { limitsOf } from "./load_check.ts";
 import { type CommandLine, numberOf, textOf } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
-import { otherKindIn } from "./other_kind.ts";
+import { otherModeHint } from "./other_kind.ts";
 import { rangeOf } from "./range.ts";
 import { rawOf, storeOf } from "./store.ts";
 
@@ -51,7 +51,7 @@ function valueInJson(
 ): { readonly text: string | null; readonly encoding?: "escaped" } {
   if (value === undefined) return { text: null };
   const text = showBytes(value, encoding);
-  return encoding === "text" && textIn(value) === undefined ? { text, encoding: "escaped" } : { text };
+  return encoding === "text" && tryDecodeUtf8(value) === undefined ? { text, encoding: "escaped" } : { text };
 }
 
 /**
@@ -62,7 +62,7 @@ function showValue(value: Uint8Array, encoding: Encoding): string {
   // A pipe gets `--values utf8` unchanged.
   const isGuarded = encoding === "text" || (encoding === "utf8" && process.stdout.isTTY === true);
   if (!isGuarded) return showBytes(value, encoding);
-  const text = textIn(value);
+  const text = tryDecodeUtf8(value);
   if (text !== undefined && !/[^\P{Cc}\t\n\r]|\r(?!\n)/u.test(text)) return text;
   console.error("(not plain text: \\xNN stands for a byte; see --values)");
   return showInLine(value, "text");
@@ -86,7 +86,7 @@ export async function get(client: Client, line: CommandLine, print: Print): Prom
   }
   const missing = keys.find((key) => found.get(key) === undefined);
   if (missing === undefined) return 0;
-  await tellOtherKind(line, { start: missing, end: keyAfter(missing) });
+  await hintOtherMode(line, { start: missing, end: keyAfter(missing) });
   return 1;
 }
 
@@ -147,7 +147,7 @@ export async function scan(client: Client, line: CommandLine, print: Print): Pro
     const shown = rows.map(([key, value]) => [key, value && showInLine(value, line.valuesAs)]);
     await print(table(["key", "value"], shown));
   }
-  if (rows.length === 0) await tellOtherKind(line, range);
+  if (rows.length === 0) await hintOtherMode(line, range);
   if (rows.length === limit && !line.isJson) console.error(`(stopped at ${limit} rows: see --limit)`);
   return 0;
 }
@@ -159,27 +159,27 @@ export async function count(client: Client, line: CommandLine, print: Print): Pr
   const timeoutMs = numberOf(line, "timeout-ms") ?? COUNT_TIMEOUT_MS;
   const keys = await storeOf(client, line).count(range, { timeoutMs });
   await print(line.isJson ? json({ count: keys }) : String(keys));
-  if (keys === 0) await tellOtherKind(line, range);
+  if (keys === 0) await hintOtherMode(line, range);
   return 0;
 }
 
-async function tellOtherKind(line: CommandLine, range: RangeInput): Promise<void> {
+async function hintOtherMode(line: CommandLine, range: RangeInput): Promise<void> {
   // Only a hint: the read itself has succeeded.
-  const advice = await otherKindIn(line, range, HINT_TIMEOUT_MS).catch(() => undefined);
+  const advice = await otherModeHint(line, range, HINT_TIMEOUT_MS).catch(() => undefined);
   if (advice !== undefined) console.error(`(nothing found, but ${advice})`);
 }
 
-function refuseTxn(line: CommandLine): void {
+function rejectTxnFlag(line: CommandLine): void {
   if (line.values.txn === true) throw new UsageError(`${line.command} is for raw data: omit --txn`);
 }
 
 export async function ttl(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
-  refuseTxn(line);
-  const left = await rawOf(client, line).ttl(keyOf(line, line.operands[0]));
-  if (line.isJson) await print(json({ ttlSeconds: left === Infinity ? "never" : left ?? null }));
-  else if (left === undefined) console.error("not found");
-  else await print(left === Infinity ? "never expires" : `${left} s`);
-  return left === undefined ? 1 : 0;
+  rejectTxnFlag(line);
+  const ttlSeconds = await rawOf(client, line).ttl(keyOf(line, line.operands[0]));
+  if (line.isJson) await print(json({ ttlSeconds: ttlSeconds === Infinity ? "never" : ttlSeconds ?? null }));
+  else if (ttlSeconds === undefined) console.error("not found");
+  else await print(ttlSeconds === Infinity ? "never expires" : `${ttlSeconds} s`);
+  return ttlSeconds === undefined ? 1 : 0;
 }
 
 export async function cas(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
@@ -190,7 +190,7 @@ export async function cas(client: Client, line: CommandLine, print: Print): Prom
   }
   const expect = expectText === undefined ? null : parseBytes(expectText, line.valuesAs);
   const swap = { expect, value: parseBytes(valueText, line.valuesAs), ...ttlOf(line) };
-  refuseTxn(line);
+  rejectTxnFlag(line);
   const key = keyOf(line, keyText);
   assertSafeValue(line, swap.value);
   await checkDataMode(line, { action: "raw-put", keys: [key] });

@@ -12,7 +12,7 @@ import { DataProbe, isMvccKey, QUICK, THOROUGH, TIMESTAMP_BYTES } from "./data_p
 import { quoted, showBytes } from "./encoding.ts";
 import { InputError } from "./input.ts";
 import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } from "./options.ts";
-import { hasRawData, isUnreadable, otherKindIn } from "./other_kind.ts";
+import { hasRawData, isUnreadable, otherModeHint } from "./other_kind.ts";
 import { warn } from "./warn.ts";
 
 /** The kind of access that a command needs. */
@@ -110,7 +110,7 @@ async function check(client: Client, line: CommandLine, access: Access): Promise
       if (key === undefined) return;
       const found = `this API V1 cluster has raw data, such as the key ${quoted(showBytes(key, "typed"))}`;
       if (access.action === "txn-write") {
-        return warn(`${found}, and ${line.command} is transactional; ${APART}`);
+        return warn(`${found}, and ${line.command} is transactional; ${MIXED_MODE_WARNING}`);
       }
       throw new InputError(
         `${line.command} is refused: ${found}, and a raw write can crash a store that serves a change feed; ` +
@@ -121,14 +121,14 @@ async function check(client: Client, line: CommandLine, access: Access): Promise
     case "raw-delete":
       return await checkRawKeys(client, line, access);
     case "raw-delete-range": {
-      const advice = await otherKindIn(line, access.range) ??
+      const advice = await otherModeHint(line, access.range) ??
         await hiddenTransactions(probe, line, access.range);
       if (advice !== undefined) throw new UsageError(`nothing is deleted: ${advice}`);
       return;
     }
     case "raw-split":
       // Transactions cannot read a region that begins or ends at a raw key.
-      if (await otherKindIn(line, {}) || await probe.hasTransactions({ ...THOROUGH, start: undefined })) {
+      if (await otherModeHint(line, {}) || await probe.hasTransactions({ ...THOROUGH, start: undefined })) {
         throw new InputError("Nothing is split: the range has transactional data: pass --txn");
       }
   }
@@ -159,14 +159,16 @@ async function checkRawKeys(
   } else if (hazard !== undefined) {
     // A backup or copy of a range that is still empty is visible only by its GC barrier.
     const feed = (await client.pd.safePoints.state()).barriers.find(({ name, ttlMs }) =>
-      ttlMs > 0 && FEED.test(name)
+      ttlMs > 0 && FEED_BARRIER_NAME.test(name)
     );
     if (feed !== undefined) found = `is followed by a change feed (GC barrier ${quoted(feed.name)})`;
   }
   if (found === undefined) return;
   const advice = line.command === "cas" ? "use a transaction" : "pass --txn";
   if (hazard === undefined) {
-    return warn(`this API V1 cluster ${found}, and ${line.command} changes raw data: ${advice}; ${APART}`);
+    return warn(
+      `this API V1 cluster ${found}, and ${line.command} changes raw data: ${advice}; ${MIXED_MODE_WARNING}`,
+    );
   }
   throw new InputError(
     `${line.command} is refused: this API V1 cluster ${found}, and ${hazard}; ` +
@@ -189,8 +191,8 @@ function hazardOf(
       "crashes a store that serves a change feed";
 }
 
-const APART = "the modes can corrupt each other (--allow-mixed skips this check)";
+const MIXED_MODE_WARNING = "the modes can corrupt each other (--allow-mixed skips this check)";
 /** The type bytes that start the write and lock records of transactions. */
 const RECORD_TYPES: ReadonlyMap<string, string> = new Map([["write", "PDLR"], ["lock", "PDLSH"]]);
 const PROBE_MS = 5_000;
-const FEED = /^(?:tikv-backup-|tikv-copy-|ticdc)/;
+const FEED_BARRIER_NAME = /^(?:tikv-backup-|tikv-copy-|ticdc)/;

@@ -5,7 +5,7 @@ import { type ApiVersion, connect, TikvError } from "../mod.ts";
 import { Pd, type PdStore } from "../src/pd/mod.ts";
 import { isEncodedBoundary } from "../src/pd/metadata/key_mode.ts";
 import { parsePdAddresses } from "../src/pd/connection/address.ts";
-import { adviceOf, type Circumstances } from "./advice.ts";
+import { adviceOf, type CheckContext } from "./advice.ts";
 import { DataProbe, THOROUGH } from "./data_probe.ts";
 import { gcFindings } from "./doctor_gc.ts";
 import { stateNameOf, storeFindings } from "./doctor_stores.ts";
@@ -14,7 +14,7 @@ import type { CommandLine, LineConnectOptions } from "./options.ts";
 import { connectOptionsOf, pdAddressesOf } from "./options.ts";
 import { isUnreadable } from "./other_kind.ts";
 import { json, type Print, table } from "./output.ts";
-import { hostPortOf, refusalOf, resolves, speaksTls } from "./probe.ts";
+import { connectErrorOf, hostPortOf, resolves, speaksTls } from "./probe.ts";
 import { reserveBytesOf } from "./store_config.ts";
 
 /** One row of the report. The field names are part of the `--json` output. */
@@ -35,19 +35,19 @@ const PROBE_KEY = "tikv-doctor/probe";
 
 /** Runs all checks and returns whether they passed. */
 export async function doctor(line: CommandLine, print: Print): Promise<boolean> {
-  const examination = new Examination(await connectOptionsOf(line), line.values.txn === true);
-  await examination.run(pdAddressesOf(line));
-  await show(examination.findings, line, print);
-  return examination.findings.every(({ isGood }) => isGood);
+  const diagnosis = new Diagnosis(await connectOptionsOf(line), line.values.txn === true);
+  await diagnosis.run(pdAddressesOf(line));
+  await show(diagnosis.findings, line, print);
+  return diagnosis.findings.every(({ isGood }) => isGood);
 }
 
 /** Runs the checks in order, from the PD seeds to a test read. Findings are kept if a later step fails. */
-class Examination {
+class Diagnosis {
   readonly findings: Finding[] = [];
   readonly #options: LineConnectOptions;
   readonly #isTxn: boolean;
   /** The stores that accept connections. */
-  readonly #reached: PdStore[] = [];
+  readonly #reachableStores: PdStore[] = [];
 
   constructor(options: LineConnectOptions, isTxn: boolean) {
     this.#options = options;
@@ -55,7 +55,7 @@ class Examination {
   }
 
   async run(seeds: readonly string[]): Promise<void> {
-    const found = await Promise.all(seeds.map((seed) => this.#askSeed(seed)));
+    const found = await Promise.all(seeds.map((seed) => this.#connectSeed(seed)));
     const members = found.filter((pd) => pd !== undefined);
     try {
       const [pd] = members;
@@ -70,8 +70,8 @@ class Examination {
         return;
       }
       this.#add({ what: "cluster id", says: String(pd.clusterId), isGood: true });
-      await this.#lookAtCluster(pd);
-      if (this.#reached.length > 0) await this.#read(seeds);
+      await this.#checkCluster(pd);
+      if (this.#reachableStores.length > 0) await this.#read(seeds);
       if (this.findings.every(({ isGood }) => isGood)) {
         await this.#step(BOUNDARIES, () => this.#checkBoundaries(pd));
         await this.#step(DATA_MODE, () => this.#checkDataMode(seeds));
@@ -89,10 +89,10 @@ class Examination {
   }
 
   /** Connects to a single PD seed, so that each seed gets a separate result. */
-  async #askSeed(seed: string): Promise<Pd | undefined> {
+  async #connectSeed(seed: string): Promise<Pd | undefined> {
     const says = addressOf(seed);
     const what = "PD as given";
-    const unreachable = await this.#reach(what, says);
+    const unreachable = await this.#checkReachable(what, says);
     if (unreachable !== undefined) {
       this.#add(unreachable);
       return undefined;
@@ -106,13 +106,13 @@ class Examination {
     } catch (error) {
       // An invalid option, not a server problem.
       if (!TikvError.is(error)) throw error;
-      const about = { step: "pd", speaksTls: await speaksTls(hostPortOf(dialled)) } as const;
-      this.#add({ what, says, dialled, ...this.#judge(error, about) });
+      const context = { step: "pd", speaksTls: await speaksTls(hostPortOf(dialled)) } as const;
+      this.#add({ what, says, dialled, ...this.#describeError(error, context) });
       return undefined;
     }
   }
 
-  async #lookAtCluster(pd: Pd): Promise<void> {
+  async #checkCluster(pd: Pd): Promise<void> {
     await this.#step("members of PD", async () => {
       for (const { name, isLeader, clientUrls } of await pd.members()) {
         for (const url of clientUrls) {
@@ -195,12 +195,12 @@ class Examination {
 
   async #probeStore(store: PdStore): Promise<void> {
     const { id, state, version, address } = store;
-    if (await this.#probe(`store ${id} (${state}, ${version})`, address)) this.#reached.push(store);
+    if (await this.#probe(`store ${id} (${state}, ${version})`, address)) this.#reachableStores.push(store);
   }
 
   /** A store can serve reads while it rejects writes. */
   async #checkHealth(pd: Pd): Promise<void> {
-    const rows = await Promise.all(this.#reached.map(async (known) => {
+    const rows = await Promise.all(this.#reachableStores.map(async (known) => {
       const [store = known, stateName, reserveBytes] = await Promise.all([
         pd.store(known.id),
         stateNameOf(pd, known.id),
@@ -215,7 +215,7 @@ class Examination {
     try {
       await work();
     } catch (error) {
-      this.#add({ what, ...this.#judge(error, { step: "cluster" }) });
+      this.#add({ what, ...this.#describeError(error, { step: "cluster" }) });
     }
   }
 
@@ -224,14 +224,14 @@ class Examination {
    * reachable.
    */
   async #probe(what: string, says: string): Promise<boolean> {
-    const unreachable = await this.#reach(what, says);
+    const unreachable = await this.#checkReachable(what, says);
     const dialled = this.#dialledFor(says);
     this.#add(unreachable ?? { what, says, dialled, answer: "accepts connections", isGood: true });
     return unreachable === undefined;
   }
 
   /** Returns a failed finding if the address is unreachable. */
-  async #reach(what: string, says: string): Promise<Finding | undefined> {
+  async #checkReachable(what: string, says: string): Promise<Finding | undefined> {
     const dialled = this.#dialledFor(says);
     const target = hostPortOf(dialled);
     const bad = { what, says, dialled, isGood: false };
@@ -240,7 +240,7 @@ class Examination {
         `"${target.host}" does not resolve from here: give --address-map ${says}=HOST:PORT, or run where it does`;
       return { ...bad, answer: "name does not resolve", advice };
     }
-    const answer = await refusalOf(target);
+    const answer = await connectErrorOf(target);
     if (answer === undefined) return undefined;
     const advice = dialled === says
       ? "is the process running, and does this network reach it? --address-map dials another address for it"
@@ -263,9 +263,9 @@ class Examination {
       this.#add({ what, isGood: true });
       return;
     }
-    const verdict = this.#judge(error, { step: "read" });
+    const result = this.#describeError(error, { step: "read" });
     const advice = await this.#adviceOnVersion(seeds, apiVersion, error);
-    this.#add({ what, ...verdict, advice: advice ?? verdict.advice });
+    this.#add({ what, ...result, advice: advice ?? result.advice });
   }
 
   /** Retries the read with the other API version, and suggests that version if it succeeds. */
@@ -300,17 +300,17 @@ class Examination {
     }
   }
 
-  #judge(
+  #describeError(
     error: unknown,
-    about: Pick<Circumstances, "step" | "speaksTls">,
+    context: Pick<CheckContext, "step" | "speaksTls">,
   ): Pick<Finding, "answer" | "isGood" | "advice"> {
     const { tls, addressMap } = this.#options;
     const advice = adviceOf(error, {
-      ...about,
+      ...context,
       hasTls: tls !== undefined,
       hasCertificate: tls?.cert !== undefined,
       hasAddressMap: addressMap !== undefined,
-      hasBadRows: this.findings.some(({ isGood }) => !isGood),
+      hasEarlierFailures: this.findings.some(({ isGood }) => !isGood),
     });
     return { answer: error instanceof Error ? error.message : String(error), isGood: false, advice };
   }
@@ -337,7 +337,7 @@ async function show(findings: readonly Finding[], line: CommandLine, print: Prin
   await print(table(["", "what", "says", "dialled", "answer"], rows));
   for (const advice of new Set(findings.map((finding) => finding.advice))) {
     if (advice === undefined) continue;
-    const about = new Set(findings.filter((finding) => finding.advice === advice).map(({ what }) => what));
-    await print(`\n${printable(`${[...about].join(", ")}: ${advice}`)}`);
+    const context = new Set(findings.filter((finding) => finding.advice === advice).map(({ what }) => what));
+    await print(`\n${printable(`${[...context].join(", ")}: ${advice}`)}`);
   }
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { type Client, physicalMsOf, type Timestamp } from "../mod.ts";
-import { showDuration, showMoment } from "./duration.ts";
+import { showDuration, showTimestamp } from "./duration.ts";
 import { globalBarriersOf } from "./gc.ts";
 
 /** A row; one with advice is a warning. */
@@ -28,7 +28,7 @@ export async function gcFindings(
   return [
     {
       what: "GC safe point",
-      says: showMoment(gcSafePoint),
+      says: showTimestamp(gcSafePoint),
       answer: hasRun ? `${showDuration(ageOf(gcSafePoint))} old` : "GC has never run",
       advice: isLate
         ? "old versions accumulate: schedule GC, such as tikv gc --keep 24h --every 10m"
@@ -36,7 +36,7 @@ export async function gcFindings(
     },
     ...held.map(({ name, ts, ttlMs }) => ({
       what: `GC barrier ${name}`,
-      says: showMoment(ts),
+      says: showTimestamp(ts),
       answer: `${ts <= txnSafePoint ? "blocks GC" : "holds history"}, ${showDuration(ageOf(ts))} old, ${
         ttlMs === Infinity ? "never expires" : `expires in ${showDuration(ttlMs)}`
       }`,

@@ -14,7 +14,7 @@ export interface StoreFinding {
 }
 
 /** Store details that the heartbeat does not carry. */
-export interface StoreFacts {
+export interface StoreDetails {
   /** The `state_name` of PD's HTTP API, such as `Disconnected`. */
   readonly stateName?: string | undefined;
   /** Its `storage.reserve-space`; undefined if its status port cannot be read. */
@@ -36,19 +36,19 @@ export async function stateNameOf(pd: Pd, id: bigint): Promise<string | undefine
 }
 
 /** Returns the disk row of a store, and a row for each abnormal condition. */
-export function storeFindings(store: PdStore, facts: StoreFacts): StoreFinding[] {
-  const conditions = CONDITIONS.filter(({ when }) => when(store, facts))
+export function storeFindings(store: PdStore, details: StoreDetails): StoreFinding[] {
+  const conditions = CONDITIONS.filter(({ when }) => when(store, details))
     .map(({ when: _, ...row }) => ({ what: `store ${store.id} state`, ...row }));
   const { report } = store;
   if (report === undefined || report.capacityBytes === 0) return conditions;
   const says = `${gibibytes(report.availableBytes)} of ${gibibytes(report.capacityBytes)} GiB free`;
-  return [{ what: `store ${store.id} disk`, says, ...diskVerdict(report, facts) }, ...conditions];
+  return [{ what: `store ${store.id} disk`, says, ...diskStatus(report, details) }, ...conditions];
 }
 
 /** The thresholds are those of `DiskUsageChecker` in TiKV's `components/server/src/common.rs`, v8.5.7. */
-function diskVerdict(
+function diskStatus(
   { availableBytes, capacityBytes }: PdStoreReport,
-  { reserveBytes }: StoreFacts,
+  { reserveBytes }: StoreDetails,
 ): Omit<StoreFinding, "what" | "says"> {
   const reserved = reserveBytes === 0 ? 0 : Math.max(0.05 * capacityBytes, reserveBytes ?? 0);
   if (availableBytes <= reserved / 2) {
@@ -84,7 +84,7 @@ const NO_HEARTBEAT =
   "the store accepts connections but does not report to PD: check its log and its route to PD";
 
 interface Condition extends Omit<StoreFinding, "what"> {
-  readonly when: (store: PdStore, facts: StoreFacts) => boolean;
+  readonly when: (store: PdStore, details: StoreDetails) => boolean;
 }
 
 const CONDITIONS: readonly Condition[] = [

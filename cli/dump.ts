@@ -3,11 +3,11 @@
 
 import { type Client, connect, type Entry, type RangeInput, type Raw } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
-import { type Encoding, type NamedEncoding, showBytes, textIn } from "./encoding.ts";
+import { type Encoding, type NamedEncoding, showBytes, tryDecodeUtf8 } from "./encoding.ts";
 import { heldScan } from "./held_scan.ts";
 import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
-import { isInsideOfTransactions, otherKindIn } from "./other_kind.ts";
+import { areMvccKeys, otherModeHint } from "./other_kind.ts";
 import { rangeOf } from "./range.ts";
 import { rawOf, storeOf, timestampOf } from "./store.ts";
 import { supportsTtl } from "./ttl_support.ts";
@@ -29,16 +29,21 @@ export interface DumpLine {
 
 /** Formats an entry. Bytes that the requested encoding cannot represent are `escaped`. */
 export function dumpLine({ key, value }: Entry, { keys, valuesAs }: Encodings): DumpLine {
-  const [keyText, keyEncoding] = writtenAs(key, keys);
-  const [valueText, valueEncoding] = writtenAs(value, valuesAs);
+  const [keyText, keyEncoding] = encodeField(key, keys);
+  const [valueText, valueEncoding] = encodeField(value, valuesAs);
   return { key: keyText, value: valueText, keyEncoding, valueEncoding };
 }
 
 export type Encodings = Pick<CommandLine, "keys" | "valuesAs">;
 
 /** Encodes bytes as a string, and returns the encoding too unless the string is literal. */
-export function writtenAs(bytes: Uint8Array, asked: Encoding): [text: string, encoding?: NamedEncoding] {
-  const encoding = asked === "hex" || (asked === "utf8" && textIn(bytes) !== undefined) ? asked : "escaped";
+export function encodeField(
+  bytes: Uint8Array,
+  requested: Encoding,
+): [text: string, encoding?: NamedEncoding] {
+  const encoding = requested === "hex" || (requested === "utf8" && tryDecodeUtf8(bytes) !== undefined)
+    ? requested
+    : "escaped";
   const text = showBytes(bytes, encoding);
   return encoding === "hex" || text.includes("\\") ? [text, encoding] : [text];
 }
@@ -58,7 +63,7 @@ export async function dump(client: Client, line: CommandLine, print: Print): Pro
   let isFirst = true;
   try {
     for await (const page of pages) {
-      if (isFirst && isInsideOfTransactions(page)) await refuseOtherKind(line, range);
+      if (isFirst && areMvccKeys(page)) await rejectOtherMode(line, range);
       if (isFirst) ttlClient = await ttlClientOf(client, line);
       isFirst = false;
       const lines = ttlClient === undefined
@@ -69,7 +74,7 @@ export async function dump(client: Client, line: CommandLine, print: Print): Pro
   } finally {
     if (ttlClient !== client) await ttlClient?.close();
   }
-  if (isFirst) await refuseOtherKind(line, range);
+  if (isFirst) await rejectOtherMode(line, range);
   return 0;
 }
 
@@ -105,8 +110,8 @@ async function linesWithTtl(raw: Raw, page: readonly Entry[], encodings: Encodin
   return lines;
 }
 
-async function refuseOtherKind(line: CommandLine, range: RangeInput): Promise<void> {
-  const advice = await otherKindIn(line, range);
+async function rejectOtherMode(line: CommandLine, range: RangeInput): Promise<void> {
+  const advice = await otherModeHint(line, range);
   if (advice !== undefined) throw new UsageError(`nothing is dumped, but ${advice}`);
 }
 

@@ -32,9 +32,9 @@ export function showDuration(ms: number): string {
 }
 
 /** Formats the physical time of a timestamp in ISO 8601, or `-` if it is unset or out of range. */
-export function showMoment(ts: bigint): string {
+export function showTimestamp(ts: bigint): string {
   const ms = physicalMsOf(ts as Timestamp);
-  return ms === 0 || ms > MOST_MS ? "-" : new Date(ms).toISOString();
+  return ms === 0 || ms > MAX_DATE_MS ? "-" : new Date(ms).toISOString();
 }
 
 const UNITS: readonly (readonly [unit: string, ms: number])[] = [
@@ -45,4 +45,4 @@ const UNITS: readonly (readonly [unit: string, ms: number])[] = [
   ["d", 86_400_000],
 ];
 /** The maximum value of a `Date`. */
-const MOST_MS = 8.64e15;
+const MAX_DATE_MS = 8.64e15;

@@ -40,7 +40,7 @@ export function showBytes(bytes: Uint8Array, encoding: Encoding): string {
     case "typed":
       return showTyped(bytes);
     case "text":
-      return textIn(bytes) ?? escapeBytes(bytes);
+      return tryDecodeUtf8(bytes) ?? escapeBytes(bytes);
     default:
       return utf8Decode(bytes);
   }
@@ -52,7 +52,7 @@ export function showInLine(bytes: Uint8Array, encoding: Encoding): string {
 }
 
 /** Decodes UTF-8; undefined if the bytes are invalid. */
-export function textIn(bytes: Uint8Array): string | undefined {
+export function tryDecodeUtf8(bytes: Uint8Array): string | undefined {
   try {
     return DECODER.decode(bytes);
   } catch {
@@ -63,7 +63,7 @@ export function textIn(bytes: Uint8Array): string | undefined {
 
 /** Replaces control characters, line breaks and bidirectional marks by `\xNN`, for output to a terminal. */
 export function printable(text: string): string {
-  return text.replace(STEERING, (one) => escapeBytes(utf8Encode(one)));
+  return text.replace(UNPRINTABLE, (one) => escapeBytes(utf8Encode(one)));
 }
 
 /** User text for a message: quoted, truncated and printable. */
@@ -101,7 +101,7 @@ export function hexDigit(code: number = 0): number {
 
 /** The inverse of {@linkcode unescaped} for the `typed` encoding. */
 function showTyped(bytes: Uint8Array): string {
-  const text = textIn(bytes);
+  const text = tryDecodeUtf8(bytes);
   if (text !== undefined) {
     return printable(text.replace(LIKE_AN_ESCAPE, "\\x5c"));
   }
@@ -120,5 +120,5 @@ function isLikeAnEscape(bytes: Uint8Array): boolean {
 const BACKSLASH = 0x5c;
 const LIKE_AN_ESCAPE = /\\(?=x[0-9a-fA-F]{2})/g;
 /** Control characters, line separators, bidirectional marks and the BOM. */
-const STEERING = /[\p{Cc}\p{Zl}\p{Zp}\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/gu;
+const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/gu;
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });

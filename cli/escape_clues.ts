@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { hexDigit, type NamedEncoding } from "./encoding.ts";
-import { InputError, type Place } from "./input.ts";
+import { InputError, type TextPosition } from "./input.ts";
 import type { FileRow } from "./rows.ts";
 
 /** How unmarked text is decoded. */
-export type Reading = "text" | "escaped";
+export type Decoding = "text" | "escaped";
 
 /** The encoding options of the command line. */
-export interface EncodingChoice {
+export interface EncodingOptions {
   readonly keys?: NamedEncoding | undefined;
   readonly values?: NamedEncoding | undefined;
   /**
@@ -21,30 +21,30 @@ export interface EncodingChoice {
  * Detects whether backslashes in the `key` and `value` columns are literal or escapes. Older dumps and CSV
  * exports use escapes without marking them; other programs do not use them at all.
  */
-export class EscapeClues {
-  readonly #choice: EncodingChoice;
+export class EscapeDetector {
+  readonly #options: EncodingOptions;
   readonly #isNamed: boolean;
   /** The first backslash that starts no escape. */
-  #literal: Place | undefined;
+  #literal: TextPosition | undefined;
   /** The first `\xNN` that this program would write. */
-  #bytes: Place | undefined;
+  #bytes: TextPosition | undefined;
   /** The first other escape, such as `\\`. */
-  #doubled: Place | undefined;
+  #doubled: TextPosition | undefined;
   /** The first unmarked text that `--keys hex` or `--values hex` applies to. */
-  #hex: Place | undefined;
+  #hex: TextPosition | undefined;
   #isTable = false;
-  #looksOwn = true;
+  #looksLikeDump = true;
 
-  constructor(choice: EncodingChoice) {
-    this.#choice = choice;
+  constructor(choice: EncodingOptions) {
+    this.#options = choice;
     this.#isNamed = choice.keys !== undefined || choice.values !== undefined;
   }
 
   /** Inspects one cell. */
-  note(row: FileRow, column: "key" | "value", text: string): void {
+  inspect(row: FileRow, column: "key" | "value", text: string): void {
     this.#isTable = !row.isObject;
-    this.#looksOwn &&= row.hasOwnColumns() && (!row.isObject || isPrintableAscii(text));
-    if (this.#choice[`${column}s`] === "hex") this.#hex ??= row.place;
+    this.#looksLikeDump &&= row.hasOwnColumns() && (!row.isObject || isPrintableAscii(text));
+    if (this.#options[`${column}s`] === "hex") this.#hex ??= row.position;
     let [hasBytes, hasOther] = [false, false];
     for (let at = text.indexOf("\\"); at >= 0; at = text.indexOf("\\", at + 1)) {
       const byte = text[at + 1] === "x"
@@ -53,25 +53,25 @@ export class EscapeClues {
       if (byte < 0x20 || byte > 0x7e) hasBytes = true;
       else if (!row.isObject) hasBytes ||= (at === 0 ? "\\=@+-" : "\\").includes(String.fromCharCode(byte));
       else if (!Number.isNaN(byte) || text[++at] === "\\") hasOther = true;
-      else return void (this.#literal ??= row.place);
+      else return void (this.#literal ??= row.position);
     }
-    if (hasBytes) this.#bytes ??= row.place;
-    if (hasOther) this.#doubled ??= row.place;
+    if (hasBytes) this.#bytes ??= row.position;
+    if (hasOther) this.#doubled ??= row.position;
   }
 
   /** The decoding that fits the rows so far, without the checks of {@linkcode EscapeDetector.decide}. */
-  get likely(): Reading {
+  get likely(): Decoding {
     const hasEscapes = this.#bytes !== undefined || this.#doubled !== undefined;
-    const isDump = this.#looksOwn && this.#literal === undefined && !this.#isTable;
+    const isDump = this.#looksLikeDump && this.#literal === undefined && !this.#isTable;
     return hasEscapes && isDump && !this.#isNamed ? "escaped" : "text";
   }
 
   /** Returns the decoding, or undefined while both give the same result. Throws if it is ambiguous. */
-  decide(): Reading | undefined {
+  decide(): Decoding | undefined {
     if (this.#bytes === undefined) {
       return (this.#literal ?? this.#doubled) === undefined ? undefined : this.likely;
     }
-    if (this.#isTable && this.#looksOwn && !this.#isNamed) {
+    if (this.#isTable && this.#looksLikeDump && !this.#isNamed) {
       throw new InputError(
         "the table contains \\xNN escapes as tikv txn export writes them: pass --format export to decode them, " +
           "or --values utf8 to store them literally",
@@ -79,7 +79,7 @@ export class EscapeClues {
       );
     }
     if (this.contradiction !== undefined) throw new InputError(this.contradiction, this.#bytes);
-    if (this.#literal !== undefined && this.#looksOwn && !this.#isNamed) {
+    if (this.#literal !== undefined && this.#looksLikeDump && !this.#isNamed) {
       throw new InputError(
         `ambiguous escapes: a literal backslash here, and on line ${this.#bytes.line} a byte escape; ` +
           "pass --values utf8 if backslashes are literal, or --values escaped if they start escapes",
@@ -91,8 +91,8 @@ export class EscapeClues {
 
   /** Set if the file looks like a dump, and `--keys` or `--values` decodes it differently. */
   get contradiction(): string | undefined {
-    const { keys, values, origin } = this.#choice;
-    if (this.#isTable || !this.#looksOwn || this.#literal !== undefined || origin !== undefined) {
+    const { keys, values, origin } = this.#options;
+    if (this.#isTable || !this.#looksLikeDump || this.#literal !== undefined || origin !== undefined) {
       return undefined;
     }
     if ((this.#bytes ?? this.#doubled ?? this.#hex) === undefined) return undefined;

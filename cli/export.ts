@@ -9,10 +9,16 @@ import { type Client, type HeldHistory, SnapshotTooOldError } from "../mod.ts";
 import { type KeyRange, toRange } from "../src/bytes/key_range.ts";
 import { hex } from "../src/bytes/hex.ts";
 import { UsageError } from "./arguments.ts";
-import { showMoment } from "./duration.ts";
-import { ExportFile, type Job, verifiedHash } from "./export_file.ts";
-import { exportFormOf, exportPathOf } from "./export_form.ts";
-import { type ExportInfo, type ExportPlace, infoPathOf, readInfo, showPlace } from "./export_info.ts";
+import { showTimestamp } from "./duration.ts";
+import { ExportFile, type ExportJob, verifiedHash } from "./export_file.ts";
+import { exportFormatOf, exportPathOf } from "./export_form.ts";
+import {
+  type ClusterScope,
+  type ExportManifest,
+  manifestPathOf,
+  readExportManifest,
+  showScope,
+} from "./export_info.ts";
 import { InputError } from "./input.ts";
 import { InterruptedError, withShutdown } from "./interrupt.ts";
 import { type CommandLine, connectOptionsOf } from "./options.ts";
@@ -25,25 +31,25 @@ import type { ClientWork } from "./work.ts";
 
 /** The TTL of the GC barrier that an interrupted export leaves for `--resume`. */
 const KEEP_MS = 3_600_000;
-const GONE = "GC has passed its timestamp: pass --replace to start over";
+const GC_PASSED = "GC has passed its timestamp: pass --replace to start over";
 
 /** Starts or resumes an export. */
 export async function exportTo(line: CommandLine): Promise<ClientWork> {
   const path = exportPathOf(line);
   const isResumed = line.values.resume === true;
-  const info = await readInfo(path);
+  const info = await readExportManifest(path);
   if (isResumed) {
     if (rangeOf(line) !== undefined || timestampOf(line) !== undefined || line.values.replace === true) {
       throw new UsageError("--resume reuses the original settings: omit the range, --ts and --replace");
     }
     if (info === undefined) {
       throw new InputError(
-        `Cannot resume "${path}": there is no "${infoPathOf(path)}", which holds the checkpoint`,
+        `Cannot resume "${path}": there is no "${manifestPathOf(path)}", which holds the checkpoint`,
       );
     }
     return (client, print) => resume(client, { line, path, info }, print);
   }
-  const form = exportFormOf(line, path);
+  const form = exportFormatOf(line, path);
   const size = await sizeOf(path);
   if (line.values.replace !== true && (size !== undefined || info !== undefined)) {
     throw new InputError(
@@ -55,13 +61,13 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
   return async (client, print) => {
     const ts = timestampOf(line) ?? await client.pd.timestamp();
     const range = toRange(rangeOf(line) ?? {});
-    const place = await placeOf(client, line);
-    const start: ExportInfo = {
+    const place = await sourceOfClient(client, line);
+    const start: ExportManifest = {
       ...place,
-      form,
+      format: form,
       range,
       ts,
-      holder: barrierName(path, range, place),
+      barrier: barrierName(path, range, place),
       sha256: undefined,
       entries: 0,
       checksum: 0n,
@@ -72,13 +78,13 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
   };
 }
 
-async function resume(client: Client, job: Job, print: Print): Promise<0> {
+async function resume(client: Client, job: ExportJob, print: Print): Promise<0> {
   const { path, info } = job;
-  const { clusterId, keyspace } = await placeOf(client, job.line);
+  const { clusterId, keyspace } = await sourceOfClient(client, job.line);
   if (clusterId !== info.clusterId || keyspace !== info.keyspace) {
     throw new InputError(
-      `Cannot resume "${path}": it was exported from ${showPlace(info)}, and this is ${
-        showPlace({ clusterId, keyspace })
+      `Cannot resume "${path}": it was exported from ${showScope(info)}, and this is ${
+        showScope({ clusterId, keyspace })
       }`,
     );
   }
@@ -96,21 +102,21 @@ async function resume(client: Client, job: Job, print: Print): Promise<0> {
 
 async function run(
   client: Client,
-  job: Job,
-  { print, earlier }: { readonly print: Print; readonly earlier: ExportInfo | undefined },
+  job: ExportJob,
+  { print, earlier }: { readonly print: Print; readonly earlier: ExportManifest | undefined },
 ): Promise<0> {
-  const { path, info: { ts, holder, fileBytes } } = job;
+  const { path, info: { ts, barrier, fileBytes } } = job;
   const hash = await verifiedHash(job);
-  const history = await client.holdHistory({ ts, name: holder, ttlMs: KEEP_MS }).catch((cause) => {
+  const history = await client.holdHistory({ ts, name: barrier, ttlMs: KEEP_MS }).catch((cause) => {
     if (!(cause instanceof SnapshotTooOldError) || fileBytes === 0) throw cause;
-    throw new InputError(`Cannot resume "${path}": ${GONE}`);
+    throw new InputError(`Cannot resume "${path}": ${GC_PASSED}`);
   });
   let file: ExportFile;
   try {
     if (earlier?.next !== undefined) {
       // Older releases left a second barrier for an interrupted export.
-      for (const name of [earlier.holder, `${earlier.holder}-waits`]) {
-        if (name !== holder) await client.pd.safePoints.deleteBarrier(name);
+      for (const name of [earlier.barrier, `${earlier.barrier}-waits`]) {
+        if (name !== barrier) await client.pd.safePoints.deleteBarrier(name);
       }
     }
     file = await ExportFile.open(job, hash);
@@ -145,17 +151,17 @@ async function run(
 async function pause(history: HeldHistory, file: ExportFile, path: string): Promise<string> {
   // If saving fails, as on a full disk, the next run resumes from the previous checkpoint.
   const isSaved = file.info.entries > 0 && await file.save().then(() => true, () => false);
-  if (!isSaved && !file.hasInfo) {
+  if (!isSaved && !file.hasCheckpoint) {
     await rm(path, { force: true });
     return "nothing is exported";
   }
-  const { entries } = file.saved;
+  const { entries } = file.checkpoint;
   const state = `${entries} entries are in "${path}"`;
   try {
     await history.detach();
     return `${state}; rerun with --resume within the next hour`;
   } catch (cause) {
-    if (cause instanceof SnapshotTooOldError) return `${state}, but ${GONE}`;
+    if (cause instanceof SnapshotTooOldError) return `${state}, but ${GC_PASSED}`;
     return `${state}; rerun with --resume soon: the GC barrier could not be renewed`;
   }
 }
@@ -178,23 +184,23 @@ export async function writeExport(client: Client, file: ExportFile, signal: Abor
   }
 }
 
-async function report({ line, path, info }: Job, print: Print): Promise<void> {
+async function report({ line, path, info }: ExportJob, print: Print): Promise<void> {
   const { entries, checksum, ts, fileBytes } = info;
   await print(
     line.isJson
       ? json({ entries, checksum, timestamp: ts, fileBytes })
-      : `${entries} entries of ${showMoment(ts)} exported to "${path}", checksum ${checksum}`,
+      : `${entries} entries of ${showTimestamp(ts)} exported to "${path}", checksum ${checksum}`,
   );
 }
 
 /** The name is deterministic, so that a rerun takes over the barrier of a killed export. */
-function barrierName(path: string, { start, end }: KeyRange, { keyspace = "" }: ExportPlace): string {
+function barrierName(path: string, { start, end }: KeyRange, { keyspace = "" }: ClusterScope): string {
   const hash = createHash("sha256").update(`${keyspace} ${hex(start)} ${hex(end)} ${resolve(path)}`);
   return `tikv-export-${hash.digest("hex").slice(0, 16)}`;
 }
 
 /** The cluster and keyspace of a client. */
-export async function placeOf(client: Client, line: CommandLine): Promise<ExportPlace> {
+export async function sourceOfClient(client: Client, line: CommandLine): Promise<ClusterScope> {
   const { apiVersion, keyspace } = await connectOptionsOf(line);
   const isV2 = apiVersion === 2 || keyspace !== undefined;
   return { clusterId: client.clusterId, keyspace: isV2 ? keyspace ?? "DEFAULT" : undefined };

@@ -4,9 +4,9 @@ import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { type FileHandle, open, rm } from "node:fs/promises";
 import { keyAfter } from "../mod.ts";
-import { withEntries } from "./checksum.ts";
-import { entryWriter, headOf } from "./export_form.ts";
-import { type ExportInfo, infoPathOf, writeInfo } from "./export_info.ts";
+import { addToChecksum } from "./checksum.ts";
+import { entryWriter, headerOf } from "./export_form.ts";
+import { type ExportManifest, manifestPathOf, writeExportManifest } from "./export_info.ts";
 import { InputError } from "./input.ts";
 import type { CommandLine } from "./options.ts";
 
@@ -15,14 +15,14 @@ const SAVE_BYTES = 64_000_000;
 const SAVE_MS = 10_000;
 
 /** An export and its last checkpoint. */
-export interface Job {
+export interface ExportJob {
   readonly line: CommandLine;
   readonly path: string;
-  readonly info: ExportInfo;
+  readonly info: ExportManifest;
 }
 
 /** Hashes what was exported so far; throws if it no longer matches the checkpoint. */
-export async function verifiedHash({ path, info: { fileBytes, sha256 } }: Job): Promise<Hash> {
+export async function verifiedHash({ path, info: { fileBytes, sha256 } }: ExportJob): Promise<Hash> {
   const hash = createHash("sha256");
   if (fileBytes === 0) return hash;
   for await (const chunk of createReadStream(path, { end: fileBytes - 1 })) hash.update(chunk);
@@ -40,26 +40,26 @@ export class ExportFile {
   readonly #hash: Hash;
   #savedAt = performance.now();
   /** The last checkpoint. */
-  saved: ExportInfo;
-  info: ExportInfo;
+  checkpoint: ExportManifest;
+  info: ExportManifest;
   /** Whether a checkpoint exists on disk. */
-  hasInfo: boolean;
+  hasCheckpoint: boolean;
 
-  private constructor(job: Job, handle: FileHandle, hash: Hash) {
+  private constructor(job: ExportJob, handle: FileHandle, hash: Hash) {
     this.#path = job.path;
     this.#hash = hash;
     this.#handle = handle;
     this.info = job.info;
-    this.#encode = entryWriter(job.info.form, job.line);
-    this.saved = job.info;
-    this.hasInfo = job.info.fileBytes > 0;
+    this.#encode = entryWriter(job.info.format, job.line);
+    this.checkpoint = job.info;
+    this.hasCheckpoint = job.info.fileBytes > 0;
   }
 
-  static async open(job: Job, hash: Hash): Promise<ExportFile> {
+  static async open(job: ExportJob, hash: Hash): Promise<ExportFile> {
     const { path, info } = job;
     const isNew = info.fileBytes === 0;
     // Remove the manifest of an earlier export.
-    if (isNew) await rm(infoPathOf(path), { force: true });
+    if (isNew) await rm(manifestPathOf(path), { force: true });
     const file = new ExportFile(job, await open(path, isNew ? "w" : "r+"), hash);
     // Discard bytes written after the last checkpoint.
     if (!isNew) await file.#handle.truncate(info.fileBytes);
@@ -76,11 +76,11 @@ export class ExportFile {
     this.info = {
       ...this.info,
       fileBytes: fileBytes + bytes.length,
-      checksum: withEntries(checksum, entries),
+      checksum: addToChecksum(checksum, entries),
       entries: count + entries.length,
       next: keyAfter(last.key),
     };
-    const isDue = this.info.fileBytes - this.saved.fileBytes >= SAVE_BYTES ||
+    const isDue = this.info.fileBytes - this.checkpoint.fileBytes >= SAVE_BYTES ||
       performance.now() - this.#savedAt >= SAVE_MS;
     if (isDue) await this.save();
   }
@@ -97,10 +97,10 @@ export class ExportFile {
     await this.#handle.truncate(this.info.fileBytes);
     await this.#handle.datasync();
     this.info = { ...this.info, sha256: this.#hash.copy().digest("hex") };
-    await writeInfo(this.#path, this.info);
-    this.saved = this.info;
+    await writeExportManifest(this.#path, this.info);
+    this.checkpoint = this.info;
     this.#savedAt = performance.now();
-    this.hasInfo = true;
+    this.hasCheckpoint = true;
   }
 
   async close(): Promise<void> {
@@ -109,7 +109,7 @@ export class ExportFile {
 
   async #begin(): Promise<void> {
     if (this.info.entries > 0 || this.info.fileBytes > 0) return;
-    const head = headOf(this.info.form);
+    const head = headerOf(this.info.format);
     await this.#write(head);
     this.info = { ...this.info, fileBytes: head.length };
   }

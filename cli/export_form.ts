@@ -8,13 +8,13 @@ import { Writer } from "../src/bytes/writer.ts";
 import { UsageError } from "./arguments.ts";
 import { dumpLine, type Encodings } from "./dump.ts";
 import { parseBytes, showBytes } from "./encoding.ts";
-import { InputError, type Source } from "./input.ts";
+import { InputError, type InputSource } from "./input.ts";
 import { type CommandLine, textOf } from "./options.ts";
 import { json } from "./output.ts";
 import { type FileRow, rowsOf } from "./rows.ts";
 
 /** JSON Lines as in a dump, CSV, or a compact format that only `txn import` reads. */
-export type ExportForm = "json" | "csv" | "binary";
+export type ExportFormat = "json" | "csv" | "binary";
 
 /** The FILE operand of `txn export` and `txn import`. */
 export function exportPathOf({ command, operands: [path = "-"] }: CommandLine): string {
@@ -23,14 +23,15 @@ export function exportPathOf({ command, operands: [path = "-"] }: CommandLine): 
 }
 
 /** The format given by `--format` or the file extension. */
-export function exportFormOf(line: CommandLine, path: string): ExportForm {
-  const asked = textOf(line, "format")?.toLowerCase() ?? /\.([^./\\]+)$/.exec(path)?.[1]?.toLowerCase() ?? "";
-  const form = Object.hasOwn(FORMS, asked) ? FORMS[asked] : undefined;
+export function exportFormatOf(line: CommandLine, path: string): ExportFormat {
+  const requested = textOf(line, "format")?.toLowerCase() ?? /\.([^./\\]+)$/.exec(path)?.[1]?.toLowerCase() ??
+    "";
+  const form = Object.hasOwn(FORMATS, requested) ? FORMATS[requested] : undefined;
   if (form !== undefined) return form;
   throw new UsageError(
     textOf(line, "format") === undefined
       ? `"${path}" has no known extension: use .jsonl, .csv or .tikv, or pass --format json|csv|binary`
-      : `--format is "${asked}", expected json, csv or binary`,
+      : `--format is "${requested}", expected json, csv or binary`,
   );
 }
 
@@ -39,7 +40,7 @@ export function exportFormOf(line: CommandLine, path: string): ExportForm {
  * file.
  */
 export function entryWriter(
-  form: ExportForm,
+  form: ExportFormat,
   encodings: Encodings,
 ): (entries: readonly Entry[]) => Uint8Array {
   switch (form) {
@@ -50,21 +51,21 @@ export function entryWriter(
       return (entries) =>
         utf8Encode(entries.map(({ key, value }) => `${cellOf(key)},${cellOf(value)}\n`).join(""));
     case "binary":
-      return packed;
+      return encodeBinary;
   }
 }
 
 /** The file header. */
-export function headOf(form: ExportForm): Uint8Array {
+export function headerOf(form: ExportFormat): Uint8Array {
   return utf8Encode(form === "csv" ? "key,value\n" : "");
 }
 
 /** Reads the entries in batches. Throws an {@linkcode InputError} on malformed input. */
 export async function* entriesOf(
-  source: Source,
-  form: ExportForm,
+  source: InputSource,
+  form: ExportFormat,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
-  if (form === "binary") return yield* unpacked(source.read());
+  if (form === "binary") return yield* decodeBinary(source.read());
   const hints = {
     headerLine: 1,
     keepsEmptyRows: true,
@@ -82,7 +83,7 @@ function entryOf(row: FileRow): Entry {
     return { key: bytesOf("key"), value: bytesOf("value") };
   } catch (error) {
     if (!(error instanceof TypeError)) throw error;
-    throw new InputError(error.message, row.place);
+    throw new InputError(error.message, row.position);
   }
 }
 
@@ -96,7 +97,7 @@ function cellOf(bytes: Uint8Array): string {
  * Encodes the binary format. Per entry: the length of the prefix shared with the previous key, the key
  * suffix, and the value.
  */
-export function packed(entries: readonly Entry[]): Uint8Array {
+export function encodeBinary(entries: readonly Entry[]): Uint8Array {
   const writer = new Writer(1 << 18);
   let before: Uint8Array = new Uint8Array(0);
   for (const { key, value } of entries) {
@@ -109,32 +110,32 @@ export function packed(entries: readonly Entry[]): Uint8Array {
 }
 
 /** Decodes the binary format. Values are views of the chunks. */
-export async function* unpacked(
+export async function* decodeBinary(
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   let before: Uint8Array = new Uint8Array(0);
   let rest: Uint8Array = new Uint8Array(0);
-  const waiting: Uint8Array[] = [];
-  let waitingBytes = 0;
+  const pending: Uint8Array[] = [];
+  let pendingBytes = 0;
   for await (const chunk of chunks) {
-    waiting.push(chunk);
-    waitingBytes += chunk.length;
+    pending.push(chunk);
+    pendingBytes += chunk.length;
     // Wait until the buffer has doubled, so that a long value is not reparsed for each chunk.
-    if (waitingBytes < rest.length) continue;
-    rest = concatBytes(rest, ...waiting.splice(0));
-    waitingBytes = 0;
-    const { entries, next } = cutEntries(rest, before);
+    if (pendingBytes < rest.length) continue;
+    rest = concatBytes(rest, ...pending.splice(0));
+    pendingBytes = 0;
+    const { entries, next } = parseEntries(rest, before);
     before = entries.at(-1)?.key ?? before;
     rest = rest.subarray(next);
     if (entries.length > 0) yield entries;
   }
-  rest = concatBytes(rest, ...waiting);
-  const { entries, next } = cutEntries(rest, before);
+  rest = concatBytes(rest, ...pending);
+  const { entries, next } = parseEntries(rest, before);
   if (entries.length > 0) yield entries;
   if (next < rest.length) throw new InputError("the last entry is truncated");
 }
 
-function cutEntries(
+function parseEntries(
   bytes: Uint8Array,
   first: Uint8Array,
 ): { readonly entries: readonly Entry[]; readonly next: number } {
@@ -143,9 +144,9 @@ function cutEntries(
   let next = 0;
   for (let at: number | undefined = 0; at !== undefined;) {
     next = at;
-    const same = numberAt(bytes, at);
-    const rest = same && partAt(bytes, same.next);
-    const value = rest && partAt(bytes, rest.next);
+    const same = varintAt(bytes, at);
+    const rest = same && bytesAt(bytes, same.next);
+    const value = rest && bytesAt(bytes, rest.next);
     if (value !== undefined && rest !== undefined && same !== undefined) {
       if (same.number > before.length) throw new InputError("the file is corrupt: invalid key prefix length");
       const key = concatBytes(before.subarray(0, same.number), rest.part);
@@ -157,17 +158,17 @@ function cutEntries(
   return { entries, next };
 }
 
-function partAt(
+function bytesAt(
   bytes: Uint8Array,
   at: number,
 ): { readonly part: Uint8Array; readonly next: number } | undefined {
-  const length = numberAt(bytes, at);
+  const length = varintAt(bytes, at);
   if (length === undefined || length.next + length.number > bytes.length) return undefined;
   const next = length.next + length.number;
   return { part: bytes.subarray(length.next, next), next };
 }
 
-function numberAt(
+function varintAt(
   bytes: Uint8Array,
   start: number,
 ): { readonly number: number; readonly next: number } | undefined {
@@ -175,13 +176,13 @@ function numberAt(
   for (let at = start; at < bytes.length; at++) {
     const byte = bytes[at] as number;
     number += (byte & 0x7f) * 2 ** (7 * (at - start));
-    if (number > MOST_BYTES) throw new InputError("the file is corrupt: invalid entry length");
+    if (number > MAX_LENGTH) throw new InputError("the file is corrupt: invalid entry length");
     if (byte < 0x80) return { number, next: at + 1 };
   }
   return undefined;
 }
 
-const FORMS: Readonly<Record<string, ExportForm>> = {
+const FORMATS: Readonly<Record<string, ExportFormat>> = {
   json: "json",
   jsonl: "json",
   ndjson: "json",
@@ -191,4 +192,4 @@ const FORMS: Readonly<Record<string, ExportForm>> = {
 };
 /** The start of a spreadsheet formula, excluding signed numbers. */
 const FORMULA = /^(?:[=@]|[+-](?!\d+(?:\.\d+)?$))/;
-const MOST_BYTES = 2 ** 31;
+const MAX_LENGTH = 2 ** 31;

@@ -6,23 +6,23 @@ import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import type { Timestamp } from "../mod.ts";
 import { hex, parseHex } from "../src/bytes/hex.ts";
 import type { KeyRange } from "../src/bytes/key_range.ts";
-import { showMoment } from "./duration.ts";
-import type { ExportForm } from "./export_form.ts";
+import { showTimestamp } from "./duration.ts";
+import type { ExportFormat } from "./export_form.ts";
 import { InputError } from "./input.ts";
 
 /** The source cluster and keyspace. */
-export interface ExportPlace {
+export interface ClusterScope {
   readonly clusterId: bigint;
   /** Undefined on API V1. */
   readonly keyspace: string | undefined;
 }
 
-export interface ExportInfo extends ExportPlace {
-  readonly form: ExportForm;
+export interface ExportManifest extends ClusterScope {
+  readonly format: ExportFormat;
   readonly range: KeyRange;
   readonly ts: Timestamp;
   /** The name of the GC barrier. */
-  readonly holder: string;
+  readonly barrier: string;
   readonly entries: number;
   /** Equal to the result of `client.ranges.checksum()`. */
   readonly checksum: bigint;
@@ -35,35 +35,35 @@ export interface ExportInfo extends ExportPlace {
 }
 
 /** For example `cluster 7, keyspace "shop"`. */
-export function showPlace({ clusterId, keyspace }: ExportPlace): string {
+export function showScope({ clusterId, keyspace }: ClusterScope): string {
   return `cluster ${clusterId}${keyspace === undefined ? "" : `, keyspace "${keyspace}"`}`;
 }
 
-export function infoPathOf(path: string): string {
+export function manifestPathOf(path: string): string {
   return `${path}.info`;
 }
 
 /** Replaces the manifest atomically. */
-export async function writeInfo(path: string, info: ExportInfo): Promise<void> {
-  const { form, clusterId, keyspace, range, ts, holder, entries, checksum, fileBytes, next } = info;
+export async function writeExportManifest(path: string, info: ExportManifest): Promise<void> {
+  const { format, clusterId, keyspace, range, ts, barrier, entries, checksum, fileBytes, next } = info;
   const fields = {
     tikvExport: VERSION,
     isWhole: next === undefined,
-    format: form,
+    format,
     entries,
     checksum: String(checksum),
     sha256: info.sha256,
     fileBytes,
     timestamp: String(ts),
-    time: showMoment(ts),
+    time: showTimestamp(ts),
     cluster: String(clusterId),
     keyspace: keyspace ?? null,
     startHex: hex(range.start),
     endHex: hex(range.end),
-    holder,
+    holder: barrier,
     nextHex: next === undefined ? null : hex(next),
   };
-  const target = infoPathOf(path);
+  const target = manifestPathOf(path);
   const made = `${target}.new`;
   try {
     await writeFile(made, `${JSON.stringify(fields, undefined, 2)}\n`, { flush: true });
@@ -75,8 +75,8 @@ export async function writeInfo(path: string, info: ExportInfo): Promise<void> {
 }
 
 /** Returns undefined if there is no manifest. */
-export async function readInfo(path: string): Promise<ExportInfo | undefined> {
-  const target = infoPathOf(path);
+export async function readExportManifest(path: string): Promise<ExportManifest | undefined> {
+  const target = manifestPathOf(path);
   let text: string;
   try {
     text = await readFile(target, "utf8");
@@ -97,14 +97,14 @@ export async function readInfo(path: string): Promise<ExportInfo | undefined> {
     );
   }
   try {
-    return infoOf(fields ?? {});
+    return parseManifest(fields ?? {});
   } catch (cause) {
     if (!(cause instanceof TypeError) && !(cause instanceof SyntaxError)) throw cause;
     throw new InputError(`"${target}" is damaged, or was written by another program`);
   }
 }
 
-function infoOf(fields: Partial<Record<string, unknown>>): ExportInfo {
+function parseManifest(fields: Partial<Record<string, unknown>>): ExportManifest {
   const text = (name: string): string => {
     const value = fields[name];
     if (typeof value === "string") return value;
@@ -118,7 +118,7 @@ function infoOf(fields: Partial<Record<string, unknown>>): ExportInfo {
   const form = (["json", "csv", "binary"] as const).find((known) => known === fields["format"]);
   if (form === undefined || fields["tikvExport"] !== VERSION) throw new TypeError("unknown form");
   return {
-    form,
+    format: form,
     entries: count("entries"),
     checksum: BigInt(text("checksum")),
     sha256: fields["sha256"] === undefined ? undefined : text("sha256"),
@@ -127,7 +127,7 @@ function infoOf(fields: Partial<Record<string, unknown>>): ExportInfo {
     clusterId: BigInt(text("cluster")),
     keyspace: fields["keyspace"] === null ? undefined : text("keyspace"),
     range: { start: parseHex(text("startHex")), end: parseHex(text("endHex")) },
-    holder: text("holder"),
+    barrier: text("holder"),
     next: fields["isWhole"] === true ? undefined : parseHex(text("nextHex")),
   };
 }

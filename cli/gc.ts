@@ -14,7 +14,7 @@ import { systemEnvironment } from "../src/async/time/clock.ts";
 import type { PdGcBarrier } from "../src/pd/mod.ts";
 import { UsageError } from "./arguments.ts";
 import type { OptionName } from "./commands.ts";
-import { durationOf, showDuration, showMoment } from "./duration.ts";
+import { durationOf, showDuration, showTimestamp } from "./duration.ts";
 import { printable, showInLine } from "./encoding.ts";
 import { withInterrupt, withShutdown } from "./interrupt.ts";
 import { type CommandLine, numberOf, textOf } from "./options.ts";
@@ -102,7 +102,7 @@ async function collect(
 
 function resultLines({ safePoint, locks, regions, blocker }: GcResult): string[] {
   return [
-    `collected up to ${safePoint} (${showMoment(safePoint)})`,
+    `collected up to ${safePoint} (${showTimestamp(safePoint)})`,
     `${regions} regions searched, ${locks} locks of older transactions ended`,
     ...blocker === undefined ? [] : [`it could not go further: ${printable(blocker)}`],
   ];
@@ -119,8 +119,8 @@ async function show(client: Client, line: CommandLine, print: Print): Promise<vo
   if (line.isJson) return await print(json({ ...state, globalBarriers }));
   const { txnSafePoint, gcSafePoint, barriers, expiredBarriers = [] } = state;
   await print(table(["safe point", "timestamp", "time"], [
-    ["snapshots may begin from", txnSafePoint, showMoment(txnSafePoint)],
-    ["old versions are removed up to", gcSafePoint, showMoment(gcSafePoint)],
+    ["snapshots may begin from", txnSafePoint, showTimestamp(txnSafePoint)],
+    ["old versions are removed up to", gcSafePoint, showTimestamp(gcSafePoint)],
   ]));
   const all = [
     ...barriers,
@@ -131,7 +131,7 @@ async function show(client: Client, line: CommandLine, print: Print): Promise<vo
   const rows = all.map(({ name, ts, ttlMs }) => [
     showInLine(new TextEncoder().encode(name), "text"),
     ts,
-    showMoment(ts),
+    showTimestamp(ts),
     ttlMs === Infinity ? "until it is deleted" : ttlMs === 0 ? "expired" : showDuration(ttlMs),
   ]);
   await print(`\n${table(["held back by", "timestamp", "time", "for"], rows)}`);

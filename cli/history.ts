@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Client } from "../mod.ts";
-import { showMoment } from "./duration.ts";
+import { showTimestamp } from "./duration.ts";
 import { parseBytes, showBytes, showInLine } from "./encoding.ts";
 import type { CommandLine } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
@@ -29,7 +29,7 @@ async function show(client: Client, line: CommandLine, print: Print): Promise<0 
     }
     if (line.operands.length > 1) await print(showBytes(key, line.keys));
     const rows = versions.map(({ kind, startTs, commitTs, value }) => [
-      commitTs === undefined ? "-" : showMoment(commitTs),
+      commitTs === undefined ? "-" : showTimestamp(commitTs),
       kind,
       startTs,
       commitTs,

@@ -9,14 +9,14 @@ import { json, type Print, table } from "./output.ts";
 import { rangeOf } from "./range.ts";
 
 /** About one screen. */
-const LIMIT = 20;
+const HOT_REGION_LIMIT = 20;
 
 /** `tikv regions --top`: prints the hot regions, sorted by bytes per second. */
 export async function hotRegions(pd: Pd, line: CommandLine, print: Print): Promise<void> {
-  const limit = numberOf(line, "limit") ?? LIMIT;
+  const limit = numberOf(line, "limit") ?? HOT_REGION_LIMIT;
   const range = toRange(rangeOf(line) ?? {});
   const found: { readonly region: PdRegion; readonly traffic: Traffic }[] = [];
-  for (const traffic of merged(await pd.hotRegions("read"), await pd.hotRegions("write"))) {
+  for (const traffic of mergeTraffic(await pd.hotRegions("read"), await pd.hotRegions("write"))) {
     if (found.length >= limit) break;
     // The region may have been merged since the report, or belong to another keyspace.
     const region = await pd.regionById(traffic.regionId as RegionId);
@@ -51,7 +51,7 @@ interface Traffic {
   readonly queriesPerSecond: number;
 }
 
-function merged(read: readonly PdHotRegion[], written: readonly PdHotRegion[]): Traffic[] {
+function mergeTraffic(read: readonly PdHotRegion[], written: readonly PdHotRegion[]): Traffic[] {
   const all = new Map<bigint, Traffic>();
   for (const [kind, regions] of [["read", read], ["written", written]] as const) {
     for (const { regionId, storeId, bytesPerSecond, queriesPerSecond } of regions) {

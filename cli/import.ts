@@ -6,15 +6,15 @@ import { createHash } from "node:crypto";
 import type { Client, RangeInput } from "../mod.ts";
 import { compareBytes } from "../src/bytes/compare.ts";
 import { keyAfter } from "../src/bytes/key_range.ts";
-import { withEntries } from "./checksum.ts";
+import { addToChecksum } from "./checksum.ts";
 import { compareEntries, showDifferences } from "./compare.ts";
 import { showBytes } from "./encoding.ts";
 import { entriesOf, exportPathOf } from "./export_form.ts";
-import { type ExportInfo, infoPathOf, readInfo } from "./export_info.ts";
+import { type ExportManifest, manifestPathOf, readExportManifest } from "./export_info.ts";
 import { heldScan } from "./held_scan.ts";
-import { InputError, type Source, sourceOf } from "./input.ts";
+import { InputError, type InputSource, sourceOf } from "./input.ts";
 import { InterruptedError, withShutdown } from "./interrupt.ts";
-import { faultOf, limitsOf } from "./load_check.ts";
+import { limitsOf, sizeErrorOf } from "./load_check.ts";
 import { type CommandLine, numberOf, pdAddressesOf } from "./options.ts";
 import { json } from "./output.ts";
 import { Progress } from "./progress.ts";
@@ -27,23 +27,23 @@ export async function importFrom(line: CommandLine): Promise<ClientWork> {
   // Fail on a missing PD address before reading a large file.
   pdAddressesOf(line);
   const source = await sourceOf(path);
-  const info = await readInfo(path);
-  const refuse = (what: string): never => {
+  const info = await readExportManifest(path);
+  const reject = (what: string): never => {
     throw new InputError(`Cannot import "${path}": ${what}; nothing is written`);
   };
   if (info === undefined) {
-    return refuse(
-      `there is no "${infoPathOf(path)}", the manifest that verifies it: copy it as well` +
+    return reject(
+      `there is no "${manifestPathOf(path)}", the manifest that verifies it: copy it as well` +
         (/\.(?:csv|json|jsonl|ndjson)$/.test(path)
           ? `, or load the file unverified with tikv load --txn --format export`
           : ""),
     );
   }
   if (info.next !== undefined) {
-    return refuse("the export is incomplete: finish it with tikv txn export --resume");
+    return reject("the export is incomplete: finish it with tikv txn export --resume");
   }
   if (source.bytes !== info.fileBytes) {
-    return refuse(
+    return reject(
       `it has ${source.bytes} bytes, expected ${info.fileBytes}: the file is truncated or modified`,
     );
   }
@@ -52,7 +52,7 @@ export async function importFrom(line: CommandLine): Promise<ClientWork> {
   try {
     range = await check(file);
   } catch (error) {
-    return error instanceof InputError ? refuse(error.message) : Promise.reject(error);
+    return error instanceof InputError ? reject(error.message) : Promise.reject(error);
   }
   if (info.sha256 === undefined) {
     console.error(`(older export without a SHA-256: its checksum does not detect every edit to "${path}")`);
@@ -68,12 +68,12 @@ export async function importFrom(line: CommandLine): Promise<ClientWork> {
 interface ImportFile {
   readonly line: CommandLine;
   readonly path: string;
-  readonly source: Source;
-  readonly info: ExportInfo;
+  readonly source: InputSource;
+  readonly info: ExportManifest;
 }
 
 /** Wraps a source so that every pass fails at the end if its SHA-256 differs from the manifest's. */
-function verified(source: Source, { sha256 }: ExportInfo): Source {
+function verified(source: InputSource, { sha256 }: ExportManifest): InputSource {
   if (sha256 === undefined) return source;
   return {
     ...source,
@@ -99,9 +99,9 @@ async function check({ line, source, info }: ImportFile): Promise<RangeInput | u
   let first: Uint8Array | undefined;
   let last: Uint8Array | undefined;
   try {
-    for await (const page of entriesOf(progress.watch(source), info.form)) {
+    for await (const page of entriesOf(progress.watch(source), info.format)) {
       for (const { key, value } of page) {
-        const fault = faultOf([key, value], limits);
+        const fault = sizeErrorOf([key, value], limits);
         if (fault !== undefined) throw new InputError(`${fault}: ${showBytes(key.subarray(0, 60), "typed")}`);
         if (last !== undefined && compareBytes(last, key) >= 0) {
           throw new InputError("its keys are out of order: it was changed since the export");
@@ -109,7 +109,7 @@ async function check({ line, source, info }: ImportFile): Promise<RangeInput | u
         first ??= key;
         last = key;
       }
-      checksum = withEntries(checksum, page);
+      checksum = addToChecksum(checksum, page);
       entries += page.length;
       progress.add(page.length);
     }
@@ -128,13 +128,13 @@ async function check({ line, source, info }: ImportFile): Promise<RangeInput | u
 async function write(client: Client, file: ImportFile, range: RangeInput): Promise<void> {
   const { line, path, source, info } = file;
   const skipped = numberOf(line, "skip-rows") ?? 0;
-  const isOver = line.values.replace === true;
-  if (!isOver && skipped === 0) await assertFree(client, line, range);
+  const isReplace = line.values.replace === true;
+  if (!isReplace && skipped === 0) await assertEmpty(client, line, range);
   const progress = new Progress("imported");
   let written = skipped;
   try {
     await withShutdown(async (signal) => {
-      const pages = entriesOf(progress.watch(source), info.form);
+      const pages = entriesOf(progress.watch(source), info.format);
       for await (const count of commitPages(client, pages, { skipped, signal })) {
         written += count;
         progress.add(count);
@@ -155,7 +155,7 @@ async function write(client: Client, file: ImportFile, range: RangeInput): Promi
   await compare(client, file, range);
 }
 
-async function assertFree(client: Client, line: CommandLine, range: RangeInput): Promise<void> {
+async function assertEmpty(client: Client, line: CommandLine, range: RangeInput): Promise<void> {
   const snapshot = await client.snapshot();
   for await (const key of snapshot.scanKeys(range, { limit: 1 })) {
     throw new InputError(
@@ -168,7 +168,7 @@ async function assertFree(client: Client, line: CommandLine, range: RangeInput):
 
 /** Reads the range back and compares it with the file. */
 async function compare(client: Client, { line, source, info }: ImportFile, range: RangeInput): Promise<void> {
-  const differences = await compareEntries(entriesOf(source, info.form), heldScan(client, range)).catch(
+  const differences = await compareEntries(entriesOf(source, info.format), heldScan(client, range)).catch(
     (error) => {
       console.error(`tikv: ${info.entries} entries are written, but could not be compared with the file`);
       throw error;

@@ -11,7 +11,7 @@ import { concatBytes } from "../src/bytes/concat.ts";
 import { UsageError } from "./arguments.ts";
 
 /** A 1-based position in a text. Columns count characters. */
-export interface Place {
+export interface TextPosition {
   readonly line: number;
   readonly column: number;
 }
@@ -19,23 +19,25 @@ export interface Place {
 /** Invalid input, optionally with its position. */
 export class InputError extends Error {
   /** Undefined if the error concerns the whole input. */
-  readonly place: Place | undefined;
+  readonly position: TextPosition | undefined;
 
-  constructor(what: string, place?: Place) {
+  constructor(what: string, position?: TextPosition) {
     super(what);
     this.name = "InputError";
-    this.place = place;
+    this.position = position;
   }
 
   /** Formats the message with the input's name and the position. */
   describe(name: string): string {
-    const at = this.place === undefined ? "" : `, line ${this.place.line}, column ${this.place.column}`;
+    const at = this.position === undefined
+      ? ""
+      : `, line ${this.position.line}, column ${this.position.column}`;
     return `Cannot load ${name}${at}: ${this.message}`;
   }
 }
 
 /** A file or stream. */
-export interface Source {
+export interface InputSource {
   /** The name used in messages. */
   readonly name: string;
   /** The lowercase file extension, ignoring ".gz", such as `csv`; empty if there is none. */
@@ -47,7 +49,7 @@ export interface Source {
 }
 
 /** Opens a path; `-` is standard input. */
-export async function sourceOf(path: string): Promise<Source> {
+export async function sourceOf(path: string): Promise<InputSource> {
   if (path === "-") {
     return { name: "standard input", extension: "", bytes: undefined, read: () => process.stdin };
   }
@@ -72,7 +74,7 @@ export async function sourceOf(path: string): Promise<Source> {
  *
  * @param encoding a name of the Encoding Standard; default: what the bytes are marked with, else UTF-8
  */
-export async function* textOf(
+export async function* decodeText(
   input: AsyncIterable<Uint8Array>,
   encoding?: string | undefined,
 ): AsyncGenerator<string, void, undefined> {
@@ -84,7 +86,7 @@ export async function* textOf(
       if (done === true) break;
       start = concatBytes(start, value);
     }
-    if (start[0] === 0x1f && start[1] === 0x8b) yield* textOf(unpacked(joined(start, chunks)), encoding);
+    if (start[0] === 0x1f && start[1] === 0x8b) yield* decodeText(gunzipped(joined(start, chunks)), encoding);
     else yield* decoded(start, chunks, encoding);
   } finally {
     await chunks.return?.();
@@ -99,41 +101,41 @@ async function* joined(
   for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) yield next.value;
 }
 
-async function* unpacked(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void, undefined> {
-  const packed = Readable.from(input);
+async function* gunzipped(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void, undefined> {
+  const compressed = Readable.from(input);
   const gunzip = createGunzip({ chunkSize: CHUNK_BYTES });
-  packed.on("error", (error) => gunzip.destroy(error));
+  compressed.on("error", (error) => gunzip.destroy(error));
   try {
-    for await (const chunk of packed.pipe(gunzip)) yield chunk;
+    for await (const chunk of compressed.pipe(gunzip)) yield chunk;
   } catch (cause) {
     if (cause instanceof InputError) throw cause;
     throw new InputError(`its gzip data is corrupt or truncated: ${(cause as Error).message}`, undefined);
   } finally {
-    packed.destroy();
+    compressed.destroy();
   }
 }
 
 async function* decoded(
   start: Uint8Array,
   chunks: AsyncIterator<Uint8Array>,
-  asked: string | undefined,
+  requested: string | undefined,
 ): AsyncGenerator<string, void, undefined> {
-  const { encoding, markBytes } = encodingOf(start, asked);
+  const { encoding, bomBytes } = encodingOf(start, requested);
   const decoder = decoderOf(encoding);
-  let rest = start.subarray(markBytes);
+  let rest = start.subarray(bomBytes);
   for (let isDone = false; !isDone;) {
     const next = await chunks.next();
     isDone = next.done === true;
     if (next.done !== true) rest = rest.length === 0 ? next.value : concatBytes(rest, next.value);
-    const whole = isDone ? rest.length : wholeCharacters(rest, decoder.encoding);
+    const whole = isDone ? rest.length : completePrefixLength(rest, decoder.encoding);
     const bytes = rest.subarray(0, whole);
     let text: string;
     try {
       text = decoder.decode(bytes);
     } catch {
-      const good = goodBytes(bytes, encoding);
+      const good = validPrefixLength(bytes, encoding);
       yield decoderOf(encoding).decode(bytes.subarray(0, good));
-      throw new InputError(misfit(bytes.subarray(good), decoder.encoding, asked));
+      throw new InputError(describeInvalidBytes(bytes.subarray(good), decoder.encoding, requested));
     }
     rest = rest.subarray(whole);
     if (rest.length > MAX_UNDECODED_BYTES) throw new InputError("a cell is longer than 16 MiB");
@@ -142,13 +144,16 @@ async function* decoded(
 }
 
 /** Detects the encoding from the first bytes. Throws for known binary formats. */
-function encodingOf(start: Uint8Array, asked: string | undefined): { encoding: string; markBytes: number } {
+function encodingOf(
+  start: Uint8Array,
+  requested: string | undefined,
+): { encoding: string; bomBytes: number } {
   const begins = (signature: readonly number[]): boolean => signature.every((byte, at) => start[at] === byte);
   const other = OTHER_FORMATS.find(({ signature }) => begins(signature));
   if (other !== undefined) throw new InputError(`it is ${other.what}`);
-  const mark = MARKS.find(({ bytes }) => begins(bytes));
-  if (mark !== undefined) return { encoding: mark.encoding, markBytes: mark.bytes.length };
-  return { encoding: asked ?? unmarkedUtf16(start) ?? "utf-8", markBytes: 0 };
+  const mark = BOMS.find(({ bytes }) => begins(bytes));
+  if (mark !== undefined) return { encoding: mark.encoding, bomBytes: mark.bytes.length };
+  return { encoding: requested ?? unmarkedUtf16(start) ?? "utf-8", bomBytes: 0 };
 }
 
 /**
@@ -161,7 +166,7 @@ function unmarkedUtf16(start: Uint8Array): string | undefined {
     if (byte === 0) (zeros[at % 2] as number)++;
   });
   const [even = 0, odd = 0] = zeros;
-  if (Math.max(even, odd) < start.length / 8 || even + odd < FEW_ZEROS) return undefined;
+  if (Math.max(even, odd) < start.length / 8 || even + odd < MIN_ZERO_BYTES) return undefined;
   return even === 0 ? "utf-16le" : odd === 0 ? "utf-16be" : undefined;
 }
 
@@ -179,7 +184,7 @@ function decoderOf(encoding: string): TextDecoder {
 }
 
 /** The length of the prefix that can be decoded without splitting a character. */
-function wholeCharacters(bytes: Uint8Array, encoding: string): number {
+function completePrefixLength(bytes: Uint8Array, encoding: string): number {
   const { length } = bytes;
   if (encoding.startsWith("utf-16")) {
     const even = length - length % 2;
@@ -195,14 +200,14 @@ function wholeCharacters(bytes: Uint8Array, encoding: string): number {
     }
     return length;
   }
-  if (!OF_SEVERAL_BYTES.test(encoding)) return length;
+  if (!MULTI_BYTE_ENCODINGS.test(encoding)) return length;
   // In these encodings, a byte below 0x30 is never part of a multi-byte character.
   for (let at = length - 1; at >= 0; at--) if ((bytes[at] as number) < 0x30) return at + 1;
   return 0;
 }
 
 /** Finds the length of the longest valid prefix by binary search. */
-function goodBytes(bytes: Uint8Array, encoding: string): number {
+function validPrefixLength(bytes: Uint8Array, encoding: string): number {
   let good = 0;
   let bad = bytes.length;
   while (bad - good > 1) {
@@ -228,12 +233,12 @@ function decodes(bytes: Uint8Array, encoding: string): boolean {
   }
 }
 
-function misfit(bytes: Uint8Array, encoding: string, asked: string | undefined): string {
+function describeInvalidBytes(bytes: Uint8Array, encoding: string, requested: string | undefined): string {
   const shown = Array.from(bytes.subarray(0, 2), (byte) => `0x${byte.toString(16).padStart(2, "0")}`).join(
     " ",
   );
   const seen = `the bytes ${shown} are not valid ${encoding.toUpperCase()}`;
-  if (asked !== undefined) {
+  if (requested !== undefined) {
     return `${seen}, the value of --encoding; expected the encoding that the file is in`;
   }
   if (encoding !== "utf-8") return `${seen}, with which the file begins: it is damaged, or two files in one`;
@@ -244,15 +249,15 @@ function misfit(bytes: Uint8Array, encoding: string, asked: string | undefined):
 const CHUNK_BYTES = 1 << 18;
 const MAX_UNDECODED_BYTES = 16 << 20;
 const PROBE_BYTES = 4_096;
-const FEW_ZEROS = 4;
+const MIN_ZERO_BYTES = 4;
 
-const MARKS: readonly { readonly bytes: readonly number[]; readonly encoding: string }[] = [
+const BOMS: readonly { readonly bytes: readonly number[]; readonly encoding: string }[] = [
   { bytes: [0xef, 0xbb, 0xbf], encoding: "utf-8" },
   { bytes: [0xff, 0xfe], encoding: "utf-16le" },
   { bytes: [0xfe, 0xff], encoding: "utf-16be" },
 ];
 
-const OF_SEVERAL_BYTES = /^(?:gb|big5|euc-|shift_jis)/;
+const MULTI_BYTE_ENCODINGS = /^(?:gb|big5|euc-|shift_jis)/;
 
 /** Formats that users mistake for text or gzip. */
 const OTHER_FORMATS: readonly { readonly signature: readonly number[]; readonly what: string }[] = [

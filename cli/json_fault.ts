@@ -2,77 +2,77 @@
 // Locates and describes JSON syntax errors. The messages of `JSON.parse()` differ between runtimes, and two
 // of them give no position.
 
-import { TextFault } from "./records.ts";
+import { ParseError } from "./records.ts";
 
 /**
  * The first syntax error of a JSON text; undefined if it is valid.
  *
  * @param onMember receives the source of the name and of the value of each top-level member
  */
-export function jsonFault(
+export function findJsonError(
   text: string,
   onMember?: (name: string, value: string) => void,
-): TextFault | undefined {
+): ParseError | undefined {
   let name = "";
   let valueAt = 0;
   /** The stack of unclosed `{` and `[`. */
   const open: string[] = [];
   let at = skip(text, 0);
-  let wants: "value" | "value or ]" | "name" | "name or }" | "next" = "value";
+  let expecting: "value" | "value or ]" | "name" | "name or }" | "next" = "value";
   for (;;) {
-    const seen = text.charAt(at);
-    if (wants === "next") {
+    const found = text.charAt(at);
+    if (expecting === "next") {
       const inner = open.at(-1);
       if (inner === undefined) {
-        return at === text.length ? undefined : fault(text, at, "nothing after the value");
+        return at === text.length ? undefined : unexpectedToken(text, at, "nothing after the value");
       }
       if (open.length === 1 && inner === "{") onMember?.(name, text.slice(valueAt, at).trimEnd());
       const closing = inner === "{" ? "}" : "]";
-      if (seen === closing) open.pop();
-      else if (seen === ",") wants = inner === "{" ? "name" : "value";
-      else return fault(text, at, `a comma or "${closing}"`);
+      if (found === closing) open.pop();
+      else if (found === ",") expecting = inner === "{" ? "name" : "value";
+      else return unexpectedToken(text, at, `a comma or "${closing}"`);
       at = skip(text, at + 1);
-    } else if (wants === "name" || wants === "name or }") {
-      if (seen === "}" && wants === "name or }") {
+    } else if (expecting === "name" || expecting === "name or }") {
+      if (found === "}" && expecting === "name or }") {
         open.pop();
-        wants = "next";
+        expecting = "next";
         at = skip(text, at + 1);
         continue;
       }
-      if (seen !== '"') return fault(text, at, 'a name in double quotes, as in "key"');
+      if (found !== '"') return unexpectedToken(text, at, 'a name in double quotes, as in "key"');
       const end = endOfString(text, at);
-      if (end instanceof TextFault) return end;
+      if (end instanceof ParseError) return end;
       if (open.length === 1) name = text.slice(at, end);
       at = skip(text, end);
-      if (text.charAt(at) !== ":") return fault(text, at, "a colon");
+      if (text.charAt(at) !== ":") return unexpectedToken(text, at, "a colon");
       at = skip(text, at + 1);
       if (open.length === 1) valueAt = at;
-      wants = "value";
-    } else if (seen === "]" && wants === "value or ]") {
+      expecting = "value";
+    } else if (found === "]" && expecting === "value or ]") {
       open.pop();
-      wants = "next";
+      expecting = "next";
       at = skip(text, at + 1);
-    } else if (seen === "{" || seen === "[") {
+    } else if (found === "{" || found === "[") {
       if (open.length === MAX_DEPTH) {
-        return new TextFault(at, `JSON is nested more than ${MAX_DEPTH} levels deep`);
+        return new ParseError(at, `JSON is nested more than ${MAX_DEPTH} levels deep`);
       }
-      open.push(seen);
-      wants = seen === "{" ? "name or }" : "value or ]";
+      open.push(found);
+      expecting = found === "{" ? "name or }" : "value or ]";
       at = skip(text, at + 1);
     } else {
-      const end = seen === '"' ? endOfString(text, at) : endOfWord(text, at);
-      if (end instanceof TextFault) return end;
+      const end = found === '"' ? endOfString(text, at) : endOfWord(text, at);
+      if (end instanceof ParseError) return end;
       at = skip(text, end);
-      wants = "next";
+      expecting = "next";
     }
   }
 }
 
 /** Describes the token at an offset for an error message. */
-export function seenAt(text: string, at: number): string {
+export function describeTokenAt(text: string, at: number): string {
   if (at >= text.length) return "the end";
   const rest = text.slice(at, at + 40);
-  const known = CAUSES.find(({ pattern }) => pattern.test(rest));
+  const known = COMMON_MISTAKES.find(({ pattern }) => pattern.test(rest));
   if (known !== undefined) return known.what;
   const word = /^[\p{L}\p{N}_$.+-]+/u.exec(rest)?.[0];
   if (word !== undefined) return `"${word}"`;
@@ -84,11 +84,14 @@ export function seenAt(text: string, at: number): string {
     : `"${character}"`;
 }
 
-function fault(text: string, at: number, wanted: string): TextFault {
-  const seen = seenAt(text, at);
+function unexpectedToken(text: string, at: number, expected: string): ParseError {
+  const found = describeTokenAt(text, at);
   const before = text.slice(0, at).trimEnd();
   const isTrailing = before.endsWith(",") && /^[}\]]/.test(text.slice(at, at + 1));
-  return new TextFault(at, `found ${seen}${isTrailing ? " after a trailing comma" : ""}, expected ${wanted}`);
+  return new ParseError(
+    at,
+    `found ${found}${isTrailing ? " after a trailing comma" : ""}, expected ${expected}`,
+  );
 }
 
 function skip(text: string, from: number): number {
@@ -102,14 +105,14 @@ export function isSpace(code: number): boolean {
   return code === 0x20 || code === 0x0a || code === 0x0d || code === 0x09;
 }
 
-function endOfString(text: string, open: number): number | TextFault {
+function endOfString(text: string, open: number): number | ParseError {
   for (let at = open + 1; at < text.length; at++) {
     const code = text.charCodeAt(at);
     if (code === 0x22) return at + 1;
     if (code < 0x20) {
       const what = code === 0x0a || code === 0x0d ? "the end of the line" : "a control character";
       const escaped = code === 0x0a || code === 0x0d ? "\\n" : JSON.stringify(text.charAt(at)).slice(1, -1);
-      return new TextFault(
+      return new ParseError(
         at,
         `found ${what} within a string, expected a closing quote, or ${escaped} in its place`,
       );
@@ -117,24 +120,24 @@ function endOfString(text: string, open: number): number | TextFault {
     if (code !== 0x5c) continue;
     const escape = /^\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})/.exec(text.slice(at, at + 6));
     if (escape === null) {
-      return new TextFault(at, `found "${text.slice(at, at + 2)}", expected "\\\\" for a backslash`);
+      return new ParseError(at, `found "${text.slice(at, at + 2)}", expected "\\\\" for a backslash`);
     }
     at += escape[0].length - 1;
   }
-  return new TextFault(open, "found a string without a closing quote");
+  return new ParseError(open, "found a string without a closing quote");
 }
 
-function endOfWord(text: string, at: number): number | TextFault {
+function endOfWord(text: string, at: number): number | ParseError {
   WORD.lastIndex = at;
   const word = WORD.exec(text)?.[0];
-  return word === undefined ? fault(text, at, "a value") : at + word.length;
+  return word === undefined ? unexpectedToken(text, at, "a value") : at + word.length;
 }
 
 const MAX_DEPTH = 1_000_000;
 const WORD = /(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)/y;
 
 /** Common non-JSON content, with a description for the error message. */
-const CAUSES: readonly { readonly pattern: RegExp; readonly what: string }[] = [
+const COMMON_MISTAKES: readonly { readonly pattern: RegExp; readonly what: string }[] = [
   { pattern: /^(?:```|~~~)/, what: "the fence of a code block, copied with it" },
   { pattern: /^(?:\/\/|\/\*|#|--)/, what: "a comment, which JSON does not allow" },
   {

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Parses a stream of JSON objects: separated by whitespace, or the items of one array.
 
-import { isSpace, jsonFault, seenAt } from "./json_fault.ts";
-import { type Cutter, isBatchFull, MAX_COLUMNS, MAX_STRING_BYTES, TextFault } from "./records.ts";
+import { describeTokenAt, findJsonError, isSpace } from "./json_fault.ts";
+import { isBatchFull, MAX_COLUMNS, MAX_STRING_BYTES, ParseError, type RecordParser } from "./records.ts";
 
 /** A parsed object with its source text. */
 export interface JsonObject {
@@ -15,10 +15,10 @@ export interface JsonObject {
 }
 
 /** The parser state: the tokens expected next. */
-type Wants = "anything" | "object" | "item" | "item or end" | "comma or end" | "nothing";
+type ParserState = "anything" | "object" | "item" | "item or end" | "comma or end" | "nothing";
 
-export function jsonCutter(): Cutter<JsonObject> {
-  let wants: Wants = "anything";
+export function jsonParser(): RecordParser<JsonObject> {
+  let state: ParserState = "anything";
   return (text, isLast, records): number => {
     let end = 0;
     for (;;) {
@@ -27,35 +27,35 @@ export function jsonCutter(): Cutter<JsonObject> {
       // Concatenated files can each have a BOM.
       while (isSpace(text.charCodeAt(at)) || text.charCodeAt(at) === BOM) at++;
       if (at === text.length) {
-        if (isLast && wants !== "anything" && wants !== "object" && wants !== "nothing") {
-          throw new TextFault(at, 'found the end, expected "]": the file is truncated');
+        if (isLast && state !== "anything" && state !== "object" && state !== "nothing") {
+          throw new ParseError(at, 'found the end, expected "]": the file is truncated');
         }
         // Leave a trailing CR unconsumed: the next chunk may start with its LF.
         return !isLast && text.endsWith("\r") ? at - 1 : at;
       }
       const seen = text.charAt(at);
-      const next = WITHOUT_OBJECT[wants][seen];
+      const next = TRANSITIONS[state][seen];
       if (next !== undefined) {
-        wants = next;
+        state = next;
         end = at + 1;
         continue;
       }
-      if (seen !== "{" || wants === "comma or end" || wants === "nothing") {
-        throw new TextFault(at, `found ${seenAt(text, at)}, expected ${WANTED[wants]}`);
+      if (seen !== "{" || state === "comma or end" || state === "nothing") {
+        throw new ParseError(at, `found ${describeTokenAt(text, at)}, expected ${EXPECTED[state]}`);
       }
       const close = endOfObject(text, at);
       if (close === undefined && !isLast) return end;
       const source = text.slice(at, close);
-      const isItem: boolean = wants !== "anything" && wants !== "object";
+      const isItem: boolean = state !== "anything" && state !== "object";
       records.push({ offset: at, record: { source, members: parse(source, at), isItem } });
-      wants = isItem ? "comma or end" : "object";
+      state = isItem ? "comma or end" : "object";
       end = at + source.length;
     }
   };
 }
 
 /** State transitions for the punctuation between objects. */
-const WITHOUT_OBJECT: Readonly<Record<Wants, Readonly<Record<string, Wants>>>> = {
+const TRANSITIONS: Readonly<Record<ParserState, Readonly<Record<string, ParserState>>>> = {
   "anything": { "[": "item or end" },
   "object": {},
   "item": {},
@@ -66,7 +66,7 @@ const WITHOUT_OBJECT: Readonly<Record<Wants, Readonly<Record<string, Wants>>>> =
 
 const ROW = 'a row such as {"key": "…", "value": "…"}';
 
-const WANTED: Readonly<Record<Wants, string>> = {
+const EXPECTED: Readonly<Record<ParserState, string>> = {
   "anything": `${ROW}; a table is read with --format csv`,
   "object": `${ROW} or the end; a comma is only allowed between the items of an array, within [ and ]`,
   "item": `${ROW}; there is no comma after the last one`,
@@ -78,7 +78,7 @@ const WANTED: Readonly<Record<Wants, string>> = {
 /** The value of a top-level member exactly as it is written. */
 export function sourceOfMember({ source }: JsonObject, wanted: string): string {
   let found = "";
-  jsonFault(source, (name, value) => {
+  findJsonError(source, (name, value) => {
     if (JSON.parse(name) === wanted) found = value;
   });
   return found;
@@ -88,15 +88,15 @@ export function sourceOfMember({ source }: JsonObject, wanted: string): string {
 function parseLazily(source: string, at: number): Readonly<Record<string, unknown>> {
   const members = {};
   let count = 0;
-  const fault = jsonFault(source, (name, value) => {
-    if (++count > MAX_COLUMNS) throw new TextFault(at, `the row has more than ${MAX_COLUMNS} members`);
+  const fault = findJsonError(source, (name, value) => {
+    if (++count > MAX_COLUMNS) throw new ParseError(at, `the row has more than ${MAX_COLUMNS} members`);
     if (name.length > LONG_ROW || (value.startsWith('"') && heapBytesOf(value) > MAX_STRING_BYTES)) {
-      throw new TextFault(at, "a string in the row is too long to be stored");
+      throw new ParseError(at, "a string in the row is too long to be stored");
     }
     const get = (): unknown => value.startsWith("[") ? [] : value.startsWith("{") ? {} : JSON.parse(value);
     Object.defineProperty(members, JSON.parse(name), { get, enumerable: true, configurable: true });
   });
-  if (fault !== undefined) throw new TextFault(at + fault.offset, fault.message);
+  if (fault !== undefined) throw new ParseError(at + fault.offset, fault.message);
   return members;
 }
 
@@ -119,10 +119,10 @@ function parse(source: string, at: number): Readonly<Record<string, unknown>> {
   try {
     return JSON.parse(source);
   } catch (error) {
-    const fault = jsonFault(source);
+    const fault = findJsonError(source);
     // Valid JSON can still fail, for example if it is nested too deeply for the runtime.
-    if (fault === undefined) throw new TextFault(at, (error as Error).message);
-    throw new TextFault(at + fault.offset, fault.message);
+    if (fault === undefined) throw new ParseError(at, (error as Error).message);
+    throw new ParseError(at + fault.offset, fault.message);
   }
 }
 

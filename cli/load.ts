@@ -8,12 +8,12 @@ import type { Client } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
 import { checkDataMode, writeOf } from "./data_mode.ts";
 import { quoted } from "./encoding.ts";
-import { EntryMaker, type EntryPlan } from "./entries.ts";
-import { EscapeClues } from "./escape_clues.ts";
-import { InputError, type Source, sourceOf } from "./input.ts";
+import { RowMapper, type RowMapping } from "./entries.ts";
+import { EscapeDetector } from "./escape_clues.ts";
+import { InputError, type InputSource, sourceOf } from "./input.ts";
 import { INTERRUPTED, withInterrupt } from "./interrupt.ts";
-import { limitsOf, LoadCheck, Preview, type SizeLimits } from "./load_check.ts";
-import { hintsOf, planOf } from "./load_options.ts";
+import { limitsOf, Preview, RowValidator, type SizeLimits } from "./load_check.ts";
+import { hintsOf, mappingOf } from "./load_options.ts";
 import { LoadWriter } from "./load_writer.ts";
 import { LineNotes } from "./non_data.ts";
 import { type CommandLine, numberOf, pdAddressesOf, textOf } from "./options.ts";
@@ -22,7 +22,7 @@ import { Progress } from "./progress.ts";
 import { Rewindable } from "./rewindable.ts";
 import { type FileHints, type FileRow, rowsOf } from "./rows.ts";
 import { storeOf } from "./store.ts";
-import type { TableForm } from "./table_form.ts";
+import type { TableLayout } from "./table_form.ts";
 import { supportsTtl } from "./ttl_support.ts";
 
 /** How much of a stream is validated before its first row is written. */
@@ -43,7 +43,7 @@ export async function load(
   if (!isDry) pdAddressesOf(line);
   const limits = await limitsOf(line);
   const source = await sourceOf(line.operands[0] ?? "");
-  const job = new Load(line, { source, limits, plan: await planOf(line, limits.entryBytes) });
+  const job = new Load(line, { source, limits, plan: await mappingOf(line, limits.entryBytes) });
   try {
     await job.validate();
     if (isDry) return await job.preview(print);
@@ -57,7 +57,7 @@ export async function load(
     if (error instanceof InputError) {
       throw new InputError(`${error.describe(source.name)}; ${job.writer?.state ?? "nothing is written"}`);
     }
-    if (job.writer?.isUsed === true) console.error(`tikv: the load failed: ${job.writer.state}`);
+    if (job.writer?.hasStarted === true) console.error(`tikv: the load failed: ${job.writer.state}`);
     throw error;
   } finally {
     await job.close();
@@ -65,19 +65,19 @@ export async function load(
 }
 
 interface LoadInput {
-  readonly source: Source;
+  readonly source: InputSource;
   readonly limits: SizeLimits;
-  readonly plan: EntryPlan;
+  readonly plan: RowMapping;
 }
 
 class Load {
   readonly #line: CommandLine;
-  readonly #source: Source;
+  readonly #source: InputSource;
   readonly #stream: Rewindable | undefined;
   readonly #hints: FileHints;
-  readonly #maker: EntryMaker;
-  readonly #clues: EscapeClues;
-  readonly #check: LoadCheck;
+  readonly #mapper: RowMapper;
+  readonly #escapes: EscapeDetector;
+  readonly #check: RowValidator;
   readonly #notes = new LineNotes();
   readonly #restoresTtl: boolean;
   writer: LoadWriter | undefined;
@@ -85,14 +85,14 @@ class Load {
   constructor(line: CommandLine, { source, limits, plan }: LoadInput) {
     this.#line = line;
     this.#source = source;
-    this.#maker = new EntryMaker(plan);
+    this.#mapper = new RowMapper(plan);
     // Any key can occur in an export.
     const isAllData = plan.origin === "export" || line.values["all-rows"] === true;
     const onNote = isAllData ? undefined : this.#notes.add.bind(this.#notes);
-    this.#hints = { ...hintsOf(line, plan), columns: this.#maker.columns, onNote };
-    this.#clues = new EscapeClues(plan);
-    this.#check = new LoadCheck(this.#maker, this.#clues, { line, limits });
-    this.#restoresTtl = this.#maker.isPlain && line.values["no-ttl"] !== true &&
+    this.#hints = { ...hintsOf(line, plan), columns: this.#mapper.columns, onNote };
+    this.#escapes = new EscapeDetector(plan);
+    this.#check = new RowValidator(this.#mapper, this.#escapes, { line, limits });
+    this.#restoresTtl = this.#mapper.isPlain && line.values["no-ttl"] !== true &&
       line.values.ttl === undefined;
     this.#stream = source.bytes === undefined ? new Rewindable(source) : undefined;
   }
@@ -102,30 +102,30 @@ class Load {
     const [stream, check] = [this.#stream, this.#check];
     const source = stream === undefined ? this.#source : { ...this.#source, read: () => stream.peek() };
     let isTable = this.#hints.format === "csv" || /^[ct]sv$/.test(source.extension);
-    const onTable = (form: TableForm): void => {
+    const onTable = (form: TableLayout): void => {
       isTable = true;
       reportHeader(form);
     };
-    const isEnough = (): boolean =>
+    const shouldStop = (): boolean =>
       stream !== undefined && (check.rows >= ROWS_AHEAD || stream.bufferedBytes >= BYTES_AHEAD);
     await eachRow(
       source,
-      { hints: { ...this.#hints, onTable }, verb: "checked", isEnough },
+      { hints: { ...this.#hints, onTable }, verb: "checked", shouldStop },
       (row) => check.add(row),
     );
-    this.#clues.decide();
+    this.#escapes.decide();
     this.#assertTtl(this.#line.values.txn !== true);
     if (check.rows > 0 || stream !== undefined) return;
     // The dump or export of an empty range is a valid backup.
-    if (this.#hints.keepsEmptyRows === true || (this.#maker.isPlain && !isTable)) {
+    if (this.#hints.keepsEmptyRows === true || (this.#mapper.isPlain && !isTable)) {
       console.error(`(${source.name} has no rows)`);
     } else throw new InputError(source.bytes === 0 ? "it is empty, expected rows" : "it has no rows");
   }
 
   async preview(print: Print): Promise<0> {
     const preview = new Preview();
-    const isEnough = (): boolean => (preview.isFull || this.#line.isJson) && this.#stream === undefined;
-    await this.#eachEntry({ verb: "checked", isEnough }, (entry) => {
+    const shouldStop = (): boolean => (preview.isFull || this.#line.isJson) && this.#stream === undefined;
+    await this.#eachEntry({ verb: "checked", shouldStop }, (entry) => {
       this.#assertTtl(this.#line.values.txn !== true);
       if (!preview.isFull) preview.add(entry);
     });
@@ -142,7 +142,7 @@ class Load {
     const ttlSeconds = numberOf(line, "ttl");
     let hasTtl: boolean | undefined;
     let checkedKey: Uint8Array | undefined;
-    await this.#eachEntry({ verb: "loaded", isEnough: () => signal.aborted }, async ([key, value], row) => {
+    await this.#eachEntry({ verb: "loaded", shouldStop: () => signal.aborted }, async ([key, value], row) => {
       // A stream can have its first hazardous key after the part that was validated.
       const keyToCheck = this.#check.hazardousKey ?? checkedKey ?? key;
       if (keyToCheck !== checkedKey) {
@@ -151,7 +151,7 @@ class Load {
       }
       if (this.#check.firstTtl !== undefined) this.#assertTtl(hasTtl ??= await supportsTtl(client, line));
       const expiresAtMs = this.#restoresTtl ? row.expiresAtMs() : undefined;
-      await writer.add({ key, value, ttlSeconds, expiresAtMs }, row.place);
+      await writer.add({ key, value, ttlSeconds, expiresAtMs }, row.position);
     });
     if (signal.aborted) {
       console.error(`tikv: stopped: ${writer.state}`);
@@ -174,22 +174,22 @@ class Load {
   ): Promise<void> {
     const stream = this.#stream;
     const source = stream === undefined ? this.#source : { ...this.#source, read: () => stream.read() };
-    let reading = this.#clues.decide();
+    let decoding = this.#escapes.decide();
     let rows = 0;
     await eachRow(source, { ...pass, hints: this.#hints }, (row) => {
       if (++rows > this.#check.rows) {
         this.#check.add(row);
-        const decided = this.#clues.decide();
-        reading ??= decided;
-        if (decided !== undefined && decided !== reading) {
+        const decided = this.#escapes.decide();
+        decoding ??= decided;
+        if (decided !== undefined && decided !== decoding) {
           throw new InputError(
             "earlier rows were read as an older dump, which cannot contain this row: pass --format dump, or " +
               "--format json --values utf8 if backslashes are literal",
-            row.place,
+            row.position,
           );
         }
       }
-      return use(this.#maker.entryOf(row, reading ?? "text"), row);
+      return use(this.#mapper.entryOf(row, decoding ?? "text"), row);
     });
     this.#check.report();
     this.#notes.report();
@@ -209,12 +209,12 @@ interface Pass {
   readonly hints: FileHints;
   /** For the progress line. */
   readonly verb: string;
-  readonly isEnough: () => boolean;
+  readonly shouldStop: () => boolean;
 }
 
 async function eachRow(
-  source: Source,
-  { hints, verb, isEnough }: Pass,
+  source: InputSource,
+  { hints, verb, shouldStop }: Pass,
   use: (row: FileRow) => void | Promise<void>,
 ): Promise<void> {
   const progress = new Progress(verb);
@@ -222,13 +222,13 @@ async function eachRow(
   const useAll = async (rows: readonly FileRow[]): Promise<void> => {
     for (const row of rows) {
       await use(row);
-      if (isEnough()) return;
+      if (shouldStop()) return;
     }
   };
   try {
     for await (const rows of rowsOf(progress.watch(source), hints)) {
       await useAll(rows);
-      if (isEnough()) return;
+      if (shouldStop()) return;
       progress.add(rows.length);
     }
   } finally {
@@ -237,7 +237,7 @@ async function eachRow(
 }
 
 /** Omits the note in the ordinary case, a header on line 1, unless stderr is a terminal. */
-function reportHeader({ headerLine, names, isHeaderUncertain }: TableForm): void {
+function reportHeader({ headerLine, names, isHeaderUncertain }: TableLayout): void {
   const isOrdinary = headerLine === 1 && isHeaderUncertain !== true;
   if (headerLine === undefined || (isOrdinary && process.stderr.isTTY !== true)) return;
   console.error(`(using line ${headerLine} as the header: ${quoted(names.join(", "))})`);

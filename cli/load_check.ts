@@ -5,18 +5,18 @@ import { mostKeyBytes } from "../src/plan/key_size.ts";
 import { resolveSettings } from "../src/config/settings.ts";
 import { isHazardousKey, valueHazardOf } from "./data_mode.ts";
 import { showInLine } from "./encoding.ts";
-import type { EntryMaker } from "./entries.ts";
-import type { EscapeClues } from "./escape_clues.ts";
-import { InputError, type Place } from "./input.ts";
+import type { RowMapper } from "./entries.ts";
+import type { EscapeDetector } from "./escape_clues.ts";
+import { InputError, type TextPosition } from "./input.ts";
 import { type CommandLine, connectOptionsOf } from "./options.ts";
 import { table } from "./output.ts";
 import type { FileRow } from "./rows.ts";
 import { SeenKeys } from "./seen_keys.ts";
 
 /** The number of keys tracked for duplicate detection. */
-const KNOWN_KEYS = 5_000_000;
+const MAX_TRACKED_KEYS = 5_000_000;
 /** Fewer for a dump, where a duplicate is only a warning. */
-const KNOWN_DUMP_KEYS = 100_000;
+const MAX_TRACKED_DUMP_KEYS = 100_000;
 /** An upper bound on what IDs, epochs and a keyspace prefix add to the smallest Raft entry. */
 const HEADER_MARGIN_BYTES = 64;
 const SHOWN_ROWS = 5;
@@ -48,7 +48,7 @@ export async function limitsOf(line: CommandLine): Promise<SizeLimits> {
 }
 
 /** Returns the size limit that an entry exceeds as a message, or undefined. */
-export function faultOf(
+export function sizeErrorOf(
   [key, value]: readonly [key: Uint8Array, value: Uint8Array],
   { keyBytes, entryBytes, valueBytes }: SizeLimits,
 ): string | undefined {
@@ -59,9 +59,9 @@ export function faultOf(
 }
 
 /** Validates rows before they are written. It retains none of them. */
-export class LoadCheck {
-  readonly #maker: EntryMaker;
-  readonly #clues: EscapeClues;
+export class RowValidator {
+  readonly #mapper: RowMapper;
+  readonly #escapes: EscapeDetector;
   readonly #line: CommandLine;
   readonly #limits: SizeLimits;
   #seen: SeenKeys | undefined;
@@ -70,38 +70,38 @@ export class LoadCheck {
   /** Rows validated so far. */
   rows = 0;
   /** The first row with a TTL. */
-  firstTtl: Place | undefined;
+  firstTtl: TextPosition | undefined;
   /** The first key of a raw load that is unsafe on a cluster with transactions. */
   hazardousKey: Uint8Array | undefined;
 
   constructor(
-    maker: EntryMaker,
-    clues: EscapeClues,
+    mapper: RowMapper,
+    escapes: EscapeDetector,
     { line, limits }: { readonly line: CommandLine; readonly limits: SizeLimits },
   ) {
     this.#line = line;
-    this.#maker = maker;
-    this.#clues = clues;
+    this.#mapper = mapper;
+    this.#escapes = escapes;
     this.#limits = limits;
   }
 
   /** Throws if the row cannot be stored, or would overwrite an earlier one. */
   add(row: FileRow): void {
-    this.#maker.look(row, this.#clues);
+    this.#mapper.inspect(row, this.#escapes);
     const entry = this.#entryOf(row);
-    const fault = faultOf(entry, this.#limits) ?? valueHazardOf(this.#line, entry[1]);
-    if (fault !== undefined) throw new InputError(fault, row.place);
-    if (this.#maker.isPlain && row.expiresAtMs() !== undefined) this.firstTtl ??= row.place;
+    const fault = sizeErrorOf(entry, this.#limits) ?? valueHazardOf(this.#line, entry[1]);
+    if (fault !== undefined) throw new InputError(fault, row.position);
+    if (this.#mapper.isPlain && row.expiresAtMs() !== undefined) this.firstTtl ??= row.position;
     if (this.#line.values.txn !== true && isHazardousKey(entry[0])) this.hazardousKey ??= entry[0];
     this.rows++;
-    this.#allowsDuplicates = row.isObject && this.#maker.isPlain;
-    this.#seen ??= new SeenKeys(this.#allowsDuplicates ? KNOWN_DUMP_KEYS : KNOWN_KEYS);
-    const earlier = this.#seen.add(entry[0], row.place.line);
+    this.#allowsDuplicates = row.isObject && this.#mapper.isPlain;
+    this.#seen ??= new SeenKeys(this.#allowsDuplicates ? MAX_TRACKED_DUMP_KEYS : MAX_TRACKED_KEYS);
+    const earlier = this.#seen.add(entry[0], row.position.line);
     if (earlier === undefined) return;
     if (!this.#allowsDuplicates) {
       throw new InputError(
         `the key ${shortened(entry[0])} duplicates line ${earlier}, expected unique keys`,
-        row.place,
+        row.position,
       );
     }
     this.#duplicates++;
@@ -109,17 +109,17 @@ export class LoadCheck {
 
   #entryOf(row: FileRow): [key: Uint8Array, value: Uint8Array] {
     try {
-      return this.#maker.entryOf(row, this.#clues.likely);
+      return this.#mapper.entryOf(row, this.#escapes.likely);
     } catch (error) {
-      const { contradiction } = this.#clues;
+      const { contradiction } = this.#escapes;
       if (!(error instanceof InputError) || contradiction === undefined) throw error;
-      throw new InputError(`${error.message}; ${contradiction}`, error.place);
+      throw new InputError(`${error.message}; ${contradiction}`, error.position);
     }
   }
 
   /** Prints warnings about the validated rows to standard error. */
   report(): void {
-    const { warning } = this.#clues;
+    const { warning } = this.#escapes;
     if (warning !== undefined) console.error(`(${warning})`);
     const isFull = this.#seen?.isFull === true;
     if (this.#duplicates > 0) {
@@ -129,7 +129,7 @@ export class LoadCheck {
     }
     if (isFull && !this.#allowsDuplicates) {
       console.error(
-        `(only duplicates of the first ${KNOWN_KEYS} keys are detected; otherwise the last row wins)`,
+        `(only duplicates of the first ${MAX_TRACKED_KEYS} keys are detected; otherwise the last row wins)`,
       );
     }
   }

@@ -2,14 +2,14 @@
 
 import { UsageError } from "./arguments.ts";
 import { ENCODINGS } from "./encoding.ts";
-import type { EntryPlan } from "./entries.ts";
-import { readInfo } from "./export_info.ts";
+import type { RowMapping } from "./entries.ts";
+import { readExportManifest } from "./export_info.ts";
 import { InputError } from "./input.ts";
 import { type CommandLine, numberOf, textOf } from "./options.ts";
 import type { FileFormat, FileHints } from "./rows.ts";
 
 /** Reads the column and encoding options. */
-export async function planOf(line: CommandLine, maxEntryBytes: number): Promise<EntryPlan> {
+export async function mappingOf(line: CommandLine, maxEntryBytes: number): Promise<RowMapping> {
   const columns = {
     keyColumn: textOf(line, "key-column"),
     keyTemplate: textOf(line, "key-template"),
@@ -29,23 +29,23 @@ export async function planOf(line: CommandLine, maxEntryBytes: number): Promise<
 
 /** An export is recognized by its manifest. */
 async function originOf({ operands: [path = ""] }: CommandLine): Promise<"export" | undefined> {
-  const info = await readInfo(path).catch((error) => {
+  const info = await readExportManifest(path).catch((error) => {
     // FILE.info may belong to another program.
     if (!(error instanceof InputError)) throw error;
   });
-  if (info?.form === "binary") {
+  if (info?.format === "binary") {
     throw new InputError(`"${path}" is a binary export: restore it with tikv txn import`);
   }
   return info === undefined ? undefined : "export";
 }
 
 /** Reads the parser options. */
-export function hintsOf(line: CommandLine, { origin }: EntryPlan): Omit<FileHints, "columns"> {
+export function hintsOf(line: CommandLine, { origin }: RowMapping): Omit<FileHints, "columns"> {
   const format = formatOf(line);
-  const told = textOf(line, "separator");
-  const separator = told === "\\t" || told === "tab" ? "\t" : told;
+  const given = textOf(line, "separator");
+  const separator = given === "\\t" || given === "tab" ? "\t" : given;
   if (separator !== undefined && (separator.length !== 1 || /["\r\n]/.test(separator))) {
-    throw new UsageError(`--separator is "${told}", expected one character, or tab`);
+    throw new UsageError(`--separator is "${given}", expected one character, or tab`);
   }
   const isHeadless = line.values["no-header"] === true;
   const headerLine = numberOf(line, "header-line");

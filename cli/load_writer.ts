@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Place } from "./input.ts";
+import type { TextPosition } from "./input.ts";
 import type { DataStore, StoredEntry } from "./store.ts";
 
 /** Batch limits, small enough for one transaction. */
@@ -19,15 +19,15 @@ export class LoadWriter {
   #toSkip: number;
   #chunk: LoadedEntry[] = [];
   #bytes = 0;
-  #last: Place | undefined;
-  #writtenTo: Place | undefined;
+  #last: TextPosition | undefined;
+  #writtenTo: TextPosition | undefined;
 
   /** Rows that are known to be written. */
   written = 0;
   /** Rows that were skipped because their TTL had expired. */
   expired = 0;
   /** Whether a write has begun. */
-  isUsed = false;
+  hasStarted = false;
 
   constructor(store: DataStore, skippedRows: number) {
     this.#store = store;
@@ -35,14 +35,14 @@ export class LoadWriter {
     this.#toSkip = skippedRows;
   }
 
-  async add(entry: LoadedEntry, place: Place): Promise<void> {
+  async add(entry: LoadedEntry, position: TextPosition): Promise<void> {
     if (this.#toSkip-- > 0) return;
     // Write a large value alone, so that it commits with 1PC. Otherwise its lock also needs room for the
     // primary key.
     if (entry.value.length >= CHUNK_BYTES) await this.flush();
     this.#chunk.push(entry);
     this.#bytes += entry.key.length + entry.value.length;
-    this.#last = place;
+    this.#last = position;
     if (this.#chunk.length >= CHUNK_ROWS || this.#bytes >= CHUNK_BYTES) await this.flush();
   }
 
@@ -55,7 +55,7 @@ export class LoadWriter {
         value,
         ttlSeconds: expiresAtMs === undefined ? ttlSeconds : Math.ceil((expiresAtMs - now) / 1_000),
       }));
-    this.isUsed = true;
+    this.hasStarted = true;
     await this.#store.restore(live);
     this.written += live.length;
     this.expired += this.#chunk.length - live.length;
@@ -67,7 +67,7 @@ export class LoadWriter {
   /** The progress so far and how to resume, for error messages. */
   get state(): string {
     if (this.#writtenTo === undefined) {
-      return this.isUsed ? "some of the first rows may be written" : "nothing is written";
+      return this.hasStarted ? "some of the first rows may be written" : "nothing is written";
     }
     const rows = this.#skippedRows + this.written + this.expired;
     return `${this.written} rows are written, up to line ${this.#writtenTo.line}; ` +

@@ -4,7 +4,7 @@
 import { type Client, keyAfter, physicalMsOf, type RangeInput, type Timestamp } from "../mod.ts";
 import { type LockInfo, Op } from "../gen/kvrpcpb_pb.ts";
 import { UsageError } from "./arguments.ts";
-import { showDuration, showMoment } from "./duration.ts";
+import { showDuration, showTimestamp } from "./duration.ts";
 import { parseBytes, showBytes, showInLine } from "./encoding.ts";
 import { type CommandLine, numberOf } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
@@ -105,7 +105,7 @@ async function explain(
     await print([
       `key          ${showBytes(key, line.keys)}`,
       `lock         ${name}${kind === undefined ? "" : `: ${kind.says}`}`,
-      `transaction  ${startTs}, began ${showMoment(startTs)}, ${showDuration(ageMs)} ago`,
+      `transaction  ${startTs}, began ${showTimestamp(startTs)}, ${showDuration(ageMs)} ago`,
       `primary key  ${showBytes(lock.primaryLock, line.keys)}`,
       `state        ${says}`,
     ].join("\n"));
@@ -134,12 +134,12 @@ async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
   const [held] = locks;
   if (held === undefined) {
     const { versions } = await client.keyHistory(primary);
-    const end = versions.find(({ startTs }) => startTs === lock.lockVersion);
-    if (end?.commitTs !== undefined) {
-      const says = `committed at ${end.commitTs}: the next reader or writer resolves the lock`;
+    const record = versions.find(({ startTs }) => startTs === lock.lockVersion);
+    if (record?.commitTs !== undefined) {
+      const says = `committed at ${record.commitTs}: the next reader or writer resolves the lock`;
       return { state: "committed", says };
     }
-    if (end !== undefined) {
+    if (record !== undefined) {
       return {
         state: "rolled back",
         says: "rolled back: the next reader or writer resolves the lock",

@@ -3,8 +3,8 @@
 // certainly not data is skipped, one that may be data is kept, and both are reported.
 
 import { quoted } from "./encoding.ts";
-import { InputError, type Place } from "./input.ts";
-import type { TableForm } from "./table_form.ts";
+import { InputError, type TextPosition } from "./input.ts";
+import type { TableLayout } from "./table_form.ts";
 
 /** A line that was skipped, or kept although it may not be data. */
 export interface LineNote {
@@ -17,7 +17,7 @@ export interface LineNote {
 
 /** Classifies the rows below a header, in file order. */
 export class NonDataFilter {
-  readonly #form: TableForm;
+  readonly #layout: TableLayout;
   readonly #names: readonly string[];
   readonly #titles: ReadonlySet<string>;
   readonly #onNote: (note: LineNote) => void;
@@ -29,26 +29,31 @@ export class NonDataFilter {
   /** A row that is suspect only if it is the last of its part of the file. */
   #pending: LineNote | undefined;
 
-  constructor(form: TableForm, onNote: (note: LineNote) => void) {
-    this.#form = form;
-    this.#names = form.headerLine === undefined ? [] : normalized(form.names);
-    this.#titles = new Set(form.titles?.map((cells) => normalized(cells).join("\n")));
+  constructor(layout: TableLayout, onNote: (note: LineNote) => void) {
+    this.#layout = layout;
+    this.#names = layout.headerLine === undefined ? [] : normalized(layout.names);
+    this.#titles = new Set(layout.titles?.map((cells) => normalized(cells).join("\n")));
     this.#onNote = onNote;
-    this.#nextLine = (form.headerLine ?? 0) + 1;
+    this.#nextLine = (layout.headerLine ?? 0) + 1;
   }
 
   /** Whether to store a row. Throws if the rows after it would be misread. */
-  keeps(place: Place, cells: readonly string[]): boolean {
-    const isAfterGap = place.line > this.#nextLine;
-    this.#nextLine = place.line + 1;
+  keeps(position: TextPosition, cells: readonly string[]): boolean {
+    const isAfterGap = position.line > this.#nextLine;
+    this.#nextLine = position.line + 1;
     // Long rows are data, and are not copied.
     const isShort = cells.every((cell) => cell.length <= MAX_CELL);
     const plain = isShort ? normalized(cells) : undefined;
-    const skipped = plain && this.#certain(plain, cells, place);
+    const skipped = plain && this.#certain(plain, cells, position);
     if (skipped !== undefined || isAfterGap) this.end();
     this.#pending = undefined;
     const note = (what: string): LineNote => (
-      { line: place.line, isSkipped: skipped !== undefined, what, text: cells.join(this.#form.separator) }
+      {
+        line: position.line,
+        isSkipped: skipped !== undefined,
+        what,
+        text: cells.join(this.#layout.separator),
+      }
     );
     if (skipped !== undefined) {
       this.#onNote(note(skipped));
@@ -73,32 +78,36 @@ export class NonDataFilter {
     this.#pending = undefined;
   }
 
-  #certain(cells: readonly string[], original: readonly string[], place: Place): string | undefined {
+  #certain(
+    cells: readonly string[],
+    original: readonly string[],
+    position: TextPosition,
+  ): string | undefined {
     const names = this.#names;
     // A two-column row that matches the header only case-insensitively can be a dictionary entry.
     const isDistinct = names.length > 2 || (this.#rows > 0 && this.#isNumeric) ||
-      original.every((cell) => cell === "" || this.#form.names.includes(cell.trim()));
+      original.every((cell) => cell === "" || this.#layout.names.includes(cell.trim()));
     if (isDistinct && names.length > 1 && cells.length === names.length && names.includes(cells[0] ?? "")) {
       if (cells.every((cell, at) => cell === names[at])) return "a repeated header";
       if (cells.toSorted().join("\n") === names.toSorted().join("\n")) {
         throw new InputError(
           "the header is repeated with its columns in another order: load the parts of the file separately, " +
             "or pass --all-rows if this line is data",
-          place,
+          position,
         );
       }
     }
-    const text = cells.join(this.#form.separator);
+    const text = cells.join(this.#layout.separator);
     if (text === "") return "blank";
     if (this.#titles.size > 0 && this.#titles.has(cells.join("\n"))) return "a repeated title";
     // A line with too few cells cannot be a row, so weaker evidence is enough.
-    const isTooNarrow = original.length < this.#form.names.length;
+    const isTooNarrow = original.length < this.#layout.names.length;
     if (isRule(cells) && (isTooNarrow ? LONG_RULE.test(text) : this.#isFullRule(cells))) {
-      if (this.#rows > 0 || this.#form.isPadded !== true) return "a separator line";
+      if (this.#rows > 0 || this.#layout.isPadded !== true) return "a separator line";
       throw new InputError(
         "the table is aligned for display, so its cells are padded: export it as CSV or TSV, as with " +
           "psql --csv or mysql --batch",
-        place,
+        position,
       );
     }
     if (isTooNarrow && STATUS.test(text)) return "a status line";
@@ -109,7 +118,7 @@ export class NonDataFilter {
   #isFullRule(cells: readonly string[]): boolean {
     const names = this.#names;
     const drawn = cells.filter((cell, at) => cell !== "" || names[at] !== "");
-    if (cells.length < normalized(this.#form.names).length) return false;
+    if (cells.length < normalized(this.#layout.names).length) return false;
     const underlines = (cell: string, at: number): boolean =>
       /^(?::-+:?|-+:|[-=]{3,}|)$/.test(cell) || cell === "-".repeat(names[at]?.length ?? 0);
     if (this.#rows === 0 && names.length > 0 && cells.every(underlines)) return true;
@@ -134,7 +143,7 @@ export class NonDataFilter {
     const label = cells.find((cell) => cell !== "") ?? "";
     if (TOTAL.test(label)) return { what: "a total", isOnlyIfLast: !isTextInNumbers && !label.includes(" ") };
     const isProse = this.#rows > 0 && this.#isUnspaced && first.includes(" ");
-    const isSparse = cells.length === 1 && this.#form.names.length > 1;
+    const isSparse = cells.length === 1 && this.#layout.names.length > 1;
     if (!isProse && !(isTextInNumbers && !/\d/.test(first))) return undefined;
     return { what: "a title or footer", isOnlyIfLast: !isSparse && !isAfterGap };
   }

@@ -8,7 +8,7 @@ import { type CommandLine, connectOptionsOf, pdAddressesOf } from "./options.ts"
  * Returns a hint if the range has data of the other mode: raw data with `--txn`, transactional data without.
  * Reading in the wrong mode returns nothing, or MVCC internals. Throws if the cluster does not respond.
  */
-export async function otherKindIn(
+export async function otherModeHint(
   line: CommandLine,
   range: RangeInput,
   timeoutMs?: number,
@@ -25,7 +25,7 @@ export async function otherKindIn(
       if (isTxn) {
         // A raw scan returns the deleted long values of transactions until GC removes them.
         const keys = await client.raw.scanKeys(range, { limit: RAW_KEYS }).toArray();
-        if (!isInsideOfTransactions(keys.map((key) => ({ key })))) {
+        if (!areMvccKeys(keys.map((key) => ({ key })))) {
           return "the range has raw data: omit --txn";
         }
       } else {
@@ -44,14 +44,14 @@ export async function otherKindIn(
 
 /** Whether a range has raw data, for commands that always work on transactional data. */
 export async function hasRawData(line: CommandLine, range: RangeInput): Promise<boolean> {
-  return await otherKindIn({ ...line, values: { ...line.values, txn: true } }, range) !== undefined;
+  return await otherModeHint({ ...line, values: { ...line.values, txn: true } }, range) !== undefined;
 }
 
 /**
  * Whether all keys are MVCC-encoded. On API V1, a raw scan returns the long values of transactions under such
  * keys; short values are inlined in the write column family.
  */
-export function isInsideOfTransactions(entries: readonly Pick<Entry, "key">[]): boolean {
+export function areMvccKeys(entries: readonly Pick<Entry, "key">[]): boolean {
   return entries.every(({ key }) => isMvccKey(key));
 }
 

@@ -17,7 +17,7 @@ type Values = {
     : string;
 };
 
-function whole(
+function integerOption(
   values: Values,
   name: "stores" | "pd-members" | "pd-port" | "store-port" | "seed",
 ): number | undefined {
@@ -73,14 +73,14 @@ async function tlsOf(values: Values): Promise<PlaygroundTls | undefined> {
 }
 
 async function optionsOf(values: Values): Promise<PlaygroundOptions> {
-  const members = whole(values, "pd-members");
+  const members = integerOption(values, "pd-members");
   if (members !== undefined && members !== 1 && members !== 3) {
     throw new UsageError(`--pd-members is ${members}, expected 1 or 3`);
   }
   return {
     dataDir: values["data-dir"],
     version: oneOf("server-version", values["server-version"], ["8.5", "latest"] as const),
-    stores: whole(values, "stores"),
+    stores: integerOption(values, "stores"),
     pdMembers: members,
     services: values.services === true ? {} : undefined,
     apiVersion: oneOf<ApiVersion>(
@@ -92,13 +92,13 @@ async function optionsOf(values: Values): Promise<PlaygroundOptions> {
     keyspaces: values.keyspace,
     splitKeys: values.split,
     clusterId: clusterIdOf(values),
-    seed: whole(values, "seed"),
+    seed: integerOption(values, "seed"),
     crashAction: "restart",
     onCrash: ({ storeId, method, reason }) =>
       console.error(`store-${storeId} crashed as TiKV would, and restarted: ${method}: ${reason}`),
     ports: {
-      pdPort: whole(values, "pd-port") ?? DEFAULT_PD_PORT,
-      storePort: whole(values, "store-port"),
+      pdPort: integerOption(values, "pd-port") ?? DEFAULT_PD_PORT,
+      storePort: integerOption(values, "store-port"),
       host: values.host,
       advertiseHost: values["advertise-host"],
       tls: await tlsOf(values),

@@ -6,7 +6,7 @@ import { connect as connectTcp, isIP } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { codeOf } from "../src/rpc/http2/connection_lost.ts";
 
-const LIMIT_MS = 3_000;
+const TIMEOUT_MS = 3_000;
 
 export interface HostPort {
   readonly host: string;
@@ -29,15 +29,15 @@ export async function resolves({ host }: HostPort): Promise<boolean> {
 }
 
 /** Returns why a TCP connection fails, or undefined if it succeeds. */
-export function refusalOf({ host, port }: HostPort): Promise<string | undefined> {
+export function connectErrorOf({ host, port }: HostPort): Promise<string | undefined> {
   return new Promise((resolve) => {
     const socket = connectTcp({ host, port });
-    const end = (answer: string | undefined): void => {
+    const end = (result: string | undefined): void => {
       clearTimeout(timer);
       socket.destroy();
-      resolve(answer);
+      resolve(result);
     };
-    const timer = setTimeout(() => end(`no response in ${LIMIT_MS} ms`), LIMIT_MS);
+    const timer = setTimeout(() => end(`no response in ${TIMEOUT_MS} ms`), TIMEOUT_MS);
     socket.once("connect", () => end(undefined));
     socket.once("error", (error: Error & { code?: string }) => end(error.code ?? error.message));
   });
@@ -49,12 +49,12 @@ export function speaksTls({ host, port }: HostPort): Promise<boolean | undefined
     const name = isIP(host) === 0 ? { servername: host } : {};
     // Skipping verification is safe: the connection closes after the handshake and carries no data.
     const socket = connectTls({ host, port, rejectUnauthorized: false, ALPNProtocols: ["h2"], ...name });
-    const end = (answer: boolean | undefined): void => {
+    const end = (result: boolean | undefined): void => {
       clearTimeout(timer);
       socket.destroy();
-      resolve(answer);
+      resolve(result);
     };
-    const timer = setTimeout(() => end(undefined), LIMIT_MS);
+    const timer = setTimeout(() => end(undefined), TIMEOUT_MS);
     socket.once("secureConnect", () => end(true));
     socket.once("close", () => end(undefined));
     socket.on("error", (error) => {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import process from "node:process";
-import type { Source } from "./input.ts";
+import type { InputSource } from "./input.ts";
 
 const REDRAW_MS = 100;
 /** The interval between progress lines when stderr is not a terminal. */
@@ -40,7 +40,7 @@ export class Progress {
   }
 
   /** Wraps a source to count the bytes read. */
-  watch(source: Source): Source {
+  watch(source: InputSource): InputSource {
     this.#allBytes = source.bytes;
     const count = (bytes: number): void => void (this.#readBytes += bytes);
     return {

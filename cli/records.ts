@@ -2,10 +2,10 @@
 // Splits chunked text into records and tracks the line and column of each.
 
 import { Buffer } from "node:buffer";
-import { InputError, type Place } from "./input.ts";
+import { InputError, type TextPosition } from "./input.ts";
 
 /** A syntax error at an offset in the text being parsed. */
-export class TextFault extends Error {
+export class ParseError extends Error {
   /** Characters from the start of the text. */
   readonly offset: number;
 
@@ -16,7 +16,7 @@ export class TextFault extends Error {
 }
 
 /** A record and its offset in the text. */
-export interface Cut<T> {
+export interface ParsedRecord<T> {
   readonly offset: number;
   readonly record: T;
 }
@@ -27,11 +27,11 @@ export interface Cut<T> {
  * {@linkcode isBatchFull}, and throws a {@linkcode ParseError} after appending the records that precede the
  * error.
  */
-export type Cutter<T> = (text: string, isLast: boolean, records: Cut<T>[]) => number;
+export type RecordParser<T> = (text: string, isLast: boolean, records: ParsedRecord<T>[]) => number;
 
 /** A record and its position. */
 export interface Located<T> {
-  readonly place: Place;
+  readonly place: TextPosition;
   readonly record: T;
 }
 
@@ -49,15 +49,15 @@ export const MAX_STRING_BYTES = 34_000_000;
 /** The records of a text that begins at `start`, in batches of bounded size. A batch may be empty. */
 export async function* recordsOf<T>(
   pieces: AsyncIterable<string>,
-  cut: Cutter<T>,
-  start: Place = { line: 1, column: 1 },
+  parse: RecordParser<T>,
+  start: TextPosition = { line: 1, column: 1 },
 ): AsyncGenerator<readonly Located<T>[], void, undefined> {
   // Buffered as UTF-8: appending to a string would keep two copies of a long record on the heap.
   let pending: Uint8Array[] = [];
   let pendingBytes = 0;
   // Reparse an incomplete record only when the buffer has doubled. Reparsing on every chunk would take
   // quadratic time.
-  let enough = 0;
+  let reparseAtBytes = 0;
 
   function push(text: string): void {
     const bytes = Buffer.from(text);
@@ -69,24 +69,24 @@ export async function* recordsOf<T>(
     let text = Buffer.concat(pending).toString();
     [pending, pendingBytes] = [[], 0];
     for (let isFull = true; isFull;) {
-      const records: Cut<T>[] = [];
+      const records: ParsedRecord<T>[] = [];
       let end = 0;
-      let fault: TextFault | undefined;
+      let fault: ParseError | undefined;
       try {
-        end = cut(text, isLast, records);
+        end = parse(text, isLast, records);
       } catch (error) {
-        if (!(error instanceof TextFault)) throw error;
+        if (!(error instanceof ParseError)) throw error;
         fault = error;
       }
       const lines = new LineCounter(text, start);
-      yield records.map(({ offset, record }) => ({ place: lines.placeOf(offset), record }));
-      if (fault !== undefined) throw faultIn(text, fault, start);
-      start = lines.placeOf(end);
+      yield records.map(({ offset, record }) => ({ place: lines.positionOf(offset), record }));
+      if (fault !== undefined) throw locateError(text, fault, start);
+      start = lines.positionOf(end);
       text = text.slice(end);
       isFull = isBatchFull(records, end);
     }
     push(text);
-    enough = Math.min(2 * pendingBytes, MAX_RECORD_BYTES + 1);
+    reparseAtBytes = Math.min(2 * pendingBytes, MAX_RECORD_BYTES + 1);
   }
 
   const iterator = pieces[Symbol.asyncIterator]();
@@ -96,11 +96,11 @@ export async function* recordsOf<T>(
       try {
         next = await iterator.next();
       } catch (error) {
-        throw behindText(Buffer.concat(pending).toString(), error, start);
+        throw locateAtEnd(Buffer.concat(pending).toString(), error, start);
       }
       if (next.done === true) break;
       push(next.value);
-      if (pendingBytes < enough) continue;
+      if (pendingBytes < reparseAtBytes) continue;
       yield* take(false);
       if (pendingBytes > MAX_RECORD_BYTES) {
         throw new InputError("the row is longer than 51 MB: is a quote or a bracket left open?", start);
@@ -113,21 +113,25 @@ export async function* recordsOf<T>(
 }
 
 /** The line and column of an offset. */
-export function placeIn(text: string, offset: number): Place {
-  return new LineCounter(text, { line: 1, column: 1 }).placeOf(offset);
+export function positionIn(text: string, offset: number): TextPosition {
+  return new LineCounter(text, { line: 1, column: 1 }).positionOf(offset);
 }
 
 /**
  * Converts a syntax error in a text that begins at `start` to an {@linkcode InputError} with its position.
  */
-export function faultIn(text: string, fault: TextFault, start: Place = { line: 1, column: 1 }): InputError {
-  return new InputError(fault.message, new LineCounter(text, start).placeOf(fault.offset));
+export function locateError(
+  text: string,
+  fault: ParseError,
+  start: TextPosition = { line: 1, column: 1 },
+): InputError {
+  return new InputError(fault.message, new LineCounter(text, start).positionOf(fault.offset));
 }
 
 /** Positions a decoding error at the end of the text decoded so far. Other errors are returned unchanged. */
-export function behindText(text: string, error: unknown, start?: Place): unknown {
+export function locateAtEnd(text: string, error: unknown, start?: TextPosition): unknown {
   return error instanceof InputError
-    ? faultIn(text, new TextFault(text.length, error.message), start)
+    ? locateError(text, new ParseError(text.length, error.message), start)
     : error;
 }
 
@@ -138,13 +142,13 @@ class LineCounter {
   #column: number;
   #offset = 0;
 
-  constructor(text: string, { line, column }: Place) {
+  constructor(text: string, { line, column }: TextPosition) {
     this.#text = text;
     this.#line = line;
     this.#column = column;
   }
 
-  placeOf(offset: number): Place {
+  positionOf(offset: number): TextPosition {
     const text = this.#text;
     for (; this.#offset < offset; this.#offset++) {
       const code = text.charCodeAt(this.#offset);

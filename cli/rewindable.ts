@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Source } from "./input.ts";
+import type { InputSource } from "./input.ts";
 
 /** Lets the start of a stream be read twice, by buffering its bytes outside the heap. */
 export class Rewindable {
@@ -11,7 +11,7 @@ export class Rewindable {
   /** Bytes that the first reader has consumed. */
   bufferedBytes = 0;
 
-  constructor(source: Source) {
+  constructor(source: InputSource) {
     this.#chunks = source.read()[Symbol.asyncIterator]();
   }
 

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Reads the rows of a JSON Lines, JSON array or CSV file.
 
-import { csvCutter } from "./csv.ts";
+import { csvParser } from "./csv.ts";
 import { ENCODINGS, type NamedEncoding, quoted } from "./encoding.ts";
-import { InputError, type Place, type Source, textOf } from "./input.ts";
-import { seenAt } from "./json_fault.ts";
-import { jsonCutter, type JsonObject, sourceOfMember } from "./json_rows.ts";
+import { decodeText, InputError, type InputSource, type TextPosition } from "./input.ts";
+import { describeTokenAt } from "./json_fault.ts";
+import { type JsonObject, jsonParser, sourceOfMember } from "./json_rows.ts";
 import { type LineNote, NonDataFilter } from "./non_data.ts";
-import { behindText, placeIn, recordsOf } from "./records.ts";
-import { columnOf, type TableForm, tableFormOf, type TableHints } from "./table_form.ts";
+import { locateAtEnd, positionIn, recordsOf } from "./records.ts";
+import { columnOf, detectLayout, type TableHints, type TableLayout } from "./table_form.ts";
 
 export type FileFormat = "json" | "csv";
 
@@ -23,11 +23,11 @@ export interface FileHints extends TableHints {
   /** Called for lines of a table that may not be data. Without it, every line is a row. */
   readonly onNote?: ((note: LineNote) => void) | undefined;
   /** Called before the first row of a table. */
-  readonly onTable?: ((form: TableForm) => void) | undefined;
+  readonly onTable?: ((form: TableLayout) => void) | undefined;
 }
 
 export interface FileRow {
-  readonly place: Place;
+  readonly position: TextPosition;
   /** Whether the row is a JSON object, and so may come from a dump. */
   readonly isObject: boolean;
   /** The text of a column. Throws if it is missing or not a string. */
@@ -39,29 +39,29 @@ export interface FileRow {
   /** Whether it has the columns and the layout that `dump` or `txn export` writes. */
   hasOwnColumns(): boolean;
   /** The whole row as JSON; a table row throws rather than build a text far above `maxBytes`. */
-  whole(maxBytes?: number): string;
+  toJson(maxBytes?: number): string;
 }
 
 /** Yields the rows of a file in batches. */
 export async function* rowsOf(
-  source: Source,
+  source: InputSource,
   hints: FileHints,
 ): AsyncGenerator<readonly FileRow[], void, undefined> {
-  const pieces = textOf(source.read(), hints.encoding);
+  const pieces = decodeText(source.read(), hints.encoding);
   try {
     const { start, isWhole } = await startOf(pieces);
     if ((hints.format ?? FORMATS[source.extension] ?? formatIn(start)) === "json") {
-      for await (const objects of recordsOf(joined(start, pieces), jsonCutter())) {
+      for await (const objects of recordsOf(joined(start, pieces), jsonParser())) {
         yield objects.map(({ place, record }) => new ObjectRow(place, record));
       }
     } else if (start.trim() !== "" || !isWhole) {
-      const form = tableFormOf(start, isWhole, hints);
+      const form = detectLayout(start, isWhole, hints);
       hints.onTable?.(form);
       const table = new Table(form);
       const text = joined(start.slice(form.dataAt), pieces);
       const filter = hints.onNote && new NonDataFilter(form, hints.onNote);
-      const cutter = csvCutter({ ...form, skipsBom: filter !== undefined });
-      for await (const records of recordsOf(text, cutter, placeIn(start, form.dataAt))) {
+      const parser = csvParser({ ...form, skipsBom: filter !== undefined });
+      for await (const records of recordsOf(text, parser, positionIn(start, form.dataAt))) {
         // Spreadsheets export formerly used rows as bare separators.
         yield records.filter(({ place, record }) =>
           (hints.keepsEmptyRows === true || record.some((cell) => cell !== "")) &&
@@ -89,7 +89,7 @@ async function startOf(
     }
     return { start, isWhole: false };
   } catch (error) {
-    throw behindText(start, error);
+    throw locateAtEnd(start, error);
   }
 }
 
@@ -104,7 +104,7 @@ async function* joined(
 /** Anything that looks like JSON, or like a known mistake in JSON, is parsed as JSON; the rest as CSV. */
 function formatIn(start: string): FileFormat {
   const at = start.search(/\S/);
-  return at < 0 || /[{[]/.test(start.charAt(at)) || !/^"/.test(seenAt(start, at)) ? "json" : "csv";
+  return at < 0 || /[{[]/.test(start.charAt(at)) || !/^"/.test(describeTokenAt(start, at)) ? "json" : "csv";
 }
 
 const FORMATS: Readonly<Record<string, FileFormat>> = {
@@ -117,12 +117,12 @@ const FORMATS: Readonly<Record<string, FileFormat>> = {
 };
 
 class ObjectRow implements FileRow {
-  readonly place: Place;
+  readonly position: TextPosition;
   readonly isObject = true;
   readonly #object: JsonObject;
 
-  constructor(place: Place, object: JsonObject) {
-    this.place = place;
+  constructor(place: TextPosition, object: JsonObject) {
+    this.position = place;
     this.#object = object;
   }
 
@@ -133,26 +133,26 @@ class ObjectRow implements FileRow {
     // Accept an integer ID as a key. Other numbers have several spellings, and a value must be stored
     // verbatim.
     if (use === "key" && Number.isSafeInteger(value)) return String(value);
-    if (value === undefined) throw new InputError(this.#missing(column), this.place);
+    if (value === undefined) throw new InputError(this.#missing(column), this.position);
     const source = sourceOfMember(this.#object, column);
     if (use === "key" && /^-?\d+$/.test(source)) return source;
-    throw new InputError(unfit(column, { value, source }, use), this.place);
+    throw new InputError(describeWrongType(column, { value, source }, use), this.position);
   }
 
   encodingOf(column: string): NamedEncoding | undefined {
     const { members } = this.#object;
-    const told = column === "key"
+    const declared = column === "key"
       ? members["keyEncoding"]
       : column === "value"
       ? members["valueEncoding"]
       : undefined;
-    if (told === undefined) return undefined;
-    const found = ENCODINGS.find((encoding) => encoding === told);
+    if (declared === undefined) return undefined;
+    const found = ENCODINGS.find((encoding) => encoding === declared);
     if (found !== undefined) return found;
     const seen = sourceOfMember(this.#object, `${column}Encoding`).slice(0, 40);
     throw new InputError(
       `found ${seen} as "${column}Encoding", expected one of ${ENCODINGS.join(", ")}`,
-      this.place,
+      this.position,
     );
   }
 
@@ -163,7 +163,10 @@ class ObjectRow implements FileRow {
       ? Date.parse(time)
       : NaN;
     if (!Number.isNaN(ms)) return ms;
-    throw new InputError('"ttlExpiresAt" is not an ISO 8601 time such as "2030-01-31T12:00:00Z"', this.place);
+    throw new InputError(
+      '"ttlExpiresAt" is not an ISO 8601 time such as "2030-01-31T12:00:00Z"',
+      this.position,
+    );
   }
 
   hasOwnColumns(): boolean {
@@ -172,7 +175,7 @@ class ObjectRow implements FileRow {
       Object.keys(members).every((name) => DUMP_MEMBERS.has(name));
   }
 
-  whole(): string {
+  toJson(): string {
     return this.#object.source;
   }
 
@@ -180,11 +183,11 @@ class ObjectRow implements FileRow {
     const names = Object.keys(this.#object.members);
     const seen = names.length === 0 ? "nothing" : names.slice(0, 20).map(quoted).join(", ");
     const wanted = column === "key" || column === "value" ? '{"key": …, "value": …}' : `{"${column}": …}`;
-    return `line ${this.place.line} is not ${wanted}: "${column}" is missing, it has ${seen}`;
+    return `line ${this.position.line} is not ${wanted}: "${column}" is missing, it has ${seen}`;
   }
 }
 
-function unfit(
+function describeWrongType(
   column: string,
   { value, source }: { readonly value: unknown; readonly source: string },
   use: "key" | "value",
@@ -218,7 +221,7 @@ class Table {
   readonly #distinctNames: number;
   readonly hasOwnColumns: boolean;
 
-  constructor({ names }: TableForm) {
+  constructor({ names }: TableLayout) {
     this.hasOwnColumns = names.join() === "key,value";
     this.#names = names;
     this.#distinctNames = new Set(names).size;
@@ -238,7 +241,7 @@ class Table {
   }
 
   /** Drops extra empty cells. Throws if the number of cells then differs from the header's. */
-  fitted(place: Place, cells: readonly string[]): readonly string[] {
+  fitted(place: TextPosition, cells: readonly string[]): readonly string[] {
     const { length } = this.#names;
     if (cells.length === length) return cells;
     if (cells.length > length && cells.slice(length).every((cell) => cell === "")) {
@@ -252,7 +255,7 @@ class Table {
     );
   }
 
-  whole(cells: readonly string[]): string {
+  toJson(cells: readonly string[]): string {
     if (this.#shownNames.length !== this.#distinctNames) {
       throw new InputError("duplicate column names: rename one, or pass --value-column");
     }
@@ -261,13 +264,13 @@ class Table {
 }
 
 class TableRow implements FileRow {
-  readonly place: Place;
+  readonly position: TextPosition;
   readonly isObject = false;
   readonly #cells: readonly string[];
   readonly #table: Table;
 
-  constructor(place: Place, cells: readonly string[], table: Table) {
-    this.place = place;
+  constructor(place: TextPosition, cells: readonly string[], table: Table) {
+    this.position = place;
     this.#cells = cells;
     this.#table = table;
   }
@@ -288,11 +291,11 @@ class TableRow implements FileRow {
     return this.#table.hasOwnColumns;
   }
 
-  whole(maxBytes: number = Infinity): string {
+  toJson(maxBytes: number = Infinity): string {
     if (this.#cells.reduce((sum, cell) => sum + leastJsonLength(cell), 0) > maxBytes) {
-      throw new InputError(`the row exceeds the entry size limit of ${maxBytes} bytes`, this.place);
+      throw new InputError(`the row exceeds the entry size limit of ${maxBytes} bytes`, this.position);
     }
-    return this.#table.whole(this.#cells);
+    return this.#table.toJson(this.#cells);
   }
 }
 

@@ -11,8 +11,8 @@ export interface RecordedSpan {
   /** Undefined until the span ends. */
   endedAt: number | undefined;
   hasFailed: boolean;
-  readonly marks: { readonly name: string; readonly at: number }[];
-  readonly parts: RecordedSpan[];
+  readonly events: { readonly name: string; readonly at: number }[];
+  readonly children: RecordedSpan[];
 }
 
 /** A tracer that records spans as a tree. The parent of a span is the one that was active when it started. */
@@ -36,10 +36,10 @@ export class SpanRecorder implements TracerLike {
       startedAt: startTime,
       endedAt: undefined,
       hasFailed: false,
-      marks: [],
-      parts: [],
+      events: [],
+      children: [],
     };
-    (this.#active.getStore()?.parts ?? this.roots).push(span);
+    (this.#active.getStore()?.children ?? this.roots).push(span);
     return span;
   }
 }
@@ -49,7 +49,7 @@ function spanOn(span: RecordedSpan): SpanLike {
     setAttribute: (name, value) => {
       span.attributes[name] = value;
     },
-    addEvent: (name, _, time = Date.now()) => void span.marks.push({ name, at: time }),
+    addEvent: (name, _, time = Date.now()) => void span.events.push({ name, at: time }),
     setStatus: ({ code }) => {
       span.hasFailed = code === ERROR;
     },

@@ -12,9 +12,9 @@ import { rangeOf } from "./range.ts";
 import type { ClientWork } from "./work.ts";
 
 /** The number of regions per ScatterRegion request. */
-const PAGE = 256;
+const SCATTER_BATCH = 256;
 /** The maximum number of SplitRegions attempts for a key. */
-const ROUNDS = 3;
+const SPLIT_ATTEMPTS = 3;
 
 /** Splits regions at the given keys, or divides a range by its data distribution. */
 export function split(line: CommandLine): ClientWork {
@@ -49,7 +49,7 @@ async function splitAt(client: Client, line: CommandLine, print: Print): Promise
   await checkDataMode(line, { action: line.values.txn === true ? "txn-write" : "raw-split" });
   const keys = line.operands.map((text) => parseBytes(text, line.keys));
   let missing: readonly Uint8Array[] = keys;
-  for (let round = 0; round < ROUNDS && missing.length > 0; round++) {
+  for (let round = 0; round < SPLIT_ATTEMPTS && missing.length > 0; round++) {
     await client.pd.splitRegions(missing);
     const found = await Promise.all(missing.map((key) => client.pd.region(key)));
     missing = missing.filter((key, at) => compareBytes(found[at]?.start ?? new Uint8Array(0), key) !== 0);
@@ -99,7 +99,9 @@ async function scatterRaw(
     regions += ids.length;
     ids = [];
   };
-  for await (const { id } of client.pd.regions(range)) if (ids.push(id as RegionId) >= PAGE) await flush();
+  for await (const { id } of client.pd.regions(range)) {
+    if (ids.push(id as RegionId) >= SCATTER_BATCH) await flush();
+  }
   if (ids.length > 0) await flush();
   return { regions, failed };
 }

@@ -20,7 +20,7 @@ export interface StoredEntry extends Entry {
   readonly ttlSeconds?: number | undefined;
 }
 
-export interface ScanChoice {
+export interface DataScanOptions {
   readonly limit?: number | undefined;
   readonly reverse?: boolean | undefined;
 }
@@ -33,8 +33,8 @@ export interface DataStore {
   restore(entries: readonly StoredEntry[]): Promise<void>;
   batchDelete(keys: readonly Uint8Array[]): Promise<void>;
   deleteRange(range: RangeInput): Promise<void>;
-  scan(range: RangeInput, choice: ScanChoice): Promise<ScanResult<Entry>>;
-  scanKeys(range: RangeInput, choice: ScanChoice): Promise<ScanResult<Uint8Array>>;
+  scan(range: RangeInput, options: DataScanOptions): Promise<ScanResult<Entry>>;
+  scanKeys(range: RangeInput, options: DataScanOptions): Promise<ScanResult<Uint8Array>>;
   count(range: RangeInput, options: CallOptions): Promise<number>;
 }
 
@@ -51,8 +51,8 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
       restore: (entries) => raw.batchPut(entries),
       batchDelete: (keys) => raw.batchDelete(keys),
       deleteRange: (range) => raw.deleteRange(range),
-      scan: (range, choice) => Promise.resolve(raw.scan(range, choice)),
-      scanKeys: (range, choice) => Promise.resolve(raw.scanKeys(range, choice)),
+      scan: (range, options) => Promise.resolve(raw.scan(range, options)),
+      scanKeys: (range, options) => Promise.resolve(raw.scanKeys(range, options)),
       count: (range, options) => raw.count(range, options),
     };
   }
@@ -78,8 +78,8 @@ export function storeOf(client: Client, line: CommandLine): DataStore {
       const snapshot = await client.snapshot();
       for await (const keys of snapshot.scanKeys(range).pages()) await this.batchDelete(keys);
     },
-    scan: async (range, choice) => (await client.snapshot({ ts })).scan(range, choice),
-    scanKeys: async (range, choice) => (await client.snapshot({ ts })).scanKeys(range, choice),
+    scan: async (range, options) => (await client.snapshot({ ts })).scan(range, options),
+    scanKeys: async (range, options) => (await client.snapshot({ ts })).scanKeys(range, options),
     count: async (range, options) => await (await client.snapshot({ ts })).count(range, options),
   };
 }

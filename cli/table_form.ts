@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Detects the layout of a CSV file: its separator and its header line.
 
-import { type CsvForm, type CsvRow, isBlank, rowAt } from "./csv.ts";
+import { type CsvDialect, type CsvRow, isBlank, rowAt } from "./csv.ts";
 import { quoted } from "./encoding.ts";
 import { InputError } from "./input.ts";
-import { faultIn, placeIn, TextFault } from "./records.ts";
+import { locateError, ParseError, positionIn } from "./records.ts";
 
 /** Options that constrain the detection. */
 export interface TableHints {
@@ -18,7 +18,7 @@ export interface TableHints {
   readonly headerLine?: number | undefined;
 }
 
-export interface TableForm extends CsvForm {
+export interface TableLayout extends CsvDialect {
   readonly names: readonly string[];
   /** Undefined without a header. */
   readonly headerLine: number | undefined;
@@ -41,34 +41,36 @@ export interface TableForm extends CsvForm {
  *
  * @param isWhole whether nothing comes behind the start
  */
-export function tableFormOf(start: string, isWhole: boolean, hints: TableHints): TableForm {
+export function detectLayout(start: string, isWhole: boolean, hints: TableHints): TableLayout {
   // Excel's `sep=` directive, which it does not display.
-  const [directive = "", told] = /^"?sep=([^"\r\n])"?(?:\r\n?|\n)/i.exec(start) ?? [];
+  const [directive = "", declared] = /^"?sep=([^"\r\n])"?(?:\r\n?|\n)/i.exec(start) ?? [];
   const from = hints.headerLine === undefined ? directive.length : offsetOfLine(start, hints.headerLine);
-  const tried = Array.from(hints.separator ?? told ?? SEPARATORS, (separator): Tried => {
+  const candidates = Array.from(hints.separator ?? declared ?? SEPARATORS, (separator): Candidate => {
     const form = { separator, isUnquoted: hints.isUnquoted };
     const rows = firstRows(start, from, { form, isLast: isWhole });
     return { form, rows: hints.headerLine === undefined ? rows : rows.slice(0, 1) };
   });
-  if (!isWhole && hints.isHeadless !== true && tried.every(({ rows }) => rows.length === 0)) {
+  if (!isWhole && hints.isHeadless !== true && candidates.every(({ rows }) => rows.length === 0)) {
     throw new InputError(
       `the first row is longer than ${
         start.length - from
       } characters, too long for a header: is a quote left open?`,
-      placeIn(start, from),
+      positionIn(start, from),
     );
   }
-  if (hints.isHeadless === true) return { ...headless(tried, hints), headerLine: undefined, dataAt: from };
+  if (hints.isHeadless === true) {
+    return { ...headless(candidates, hints), headerLine: undefined, dataAt: from };
+  }
   const { columns } = hints;
-  const widest = widestOf(tried);
+  const widest = widestOf(candidates);
   // Without required columns, use the separator that yields the most cells.
-  const searched = columns.length === 0 ? [{ ...widest, rows: widest.rows.slice(0, 1) }] : tried;
+  const searched = columns.length === 0 ? [{ ...widest, rows: widest.rows.slice(0, 1) }] : candidates;
   const [header, ...others] = searched.flatMap(({ form, rows }) =>
     rows.filter(({ cells }) => columns.every((name) => columnOf(cells, name) !== undefined))
       .map((row) => ({ ...row, form, above: rows.filter(({ line }) => line < row.line) }))
   ).sort((a, b) => a.line - b.line);
   const first = header ?? widest.rows[0];
-  if (first?.fault !== undefined) throw faultIn(start, first.fault);
+  if (first?.fault !== undefined) throw locateError(start, first.fault);
   const names = withoutEmptyEnd(first?.cells ?? []);
   const wanted = columns.map(quoted).join(" and ");
   if (header === undefined) {
@@ -130,8 +132,8 @@ export function columnOf(names: readonly string[], name: string): number | undef
   return like < 0 ? undefined : like;
 }
 
-interface Tried {
-  readonly form: CsvForm;
+interface Candidate {
+  readonly form: CsvDialect;
   readonly rows: readonly (LooseRow & { readonly line: number })[];
 }
 
@@ -139,7 +141,7 @@ interface LooseRow extends CsvRow {
   /** It parses only if a space after a separator is skipped. */
   readonly hasSpaces?: true;
   /** Why it is not valid CSV, which a title need not be. */
-  readonly fault?: TextFault;
+  readonly fault?: ParseError;
 }
 
 type RowOptions = Parameters<typeof rowAt>[2];
@@ -152,42 +154,45 @@ function offsetOfLine(text: string, wanted: number): number {
   throw new InputError(`--header-line is ${wanted}, but only lines 1 to ${line} can be the header`);
 }
 
-function firstRows(text: string, from: number, options: RowOptions): Tried["rows"] {
-  const rows: Tried["rows"][number][] = [];
+function firstRows(text: string, from: number, options: RowOptions): Candidate["rows"] {
+  const rows: Candidate["rows"][number][] = [];
   for (let at = from; at < text.length && rows.length < HEADER_ROWS;) {
     const row = looseRowAt(text, at, options);
     if (row === undefined) break;
-    if (!isBlank(row.cells)) rows.push({ ...row, line: placeIn(text, at).line });
+    if (!isBlank(row.cells)) rows.push({ ...row, line: positionIn(text, at).line });
     at = row.next;
   }
   return rows;
 }
 
 function looseRowAt(text: string, at: number, { form, isLast }: RowOptions): LooseRow | undefined {
-  const attempt = (change: Partial<CsvForm>): CsvRow | TextFault | undefined => {
+  const attempt = (change: Partial<CsvDialect>): CsvRow | ParseError | undefined => {
     try {
       return rowAt(text, at, { form: { ...form, ...change }, isLast });
     } catch (error) {
-      if (error instanceof TextFault) return error;
+      if (error instanceof ParseError) return error;
       throw error;
     }
   };
   const fault = attempt({});
-  if (!(fault instanceof TextFault)) return fault;
+  if (!(fault instanceof ParseError)) return fault;
   const spaced = attempt({ hasSpaces: true });
-  if (!(spaced instanceof TextFault)) return spaced && { ...spaced, hasSpaces: true };
+  if (!(spaced instanceof ParseError)) return spaced && { ...spaced, hasSpaces: true };
   const line = attempt({ isUnquoted: true });
-  return line instanceof TextFault ? { cells: [], next: text.length, fault } : line && { ...line, fault };
+  return line instanceof ParseError ? { cells: [], next: text.length, fault } : line && { ...line, fault };
 }
 
 /** Without a header, chooses the separator that gives every row the same number of cells. */
-function headless(tried: readonly Tried[], { columns }: TableHints): CsvForm & Pick<TableForm, "names"> {
-  const widths = ({ rows }: Tried): number[] =>
+function headless(
+  candidates: readonly Candidate[],
+  { columns }: TableHints,
+): CsvDialect & Pick<TableLayout, "names"> {
+  const widths = ({ rows }: Candidate): number[] =>
     rows.filter(({ fault }) => fault === undefined).map(({ cells }) => cells.length);
-  const splitting = tried.filter((one) => widths(one).some((width) => width > 1));
+  const splitting = candidates.filter((one) => widths(one).some((width) => width > 1));
   const even = splitting.filter((one) => new Set(widths(one)).size === 1);
   // With a separator that gives uneven rows, reading reports the first row that does not fit.
-  const [only = widestOf(tried), other] = even.length > 0 ? even : splitting;
+  const [only = widestOf(candidates), other] = even.length > 0 ? even : splitting;
   const place = { line: only.rows[0]?.line ?? 1, column: 1 };
   if (other !== undefined) {
     throw new InputError("the rows contain more than one separator: choose one with --separator", place);
@@ -204,10 +209,10 @@ function headless(tried: readonly Tried[], { columns }: TableHints): CsvForm & P
   return { ...only.form, names: Array.from({ length: count }, (_, at) => String(at + 1)) };
 }
 
-function widestOf(tried: readonly Tried[]): Tried {
-  const width = ({ rows }: Tried): number =>
+function widestOf(candidates: readonly Candidate[]): Candidate {
+  const width = ({ rows }: Candidate): number =>
     Math.max(0, ...rows.map(({ cells, fault }) => fault === undefined ? cells.length : 0));
-  return tried.reduce((widest, one) => (width(one) > width(widest) ? one : widest));
+  return candidates.reduce((widest, one) => (width(one) > width(widest) ? one : widest));
 }
 
 function isNameLike(cell: string): boolean {

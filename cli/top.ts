@@ -15,13 +15,13 @@ import { json, type Print, table } from "./output.ts";
 /** Stores send a heartbeat to PD every 10 seconds, so faster redraws would show little new. */
 const REDRAW_MS = 2_000;
 /** Three missed store heartbeats. */
-const SILENT_MS = 35_000;
+const HEARTBEAT_TIMEOUT_MS = 35_000;
 
 /** Redraws until Ctrl-C in a terminal; otherwise prints once. */
 export async function top(pd: Pd, line: CommandLine, print: Print): Promise<void> {
   if (process.stdout.isTTY !== true || line.isJson) {
-    const seen = await look(pd);
-    return await print(line.isJson ? json(seen) : frameOf(seen, {}));
+    const sample = await sampleCluster(pd);
+    return await print(line.isJson ? json(sample) : frameOf(sample, {}));
   }
   try {
     await withInterrupt(async (signal) => {
@@ -29,7 +29,10 @@ export async function top(pd: Pd, line: CommandLine, print: Print): Promise<void
         try {
           // Some terminals report a size of 0.
           const { rows, columns } = process.stdout;
-          const frame = frameOf(await look(pd), { rows: rows || undefined, columns: columns || undefined });
+          const frame = frameOf(await sampleCluster(pd), {
+            rows: rows || undefined,
+            columns: columns || undefined,
+          });
           await print(`${HOME}${frame.replaceAll("\n", `${END_OF_LINE}\n`)}${END_OF_SCREEN}`);
         } catch (error) {
           // Keep running through a PD outage, and show the error.
@@ -46,7 +49,7 @@ export async function top(pd: Pd, line: CommandLine, print: Print): Promise<void
 }
 
 /** One sample of the cluster state. The field names are part of the `--json` output. */
-export interface Seen {
+export interface ClusterSample {
   readonly clusterId: bigint;
   readonly time: Date;
   readonly pdLeader: string | undefined;
@@ -56,7 +59,7 @@ export interface Seen {
   readonly stores: readonly (PdStore & { readonly silentMs: number | undefined })[];
 }
 
-async function look(pd: Pd): Promise<Seen> {
+async function sampleCluster(pd: Pd): Promise<ClusterSample> {
   const [members, known, timestamp, { txnSafePoint }] = await Promise.all([
     pd.members(),
     pd.stores(),
@@ -73,14 +76,17 @@ async function look(pd: Pd): Promise<Seen> {
     historyMs: txnSafePoint === 0n ? undefined : nowMs - physicalMsOf(txnSafePoint),
     stores: stores.map((store) => {
       const silentMs = store.report && nowMs - store.report.at.getTime();
-      return { ...store, silentMs: silentMs !== undefined && silentMs > SILENT_MS ? silentMs : undefined };
+      return {
+        ...store,
+        silentMs: silentMs !== undefined && silentMs > HEARTBEAT_TIMEOUT_MS ? silentMs : undefined,
+      };
     }),
   };
 }
 
 /** Renders one screen, with the busiest stores first. */
 export function frameOf(
-  { clusterId, time, pdLeader, pdMembers, historyMs, stores }: Seen,
+  { clusterId, time, pdLeader, pdMembers, historyMs, stores }: ClusterSample,
   { rows = Infinity, columns = Infinity }: {
     readonly rows?: number | undefined;
     readonly columns?: number | undefined;
@@ -88,7 +94,7 @@ export function frameOf(
 ): string {
   const history = historyMs === undefined ? "" : `   history of ${showDuration(historyMs)}`;
   const head = `cluster ${clusterId}   ${time.toISOString()}   ` +
-    `PD leader ${pdLeader === undefined ? "unknown" : named(pdLeader)}, ${pdMembers} in all${history}`;
+    `PD leader ${pdLeader === undefined ? "unknown" : escaped(pdLeader)}, ${pdMembers} in all${history}`;
   const sorted = [...stores].sort((a, b) => queriesOf(b) - queriesOf(a) || Number(a.id - b.id));
   const body = table(
     ["store", "address", "state", "regions", "disk", "read", "written", "queries", "slowness"],
@@ -97,7 +103,7 @@ export function frameOf(
       const report = store.silentMs === undefined ? store.report : undefined;
       return [
         store.id,
-        named(store.address),
+        escaped(store.address),
         stateOf(store),
         store.report?.regions,
         diskOf(store.report),
@@ -118,13 +124,13 @@ export function frameOf(
   return lines.map((text) => text.slice(0, columns)).join("\n");
 }
 
-function stateOf({ state, silentMs, report }: Seen["stores"][number]): string {
+function stateOf({ state, silentMs, report }: ClusterSample["stores"][number]): string {
   if (silentMs !== undefined) return `silent for ${showDuration(silentMs)}`;
   if (state === "offline") return "moves its data away";
   return report?.isBusy === true ? "busy" : state;
 }
 
-function queriesOf({ report, silentMs }: Seen["stores"][number]): number {
+function queriesOf({ report, silentMs }: ClusterSample["stores"][number]): number {
   return report === undefined || silentMs !== undefined ? 0 : perSecond(report, report.queries);
 }
 
@@ -145,7 +151,7 @@ function megabytes(bytes: number): string {
 }
 
 /** Escapes terminal control characters in names that come from the cluster. */
-function named(text: string): string {
+function escaped(text: string): string {
   return showInLine(utf8Encode(text), "text");
 }
 

@@ -10,7 +10,7 @@ import { rangeOf } from "./range.ts";
 import { type RecordedSpan, SpanRecorder } from "./span_recorder.ts";
 import { storeOf } from "./store.ts";
 import { waterfall } from "./waterfall.ts";
-import { endOf, whereTimeWent } from "./where_time_went.ts";
+import { endOf, latencyBreakdown } from "./where_time_went.ts";
 
 /** Performs the read and returns whether it found data. */
 type Read = (client: Client) => Promise<boolean>;
@@ -49,7 +49,7 @@ export async function trace(
   } finally {
     const shown = line.isJson
       ? recorder.roots.map((span) => json(jsonOf(span, span.startedAt)))
-      : typicalOf(recorder.roots).map((span) => `${waterfall(span)}\n`);
+      : withMedianRead(recorder.roots).map((span) => `${waterfall(span)}\n`);
     if (shown.length > 0) await print(shown.join("\n").trimEnd());
   }
   if (!isFound) console.error("not found");
@@ -57,7 +57,7 @@ export async function trace(
 }
 
 /** Keeps only the median of the later reads. */
-function typicalOf(spans: readonly RecordedSpan[]): RecordedSpan[] {
+function withMedianRead(spans: readonly RecordedSpan[]): RecordedSpan[] {
   const tookMs = (span: RecordedSpan): number => endOf(span) - span.startedAt;
   const later = spans.filter(({ name }) => name === LATER).sort((a, b) => tookMs(a) - tookMs(b));
   return [...spans.filter(({ name }) => name !== LATER), ...later.slice(later.length >> 1).slice(0, 1)];
@@ -85,17 +85,17 @@ function readOf(line: CommandLine): Read {
 }
 
 /** The `--json` form of a span, with times relative to the root span. */
-function jsonOf(span: RecordedSpan, wholeAt: number): Record<string, unknown> {
-  const { name, startedAt, hasFailed, attributes, marks, parts } = span;
+function jsonOf(span: RecordedSpan, rootStartedAt: number): Record<string, unknown> {
+  const { name, startedAt, hasFailed, attributes, events, children } = span;
   return {
     name,
-    atMs: startedAt - wholeAt,
+    atMs: startedAt - rootStartedAt,
     tookMs: endOf(span) - startedAt,
     hasFailed,
     attributes,
-    marks: marks.map((mark) => ({ name: mark.name, atMs: mark.at - wholeAt })),
-    parts: parts.map((part) => jsonOf(part, wholeAt)),
-    ...startedAt === wholeAt ? { spentMs: Object.fromEntries(whereTimeWent(span)) } : {},
+    marks: events.map((mark) => ({ name: mark.name, atMs: mark.at - rootStartedAt })),
+    parts: children.map((part) => jsonOf(part, rootStartedAt)),
+    ...startedAt === rootStartedAt ? { spentMs: Object.fromEntries(latencyBreakdown(span)) } : {},
   };
 }
 

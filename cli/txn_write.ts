@@ -34,18 +34,18 @@ export async function* commitPages(
   pages: AsyncIterable<readonly Write[]>,
   { skipped = 0, signal }: { readonly skipped?: number | undefined; readonly signal: AbortSignal },
 ): AsyncGenerator<number, void, undefined> {
-  for await (const chunks of chunksOf(pages, skipped)) {
+  for await (const chunks of roundsOf(pages, skipped)) {
     signal.throwIfAborted();
     // Wait for every transaction, so that none commits after the failure is reported.
-    const ends = await Promise.allSettled(chunks.map((chunk) => commitWrites(client, chunk)));
-    const failed = ends.find((end) => end.status === "rejected");
+    const results = await Promise.allSettled(chunks.map((chunk) => commitWrites(client, chunk)));
+    const failed = results.find((end) => end.status === "rejected");
     if (failed !== undefined) throw failed.reason;
     yield chunks.reduce((sum, chunk) => sum + chunk.length, 0);
   }
 }
 
 /** Groups writes into rounds of concurrent transactions. */
-async function* chunksOf(
+async function* roundsOf(
   pages: AsyncIterable<readonly Write[]>,
   skipped: number,
 ): AsyncGenerator<readonly (readonly Write[])[], void, undefined> {
@@ -67,7 +67,7 @@ async function* chunksOf(
       if (chunk.length < CHUNK_ENTRIES && bytes < CHUNK_BYTES) continue;
       chunks.push(chunk);
       [chunk, bytes] = [[], 0];
-      if (chunks.length < CHUNKS) continue;
+      if (chunks.length < CONCURRENCY) continue;
       yield chunks;
       chunks = [];
     }
@@ -79,4 +79,4 @@ async function* chunksOf(
 /** The limits of one transaction, and the number of concurrent transactions. */
 const CHUNK_ENTRIES = 1_024;
 const CHUNK_BYTES = 1 << 20;
-const CHUNKS = 8;
+const CONCURRENCY = 8;

@@ -2,19 +2,19 @@
 
 import { table } from "./output.ts";
 import type { RecordedSpan } from "./span_recorder.ts";
-import { endOf, sentAtOf, whereTimeWent } from "./where_time_went.ts";
+import { endOf, latencyBreakdown, sentAtOf } from "./where_time_went.ts";
 
 /** Renders a span and its descendants, one per row, each with a timeline bar. */
-export function waterfall(whole: RecordedSpan, barWidth = 40): string {
-  const totalMs = endOf(whole) - whole.startedAt;
-  const rows = rowsOf(whole, 0).map(({ span, depth }) => [
+export function waterfall(root: RecordedSpan, barWidth = 40): string {
+  const totalMs = endOf(root) - root.startedAt;
+  const rows = rowsOf(root, 0).map(({ span, depth }) => [
     `${"  ".repeat(depth)}${span.name}`,
-    aboutOf(span),
-    shownMs(span.startedAt - whole.startedAt),
+    detailsOf(span),
+    shownMs(span.startedAt - root.startedAt),
     shownMs(endOf(span) - span.startedAt),
-    barOf(span, { startedAt: whole.startedAt, totalMs, barWidth }),
+    barOf(span, { startedAt: root.startedAt, totalMs, barWidth }),
   ]);
-  const uses = whereTimeWent(whole).filter(([, ms]) => shownMs(ms) !== "0.0");
+  const uses = latencyBreakdown(root).filter(([, ms]) => shownMs(ms) !== "0.0");
   const sum = uses.map(([use, ms]) => `${use} ${shownMs(ms)}`).join(", ");
   return `${table(["", "", "at ms", "took ms", ""], alignRight(rows))}\n${shownMs(totalMs)} ms: ${sum}`;
 }
@@ -25,12 +25,12 @@ interface Row {
 }
 
 function rowsOf(span: RecordedSpan, depth: number): Row[] {
-  const parts = [...span.parts].sort((a, b) => a.startedAt - b.startedAt);
-  return [{ span, depth }, ...parts.flatMap((part) => rowsOf(part, depth + 1))];
+  const children = [...span.children].sort((a, b) => a.startedAt - b.startedAt);
+  return [{ span, depth }, ...children.flatMap((part) => rowsOf(part, depth + 1))];
 }
 
 /** The server, region and error of a span. */
-function aboutOf({ attributes, hasFailed }: RecordedSpan): string {
+function detailsOf({ attributes, hasFailed }: RecordedSpan): string {
   const { [ADDRESS]: address, [PORT]: port } = attributes;
   const region = attributes["tikv.region.id"];
   const texts = [
@@ -70,11 +70,11 @@ function shownMs(ms: number): string {
 /** Right-aligns the two time columns, which `table()` would left-align as strings. */
 function alignRight(rows: readonly (readonly string[])[]): string[][] {
   const widths = [2, 3].map((at) =>
-    Math.max(...rows.map((row) => row[at]?.length ?? 0), HEADS[at]?.length ?? 0)
+    Math.max(...rows.map((row) => row[at]?.length ?? 0), HEADERS[at]?.length ?? 0)
   );
   return rows.map((row) =>
     row.map((cell, at) => at === 2 || at === 3 ? cell.padStart(widths[at - 2] ?? 0) : cell)
   );
 }
 
-const HEADS = ["", "", "at ms", "took ms", ""];
+const HEADERS = ["", "", "at ms", "took ms", ""];

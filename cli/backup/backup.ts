@@ -9,8 +9,8 @@ import { toBytes } from "../../src/bytes/utf8.ts";
 import { UsageError } from "../arguments.ts";
 import { assertTransactionalRange } from "../data_mode.ts";
 import { durationOf, showDuration } from "../duration.ts";
-import { placeOf } from "../export.ts";
-import { showPlace } from "../export_info.ts";
+import { sourceOfClient } from "../export.ts";
+import { showScope } from "../export_info.ts";
 import { InputError } from "../input.ts";
 import { withShutdown } from "../interrupt.ts";
 import type { CommandLine } from "../options.ts";
@@ -88,11 +88,11 @@ function withLock(
   work: (lock: DirectoryLock, signal: AbortSignal) => Promise<BackupDirectory>,
 ): Promise<number> {
   return withShutdown(async (interrupt) => {
-    const late = new AbortController();
-    const signal = AbortSignal.any([interrupt, late.signal]);
+    const deadline = new AbortController();
+    const signal = AbortSignal.any([interrupt, deadline.signal]);
     const timer = deadlineMs === undefined ? undefined : setTimeout(
       () =>
-        late.abort(
+        deadline.abort(
           new Error(`The backup has not caught up within its deadline of ${showDuration(deadlineMs)}`),
         ),
       deadlineMs,
@@ -117,7 +117,7 @@ async function manifestFor(
   client: Client,
   { line, signal, found }: { line: CommandLine; signal: AbortSignal; found: Manifest | undefined },
 ): Promise<Manifest> {
-  const place = await placeOf(client, line);
+  const place = await sourceOfClient(client, line);
   const input = rangeOf(line);
   const range = toRange(input ?? found?.range ?? {});
   if (found === undefined) {
@@ -141,8 +141,8 @@ async function manifestFor(
     covers(found.range, range) && covers(range, found.range);
   if (isSame) return found;
   throw new InputError(
-    `"${line.operands[0]}" is a backup of ${showRange(found.range)} in ${showPlace(found)}, ` +
-      `not of ${showRange(range)} in ${showPlace(place)}: use another directory`,
+    `"${line.operands[0]}" is a backup of ${showRange(found.range)} in ${showScope(found)}, ` +
+      `not of ${showRange(range)} in ${showScope(place)}: use another directory`,
   );
 }
 

@@ -8,7 +8,7 @@ import type { KeyRange } from "../../src/bytes/key_range.ts";
 import { OutOfOrderError } from "../../src/changes/out_of_order_error.ts";
 import type { ChangeReader, ReaderOptions } from "../../src/changes/reader.ts";
 import { internalsOf } from "../../src/client/internals.ts";
-import { showDuration, showMoment } from "../duration.ts";
+import { showDuration, showTimestamp } from "../duration.ts";
 import { InputError } from "../input.ts";
 import { InterruptedError } from "../interrupt.ts";
 import { Status } from "../progress.ts";
@@ -25,7 +25,7 @@ import { Retention } from "./retention.ts";
 import { retrying } from "./retrying.ts";
 import { checkSnapshot } from "./snapshot_check.ts";
 import { SnapshotWriter } from "./snapshot_writer.ts";
-import { SourceWatch } from "./source_watch.ts";
+import { SourceMonitor } from "./source_watch.ts";
 import { allFilesOfChain, chainTo, latestTs } from "./windows.ts";
 
 export interface RunSettings {
@@ -55,7 +55,7 @@ export class BackupRun {
   readonly #settings: RunSettings;
   readonly #log: LogWriter;
   readonly #barrier: BackupBarrier;
-  readonly #source: SourceWatch;
+  readonly #sourceMonitor: SourceMonitor;
   readonly #retention: Retention;
   readonly #status = new Status();
   /** Aborted when the log or the background task fails. */
@@ -88,7 +88,7 @@ export class BackupRun {
     this.#wantsSnapshot = settings.wantsSnapshot;
     this.#log = new LogWriter(backup);
     this.#barrier = new BackupBarrier(client, { name: backup.manifest.barrier, holdMs: settings.holdMs });
-    this.#source = new SourceWatch(client, { backup, heldMs: this.#barrier.ttlMs });
+    this.#sourceMonitor = new SourceMonitor(client, { backup, heldMs: this.#barrier.ttlMs });
     this.#retention = new Retention(backup, settings.retainMs);
   }
 
@@ -109,13 +109,15 @@ export class BackupRun {
       // If sealing fails, the next run seals the tail. Save the manifest so that a lost log end is
       // detectable.
       if (hasLog) await this.#log.rotate().catch(() => this.#backup.save()).catch(() => {});
-      const how = await this.#leave(hasLog);
+      const resumeHint = await this.#shutDown(hasLog);
       const { reason } = this.#signal;
-      if (reason instanceof InterruptedError) throw new InterruptedError(`stopped: ${how}`, reason.exitCode);
-      if (hasLog) console.error(`tikv: the backup failed: ${how}`);
+      if (reason instanceof InterruptedError) {
+        throw new InterruptedError(`stopped: ${resumeHint}`, reason.exitCode);
+      }
+      if (hasLog) console.error(`tikv: the backup failed: ${resumeHint}`);
       throw reason;
     }
-    console.error(`(${await this.#leave(true)})`);
+    console.error(`(${await this.#shutDown(true)})`);
   }
 
   /** Frees disk space and verifies the latest snapshot and its logs. Does not renew the GC barrier. */
@@ -141,7 +143,7 @@ export class BackupRun {
   async #openLog(): Promise<void> {
     const [backup, signal] = [this.#backup, this.#signal];
     const { checkpointTs: fromTs, snapshots } = backup.manifest;
-    await this.#source.sync(fromTs, signal);
+    await this.#sourceMonitor.sync(fromTs, signal);
     if (fromTs > 0n && await this.#isReadable(fromTs)) {
       await this.#log.rotate();
       this.#neededTs = this.#oldestNeededTs;
@@ -149,17 +151,19 @@ export class BackupRun {
     }
     if (snapshots.length > 0 && !this.#settings.wantsSnapshot) {
       throw new InputError(
-        `GC has passed the end of the log at ${showMoment(fromTs)}, so later changes cannot be backed up: ` +
+        `GC has passed the end of the log at ${
+          showTimestamp(fromTs)
+        }, so later changes cannot be backed up: ` +
           "pass --snapshot to continue after a gap",
       );
     }
     const ts = await this.#now();
     await this.#barrier.advance(this.#neededTs = ts);
-    await this.#source.sync(ts, signal);
-    if (snapshots.length > 0) await this.#source.record({ cause: "gc", fromTs, toTs: ts }, signal);
+    await this.#sourceMonitor.sync(ts, signal);
+    if (snapshots.length > 0) await this.#sourceMonitor.record({ cause: "gc", fromTs, toTs: ts }, signal);
     backup.set({ pendingTs: ts });
     await this.#log.rotate(ts);
-    await this.#source.sync(ts, signal);
+    await this.#sourceMonitor.sync(ts, signal);
   }
 
   async #isReadable(ts: Timestamp): Promise<boolean> {
@@ -226,7 +230,7 @@ export class BackupRun {
       // The task shows its own progress.
       if (this.#task !== undefined) continue;
       this.#status.show(() =>
-        `logged: ${this.#changes} changes, up to ${showMoment(backup.manifest.checkpointTs)}`
+        `logged: ${this.#changes} changes, up to ${showTimestamp(backup.manifest.checkpointTs)}`
       );
     }
   }
@@ -243,9 +247,9 @@ export class BackupRun {
       this.#omissionCheck = { changes: this.#changes, at: performance.now() };
       await this.#checkOmissions();
     }
-    await this.#source.sync(ts, this.#signal);
+    await this.#sourceMonitor.sync(ts, this.#signal);
     await this.#log.checkpoint(ts);
-    if (this.#oldestNeededTs > this.#neededTs) await this.#noteProgress();
+    if (this.#oldestNeededTs > this.#neededTs) await this.#recordProgress();
   }
 
   get #oldestNeededTs(): Timestamp {
@@ -253,7 +257,7 @@ export class BackupRun {
     return pendingTs < checkpointTs && !this.#isScanned ? pendingTs : checkpointTs;
   }
 
-  #noteProgress(): Promise<void> {
+  #recordProgress(): Promise<void> {
     this.#resetStall();
     return this.#barrier.advance(this.#neededTs = this.#oldestNeededTs);
   }
@@ -316,7 +320,7 @@ export class BackupRun {
   async #schedule(): Promise<void> {
     if (this.#task !== undefined) return;
     if (this.#retention.isDue) return this.#start(this.#retention.apply(this.#signal));
-    if (this.#source.isDeleting || !(this.#needsSnapshot || this.#isSnapshotDue)) return;
+    if (this.#sourceMonitor.isDeleting || !(this.#needsSnapshot || this.#isSnapshotDue)) return;
     // Never snapshot a past timestamp: a range deletion may have erased its history.
     const ts = this.#backup.manifest.pendingTs ?? await this.#now();
     this.#isScanned = false;
@@ -348,21 +352,28 @@ export class BackupRun {
   /** Completes the pending snapshot, or discards it if it may be wrong; the next checkpoint then starts another. */
   async #snapshot(ts: Timestamp): Promise<void> {
     const [backup, signal] = [this.#backup, this.#signal];
-    const isInGap = (): boolean => this.#source.isDeleting || gapsAfter(backup.manifest, ts).length > 0;
+    const isInGap = (): boolean =>
+      this.#sourceMonitor.isDeleting || gapsAfter(backup.manifest, ts).length > 0;
     const partMs = Math.min(this.#barrier.ttlMs / 3, PART_MS);
-    const context = { client: this.#client, backup, signal, partMs, onProgress: () => this.#noteProgress() };
+    const context = {
+      client: this.#client,
+      backup,
+      signal,
+      partMs,
+      onProgress: () => this.#recordProgress(),
+    };
     const writer = new SnapshotWriter(context, ts);
     if (isInGap()) return await this.#discardSnapshot();
     try {
       await writer.writeParts();
     } catch (error) {
       if (!TikvError.is(error) || error.kind !== "snapshot-too-old") throw error;
-      warn(`GC has passed the snapshot of ${showMoment(ts)}: starting it again`);
+      warn(`GC has passed the snapshot of ${showTimestamp(ts)}: starting it again`);
       return await this.#discardSnapshot();
     }
     this.#isScanned = true;
     await this.#checkOmissions();
-    await this.#source.sync(ts, signal);
+    await this.#sourceMonitor.sync(ts, signal);
     if (isInGap()) return await this.#discardSnapshot();
     const { isChecked, mismatch } = await checkSnapshot(backup, { ts, parts: writer.parts }, {
       signal,
@@ -390,7 +401,7 @@ export class BackupRun {
     const toTs = await this.#client.pd.timestamp().catch(() =>
       (pendingTs > endTs ? pendingTs : endTs) + 1n as Timestamp
     );
-    await this.#source.record({ ...gap, toTs }, this.#signal);
+    await this.#sourceMonitor.record({ ...gap, toTs }, this.#signal);
   }
 
   #now(): Promise<Timestamp> {
@@ -398,12 +409,12 @@ export class BackupRun {
     return retrying(() => this.#client.pd.timestamp({ signal }), { what: "the backup", signal });
   }
 
-  async #leave(hasLog: boolean): Promise<string> {
+  async #shutDown(hasLog: boolean): Promise<string> {
     clearTimeout(this.#stall);
     this.#status.end();
     await this.#log.close();
-    if (hasLog) await this.#source.leave({ isReleased: this.#barrier.isReleased });
-    return await this.#barrier.leave();
+    if (hasLog) await this.#sourceMonitor.close({ isReleased: this.#barrier.isReleased });
+    return await this.#barrier.handOver();
   }
 }
 

@@ -41,7 +41,7 @@ export class BackupBarrier {
   /**
    * Hands the barrier over to the next run, or releases it. Returns a message with the deadline for resuming.
    */
-  async leave(): Promise<string> {
+  async handOver(): Promise<string> {
     const unprotected = "rerun the command to resume before GC passes the end of the log";
     try {
       if (this.isReleased) {

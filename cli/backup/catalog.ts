@@ -6,22 +6,22 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { Timestamp } from "../../mod.ts";
 import { UsageError } from "../arguments.ts";
-import { showMoment } from "../duration.ts";
+import { showTimestamp } from "../duration.ts";
 import { InputError } from "../input.ts";
 import type { CommandLine } from "../options.ts";
 import { gapsAfter, mergeNotes } from "./gaps.ts";
 import {
   type Backup,
+  type BackupSource,
   filesOf,
   type LogFile,
   type Manifest,
   type SnapshotFile,
-  type Source,
 } from "./manifest.ts";
 import { directoryIdOf, readManifestFile, type StoredManifest } from "./manifest_file.ts";
 import { FORMAT_1_MANIFEST, MANIFEST, parseName, TAIL } from "./names.ts";
 import { FileFault } from "./segment.ts";
-import { type Scan, scanSegment } from "./segment_scan.ts";
+import { scanSegment, type SegmentScan } from "./segment_scan.ts";
 import type { Fault, Faults } from "./windows.ts";
 
 /** A backup, with the faults and warnings found while listing its directory. */
@@ -74,7 +74,7 @@ async function load(directory: string, { trustsFiles = false }: FindOptions): Pr
   const names = await namesIn(directory);
   const index = stored ?? (await manifestIn(join(directory, FORMAT_1_MANIFEST)))[0];
   const listed = new Set(index && filesOf(index).map(({ name }) => name));
-  const scans: Scan[] = [];
+  const scans: SegmentScan[] = [];
   for (const name of names) {
     const type = listed.has(name) ? undefined : parseName(name)?.type;
     if (type === "log" || type === "snapshot") scans.push(await scanSegment(join(directory, name)));
@@ -121,7 +121,7 @@ async function namesIn(directory: string): Promise<ReadonlySet<string>> {
 
 interface ListingOptions {
   readonly names: ReadonlySet<string>;
-  readonly source: Source;
+  readonly source: BackupSource;
   /**
    * The manifest was written in this directory (it is not a copy), so a listed file that is absent was lost.
    */
@@ -142,7 +142,7 @@ class Listing {
 
   manifestOf(
     { index, stored, scans }: Record<"index" | "stored", StoredManifest | undefined> & {
-      readonly scans: Scan[];
+      readonly scans: SegmentScan[];
     },
   ): Manifest {
     const { clusterId, keyspace, range, prefix, barrier } = this.#options.source;
@@ -168,7 +168,7 @@ class Listing {
     const reachedTs = stored !== undefined && stored.checkpointTs > endTs ? stored.checkpointTs : endTs;
     // Format 1 has no tail, and its checkpoint can be past the logs.
     const checkpointTs = stored?.tikvBackup === 1 ? reachedTs : endTs;
-    if (checkpointTs < reachedTs && snapshotTs !== undefined) this.#noteShortLog({ endTs, reachedTs });
+    if (checkpointTs < reachedTs && snapshotTs !== undefined) this.#reportShortLog({ endTs, reachedTs });
     const notes = mergeNotes([...index === undefined ? [] : [index], ...own.flatMap((scan) => scan.notes)]);
     const pendingTs = stored?.pendingTs;
     return {
@@ -180,7 +180,7 @@ class Listing {
     };
   }
 
-  #isOwn({ header, file: { name }, fault, checkpoint }: Scan): boolean {
+  #isOwn({ header, file: { name }, fault, checkpoint }: SegmentScan): boolean {
     const isOwn = header?.barrier === this.#options.source.barrier;
     const path = join(this.#directory, name);
     const { message } = fault ?? new FileFault(path, "belongs to another backup");
@@ -209,8 +209,8 @@ class Listing {
     };
   }
 
-  #noteShortLog({ endTs, reachedTs }: Record<"endTs" | "reachedTs", Timestamp>): void {
-    const short = `the log ends at ${showMoment(endTs)}, but had reached ${showMoment(reachedTs)}`;
+  #reportShortLog({ endTs, reachedTs }: Record<"endTs" | "reachedTs", Timestamp>): void {
+    const short = `the log ends at ${showTimestamp(endTs)}, but had reached ${showTimestamp(reachedTs)}`;
     if (!this.#options.isOriginal) return void this.warnings.push(`${short}: ${COPIED}`);
     if (this.faults.has(TAIL)) return;
     const { message } = new FileFault(join(this.#directory, TAIL), `is missing or truncated: ${short}`);
@@ -218,7 +218,7 @@ class Listing {
   }
 }
 
-function snapshotOf({ file, header }: Scan): SnapshotFile[] {
+function snapshotOf({ file, header }: SegmentScan): SnapshotFile[] {
   if (header?.type !== "snapshot") return [];
   const { ts, parts, isChecked } = header;
   return [{ ...file, entries: parts.reduce((sum, { entries }) => sum + entries, 0), ts, parts, isChecked }];
@@ -228,7 +228,7 @@ function snapshotOf({ file, header }: Scan): SnapshotFile[] {
  * A sealed segment covers the interval in its name, even if damaged. The tail ends at its last intact
  * checkpoint.
  */
-function logOf({ file, header, checkpoint }: Scan): LogFile[] {
+function logOf({ file, header, checkpoint }: SegmentScan): LogFile[] {
   if (header?.type !== "log") return [];
   const { fromTs } = header;
   if (file.name !== TAIL) return [{ ...file, fromTs, toTs: parseName(file.name)?.toTs ?? fromTs }];

@@ -6,9 +6,9 @@ import { compareBytes } from "../../src/bytes/compare.ts";
 import { copyBytes } from "../../src/bytes/concat.ts";
 import { SpillFile } from "../../src/changes/spill_file.ts";
 import { joinEntries, type Pages } from "../compare.ts";
-import { packed, unpacked } from "../export_form.ts";
+import { decodeBinary, encodeBinary } from "../export_form.ts";
 
-interface Run {
+interface SortedRun {
   readonly file: SpillFile;
   /** The number of merge passes that produced the run. */
   readonly level: number;
@@ -19,7 +19,7 @@ export class ChangeSorter {
   readonly #directory: string;
   readonly #maxBytes: number;
   /** Oldest first; levels never ascend. */
-  readonly #runs: Run[] = [];
+  readonly #runs: SortedRun[] = [];
   #buffer = new KeyMap<Uint8Array>();
   #bytes = 0;
 
@@ -40,7 +40,7 @@ export class ChangeSorter {
 
   /** The entries in key order. It can be called repeatedly. */
   sorted(): Pages {
-    return merged([...this.#runs.map(read), pagesOf(this.#buffer)]);
+    return merged([...this.#runs.map(readRun), pagesOf(this.#buffer)]);
   }
 
   close(): void {
@@ -53,7 +53,7 @@ export class ChangeSorter {
     for (let level = 0; this.#runs.at(-FAN_IN)?.level === level; level++) {
       const runs = this.#runs.splice(-FAN_IN);
       try {
-        await this.#write(merged(runs.map(read)), level + 1);
+        await this.#write(merged(runs.map(readRun)), level + 1);
       } finally {
         for (const { file } of runs) file.close();
       }
@@ -63,7 +63,7 @@ export class ChangeSorter {
   async #write(pages: Pages, level: number): Promise<void> {
     const file = new SpillFile(this.#directory, systemRandom);
     this.#runs.push({ file, level });
-    for await (const page of pages) file.append(packed(page));
+    for await (const page of pages) file.append(encodeBinary(page));
   }
 }
 
@@ -82,8 +82,8 @@ async function* pagesOf(buffer: KeyMap<Uint8Array>): Pages {
   for (let at = 0; at < entries.length; at += PAGE_ENTRIES) yield entries.slice(at, at + PAGE_ENTRIES);
 }
 
-function read({ file }: Run): Pages {
-  return unpacked(async function* (): AsyncGenerator<Uint8Array, void, undefined> {
+function readRun({ file }: SortedRun): Pages {
+  return decodeBinary(async function* (): AsyncGenerator<Uint8Array, void, undefined> {
     for (let at = 0; at < file.size; at += CHUNK_BYTES) {
       yield file.read(at, Math.min(CHUNK_BYTES, file.size - at));
     }

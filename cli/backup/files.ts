@@ -7,11 +7,11 @@ import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { Timestamp } from "../../mod.ts";
 import type { Pages } from "../compare.ts";
-import { unpacked } from "../export_form.ts";
+import { decodeBinary } from "../export_form.ts";
 import { megabytes, Status } from "../progress.ts";
 import { type Backup, type BackupFile, bytesOf, type LogFile } from "./manifest.ts";
 import { isFormat1, TAIL } from "./names.ts";
-import { checkpointOf, entriesOf, readHeader } from "./payloads.ts";
+import { checkpointOf, decodeEntries, readHeader } from "./payloads.ts";
 import { FileFault, type Frame, SegmentReader } from "./segment.ts";
 import type { Fault } from "./windows.ts";
 
@@ -29,11 +29,11 @@ export async function* readEntries(
 ): Pages {
   for (const file of files) {
     if (isFormat1(file.name)) {
-      yield* unpacked(readFormat1(backup, file, options));
+      yield* decodeBinary(readFormat1(backup, file, options));
       continue;
     }
     for await (const { kind, payload } of readFrames(backup, file, options)) {
-      if (kind === "entries") yield entriesOf(payload);
+      if (kind === "entries") yield decodeEntries(payload);
     }
   }
 }

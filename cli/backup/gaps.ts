@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The recorded gaps of a log.
 
-import { showMoment } from "../duration.ts";
+import { showTimestamp } from "../duration.ts";
 import { showRange } from "../range.ts";
 import type { Gap, Manifest, Notes } from "./manifest.ts";
 
@@ -26,9 +26,9 @@ export function gapsAfter({ gaps }: Pick<Notes, "gaps">, snapshotTs: bigint): Ga
 /** Formats the unrestorable interval of a gap and its cause. */
 export function showGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">): string {
   const next = snapshots.find(({ ts }) => ts >= gap.toTs);
-  const end = next === undefined ? "until the next snapshot" : `to ${showMoment(next.ts)}`;
+  const end = next === undefined ? "until the next snapshot" : `to ${showTimestamp(next.ts)}`;
   const detail = gap.detail ?? (gap.range && showRange(gap.range));
-  return `The log has a gap from ${showMoment(gap.fromTs)} ${end}: ${CAUSES[gap.cause] ?? gap.cause}` +
+  return `The log has a gap from ${showTimestamp(gap.fromTs)} ${end}: ${CAUSES[gap.cause] ?? gap.cause}` +
     (detail === undefined ? "" : ` (${detail})`);
 }
 

@@ -2,9 +2,9 @@
 // `tikv backup list`, `backup status` and `backup verify`. None connects to a cluster or writes.
 
 import { physicalMsOf } from "../../mod.ts";
-import { durationOf, showMoment } from "../duration.ts";
+import { durationOf, showTimestamp } from "../duration.ts";
 import { printable } from "../encoding.ts";
-import { showPlace } from "../export_info.ts";
+import { showScope } from "../export_info.ts";
 import type { CommandLine } from "../options.ts";
 import { json, type Print, table } from "../output.ts";
 import { megabytes } from "../progress.ts";
@@ -42,18 +42,18 @@ export async function listBackup(line: CommandLine, print: Print): Promise<numbe
     );
     return 0;
   }
-  await print(printable(`Backup of ${showRange(range)} in ${showPlace(manifest)}`));
+  await print(printable(`Backup of ${showRange(range)} in ${showScope(manifest)}`));
   const size = (files: readonly BackupFile[]): string => megabytes(bytesOf(files));
-  const pending = pendingTs === undefined ? "" : `; incomplete snapshot: ${showMoment(pendingTs)}`;
+  const pending = pendingTs === undefined ? "" : `; incomplete snapshot: ${showTimestamp(pendingTs)}`;
   await print(
     `Snapshots: ${snapshots.length} (${size(filesOf({ snapshots, logs: [] }))}); ` +
       `logs: ${logs.length} (${size(logs)})${pending}`,
   );
   const checked = snapshots.findLast(({ isChecked }) => isChecked);
   await print(
-    `Last snapshot that matched the log: ${checked === undefined ? "none" : showMoment(checked.ts)}\n`,
+    `Last snapshot that matched the log: ${checked === undefined ? "none" : showTimestamp(checked.ts)}\n`,
   );
-  const rows = windows.map(({ fromTs, toTs }) => [showMoment(fromTs), showMoment(toTs), fromTs, toTs]);
+  const rows = windows.map(({ fromTs, toTs }) => [showTimestamp(fromTs), showTimestamp(toTs), fromTs, toTs]);
   await print(
     rows.length === 0
       ? NOTHING
@@ -80,12 +80,12 @@ export async function backupStatus(line: CommandLine, print: Print): Promise<num
   const lagSeconds = lagMs === undefined ? null : Math.round(lagMs / 100) / 10;
   const gaps = showOpenGaps(manifest);
   if (line.isJson) {
-    const time = toTs === undefined ? null : showMoment(toTs);
+    const time = toTs === undefined ? null : showTimestamp(toTs);
     await print(
       json({ isHealthy: problems.length === 0, lagSeconds, time, timestamp: toTs ?? null, problems, gaps }),
     );
   } else {
-    if (toTs !== undefined) await print(`lag: ${lagSeconds} s; restorable until ${showMoment(toTs)}`);
+    if (toTs !== undefined) await print(`lag: ${lagSeconds} s; restorable until ${showTimestamp(toTs)}`);
     for (const problem of [...problems, ...gaps]) await print(printable(problem));
   }
   return problems.length === 0 ? 0 : 1;

@@ -29,8 +29,8 @@ export class DirectoryLock {
       for (const name of await readdir(directory)) {
         const [, pid, host] = /^\.lock-(\d+)-[\da-f]+-(.*)$/.exec(name) ?? [];
         if (pid === undefined || name === own) continue;
-        const hasExited = host === encodeURIComponent(hostname()) && !exists(Number(pid));
-        if (!hasExited && await isTouched(join(directory, name), signal)) {
+        const hasExited = host === encodeURIComponent(hostname()) && !processExists(Number(pid));
+        if (!hasExited && await hasHeartbeat(join(directory, name), signal)) {
           throw new InputError(`"${directory}" is in use by another tikv backup: process ${pid} on ${host}`);
         }
         await rm(join(directory, name), { force: true });
@@ -59,7 +59,7 @@ export class DirectoryLock {
   }
 }
 
-function exists(pid: number): boolean {
+function processExists(pid: number): boolean {
   try {
     return process.kill(pid, 0);
   } catch (cause) {
@@ -71,7 +71,7 @@ function exists(pid: number): boolean {
  * Polls for a change of the file's mtime. Does not compare it with the local clock, which may differ from the
  * holder's.
  */
-async function isTouched(path: string, signal: AbortSignal): Promise<boolean> {
+async function hasHeartbeat(path: string, signal: AbortSignal): Promise<boolean> {
   const touchedAt = (): Promise<number | undefined> =>
     stat(path).then(({ mtimeMs }) => mtimeMs, () => undefined);
   const first = await touchedAt();

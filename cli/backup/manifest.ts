@@ -3,7 +3,7 @@
 
 import type { Timestamp } from "../../mod.ts";
 import type { KeyRange } from "../../src/bytes/key_range.ts";
-import type { ExportPlace } from "../export_info.ts";
+import type { ClusterScope } from "../export_info.ts";
 import { isFormat1 } from "./names.ts";
 
 export interface BackupFile {
@@ -49,7 +49,7 @@ export interface Notes {
 }
 
 /** The cluster, keyspace and range that are backed up. */
-export interface Source extends ExportPlace {
+export interface BackupSource extends ClusterScope {
   readonly range: KeyRange;
   /** Empty unless the range was given as a prefix. */
   readonly prefix: Uint8Array;
@@ -58,7 +58,7 @@ export interface Source extends ExportPlace {
 }
 
 /** The files of a backup and its resume position. */
-export interface Manifest extends Source, Notes {
+export interface Manifest extends BackupSource, Notes {
   /** The end of the log. */
   readonly checkpointTs: Timestamp;
   /** The timestamp of a snapshot that is not complete yet. */

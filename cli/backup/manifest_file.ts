@@ -9,7 +9,7 @@ import { type Backup, filesOf, type Gap, type Manifest } from "./manifest.ts";
 import { MANIFEST, parseName, TAIL } from "./names.ts";
 import { tooNew } from "./payloads.ts";
 import { FileFault, renameDurably, temporaryPath } from "./segment.ts";
-import { parseStored, storedText, VERSION } from "./stored_json.ts";
+import { FORMAT_VERSION, parseStored, storedText } from "./stored_json.ts";
 import { holesOf } from "./windows.ts";
 
 /** A manifest read from disk. */
@@ -30,7 +30,7 @@ export async function readManifestFile(path: string): Promise<StoredManifest> {
     if (sha256 !== digestOf(text)) {
       throw new TypeError("SHA-256 mismatch");
     }
-    if (stored.tikvBackup > VERSION) throw tooNew(path, stored.tikvBackup);
+    if (stored.tikvBackup > FORMAT_VERSION) throw tooNew(path, stored.tikvBackup);
     const manifest = stored.tikvBackup === 1 ? fromFormat1(stored) : parseStored<StoredManifest>(text);
     for (const { name } of filesOf(manifest)) {
       if (parseName(name) === undefined) throw new TypeError(`invalid file name "${name}"`);
@@ -45,7 +45,7 @@ export async function readManifestFile(path: string): Promise<StoredManifest> {
 export async function writeManifestFile({ directory, manifest }: Backup): Promise<void> {
   const { clusterId, keyspace, range, prefix, barrier, checkpointTs, pendingTs, gaps, omitted } = manifest;
   const text = storedText({
-    tikvBackup: VERSION,
+    tikvBackup: FORMAT_VERSION,
     directoryId: await directoryIdOf(directory),
     ...{ clusterId, keyspace, range, prefix, barrier, checkpointTs, pendingTs, gaps, omitted },
     snapshots: manifest.snapshots,

@@ -5,11 +5,11 @@ import { deflateRawSync, inflateRawSync } from "node:zlib";
 import type { Entry, Timestamp } from "../../mod.ts";
 import { concatBytes, EMPTY } from "../../src/bytes/concat.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
-import { packed } from "../export_form.ts";
+import { encodeBinary } from "../export_form.ts";
 import { InputError } from "../input.ts";
-import type { BackupFile, Manifest, Notes, Source } from "./manifest.ts";
+import type { BackupFile, BackupSource, Manifest, Notes } from "./manifest.ts";
 import type { SegmentReader } from "./segment.ts";
-import { parseStored, storedText, VERSION } from "./stored_json.ts";
+import { FORMAT_VERSION, parseStored, storedText } from "./stored_json.ts";
 
 /** The type of a segment, with its type-specific header fields. */
 export type Content =
@@ -23,26 +23,26 @@ export type Content =
   };
 
 /** The first frame of a segment. */
-export type Header = Source & Notes & Content;
+export type Header = BackupSource & Notes & Content;
 
 export function headerPayload(manifest: Manifest, content: Content): Uint8Array {
   const { clusterId, keyspace, range, prefix, barrier } = manifest;
   const source = { clusterId, keyspace, range, prefix, barrier };
-  return jsonPayload({ tikvBackup: VERSION, ...content, ...source, ...recentNotes(manifest) });
+  return jsonPayload({ tikvBackup: FORMAT_VERSION, ...content, ...source, ...recentNotes(manifest) });
 }
 
 export async function readHeader(reader: SegmentReader): Promise<Header> {
   const frame = await reader.next();
   if (frame?.kind !== "header") throw reader.damage("it has no header");
   const header = parseJson<Header & { readonly tikvBackup: number }>(frame.payload);
-  if (header.tikvBackup > VERSION) throw tooNew(reader.path, header.tikvBackup);
+  if (header.tikvBackup > FORMAT_VERSION) throw tooNew(reader.path, header.tikvBackup);
   return header;
 }
 
 /** The error for a file with a newer format version. */
 export function tooNew(path: string, version: number): InputError {
   return new InputError(
-    `"${path}" has format version ${version}, and this release reads up to version ${VERSION}: upgrade it`,
+    `"${path}" has format version ${version}, and this release reads up to version ${FORMAT_VERSION}: upgrade it`,
   );
 }
 
@@ -74,7 +74,7 @@ export function checkpointOf(payload: Uint8Array): Timestamp {
 
 /** Encodes and compresses entries. */
 export function entriesPayload(entries: readonly Entry[]): Uint8Array {
-  const block = packed(entries);
+  const block = encodeBinary(entries);
   const head = new Uint8Array(8);
   viewOf(head).setUint32(0, entries.length);
   viewOf(head).setUint32(4, block.length);
@@ -87,7 +87,7 @@ export function countOf(payload: Uint8Array): number {
 }
 
 /** Decodes entries that have passed their checksum. Keys and values are views of shared buffers. */
-export function entriesOf(payload: Uint8Array): Entry[] {
+export function decodeEntries(payload: Uint8Array): Entry[] {
   const size = viewOf(payload).getUint32(4);
   const inflated = inflateRawSync(payload.subarray(8), { chunkSize: size + 64, maxOutputLength: size + 64 });
   // Views of a `Buffer` are much slower to create.

@@ -18,12 +18,12 @@ import {
 import { toBytes } from "../../src/bytes/utf8.ts";
 import { UsageError } from "../arguments.ts";
 import { compareEntries, joinEntries, type Pages, showDifferences } from "../compare.ts";
-import { showMoment } from "../duration.ts";
+import { showTimestamp } from "../duration.ts";
 import { parseBytes, printable, showBytes } from "../encoding.ts";
 import { heldScan } from "../held_scan.ts";
 import { InputError } from "../input.ts";
 import { InterruptedError, withShutdown } from "../interrupt.ts";
-import { faultOf, limitsOf } from "../load_check.ts";
+import { limitsOf, sizeErrorOf } from "../load_check.ts";
 import { type CommandLine, connectOptionsOf, textOf } from "../options.ts";
 import { json } from "../output.ts";
 import { Status } from "../progress.ts";
@@ -63,7 +63,7 @@ export async function restore(line: CommandLine): Promise<ClientWork> {
   const point = restorePoint(catalog, until, { ignoresGaps: line.values["ignore-gaps"] === true });
   const job = { line, backup: point.backup, ...mappingOf(line, catalog.manifest) };
   const [skipsDamaged, isDryRun] = [line.values["skip-damaged"] === true, line.values["dry-run"] === true];
-  const time = `${showMoment(point.ts)} (${point.ts})`;
+  const time = `${showTimestamp(point.ts)} (${point.ts})`;
   const isConfirmed = unconfirmedOf(catalog.manifest, [{ fromTs: point.ts, toTs: point.ts }]).length === 0;
   return (client, print) =>
     withShutdown(async (signal) => {
@@ -233,7 +233,7 @@ class RestoreRun {
     let entries = 0;
     for await (const page of this.#expected("checked")) {
       for (const { key } of page) {
-        const fault = key.length === 0 ? "a key would be empty" : faultOf([key, EMPTY], limits);
+        const fault = key.length === 0 ? "a key would be empty" : sizeErrorOf([key, EMPTY], limits);
         if (fault === undefined) continue;
         throw new InputError(`Nothing is written: ${fault}: "${showBytes(key.subarray(0, 60), "typed")}"`);
       }
@@ -263,7 +263,9 @@ class RestoreRun {
     const { client, line, chain: { toTs }, signal } = this.#options;
     if (line.values.resume === true) await this.#assertPartial();
     const resume = `resume with --until ${toTs} ${line.values.replace === true ? "--replace" : "--resume"}`;
-    console.error(`(restoring ${this.#entries} entries of ${showMoment(toTs)}; if interrupted, ${resume})`);
+    console.error(
+      `(restoring ${this.#entries} entries of ${showTimestamp(toTs)}; if interrupted, ${resume})`,
+    );
     let writes = 0;
     try {
       for await (const count of commitPages(client, this.#differences(), { signal })) writes += count;

@@ -2,7 +2,7 @@
 // Resolves `--until` to a timestamp and selects the files that restore it.
 
 import type { Timestamp } from "../../mod.ts";
-import { showMoment } from "../duration.ts";
+import { showTimestamp } from "../duration.ts";
 import { InputError } from "../input.ts";
 import { warn } from "../warn.ts";
 import type { Catalog } from "./catalog.ts";
@@ -35,7 +35,7 @@ export function restorePoint(
     );
   }
   const ts = timestampFor(until, manifest);
-  const rest = showRest(catalog, { ts, faults });
+  const rest = showFallback(catalog, { ts, faults });
   // If the tail is damaged, "latest" would silently restore an older state.
   if (until === "latest" && faults.has(TAIL)) throw new InputError([...messages, rest].join("\n"));
 
@@ -53,7 +53,7 @@ export function restorePoint(
   }
   const isInside = ts >= (manifest.snapshots[0]?.ts ?? ts) && ts <= latestTs(manifest);
   throw new InputError([
-    `${showMoment(ts)} is ${isInside ? "in a gap of" : "outside"} the backup, which covers ${
+    `${showTimestamp(ts)} is ${isInside ? "in a gap of" : "outside"} the backup, which covers ${
       showWindows(windowsOf(intactPart(manifest, faults)))
     }`,
     ...isInside && causes.length === 0 && messages.length === 0 ? ["Files of the log are missing"] : [],
@@ -73,23 +73,25 @@ export async function verifiedChain(
 ): Promise<Chain> {
   const { chain, faults } = await intactChain(backup, ts, { signal });
   const messages = [...faults.values()].map(({ message }) => message);
-  if (chain === undefined) throw new InputError([...messages, showRest(backup, { ts, faults })].join("\n"));
+  if (chain === undefined) {
+    throw new InputError([...messages, showFallback(backup, { ts, faults })].join("\n"));
+  }
   if (chain.fromTs === chainTo(backup.manifest, ts)?.fromTs) return chain;
   if (!skipsDamaged) {
     const advice = "Nothing is written; pass --skip-damaged to start from an older snapshot";
     throw new InputError([...messages, advice].join("\n"));
   }
   for (const message of messages) warn(message);
-  console.error(`(starting from the older snapshot of ${showMoment(chain.fromTs)})`);
+  console.error(`(starting from the older snapshot of ${showTimestamp(chain.fromTs)})`);
   return chain;
 }
 
 /** Suggests the last restorable time before `ts`, given the faults and gaps. */
-function showRest(
+function showFallback(
   { manifest }: Backup,
   { ts, faults }: { readonly ts: Timestamp; readonly faults: Faults },
 ): string {
   const toTs = windowsOf(intactPart(manifest, faults)).findLast(({ fromTs }) => fromTs <= ts)?.toTs;
   if (toTs === undefined) return "Nothing is written";
-  return `Nothing is written; pass --until ${toTs} to restore ${showMoment(toTs)}`;
+  return `Nothing is written; pass --until ${toTs} to restore ${showTimestamp(toTs)}`;
 }

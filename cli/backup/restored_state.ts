@@ -7,7 +7,7 @@ import { Status } from "../progress.ts";
 import { spillDirectory } from "../spill_directory.ts";
 import { ChangeSorter } from "./change_sorter.ts";
 import { readEntries } from "./files.ts";
-import { commitTsOf, valueOf } from "./log_record.ts";
+import { commitTsOf, logValueOf } from "./log_record.ts";
 import { type Backup, dataFilesOf } from "./manifest.ts";
 import type { Chain } from "./windows.ts";
 
@@ -64,7 +64,7 @@ export class RestoredState {
           page.push(entry);
           continue;
         }
-        const value = valueOf(change.value);
+        const value = logValueOf(change.value);
         if (value !== undefined) page.push({ key: change.key, value });
       }
       yield page;

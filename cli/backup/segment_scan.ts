@@ -7,7 +7,7 @@ import { checkpointOf, countOf, type Header, parseJson, readHeader } from "./pay
 import { FileFault, SegmentReader } from "./segment.ts";
 
 /** The metadata read from the intact prefix of a segment. */
-export interface Scan {
+export interface SegmentScan {
   readonly file: BackupFile;
   readonly header: Header | undefined;
   readonly notes: readonly Notes[];
@@ -19,10 +19,13 @@ export interface Scan {
 }
 
 /** Reads a segment without a manifest. A torn final frame ends the scan and is not a fault. */
-export async function scanSegment(path: string): Promise<Scan> {
+export async function scanSegment(path: string): Promise<SegmentScan> {
   const notes: Notes[] = [];
   let reader: SegmentReader | undefined;
-  let header: Scan["header"], checkpoint: Scan["checkpoint"], end: Scan["end"], fault: Scan["fault"];
+  let header: SegmentScan["header"],
+    checkpoint: SegmentScan["checkpoint"],
+    end: SegmentScan["end"],
+    fault: SegmentScan["fault"];
   let entries = 0;
   try {
     reader = await SegmentReader.open(path);

@@ -11,7 +11,7 @@ import { intactChain } from "./intact_chain.ts";
 import type { Backup, BackupFile, Gap } from "./manifest.ts";
 import { RestoredState } from "./restored_state.ts";
 
-export interface Check {
+export interface SnapshotCheck {
   /** The whole range was compared and is equal. */
   readonly isChecked: boolean;
   /** The difference found, and the timestamp of the snapshot that the log was replayed from. */
@@ -26,7 +26,7 @@ export async function checkSnapshot(
   backup: Backup,
   { ts, parts }: { readonly ts: Timestamp; readonly parts: readonly BackupFile[] },
   { signal, onProgress }: { readonly signal: AbortSignal; readonly onProgress: () => void },
-): Promise<Check> {
+): Promise<SnapshotCheck> {
   const gapsSince = (fromTs: Timestamp): Gap[] =>
     gapsAfter(backup.manifest, fromTs).filter((gap) => gap.fromTs < ts);
   // A gap that is confined to a range leaves the other keys comparable.

@@ -14,7 +14,7 @@ import { retrying } from "./retrying.ts";
 import { SegmentWriter } from "./segment.ts";
 import { scanSegment } from "./segment_scan.ts";
 
-export interface SnapshotContext {
+export interface SnapshotWriterOptions {
   readonly client: Client;
   readonly backup: BackupDirectory;
   readonly signal: AbortSignal;
@@ -33,21 +33,21 @@ interface OpenPart {
 /** Writes the pending snapshot. */
 export class SnapshotWriter {
   readonly parts: BackupFile[] = [];
-  readonly #context: SnapshotContext;
+  readonly #options: SnapshotWriterOptions;
   readonly #ts: Timestamp;
   /** The first key not yet written; undefined once the last part is complete. */
   #start: Uint8Array | undefined;
   #part: OpenPart | undefined;
 
-  constructor(context: SnapshotContext, ts: Timestamp) {
-    this.#context = context;
+  constructor(context: SnapshotWriterOptions, ts: Timestamp) {
+    this.#options = context;
     this.#ts = ts;
     this.#start = context.backup.manifest.range.start;
   }
 
   /** Writes the parts that are missing. Throws `snapshot-too-old` if GC has passed the snapshot. */
   async writeParts(): Promise<void> {
-    const { signal } = this.#context;
+    const { signal } = this.#options;
     await this.#resume();
     try {
       await retrying(() => this.#scan(), { what: "the snapshot", signal });
@@ -62,7 +62,7 @@ export class SnapshotWriter {
 
   /** Makes the snapshot restorable. */
   async commit({ isChecked }: Pick<SnapshotFile, "isChecked">): Promise<void> {
-    const { backup } = this.#context;
+    const { backup } = this.#options;
     const [ts, name, { parts }] = [this.#ts, snapshotName(this.#ts), this];
     const path = join(backup.directory, name);
     await backup.lock.assertHeld();
@@ -87,10 +87,10 @@ export class SnapshotWriter {
 
   async #resume(): Promise<void> {
     while (this.#start !== undefined) {
-      this.#context.signal.throwIfAborted();
+      this.#options.signal.throwIfAborted();
       const { file, header, end } = await scanSegment(this.#path);
       if (
-        end === undefined || file.sha256 === "" || header?.barrier !== this.#context.backup.manifest.barrier
+        end === undefined || file.sha256 === "" || header?.barrier !== this.#options.backup.manifest.barrier
       ) return;
       this.parts.push(file);
       this.#start = end.start;
@@ -100,7 +100,7 @@ export class SnapshotWriter {
   /** Can be called again to resume after a failure. */
   async #scan(): Promise<void> {
     if (this.#start === undefined) return;
-    const { client, backup, signal } = this.#context;
+    const { client, backup, signal } = this.#options;
     const snapshot = await client.snapshot({ ts: this.#ts, cacheBytes: 0 });
     const status = new Status();
     try {
@@ -131,12 +131,12 @@ export class SnapshotWriter {
     await part.writer.append("entries", entriesPayload(entries));
     part.entries += entries.length;
     this.#start = keyAfter(last.key);
-    const isDue = performance.now() - part.openedAt >= this.#context.partMs;
+    const isDue = performance.now() - part.openedAt >= this.#options.partMs;
     if (isDue || part.writer.bytes >= PART_BYTES) await this.#finishPart();
   }
 
   async #openPart(): Promise<OpenPart> {
-    const { manifest, lock } = this.#context.backup;
+    const { manifest, lock } = this.#options.backup;
     await lock.assertHeld();
     const header = headerPayload(manifest, { type: "part", ts: this.#ts, index: this.parts.length });
     return {
@@ -149,7 +149,7 @@ export class SnapshotWriter {
   async #finishPart(): Promise<void> {
     const { writer, entries } = this.#part ??= await this.#openPart();
     await writer.append("end", jsonPayload({ start: this.#start }));
-    await this.#context.backup.lock.assertHeld();
+    await this.#options.backup.lock.assertHeld();
     await writer.publish(this.#path);
     this.#part = undefined;
     await writer.close();
@@ -159,12 +159,12 @@ export class SnapshotWriter {
       sha256: writer.sha256,
       entries,
     });
-    await this.#context.onProgress();
+    await this.#options.onProgress();
   }
 
   /** The path of the next part. */
   get #path(): string {
-    return join(this.#context.backup.directory, partName(this.#ts, this.parts.length));
+    return join(this.#options.backup.directory, partName(this.#ts, this.parts.length));
   }
 }
 

@@ -13,7 +13,7 @@ import { retrying } from "./retrying.ts";
 /**
  * Detects range deletions, and a source cluster or backup directory that was reverted to an earlier state.
  */
-export class SourceWatch {
+export class SourceMonitor {
   readonly #client: Client;
   readonly #backup: BackupDirectory;
   readonly #registry: BackupRegistry;
@@ -61,11 +61,11 @@ export class SourceWatch {
   }
 
   /** Publishes the last checkpoint. A failure is safe: range deletions then see an older checkpoint. */
-  async leave({ isReleased }: { readonly isReleased: boolean }): Promise<void> {
+  async close({ isReleased }: { readonly isReleased: boolean }): Promise<void> {
     await this.#syncing;
-    const over = new AbortController();
-    const timer = setTimeout(() => over.abort(), LEAVE_MS);
-    await this.#sync(this.#seenTs, over.signal, isReleased ? 0 : this.#heldMs).catch(() => {});
+    const timeout = new AbortController();
+    const timer = setTimeout(() => timeout.abort(), CLOSE_TIMEOUT_MS);
+    await this.#sync(this.#seenTs, timeout.signal, isReleased ? 0 : this.#heldMs).catch(() => {});
     clearTimeout(timer);
   }
 
@@ -148,4 +148,4 @@ export class SourceWatch {
   }
 }
 
-const LEAVE_MS = 3_000;
+const CLOSE_TIMEOUT_MS = 3_000;

@@ -3,7 +3,7 @@
 import { hex, parseHex } from "../../src/bytes/hex.ts";
 
 /** The format version that is written. */
-export const VERSION = 2;
+export const FORMAT_VERSION = 2;
 
 /**
  * Serializes as compact format 2 JSON: timestamps and the cluster ID are decimal strings, and keys are hex.

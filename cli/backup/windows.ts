@@ -2,7 +2,7 @@
 // Computes the restorable windows of a backup and the files that each needs.
 
 import type { Timestamp } from "../../mod.ts";
-import { showMoment } from "../duration.ts";
+import { showTimestamp } from "../duration.ts";
 import { gapsAfter } from "./gaps.ts";
 import {
   type BackupFile,
@@ -122,7 +122,7 @@ export function intactPart<T extends Files>(files: T, faults: Faults): T {
 
 /** For example `2026-01-01T00:00:00.000Z to 2026-01-02T00:00:00.000Z`. */
 export function showWindows(windows: readonly Window[]): string {
-  const texts = windows.map(({ fromTs, toTs }) => `${showMoment(fromTs)} to ${showMoment(toTs)}`);
+  const texts = windows.map(({ fromTs, toTs }) => `${showTimestamp(fromTs)} to ${showTimestamp(toTs)}`);
   return texts.join(", and ") || "nothing";
 }
 

@@ -7,7 +7,7 @@ import type { Listener, Service } from "../rpc/server.ts";
 import type { PlaygroundPorts } from "./options.ts";
 
 /** The network settings shared by all nodes. */
-export interface Sites {
+export interface NodeEnvironment {
   readonly network: MemoryNetwork;
   readonly clock: Clock;
   readonly ports: PlaygroundPorts | undefined;
@@ -20,7 +20,7 @@ export interface Sites {
 /** The plain HTTP endpoints of a node. */
 export interface NodeOptions {
   /** The handler of the status server, which has a separate port. */
-  readonly pages?: ((path: string) => unknown) | undefined;
+  readonly statusHandler?: ((path: string) => unknown) | undefined;
   /** The service also accepts HTTP/1.1 on its gRPC port. */
   readonly takesHttp1?: boolean | undefined;
 }
@@ -29,16 +29,16 @@ export interface NodeOptions {
  * One emulated process, such as a PD member or a store. It listens in memory, and optionally on a TCP port.
  */
 export class Node {
-  readonly #sites: Sites;
+  readonly #environment: NodeEnvironment;
   readonly #service: Service;
   readonly #options: NodeOptions;
   #address = "";
   #statusAddress = "";
   #listeners: Listener[] = [];
 
-  constructor(sites: Sites, service: Service, options: NodeOptions = {}) {
-    this.#sites = sites;
-    this.#service = sites.guard(service);
+  constructor(environment: NodeEnvironment, service: Service, options: NodeOptions = {}) {
+    this.#environment = environment;
+    this.#service = environment.guard(service);
     this.#options = options;
   }
 
@@ -66,7 +66,7 @@ export class Node {
    * @param port 0 takes a free one
    */
   async start(memoryName: string, port: number): Promise<void> {
-    const { network, ports, clock } = this.#sites;
+    const { network, ports, clock } = this.#environment;
     if (ports === undefined) {
       this.#address = memoryName;
     } else {
@@ -93,11 +93,11 @@ export class Node {
   }
 
   async #startStatus(ports: PlaygroundPorts): Promise<void> {
-    const { pages } = this.#options;
-    if (pages === undefined || ports.tls !== undefined) return;
+    const { statusHandler } = this.#options;
+    if (statusHandler === undefined || ports.tls !== undefined) return;
     const { listenStatus } = await import("../server/status_server.ts");
     const host = ports.host ?? "127.0.0.1";
-    const listen = (port: number): Promise<Listener> => listenStatus(pages, { host, port });
+    const listen = (port: number): Promise<Listener> => listenStatus(statusHandler, { host, port });
     // A restarted store prefers its old port, but the system may have given that to another process.
     const listener = this.#statusAddress === ""
       ? await listen(0)
@@ -113,7 +113,7 @@ export class Node {
       const { listenAndHold } = await import("../server/held_ports.ts");
       const held = await listenAndHold(listen);
       listener = held.listener;
-      this.#sites.givesBack.push(held.giveBack);
+      this.#environment.givesBack.push(held.giveBack);
     } else {
       listener = await listen(port);
     }

@@ -1,25 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Cluster, MemberState } from "./state/cluster.ts";
-import type { Sites } from "./node.ts";
+import type { NodeEnvironment } from "./node.ts";
 import { Node } from "./node.ts";
-import { partOfPd, pdService } from "./pd/handlers.ts";
-import { noteSafeTs } from "./state/replicas.ts";
+import { microservice, pdService } from "./pd/handlers.ts";
+import { advanceStoreSafeTs } from "./state/replicas.ts";
 import type { ServiceKind, ServiceServer } from "./state/services.ts";
 import { storeService } from "./store/handlers.ts";
 
 /** The processes of a cluster: PD members by index, stores by ID, and microservices by name. */
 export class Nodes {
   readonly #cluster: Cluster;
-  readonly #sites: Sites;
+  readonly #environment: NodeEnvironment;
   readonly #members: Node[] = [];
   readonly #stores = new Map<bigint, Node>();
   readonly #services = new Map<string, Node>();
   #moves = 0;
 
-  constructor(cluster: Cluster, sites: Sites) {
+  constructor(cluster: Cluster, environment: NodeEnvironment) {
     this.#cluster = cluster;
-    this.#sites = sites;
+    this.#environment = environment;
   }
 
   async startMember(name: string): Promise<void> {
@@ -32,12 +32,12 @@ export class Nodes {
       isRunning: true,
     };
     const node: Node = new Node(
-      this.#sites,
+      this.#environment,
       pdService({ cluster: this.#cluster, member, cut: () => node.cut() }),
       { takesHttp1: true },
     );
     this.#members.push(node);
-    await node.start(`${name}.playground:2379`, nth(this.#sites.ports?.pdPort, members.length));
+    await node.start(`${name}.playground:2379`, nthPort(this.#environment.ports?.pdPort, members.length));
     member.address = node.address;
     member.url = this.#urlOf(node);
     members.push(member);
@@ -57,7 +57,7 @@ export class Nodes {
       isRunning: true,
     };
     const scope = { cluster: this.#cluster, member: server, cut: () => node.cut() };
-    const node: Node = new Node(this.#sites, partOfPd(kind, scope));
+    const node: Node = new Node(this.#environment, microservice(kind, scope));
     this.#services.set(name, node);
     await node.start(`${name}.playground:3379`, 0);
     server.address = node.address;
@@ -70,10 +70,10 @@ export class Nodes {
       cut: (storeId) => this.store(storeId).cut(),
       stop: (storeId) => void this.stopStore(storeId),
     });
-    const node: Node = new Node(this.#sites, service, {
-      pages: (path) => storePage(this.#cluster, path),
+    const node: Node = new Node(this.#environment, service, {
+      statusHandler: (path) => storeStatus(this.#cluster, path),
     });
-    const port = nth(this.#sites.ports?.storePort, this.#stores.size);
+    const port = nthPort(this.#environment.ports?.storePort, this.#stores.size);
     this.#stores.set(id, node);
     await node.start(`store-${id}.playground:20160`, port);
     this.#cluster.addStore(id, node);
@@ -94,10 +94,10 @@ export class Nodes {
     options: { readonly electsLeaders?: boolean; readonly isReportedDown?: boolean } = {},
   ): Promise<void> {
     const store = this.#cluster.storeOf(id);
-    noteSafeTs(this.#cluster, id);
+    advanceStoreSafeTs(this.#cluster, id);
     store.isRunning = false;
     store.isReportedDown = options.isReportedDown ?? false;
-    if (options.electsLeaders !== false) this.#cluster.leaveStore(id);
+    if (options.electsLeaders !== false) this.#cluster.evictLeaders(id);
     await this.store(id).stop();
   }
 
@@ -129,16 +129,16 @@ export class Nodes {
   async stopAll(): Promise<void> {
     const all = [...this.#services.values(), ...this.#members, ...this.#stores.values()];
     await Promise.all(all.map((node) => node.stop()));
-    for (const giveBack of this.#sites.givesBack.splice(0)) giveBack();
+    for (const release of this.#environment.givesBack.splice(0)) release();
   }
 
   #urlOf({ address }: Node): string {
-    return `${this.#sites.ports?.tls === undefined ? "http" : "https"}://${address}`;
+    return `${this.#environment.ports?.tls === undefined ? "http" : "https"}://${address}`;
   }
 }
 
 /** The status server of a store. `/config` has only the settings that affect clients. */
-function storePage({ rules, limits }: Cluster, path: string): unknown {
+function storeStatus({ rules, limits }: Cluster, path: string): unknown {
   if (path === "/status") return {};
   if (path !== "/config") return undefined;
   return {
@@ -152,6 +152,6 @@ function storePage({ rules, limits }: Cluster, path: string): unknown {
 }
 
 /** The port of the n-th node: consecutive if the first is fixed, otherwise 0. */
-function nth(first: number | undefined, index: number): number {
+function nthPort(first: number | undefined, index: number): number {
   return first === undefined || first === 0 ? 0 : first + index;
 }

@@ -266,8 +266,8 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
   if (ports?.tls !== undefined) checkNames('"ports.tls"', ports.tls, TLS_NAMES);
   checkNames('"limits"', limits, LIMIT_NAMES);
   const apiVersion = checkApiVersion(options.apiVersion);
-  const stores = whole("stores", options.stores ?? 1, { min: 1, max: MAX_STORES });
-  const replicas = whole("replicas", options.replicas ?? Math.min(3, stores), { min: 1, max: stores });
+  const stores = checkInteger("stores", options.stores ?? 1, { min: 1, max: MAX_STORES });
+  const replicas = checkInteger("replicas", options.replicas ?? Math.min(3, stores), { min: 1, max: stores });
   if (pdMembers !== 1 && pdMembers !== 3) {
     throw new RangeError(`Cannot start a playground: pdMembers is ${String(pdMembers)}, expected 1 or 3`);
   }
@@ -283,10 +283,10 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
   if (version === "8.5" && (services?.routers ?? 0) !== 0) {
     throw new RangeError(`Cannot start a playground: version "8.5" has no router service`);
   }
-  const servers = (name: keyof PlaygroundServices, usual: number): number =>
+  const servers = (name: keyof PlaygroundServices, fallback: number): number =>
     services === undefined
       ? 0
-      : whole(`services.${name}`, services[name] ?? usual, { min: 0, max: MAX_SERVERS });
+      : checkInteger(`services.${name}`, services[name] ?? fallback, { min: 0, max: MAX_SERVERS });
   const base = options.environment ?? systemEnvironment;
   const dataDir = checkText("dataDir", options.dataDir);
   if (dataDir === "") throw new RangeError("Cannot start a playground: dataDir is empty, expected a path");
@@ -321,11 +321,18 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
     version,
     pdVersion: REPORTED[version].pd,
     storeVersion: checkText("storeVersion", options.storeVersion) ?? REPORTED[version].store,
-    feedIntervalMs: whole("feedIntervalMs", options.feedIntervalMs ?? 1_000, { min: 1, max: 86_400_000 }),
+    feedIntervalMs: checkInteger("feedIntervalMs", options.feedIntervalMs ?? 1_000, {
+      min: 1,
+      max: 86_400_000,
+    }),
   };
 }
 
-function whole(name: string, value: number, bounds: { readonly min: number; readonly max: number }): number {
+function checkInteger(
+  name: string,
+  value: number,
+  bounds: { readonly min: number; readonly max: number },
+): number {
   if (Number.isInteger(value) && value >= bounds.min && value <= bounds.max) return value;
   throw new RangeError(
     `Cannot start a playground: ${name} is ${value}, expected ${bounds.min} to ${bounds.max}`,

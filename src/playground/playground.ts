@@ -14,7 +14,7 @@ import type { Persistence } from "./disk/persistence.ts";
 import type { StoredStore } from "./disk/rows.ts";
 import type { Faults } from "./faults.ts";
 import type { FeedFaults } from "./feed/trouble.ts";
-import { checkTrouble } from "./feed/trouble.ts";
+import { checkFeedFaults } from "./feed/trouble.ts";
 import type { Keyspace } from "./state/keyspaces.ts";
 import { DEFAULT_KEYSPACE } from "./state/keyspaces.ts";
 import { Nodes } from "./nodes.ts";
@@ -24,7 +24,7 @@ import type { StoreCrash } from "./panic.ts";
 import type { PeerRole, Region } from "./state/regions.ts";
 import { ServiceControl } from "./services.ts";
 import { isTiFlash } from "./service/tiflash.ts";
-import { noteSafeTs, setLag } from "./state/replicas.ts";
+import { advanceStoreSafeTs, setLag } from "./state/replicas.ts";
 
 /**
  * An in-process emulator of PD and TiKV stores, reachable in memory and on TCP ports. Data is persisted
@@ -45,14 +45,14 @@ export class Playground implements AsyncDisposable {
     this.#plan = plan;
     this.#cluster = new Cluster(plan);
     this.#network = plan.network ?? new MemoryNetwork(plan.environment);
-    const sites = {
+    const environment = {
       network: this.#network,
       clock: plan.environment.clock,
       ports: plan.ports,
       givesBack: [],
       guard: (service: Service) => persistence?.guard(service) ?? service,
     };
-    this.#nodes = new Nodes(this.#cluster, sites);
+    this.#nodes = new Nodes(this.#cluster, environment);
     this.services = new ServiceControl(this.#cluster, this.#nodes);
   }
 
@@ -179,7 +179,7 @@ export class Playground implements AsyncDisposable {
     return this.#settled(() => {
       const id = this.#regionId(region, options);
       const leaderId = this.#cluster.regions.byId(id)?.leader?.storeId;
-      if (leaderId !== undefined) noteSafeTs(this.#cluster, leaderId);
+      if (leaderId !== undefined) advanceStoreSafeTs(this.#cluster, leaderId);
       this.#cluster.regions.setLeader(id, undefined);
     });
   }
@@ -278,7 +278,7 @@ export class Playground implements AsyncDisposable {
   /** Removes a store permanently: its peers are removed, it stops, and PD shows it as a tombstone. */
   async removeStore(id: bigint): Promise<void> {
     const store = this.#cluster.storeOf(id);
-    this.#cluster.evacuate(id);
+    this.#cluster.removeAllPeers(id);
     store.nodeState = "removed";
     store.isRunning = false;
     this.#save();
@@ -312,8 +312,8 @@ export class Playground implements AsyncDisposable {
   }
 
   /** Injects change feed faults; `{}` clears them. */
-  setFeedFaults(trouble: FeedFaults): void {
-    this.#cluster.feedTrouble = checkTrouble(trouble);
+  setFeedFaults(faults: FeedFaults): void {
+    this.#cluster.feedFaults = checkFeedFaults(faults);
   }
 
   /** @deprecated Use `setFeedFaults()`. */

@@ -48,7 +48,7 @@ export class ServiceControl {
     const { electionMs = 0 } = checked(options);
     this.#cluster.services.leave(server, electionMs > 0);
     await this.#nodes.service(name).stop();
-    await this.#elect(electionMs, () => this.#cluster.services.fill());
+    await this.#elect(electionMs, () => this.#cluster.services.electPrimaries());
   }
 
   /** Starts a stopped server at its old address. */

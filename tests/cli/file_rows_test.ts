@@ -5,11 +5,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import fc from "fast-check";
-import { csvCutter, type CsvForm } from "../../cli/csv.ts";
-import { InputError, type Source, textOf } from "../../cli/input.ts";
-import { jsonFault } from "../../cli/json_fault.ts";
-import { jsonCutter } from "../../cli/json_rows.ts";
-import { type Cutter, recordsOf } from "../../cli/records.ts";
+import { type CsvDialect, csvParser } from "../../cli/csv.ts";
+import { decodeText, InputError, type InputSource } from "../../cli/input.ts";
+import { findJsonError } from "../../cli/json_fault.ts";
+import { jsonParser } from "../../cli/json_rows.ts";
+import { type RecordParser, recordsOf } from "../../cli/records.ts";
 import { type FileHints, rowsOf } from "../../cli/rows.ts";
 
 async function* pieces<T>(...list: readonly T[]): AsyncGenerator<T, void, undefined> {
@@ -37,7 +37,7 @@ async function all<T>(generator: AsyncIterable<readonly T[]>): Promise<T[]> {
 
 async function read(bytes: Uint8Array, encoding?: string): Promise<string> {
   const texts: string[] = [];
-  for await (const text of textOf(cutUp(bytes, 7), encoding)) texts.push(text);
+  for await (const text of decodeText(cutUp(bytes, 7), encoding)) texts.push(text);
   return texts.join("");
 }
 
@@ -84,8 +84,8 @@ test("textOf() names what is no text at all", async () => {
   await assert.rejects(read(cutOff), /its gzip data is corrupt or truncated/);
 });
 
-async function rows(text: string, form: Partial<CsvForm> = {}): Promise<(readonly string[])[]> {
-  const found = await all(recordsOf(pieces(text), csvCutter({ separator: ",", ...form })));
+async function rows(text: string, form: Partial<CsvDialect> = {}): Promise<(readonly string[])[]> {
+  const found = await all(recordsOf(pieces(text), csvParser({ separator: ",", ...form })));
   return found.map(({ record }) => record);
 }
 
@@ -109,13 +109,13 @@ test("csvCutter() names line and column of what could be read in two ways", asyn
   ];
   for (const [text, place, says] of cases) {
     const error = await rows(text).then(() => undefined, (cause: InputError) => cause);
-    assert.equal(`${error?.place?.line}:${error?.place?.column}`, place, text);
+    assert.equal(`${error?.position?.line}:${error?.position?.column}`, place, text);
     assert.match(error?.message ?? "", says);
   }
 });
 
 async function objects(text: string): Promise<string[]> {
-  return (await all(recordsOf(pieces(text), jsonCutter()))).map(({ record }) => record.source);
+  return (await all(recordsOf(pieces(text), jsonParser()))).map(({ record }) => record.source);
 }
 
 test("jsonCutter() reads JSON lines, objects over several lines, and arrays", async () => {
@@ -151,7 +151,7 @@ test("jsonCutter() names line, column and cause", async () => {
   for (const [text, place, says] of cases) {
     const error = await objects(text).then(() => undefined, (cause: InputError) => cause);
     assert.match(error?.message ?? "", says, text);
-    assert.equal(`${error?.place?.line}:${error?.place?.column}`, place, text);
+    assert.equal(`${error?.position?.line}:${error?.position?.column}`, place, text);
   }
 });
 
@@ -174,7 +174,7 @@ test("jsonFault() finds a fault in exactly those texts that JSON.parse() refuses
       } catch {
         isJson = false;
       }
-      assert.equal(jsonFault(text) === undefined, isJson, text);
+      assert.equal(findJsonError(text) === undefined, isJson, text);
     }),
     { seed: 7, numRuns: 2_000 },
   );
@@ -183,18 +183,18 @@ test("jsonFault() finds a fault in exactly those texts that JSON.parse() refuses
 test("recordsOf() gives the same records and places however the text is cut into pieces", async () => {
   const csv = 'id,text\r\n1,"a ""b""\r\n, c"\r\n\r\n2,d\r3,""\n4,e';
   const json = '[{"key":"a\\"","value":"}"},\r\n {"key":"b"}\r]\r\n';
-  async function check<T>(text: string, cutter: () => Cutter<T>): Promise<void> {
+  async function check<T>(text: string, cutter: () => RecordParser<T>): Promise<void> {
     const whole = await all(recordsOf(pieces(text), cutter()));
     assert.notEqual(whole.length, 0);
     for (let size = 1; size < text.length; size++) {
       assert.deepEqual(await all(recordsOf(cutUp(text, size), cutter())), whole, `pieces of ${size}`);
     }
   }
-  await check(csv, () => csvCutter({ separator: "," }));
-  await check(json, jsonCutter);
+  await check(csv, () => csvParser({ separator: "," }));
+  await check(json, jsonParser);
 });
 
-function sourceWith(text: string, extension = ""): Source {
+function sourceWith(text: string, extension = ""): InputSource {
   const bytes = new TextEncoder().encode(text);
   return { name: "the text", extension, bytes: bytes.length, read: () => pieces(bytes) };
 }
@@ -244,7 +244,7 @@ test("rowsOf() refuses a table that lacks a column, or a row that lacks a cell",
 test("a row as JSON keeps the numbers of an object as they stand, and the order of a table's columns", async () => {
   const source = '{"id": 12345678901234567890, "b": 1.0}';
   const [object] = await all(rowsOf(sourceWith(source), { columns: ["id"] }));
-  assert.equal(object?.whole(), source);
+  assert.equal(object?.toJson(), source);
   const [row] = await all(rowsOf(sourceWith('b,1,__proto__\n"""x""",é,\n', "csv"), { columns: ["b"] }));
-  assert.equal(row?.whole(), '{"b":"\\"x\\"","1":"é","__proto__":""}');
+  assert.equal(row?.toJson(), '{"b":"\\"x\\"","1":"é","__proto__":""}');
 });

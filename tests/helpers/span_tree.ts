@@ -9,10 +9,10 @@ interface NamedParts extends ReadonlyArray<Named> {}
 
 /** The names of spans, as a tree. */
 export function namesIn(spans: readonly RecordedSpan[]): Named[] {
-  return spans.map(({ name, parts }) => parts.length === 0 ? name : [name, ...namesIn(parts)]);
+  return spans.map(({ name, children }) => children.length === 0 ? name : [name, ...namesIn(children)]);
 }
 
 /** Every span of a tree, each before its parts. */
 export function allIn(spans: readonly RecordedSpan[]): RecordedSpan[] {
-  return spans.flatMap((span) => [span, ...allIn(span.parts)]);
+  return spans.flatMap((span) => [span, ...allIn(span.children)]);
 }

@@ -10,7 +10,7 @@ export const COMMAND_LINE: readonly KnownBug[] = [
     from: "2a91027",
     changes: [{
       file: "cli/escape_clues.ts",
-      text: "const isDump = this.#looksOwn && ",
+      text: "const isDump = this.#looksLikeDump && ",
       by: "const isDump = ",
     }],
     caughtBy: {

@@ -5,10 +5,10 @@ import { readdir, stat } from "node:fs/promises";
 import { basename, join, relative, sep } from "node:path";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { rowAt } from "../../cli/csv.ts";
-import { InputError, type Source, sourceOf, textOf } from "../../cli/input.ts";
-import { jsonFault } from "../../cli/json_fault.ts";
-import { faultIn, TextFault } from "../../cli/records.ts";
-import { tableFormOf } from "../../cli/table_form.ts";
+import { decodeText, InputError, type InputSource, sourceOf } from "../../cli/input.ts";
+import { findJsonError } from "../../cli/json_fault.ts";
+import { locateError, ParseError } from "../../cli/records.ts";
+import { detectLayout } from "../../cli/table_form.ts";
 
 /** An input file cannot be loaded. */
 export class LoadError extends Error {}
@@ -55,20 +55,20 @@ async function isDirectory(path: string): Promise<boolean> {
 }
 
 /** Splits a file into rows. A CSV record may span lines inside quotes; a `.jsonl` line must be valid JSON. */
-async function rowsOfFile(name: string, source: Source): Promise<Row[]> {
+async function rowsOfFile(name: string, source: InputSource): Promise<Row[]> {
   const text = await textIn(source);
   const isTable = TABLES.has(source.extension) && text.trim() !== "";
   const starts = isTable ? recordsIn(text) : linesIn(text);
   return starts.map(([start, end], index) => {
     const line = text.slice(start, end).replace(/[\r\n]+$/, "");
-    const fault = source.extension === "jsonl" && line.trim() !== "" ? jsonFault(line) : undefined;
-    if (fault !== undefined) throw faultIn(text, new TextFault(start + fault.offset, fault.message));
+    const fault = source.extension === "jsonl" && line.trim() !== "" ? findJsonError(line) : undefined;
+    if (fault !== undefined) throw locateError(text, new ParseError(start + fault.offset, fault.message));
     return { key: `${name}:${String(index + 1).padStart(7, "0")}`, value: utf8Encode(line) };
   });
 }
 
 /** Falls back to Windows-1252 for invalid UTF-8. Guessing is harmless, because the demo persists nothing. */
-async function textIn(source: Source): Promise<string> {
+async function textIn(source: InputSource): Promise<string> {
   try {
     return await wholeText(source);
   } catch (error) {
@@ -79,9 +79,9 @@ async function textIn(source: Source): Promise<string> {
   }
 }
 
-async function wholeText(source: Source, encoding?: string): Promise<string> {
+async function wholeText(source: InputSource, encoding?: string): Promise<string> {
   let text = "";
-  for await (const piece of textOf(source.read(), encoding)) text += piece;
+  for await (const piece of decodeText(source.read(), encoding)) text += piece;
   return text;
 }
 
@@ -95,7 +95,7 @@ function linesIn(text: string): Span[] {
 }
 
 function recordsIn(text: string): Span[] {
-  const options = { form: tableFormOf(text, true, { columns: [] }), isLast: true };
+  const options = { form: detectLayout(text, true, { columns: [] }), isLast: true };
   const spans: Span[] = [];
   try {
     for (let start = 0; start < text.length;) {
@@ -104,7 +104,7 @@ function recordsIn(text: string): Span[] {
       start = next;
     }
   } catch (error) {
-    throw error instanceof TextFault ? faultIn(text, error) : error;
+    throw error instanceof ParseError ? locateError(text, error) : error;
   }
   return spans;
 }

@@ -29,11 +29,11 @@ export function newPlan(options: PlaygroundOptions): PlaygroundPlan {
  * it.
  */
 export function resumedPlan(options: PlaygroundOptions, stored: Identity): PlaygroundPlan {
-  const asked = { ...options, apiVersion: checkApiVersion(options.apiVersion) };
+  const requested = { ...options, apiVersion: checkApiVersion(options.apiVersion) };
   for (const [name, label] of Object.entries(LABELS) as [keyof Identity, string][]) {
-    if (options[name] === undefined || asked[name] === stored[name]) continue;
+    if (options[name] === undefined || requested[name] === stored[name]) continue;
     throw new RangeError(
-      `it was created with ${label} ${stored[name]}, not ${asked[name]}; ` +
+      `it was created with ${label} ${stored[name]}, not ${requested[name]}; ` +
         "omit the option or use another directory",
     );
   }

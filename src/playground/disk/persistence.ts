@@ -104,9 +104,9 @@ export class Persistence {
   guard(service: Service): Service {
     return (call) => {
       // Clients do not retry this code on PD, so the caller sees the cause instead of a timeout.
-      const refusal = this.#refusal(GRPC.UNKNOWN);
-      if (refusal === undefined) return service(this.#guardCall(call));
-      call.end(refusal);
+      const rejection = this.#rejection(GRPC.UNKNOWN);
+      if (rejection === undefined) return service(this.#guardCall(call));
+      call.end(rejection);
       return { onMessage: () => {} };
     };
   }
@@ -139,7 +139,7 @@ export class Persistence {
     const commit = (): ServerStatus | undefined => {
       this.#commit(polls);
       // The request was executed and may be in the log: this code makes a write undetermined.
-      return this.#refusal(GRPC.INTERNAL);
+      return this.#rejection(GRPC.INTERNAL);
     };
     return {
       path: call.path,
@@ -150,16 +150,16 @@ export class Persistence {
         return call.signal;
       },
       send: (message) => {
-        const refusal = commit();
-        if (refusal === undefined) return call.send(message);
-        call.end(refusal);
+        const rejection = commit();
+        if (rejection === undefined) return call.send(message);
+        call.end(rejection);
         return true;
       },
       end: (status) => call.end(commit() ?? status),
     };
   }
 
-  #refusal(failureCode: number): ServerStatus | undefined {
+  #rejection(failureCode: number): ServerStatus | undefined {
     const phase = this.#phase;
     if (phase.kind === "open") return undefined;
     if (phase.kind === "failed") return { code: failureCode, message: phase.error.message };

@@ -34,22 +34,22 @@ export class StoredCluster {
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
     const { mvcc, meta, gc, scheduling } = cluster;
-    const { tables } = mvcc;
+    const { cfs } = mvcc;
     this.dataTables = [
       table(1, [NOTHING, rows.COUNTERS], {
         entries: () => [[null, this.#counters()]],
         restore: (_, counters) => this.#restored = counters,
       }),
-      table(2, [BYTES, rows.LOCK_RECORD], sortedRows(tables.locks)),
+      table(2, [BYTES, rows.LOCK_RECORD], sortedRows(cfs.locks)),
       table(3, [rows.VERSION_KEY, rows.WRITE], {
-        entries: () => tables.writesIn(ALL_KEYS),
-        restore: ({ key, ts }, write) => tables.apply([{ column: "write", key, commitTs: ts, write }]),
-        watch: (listener) => tables.onWrite = listener,
+        entries: () => cfs.writesIn(ALL_KEYS),
+        restore: ({ key, ts }, write) => cfs.apply([{ column: "write", key, commitTs: ts, write }]),
+        watch: (listener) => cfs.onWrite = listener,
       }),
       table(4, [rows.VERSION_KEY, VALUE], {
-        entries: () => tables.valuesIn(ALL_KEYS),
-        restore: ({ key, ts }, value) => tables.apply([{ column: "default", key, startTs: ts, value }]),
-        watch: (listener) => tables.onValue = listener,
+        entries: () => cfs.valuesIn(ALL_KEYS),
+        restore: ({ key, ts }, value) => cfs.apply([{ column: "default", key, startTs: ts, value }]),
+        watch: (listener) => cfs.onValue = listener,
       }),
       table(5, [BYTES, rows.RAW_VALUE], rawRows(cluster, "default")),
       table(6, [BYTES, rows.RAW_VALUE], rawRows(cluster, "lock")),

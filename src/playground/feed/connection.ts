@@ -4,17 +4,17 @@ import { create } from "@bufbuild/protobuf";
 import type { ChangeDataEvent } from "../../../gen/cdcpb_pb.ts";
 import { ChangeDataEventSchema } from "../../../gen/cdcpb_pb.ts";
 import type { ReplyStream } from "../service/table.ts";
-import type { EventInit, Subscription } from "./subscription.ts";
+import type { Downstream, EventInit } from "./subscription.ts";
 
 /**
  * One EventFeed stream (`Conn` in TiKV's `components/cdc/src/service.rs`). The TiCDC version in its first
  * request selects its features.
  */
-export class FeedConnection {
+export class Conn {
   readonly #stream: ReplyStream<ChangeDataEvent>;
   /** Whether a region may be subscribed under several request IDs (`stream-multiplexing`). */
   readonly isMultiplexed: boolean;
-  #subscriptions = new Map<string, Subscription>();
+  #downstreams = new Map<string, Downstream>();
   #version: Version | undefined;
 
   constructor(stream: ReplyStream<ChangeDataEvent>, isMultiplexed: boolean) {
@@ -23,12 +23,12 @@ export class FeedConnection {
   }
 
   /** Records the TiCDC version of the first request; an invalid one counts as 0.0.0. */
-  see(version: string): void {
+  setVersion(version: string): void {
     this.#version ??= parseVersion(version);
   }
 
   /** Whether the cluster ID of each request is validated. */
-  get checksCluster(): boolean {
+  get validatesClusterId(): boolean {
     return isAtLeast(this.#version, [5, 3, 0]);
   }
 
@@ -36,27 +36,27 @@ export class FeedConnection {
    * Whether the client accepts batched `ResolvedTs` messages. A multiplexed stream gets resolved timestamps
    * in no other form.
    */
-  get takesBatches(): boolean {
+  get supportsBatchResolvedTs(): boolean {
     return isAtLeast(this.#version, [4, 0, 8]);
   }
 
-  all(): Subscription[] {
-    return [...this.#subscriptions.values()];
+  all(): Downstream[] {
+    return [...this.#downstreams.values()];
   }
 
   /** Adds a downstream; returns false if one exists for this region and request ID. */
-  add(subscription: Subscription): boolean {
-    const { requestId, regionId } = subscription.options;
+  add(downstream: Downstream): boolean {
+    const { requestId, regionId } = downstream.options;
     const id = `${requestId}/${regionId}`;
-    if (this.#subscriptions.has(id)) return false;
-    this.#subscriptions.set(id, subscription);
+    if (this.#downstreams.has(id)) return false;
+    this.#downstreams.set(id, downstream);
     return true;
   }
 
-  remove(subscription: Subscription): void {
-    const { requestId, regionId } = subscription.options;
+  remove(downstream: Downstream): void {
+    const { requestId, regionId } = downstream.options;
     const id = `${requestId}/${regionId}`;
-    if (this.#subscriptions.get(id) === subscription) this.#subscriptions.delete(id);
+    if (this.#downstreams.get(id) === downstream) this.#downstreams.delete(id);
   }
 
   send(events: readonly EventInit[]): void {
@@ -66,9 +66,9 @@ export class FeedConnection {
   }
 
   /** Sends one resolved timestamp for a group of regions: their minimum. */
-  resolve(requestId: bigint, regions: readonly Subscription[], ts: bigint): void {
+  sendResolvedTs(requestId: bigint, regions: readonly Downstream[], ts: bigint): void {
     const ids = regions.map(({ options }) => options.regionId);
-    if (this.takesBatches) {
+    if (this.supportsBatchResolvedTs) {
       const resolvedTs = { requestId, regions: ids, ts };
       this.#stream.send(create(ChangeDataEventSchema, { resolvedTs }));
     } else if (!this.isMultiplexed) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { isShared } from "../mvcc/records.ts";
-import type { Change, Tables } from "../mvcc/tables.ts";
+import type { ColumnFamilies, Modify } from "../mvcc/tables.ts";
 import { SortedMap, type SortedRange } from "../sorted_map.ts";
 
 /**
@@ -12,14 +12,14 @@ import { SortedMap, type SortedRange } from "../sorted_map.ts";
 export class LockTracker {
   readonly #startTs = new SortedMap<bigint>();
 
-  constructor(tables: Tables, region: SortedRange) {
-    for (const { key, value: lock } of tables.locks.ascending(region)) {
+  constructor(cfs: ColumnFamilies, region: SortedRange) {
+    for (const { key, value: lock } of cfs.locks.ascending(region)) {
       this.apply([{ column: "lock", key, lock }]);
     }
   }
 
   /** Applies the writes of a command that is not a one-phase commit. */
-  apply(changes: readonly Change[]): void {
+  apply(changes: readonly Modify[]): void {
     for (const change of changes) {
       const { key } = change;
       if (change.column === "lock") {

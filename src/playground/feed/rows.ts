@@ -11,7 +11,7 @@ import { KeyMap } from "../../bytes/key_map.ts";
 import { rawKey } from "../mvcc/lock_info.ts";
 import type { Lock, Write } from "../mvcc/records.ts";
 import { isShared } from "../mvcc/records.ts";
-import type { Change, Tables } from "../mvcc/tables.ts";
+import type { ColumnFamilies, Modify } from "../mvcc/tables.ts";
 import { latestPut, valueOf } from "../mvcc/versions.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import type { RawChange } from "../state/raw_log.ts";
@@ -35,7 +35,7 @@ export interface RowFilter {
  * Whether a row passes the filter. Imports and DDL reorganizations, marked above the low 8 bits of
  * `txn_source`, never do.
  */
-export function wants({ range, filtersLoop }: RowFilter, { key, row }: FeedRow): boolean {
+export function passesFilter({ range, filtersLoop }: RowFilter, { key, row }: FeedRow): boolean {
   const source = row.txnSource ?? 0n;
   if (source >> 8n !== 0n || (filtersLoop && source !== 0n)) return false;
   return contains(range, key);
@@ -43,23 +43,23 @@ export function wants({ range, filtersLoop }: RowFilter, { key, row }: FeedRow):
 
 /** Builds the event rows for a command's writes, which must already be applied. */
 export function liveRows(
-  tables: Tables,
-  changes: readonly Change[],
+  cfs: ColumnFamilies,
+  changes: readonly Modify[],
   isOnePc: boolean,
 ): readonly FeedRow[] {
-  const building = new KeyMap<Building>();
+  const pending = new KeyMap<PendingRow>();
   for (const change of changes) {
     const { key, column } = change;
     if (column === "lock") {
       const { lock } = change;
       if (lock === undefined || isShared(lock) || (lock.kind !== "put" && lock.kind !== "delete")) continue;
-      const row = rowOf(building, key);
+      const row = rowOf(pending, key);
       Object.assign(row, prewriteRow(key, lock));
       row.hasValue ||= lock.shortValue !== undefined;
       row.oldValueTs = lock.forUpdateTs > lock.startTs ? lock.forUpdateTs : lock.startTs;
     } else if (column === "write") {
       if (change.write === undefined) continue;
-      const row = rowOf(building, key);
+      const row = rowOf(pending, key);
       const own = writeRow(key, change.commitTs, change.write);
       if (own === undefined) continue;
       Object.assign(row, own);
@@ -68,44 +68,44 @@ export function liveRows(
         row.oldValueTs = change.commitTs - 1n;
       }
     } else if (change.value !== undefined) {
-      const row = rowOf(building, key);
+      const row = rowOf(pending, key);
       row.value = change.value;
       row.hasValue = true;
     }
   }
   const rows: FeedRow[] = [];
-  for (const [key, { hasValue, oldValueTs, ...row }] of building) {
+  for (const [key, { hasValue, oldValueTs, ...row }] of pending) {
     // Skip a rewritten lock, which does not carry its long value.
     const isIncomplete = row.type === Event_LogType.PREWRITE && row.opType === Event_Row_OpType.PUT &&
       !hasValue;
     if (isIncomplete) continue;
-    const oldValue = oldValueTs === undefined ? EMPTY : valueAt(tables, key, oldValueTs);
+    const oldValue = oldValueTs === undefined ? EMPTY : valueAt(cfs, key, oldValueTs);
     rows.push({ key: row.key === undefined ? EMPTY : key, row: { ...row, oldValue } });
   }
   return rows;
 }
 
 /** The incremental scan: locks, and versions committed after `checkpointTs`. Sorted by key, newest first. */
-export function scanRows(tables: Tables, range: SortedRange, checkpointTs: bigint): readonly FeedRow[] {
+export function scanRows(cfs: ColumnFamilies, range: SortedRange, checkpointTs: bigint): readonly FeedRow[] {
   const rows = new KeyMap<FeedRow[]>();
-  for (const { key, value: lock } of tables.locks.ascending(range)) {
+  for (const { key, value: lock } of cfs.locks.ascending(range)) {
     if (isShared(lock) || (lock.kind !== "put" && lock.kind !== "delete")) continue;
     const readTs = lock.forUpdateTs > lock.startTs ? lock.forUpdateTs : lock.startTs;
-    const value = lock.shortValue ?? tables.value(key, lock.startTs) ?? EMPTY;
-    const row = { ...prewriteRow(key, lock), value, oldValue: valueAt(tables, key, readTs) };
+    const value = lock.shortValue ?? cfs.value(key, lock.startTs) ?? EMPTY;
+    const row = { ...prewriteRow(key, lock), value, oldValue: valueAt(cfs, key, readTs) };
     rows.set(key, [{ key, row }]);
   }
-  for (const key of tables.versionedKeys(range)) {
+  for (const key of cfs.versionedKeys(range)) {
     const ofKey = rows.get(key) ?? [];
-    for (const { commitTs, write } of tables.versions(key).toReversed()) {
+    for (const { commitTs, write } of cfs.versions(key).toReversed()) {
       if (commitTs <= checkpointTs) break;
       if (write.kind !== "put" && write.kind !== "delete") continue;
-      const value = write.kind === "put" ? valueOf(tables, key, write) : EMPTY;
+      const value = write.kind === "put" ? valueOf(cfs, key, write) : EMPTY;
       const row: RowInit = {
         ...changeRow(key, commitTs, write),
         type: Event_LogType.COMMITTED,
         value,
-        oldValue: valueAt(tables, key, commitTs - 1n),
+        oldValue: valueAt(cfs, key, commitTs - 1n),
       };
       ofKey.push({ key, row });
     }
@@ -133,7 +133,7 @@ export function rowBytes({ key = EMPTY, value = EMPTY, oldValue = EMPTY }: RowIn
   return key.length + value.length + oldValue.length;
 }
 
-interface Building extends RowFields {
+interface PendingRow extends RowFields {
   hasValue: boolean;
   oldValueTs: bigint | undefined;
 }
@@ -149,11 +149,11 @@ interface RowFields {
 }
 
 /** All writes of a command to one key are merged into one row. */
-function rowOf(building: KeyMap<Building>, key: Uint8Array): Building {
-  let row = building.get(key);
+function rowOf(pending: KeyMap<PendingRow>, key: Uint8Array): PendingRow {
+  let row = pending.get(key);
   if (row === undefined) {
     row = { hasValue: false, oldValueTs: undefined };
-    building.set(key, row);
+    pending.set(key, row);
   }
   return row;
 }
@@ -193,7 +193,7 @@ function changeRow(key: Uint8Array, commitTs: bigint, write: Write): RowFields {
   };
 }
 
-function valueAt(tables: Tables, key: Uint8Array, ts: bigint): Uint8Array {
-  const version = latestPut(tables, key, ts);
-  return version === undefined ? EMPTY : valueOf(tables, key, version.write);
+function valueAt(cfs: ColumnFamilies, key: Uint8Array, ts: bigint): Uint8Array {
+  const version = latestPut(cfs, key, ts);
+  return version === undefined ? EMPTY : valueOf(cfs, key, version.write);
 }

@@ -9,24 +9,24 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { decodeBytes } from "../../bytes/memcomparable.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import { Panic } from "../panic.ts";
-import { LOST } from "../service/deliver.ts";
+import { CONNECTION_LOST } from "../service/deliver.ts";
 import type { ReplyStream, RequestSink, ServiceTable } from "../service/table.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { AppliedWrite } from "../state/observers.ts";
 import type { RawChange } from "../state/raw_log.ts";
 import { checkRegion, peerMessage, regionMessage } from "../state/region_check.ts";
-import { RegionRefusal } from "../state/region_refusal.ts";
+import { RaftStoreError } from "../state/region_refusal.ts";
 import type { Region, RegionChange } from "../state/regions.ts";
 import { clampToRegion, peerOn } from "../state/regions.ts";
-import { FeedConnection } from "./connection.ts";
+import { Conn } from "./connection.ts";
 import { LockTracker } from "./lock_tracker.ts";
 import type { FeedRow } from "./rows.ts";
 import { liveRows, rawRow, scanRows } from "./rows.ts";
 import type { FeedErrorInit } from "./subscription.ts";
-import { Subscription } from "./subscription.ts";
+import { Downstream } from "./subscription.ts";
 
-export interface FeedPlace {
+export interface CdcHost {
   readonly cluster: Cluster;
   readonly storeId: bigint;
   /** Drops the store's connections. */
@@ -34,42 +34,42 @@ export interface FeedPlace {
 }
 
 /** Registers EventFeed and EventFeedV2. */
-export function addFeeds(table: ServiceTable, place: FeedPlace): void {
-  const feeds = new StoreFeeds(place);
+export function addCdcService(table: ServiceTable, host: CdcHost): void {
+  const feeds = new CdcEndpoint(host);
   const { eventFeed, eventFeedV2 } = ChangeData.method;
-  table.duplex(eventFeed, (stream) => feeds.open(stream, { isSecond: false }));
-  table.duplex(eventFeedV2, (stream) => feeds.open(stream, { isSecond: true }));
+  table.duplex(eventFeed, (stream) => feeds.open(stream, { isV2: false }));
+  table.duplex(eventFeedV2, (stream) => feeds.open(stream, { isV2: true }));
 }
 
-class StoreFeeds {
-  readonly #place: FeedPlace;
-  readonly #connections = new Set<FeedConnection>();
+class CdcEndpoint {
+  readonly #host: CdcHost;
+  readonly #connections = new Set<Conn>();
   readonly #trackers = new Map<bigint, LockTracker>();
   #endWatching: (() => void) | undefined;
 
-  constructor(place: FeedPlace) {
-    this.#place = place;
+  constructor(host: CdcHost) {
+    this.#host = host;
   }
 
   open(
     stream: ReplyStream<ChangeDataEvent>,
-    { isSecond }: { readonly isSecond: boolean },
+    { isV2 }: { readonly isV2: boolean },
   ): RequestSink<ChangeDataRequest> {
-    const { cluster, storeId } = this.#place;
-    const method = isSecond ? "EventFeedV2" : "EventFeed";
+    const { cluster, storeId } = this.#host;
+    const method = isV2 ? "EventFeedV2" : "EventFeed";
     cluster.counts.add(method, `store-${storeId}`);
-    const features = isSecond ? stream.call.metadata["features"] : undefined;
+    const features = isV2 ? stream.call.metadata["features"] : undefined;
     const unknown = (features?.split(",") ?? []).map((name) => name.trim()).filter((name) =>
       name !== MULTIPLEXING
     );
-    const refusal = unknown.length > 0
+    const rejection = unknown.length > 0
       ? { code: GRPC.UNIMPLEMENTED, message: unknown.join(",") }
       : this.#faultOf(method);
-    if (refusal !== undefined) {
-      stream.end(refusal);
+    if (rejection !== undefined) {
+      stream.end(rejection);
       return { onRequest: () => {} };
     }
-    const connection = new FeedConnection(stream, features !== undefined);
+    const connection = new Conn(stream, features !== undefined);
     this.#connections.add(connection);
     this.#watch();
     const close = (): void => {
@@ -80,7 +80,7 @@ class StoreFeeds {
     stream.call.signal.addEventListener("abort", close, { once: true });
     return {
       onRequest: (request) => {
-        connection.see(request.header?.ticdcVersion ?? "");
+        connection.setVersion(request.header?.ticdcVersion ?? "");
         if (request.request.case === "deregister") this.#deregister(connection, request);
         else this.#register(connection, request);
       },
@@ -93,7 +93,7 @@ class StoreFeeds {
 
   /** Applies the fault rules to the opening of a stream. */
   #faultOf(method: string): { readonly code: number; readonly message: string } | undefined {
-    const { cluster, storeId, cut } = this.#place;
+    const { cluster, storeId, cut } = this.#host;
     const effect = cluster.faults.plan(() => ({
       method,
       storeId,
@@ -104,14 +104,14 @@ class StoreFeeds {
     if (effect?.type === "status") return effect;
     if (effect?.type !== "cut") return undefined;
     cut();
-    return LOST;
+    return CONNECTION_LOST;
   }
 
-  #register(connection: FeedConnection, request: ChangeDataRequest): void {
-    const { cluster, storeId } = this.#place;
+  #register(connection: Conn, request: ChangeDataRequest): void {
+    const { cluster, storeId } = this.#host;
     const { regionId, requestId, checkpointTs, filterLoop: filtersLoop, header } = request;
     const isRaw = request.kvApi === ChangeDataRequest_KvAPI.RawKV;
-    const subscription = new Subscription({
+    const subscription = new Downstream({
       isRaw,
       requestId,
       regionId,
@@ -120,7 +120,7 @@ class StoreFeeds {
       send: (events) => connection.send(events),
     });
     const current = cluster.clusterId;
-    if (connection.checksCluster && header?.clusterId !== current) {
+    if (connection.validatesClusterId && header?.clusterId !== current) {
       return subscription.end({ clusterIdMismatch: { current, request: header?.clusterId ?? 0n } });
     }
     const isKnownApi = !isRaw && request.kvApi === ChangeDataRequest_KvAPI.TiDB ||
@@ -128,7 +128,7 @@ class StoreFeeds {
     if (!isKnownApi) {
       return subscription.end({ compatibility: { requiredVersion: "6.2.0" } });
     }
-    if (this.#happens(cluster.feedTrouble.busy)) {
+    if (this.#shouldInject(cluster.feedFaults.busy)) {
       return subscription.end({ serverIsBusy: { reason: "too many pending incremental scans" } });
     }
     const region = cluster.regions.byId(regionId);
@@ -143,39 +143,39 @@ class StoreFeeds {
       });
       checkRegion(cluster, storeId, context, { isWrite: false });
     } catch (error) {
-      if (!(error instanceof RegionRefusal)) throw error;
+      if (!(error instanceof RaftStoreError)) throw error;
       return this.#end(connection, subscription, feedErrorOf(error, regionId));
     }
     cluster.mvcc.syncMaxTs(storeId, region);
     if (!this.#trackers.has(regionId)) {
-      this.#trackers.set(regionId, new LockTracker(cluster.mvcc.tables, region));
+      this.#trackers.set(regionId, new LockTracker(cluster.mvcc.cfs, region));
     }
     const range = clampToRegion(region, subscription.options.range);
     // A raw incremental scan covers the whole region, regardless of the requested range (`initializer.rs`).
     const rows = isRaw
       ? cluster.rawLog.after(region, checkpointTs).map(rawRow)
-      : scanRows(cluster.mvcc.tables, range, checkpointTs);
+      : scanRows(cluster.mvcc.cfs, range, checkpointTs);
     this.#scan(subscription, rows);
   }
 
   /** Sends the incremental scan immediately, or in pieces spread over `scanMs`. */
-  #scan(subscription: Subscription, rows: readonly FeedRow[]): void {
-    const { cluster } = this.#place;
-    const { scanMs = 0 } = cluster.feedTrouble;
+  #scan(subscription: Downstream, rows: readonly FeedRow[]): void {
+    const { cluster } = this.#host;
+    const { scanMs = 0 } = cluster.feedFaults;
     if (scanMs === 0) {
-      subscription.tell(rows, { isScan: true });
+      subscription.sendRows(rows, { isScan: true });
       return subscription.initialize();
     }
     const size = Math.ceil(rows.length / SLOW_SCAN_PIECES);
     for (let piece = 1; piece <= SLOW_SCAN_PIECES; piece++) {
       cluster.after(scanMs * piece / SLOW_SCAN_PIECES, () => {
-        subscription.tell(rows.slice((piece - 1) * size, piece * size), { isScan: true });
+        subscription.sendRows(rows.slice((piece - 1) * size, piece * size), { isScan: true });
         if (piece === SLOW_SCAN_PIECES) subscription.initialize();
       });
     }
   }
 
-  #deregister(connection: FeedConnection, { requestId, regionId }: ChangeDataRequest): void {
+  #deregister(connection: Conn, { requestId, regionId }: ChangeDataRequest): void {
     for (const subscription of connection.all()) {
       const { options } = subscription;
       if (options.requestId !== requestId || (regionId !== 0n && options.regionId !== regionId)) continue;
@@ -183,10 +183,10 @@ class StoreFeeds {
     }
   }
 
-  #end(connection: FeedConnection, subscription: Subscription, error: FeedErrorInit | undefined): void {
+  #end(connection: Conn, subscription: Downstream, error: FeedErrorInit | undefined): void {
     const { regionId } = subscription.options;
     connection.remove(subscription);
-    if (this.#subscriptionsOf(regionId).length === 0) this.#trackers.delete(regionId);
+    if (this.#downstreamsOf(regionId).length === 0) this.#trackers.delete(regionId);
     subscription.end(error);
   }
 
@@ -196,7 +196,7 @@ class StoreFeeds {
    */
   #watch(): void {
     if (this.#endWatching !== undefined) return;
-    const { cluster } = this.#place;
+    const { cluster } = this.#host;
     let isWatching = true;
     const observer = {
       onWrite: (write: AppliedWrite) => this.#onWrite(write),
@@ -207,7 +207,7 @@ class StoreFeeds {
     cluster.regions.watchers.add(onRegion);
     const tick = (): void => {
       if (!isWatching) return;
-      this.#resolve();
+      this.#advanceResolvedTs();
       cluster.after(cluster.feedIntervalMs, tick);
     };
     cluster.after(cluster.feedIntervalMs, tick);
@@ -222,20 +222,20 @@ class StoreFeeds {
   #onWrite({ region, changes: applied, isOnePc }: AppliedWrite): void {
     const changes = applied.filter((change) => !isUnseenRawKey(change));
     if (!isOnePc) this.#trackers.get(region.id)?.apply(changes);
-    const found = this.#subscriptionsOf(region.id).filter(({ subscription }) => !subscription.options.isRaw);
+    const found = this.#downstreamsOf(region.id).filter(({ subscription }) => !subscription.options.isRaw);
     if (found.length === 0) return;
     // `sink_put` treats a key that starts with `r` as raw in every API version, and then fails to decode it.
     if (changes.some(({ key }) => key[0] === RAW_MODE)) {
       return this.#failRegion(region.id, notFound(region.id));
     }
-    const { cluster } = this.#place;
-    const rows = liveRows(cluster.mvcc.tables, changes, isOnePc);
+    const { cluster } = this.#host;
+    const rows = liveRows(cluster.mvcc.cfs, changes, isOnePc);
     for (const { subscription } of found) {
-      subscription.tell(rows);
+      subscription.sendRows(rows);
       const repeated = rows.filter(({ row }) =>
-        row.type === Event_LogType.PREWRITE && this.#happens(cluster.feedTrouble.repeats)
+        row.type === Event_LogType.PREWRITE && this.#shouldInject(cluster.feedFaults.repeats)
       );
-      subscription.tell(
+      subscription.sendRows(
         repeated.map(({ key, row }) => ({ key, row: { ...row, value: EMPTY } })),
       );
     }
@@ -246,11 +246,11 @@ class StoreFeeds {
    * timestamp.
    */
   #onRawWrite(region: Region, changes: readonly RawChange[]): void {
-    const found = this.#subscriptionsOf(region.id);
+    const found = this.#downstreamsOf(region.id);
     if (found.length === 0) return;
-    if (this.#place.cluster.rules.version === "v2") {
+    if (this.#host.cluster.rules.version === "v2") {
       for (const { subscription } of found) {
-        if (subscription.options.isRaw) subscription.tell(changes.map(rawRow));
+        if (subscription.options.isRaw) subscription.sendRows(changes.map(rawRow));
       }
       return;
     }
@@ -264,7 +264,7 @@ class StoreFeeds {
   }
 
   #onRegion(change: RegionChange): void {
-    const { storeId } = this.#place;
+    const { storeId } = this.#host;
     if (change.kind === "leader") {
       const { id, leader } = change.region;
       if (leader?.storeId === storeId) return;
@@ -278,12 +278,12 @@ class StoreFeeds {
   }
 
   #failRegion(regionId: bigint, error: FeedErrorInit): void {
-    for (const { connection, subscription } of this.#subscriptionsOf(regionId)) {
+    for (const { connection, subscription } of this.#downstreamsOf(regionId)) {
       this.#end(connection, subscription, error);
     }
   }
 
-  #subscriptionsOf(regionId: bigint): { connection: FeedConnection; subscription: Subscription }[] {
+  #downstreamsOf(regionId: bigint): { connection: Conn; subscription: Downstream }[] {
     return [...this.#connections].flatMap((connection) =>
       connection.all().filter(({ options }) => options.regionId === regionId)
         .map((subscription) => ({ connection, subscription }))
@@ -294,20 +294,20 @@ class StoreFeeds {
    * Advances each region's resolved timestamp to the start timestamp of its oldest put or delete lock, or to
    * the current timestamp. Raising max_ts first guarantees that nothing commits below it later.
    */
-  #resolve(): void {
-    const { cluster, storeId } = this.#place;
+  #advanceResolvedTs(): void {
+    const { cluster, storeId } = this.#host;
     if (cluster.leader?.isRunning !== true) return;
     const now = cluster.causalTs();
     cluster.mvcc.raiseMaxTs(storeId, now);
     for (const connection of this.#connections) {
-      const ofRequest = new Map<bigint, Subscription[]>();
+      const ofRequest = new Map<bigint, Downstream[]>();
       for (const subscription of connection.all()) {
         const { regionId, requestId, range } = subscription.options;
-        if (this.#happens(cluster.feedTrouble.congestions)) {
+        if (this.#shouldInject(cluster.feedFaults.congestions)) {
           this.#end(connection, subscription, { congested: { regionId } });
           continue;
         }
-        if (this.#happens(cluster.feedTrouble.freezes)) subscription.isFrozen = true;
+        if (this.#shouldInject(cluster.feedFaults.freezes)) subscription.isFrozen = true;
         const region = cluster.regions.byId(regionId);
         if (region === undefined || !subscription.isInitialized || subscription.isFrozen) continue;
         const resolved = this.#trackers.get(regionId)?.resolve(range, now) ?? now;
@@ -315,8 +315,8 @@ class StoreFeeds {
         const group = connection.isMultiplexed ? requestId : 0n;
         ofRequest.set(group, [...ofRequest.get(group) ?? [], subscription]);
       }
-      for (const [requestId, subscriptions] of ofRequest) {
-        this.#tellResolved(connection, requestId, subscriptions);
+      for (const [requestId, downstreams] of ofRequest) {
+        this.#emitResolvedTs(connection, requestId, downstreams);
       }
     }
   }
@@ -324,18 +324,19 @@ class StoreFeeds {
   /**
    * Sends resolved timestamps in groups of growing size, slowest regions first. Each group gets its minimum.
    */
-  #tellResolved(connection: FeedConnection, requestId: bigint, subscriptions: Subscription[]): void {
-    subscriptions.sort((a, b) => (a.resolvedTs < b.resolvedTs ? -1 : 1));
-    for (let from = 0, size = FIRST_GROUP; from < subscriptions.length; from += size, size *= GROUP_GROWTH) {
-      const group = subscriptions.slice(from, from + size);
+  #emitResolvedTs(connection: Conn, requestId: bigint, downstreams: Downstream[]): void {
+    downstreams.sort((a, b) => (a.resolvedTs < b.resolvedTs ? -1 : 1));
+    for (let from = 0, size = FIRST_GROUP; from < downstreams.length; from += size, size *= GROUP_GROWTH) {
+      const group = downstreams.slice(from, from + size);
       const ts = group[0]?.resolvedTs ?? 0n;
-      const isBehind = this.#happens(this.#place.cluster.feedTrouble.fallbacks);
-      connection.resolve(requestId, group, isBehind ? ts - (FALLBACK_MS << 18n) : ts);
+      const regresses = this.#shouldInject(this.#host.cluster.feedFaults.fallbacks);
+      connection.sendResolvedTs(requestId, group, regresses ? ts - (FALLBACK_MS << 18n) : ts);
     }
   }
 
-  #happens(share: number | undefined): boolean {
-    return share !== undefined && share > 0 && this.#place.cluster.environment.random.next() < share;
+  #shouldInject(probability: number | undefined): boolean {
+    return probability !== undefined && probability > 0 &&
+      this.#host.cluster.environment.random.next() < probability;
   }
 }
 
@@ -362,7 +363,7 @@ function observedRange({ startKey, endKey }: ChangeDataRequest): SortedRange {
 /**
  * CDC reports only NotLeader and EpochNotMatch; any other error becomes RegionNotFound (`into_error_event`).
  */
-function feedErrorOf({ error }: RegionRefusal, regionId: bigint): FeedErrorInit {
+function feedErrorOf({ error }: RaftStoreError, regionId: bigint): FeedErrorInit {
   if (error.notLeader !== undefined) return { notLeader: error.notLeader };
   if (error.epochNotMatch !== undefined) return { epochNotMatch: error.epochNotMatch };
   return notFound(regionId);

@@ -4,12 +4,12 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ErrorSchema, EventSchema } from "../../../gen/cdcpb_pb.ts";
 import { Event_LogType } from "../../../gen/cdcpb_pb.ts";
 import type { FeedRow, RowFilter, RowInit } from "./rows.ts";
-import { rowBytes, wants } from "./rows.ts";
+import { passesFilter, rowBytes } from "./rows.ts";
 
 export type EventInit = MessageInitShape<typeof EventSchema>;
 export type FeedErrorInit = MessageInitShape<typeof ErrorSchema>;
 
-export interface SubscriptionOptions extends RowFilter {
+export interface DownstreamOptions extends RowFilter {
   readonly requestId: bigint;
   readonly regionId: bigint;
   /** Subscribes to raw data instead of transactional data. */
@@ -20,8 +20,8 @@ export interface SubscriptionOptions extends RowFilter {
 /**
  * The subscription of one request ID to one region (`Downstream` in TiKV's `components/cdc/src/delegate.rs`).
  */
-export class Subscription {
-  readonly options: SubscriptionOptions;
+export class Downstream {
+  readonly options: DownstreamOptions;
   /** The incremental scan has finished, so resolved timestamps may be sent. */
   isInitialized = false;
   /** Injected fault: sends nothing more, without an error. */
@@ -30,7 +30,7 @@ export class Subscription {
   resolvedTs = 0n;
   #hasEnded = false;
 
-  constructor(options: SubscriptionOptions) {
+  constructor(options: DownstreamOptions) {
     this.options = options;
   }
 
@@ -39,9 +39,11 @@ export class Subscription {
   }
 
   /** Sends the rows that pass the filter. */
-  tell(rows: readonly FeedRow[], { isScan = false }: { readonly isScan?: boolean } = {}): void {
+  sendRows(rows: readonly FeedRow[], { isScan = false }: { readonly isScan?: boolean } = {}): void {
     if (this.#hasEnded || this.isFrozen) return;
-    const wanted = isScan && this.options.isRaw ? rows : rows.filter((row) => wants(this.options, row));
+    const wanted = isScan && this.options.isRaw
+      ? rows
+      : rows.filter((row) => passesFilter(this.options, row));
     if (wanted.length > 0) this.options.send(this.#eventsOf(wanted.map(({ row }) => row)));
   }
 

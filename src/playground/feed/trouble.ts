@@ -19,14 +19,14 @@ export interface FeedFaults {
 }
 
 /** Validates the options, so that a typo cannot make a test pass vacuously. */
-export function checkTrouble(trouble: FeedFaults): FeedFaults {
-  checkNames("the trouble of feeds", trouble, NAMES);
-  for (const [name, value = 0] of Object.entries(trouble)) {
+export function checkFeedFaults(faults: FeedFaults): FeedFaults {
+  checkNames("the trouble of feeds", faults, NAMES);
+  for (const [name, value = 0] of Object.entries(faults)) {
     const max = name === "scanMs" ? Infinity : 1;
     if (typeof value === "number" && value >= 0 && value <= max) continue;
     throw new RangeError(`Cannot trouble feeds: "${name}" is ${String(value)}, expected 0 to ${max}`);
   }
-  return trouble;
+  return faults;
 }
 
 const NAMES = namesOf<FeedFaults>({

@@ -30,7 +30,7 @@ export function checkAssertion(
   const isCollected = newest?.write.gcFence !== undefined && newest.write.gcFence !== 0n;
   let version = isCollected ? undefined : newest;
   const isData = version === undefined || version.write.kind === "put" || version.write.kind === "delete";
-  if (!isLoaded || !isData) version = latestPut(txn.tables, key, version?.commitTs ?? MAX_TS, startTs);
+  if (!isLoaded || !isData) version = latestPut(txn.cfs, key, version?.commitTs ?? MAX_TS, startTs);
   const exists = version !== undefined && version.write.kind === "put";
   if (assertion === "exist" ? exists : !exists) return;
   checkNewer();

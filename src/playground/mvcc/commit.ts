@@ -37,19 +37,19 @@ export function resolveKeys(txn: MvccTxn, keys: readonly Uint8Array[], commitTs:
  * ResolveLock: resolves every lock of the given transactions in a range. `txnStatus` maps start to commit
  * timestamps, where 0 rolls back. Returns the transactions that had a key committed.
  *
- * @param ends commit timestamps by start timestamp; 0 rolls back
+ * @param txnStatus commit timestamps by start timestamp; 0 rolls back
  * @returns the transactions of which it committed something
  */
 export function resolveRange(
   txn: MvccTxn,
   range: SortedRange,
-  ends: ReadonlyMap<bigint, bigint>,
+  txnStatus: ReadonlyMap<bigint, bigint>,
 ): ReadonlyMap<bigint, bigint> {
   const committed = new Map<bigint, bigint>();
-  for (const { key, value: record } of txn.tables.locks.ascending(range)) {
+  for (const { key, value: record } of txn.cfs.locks.ascending(range)) {
     const locks = isShared(record) ? [...record.locks.values()] : [record];
     for (const lock of locks) {
-      const commitTs = ends.get(lock.startTs);
+      const commitTs = txnStatus.get(lock.startTs);
       if (commitTs === undefined) continue;
       txn.startTs = lock.startTs;
       if (commitTs === 0n) {
@@ -66,7 +66,7 @@ export function resolveRange(
 }
 
 function commitKey(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: CommitRole): void {
-  const { startTs, tables } = txn;
+  const { startTs, cfs } = txn;
   const record = txn.lock(key);
   const lock = lockOf(record, startTs);
   if (record === undefined || lock === undefined) return checkCommitted(txn, key, commitTs, role);
@@ -77,7 +77,7 @@ function commitKey(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: Commit
       commitTs,
       key: rawKey(key),
       minCommitTs: lock.minCommitTs,
-      mvcc: isPrimary(key, lock.primary) ? undefined : mvccInfoOf(tables, key),
+      mvcc: isPrimary(key, lock.primary) ? undefined : mvccInfoOf(cfs, key),
     });
   }
   const rest = isShared(record) ? withoutSharedLock(record, startTs) : undefined;
@@ -92,14 +92,14 @@ function commitKey(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: Commit
  * Without the lock, a commit succeeds only if the key is already committed. Otherwise throws TxnLockNotFound.
  */
 function checkCommitted(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: CommitRole): void {
-  const { startTs, tables } = txn;
-  const record = commitRecordOf(tables, key, startTs);
+  const { startTs, cfs } = txn;
+  const record = commitRecordOf(cfs, key, startTs);
   if (record.kind === "own" && record.write.kind !== "rollback") return;
   throw new MvccError({
     kind: "lock-not-found",
     startTs,
     commitTs,
     key: rawKey(key),
-    mvcc: role === "secondary" ? mvccInfoOf(tables, key) : undefined,
+    mvcc: role === "secondary" ? mvccInfoOf(cfs, key) : undefined,
   });
 }

@@ -13,7 +13,7 @@ export interface WaitEdge {
 }
 
 /** The cycle that a new edge would close. */
-export interface DeadlockFound {
+export interface Deadlock {
   /**
    * `deadlock_key_hash`: the hash of the key that the cycle waits for in the requesting transaction. Clients
    * compare it with their own keys.
@@ -39,7 +39,7 @@ export class DetectTable {
   }
 
   /** Adds the edge, or returns the cycle that it would close. */
-  detect(edge: WaitEdge, now: number): DeadlockFound | undefined {
+  detect(edge: WaitEdge, now: number): Deadlock | undefined {
     const known = this.#waits.get(edge.txn)?.get(edge.waitFor);
     if (known !== undefined) {
       if (!known.keys.some(({ hash }) => hash === edge.keyHash)) {
@@ -49,7 +49,7 @@ export class DetectTable {
       known.resourceGroupTag = edge.resourceGroupTag;
       return undefined;
     }
-    const found = this.#circle(edge, now);
+    const found = this.#findCycle(edge, now);
     if (found !== undefined) return found;
     let waits = this.#waits.get(edge.txn);
     if (waits === undefined) {
@@ -81,7 +81,7 @@ export class DetectTable {
   }
 
   /** Depth-first search from `edge.waitFor` for a path back to `edge.txn`. */
-  #circle(edge: WaitEdge, now: number): DeadlockFound | undefined {
+  #findCycle(edge: WaitEdge, now: number): Deadlock | undefined {
     const stack = [edge.waitFor];
     const waiterOf = new Map<bigint, bigint | undefined>([[edge.waitFor, undefined]]);
     for (let current = stack.pop(); current !== undefined; current = stack.pop()) {
@@ -90,7 +90,7 @@ export class DetectTable {
           const last = entryOf(current, next, nextEdge);
           return {
             keyHash: last.keyHash ?? 0n,
-            waitChain: [...this.#chain(current, waiterOf), last, shown(edge)],
+            waitChain: [...this.#chain(current, waiterOf), last, toWaitForEntry(edge)],
           };
         }
         if (waiterOf.has(next)) continue;
@@ -122,7 +122,7 @@ export class DetectTable {
   }
 }
 
-export function shown({ txn, waitFor, key, keyHash, resourceGroupTag }: WaitEdge): WaitForEntryInit {
+export function toWaitForEntry({ txn, waitFor, key, keyHash, resourceGroupTag }: WaitEdge): WaitForEntryInit {
   return { txn, waitForTxn: waitFor, key, keyHash, resourceGroupTag };
 }
 

@@ -4,13 +4,13 @@ import type { Clock } from "../../async/time/clock.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import { WatchedMap } from "../watched_map.ts";
 import { collectGarbage } from "./gc.ts";
-import { LockWaits } from "./lock_waits.ts";
+import { LockManager } from "./lock_waits.ts";
 import type { CheckMaxTs, MaxTsUpdate } from "./max_timestamp.ts";
 import { MaxTimestamp } from "./max_timestamp.ts";
 import { MvccTxn } from "./mvcc_txn.ts";
 import { losePessimisticLocks } from "./pessimistic_rollback.ts";
 import { oldestLock } from "./scan_locks.ts";
-import { Tables } from "./tables.ts";
+import { ColumnFamilies } from "./tables.ts";
 import { TxnStatusCache } from "./txn_status_cache.ts";
 
 export interface MvccEngineOptions {
@@ -31,7 +31,7 @@ export interface Leadership {
 }
 
 /** The in-memory state of one store. */
-interface StoreState {
+interface StoreMemory {
   readonly maxTs: MaxTimestamp;
   readonly statuses: TxnStatusCache;
   /** The leader term of each region for which `maxTs` was last synced. */
@@ -43,32 +43,32 @@ interface StoreState {
  * in-memory state such as max_ts is per store.
  */
 export class MvccEngine {
-  readonly tables: Tables = new Tables();
-  readonly waits: LockWaits;
+  readonly cfs: ColumnFamilies = new ColumnFamilies();
+  readonly lockManager: LockManager;
   /** The start timestamps of the flashbacks in progress, by region ID. */
   readonly flashbacks: WatchedMap<bigint, bigint> = new WatchedMap();
   readonly #clock: Clock;
   readonly #nextTs: () => bigint;
   readonly #checkMaxTs: CheckMaxTs;
-  readonly #stores = new Map<bigint, StoreState>();
+  readonly #stores = new Map<bigint, StoreMemory>();
 
   constructor({ clock, nextTs, detector, checkMaxTs = () => {} }: MvccEngineOptions) {
     this.#clock = clock;
     this.#nextTs = nextTs;
     this.#checkMaxTs = checkMaxTs;
-    this.waits = new LockWaits({ clock, detector });
+    this.lockManager = new LockManager({ clock, detector });
   }
 
   /** Starts a command on a store. With `isExact`, its timestamps get no drift allowance ahead of PD. */
   begin(storeId: bigint, startTs: bigint, { isExact = false }: { readonly isExact?: boolean } = {}): MvccTxn {
-    return new MvccTxn(this.tables, this.#storeOf(storeId).maxTs, startTs, isExact);
+    return new MvccTxn(this.cfs, this.#storeOf(storeId).maxTs, startTs, isExact);
   }
 
   /** Applies a command's writes and wakes the lock waiters. */
   apply(storeId: bigint, txn: MvccTxn): void {
-    this.tables.apply(txn.changes);
-    this.waits.onAcquired(storeId, txn.newLocks);
-    this.waits.onReleased(storeId, txn.released);
+    this.cfs.apply(txn.changes);
+    this.lockManager.onAcquired(storeId, txn.newLocks);
+    this.lockManager.onReleased(storeId, txn.released);
   }
 
   /** Updates max_ts for a read, so that a later async commit or 1PC commits above the read timestamp. */
@@ -105,21 +105,21 @@ export class MvccEngine {
   /** The largest timestamp at which any replica can serve a stale read of the range. */
   resolvedTs(range: SortedRange): bigint {
     const now = this.#nextTs();
-    const oldest = oldestLock(this.tables, range);
+    const oldest = oldestLock(this.cfs, range);
     return oldest === undefined || oldest > now ? now : oldest - 1n;
   }
 
   /** Removes the versions that no snapshot at or after the safe point can read, and returns their number. */
   collectGarbage(range: SortedRange, safePoint: bigint): number {
-    return collectGarbage(this.tables, range, safePoint);
+    return collectGarbage(this.cfs, range, safePoint);
   }
 
   /** Drops the in-memory pessimistic locks of a range, as a leader crash does. */
   losePessimisticLocks(range: SortedRange): void {
-    losePessimisticLocks(this.tables, range);
+    losePessimisticLocks(this.cfs, range);
   }
 
-  #storeOf(storeId: bigint): StoreState {
+  #storeOf(storeId: bigint): StoreMemory {
     let state = this.#stores.get(storeId);
     if (state === undefined) {
       state = {

@@ -23,7 +23,7 @@ export interface FlashbackRequest {
 
 /** Rolls back all locks of the range and locks the first key that will change. */
 export function prepareFlashback(txn: MvccTxn, { range, version, startTs }: FlashbackRequest): void {
-  for (const { key, value: record } of txn.tables.locks.ascending(range)) {
+  for (const { key, value: record } of txn.cfs.locks.ascending(range)) {
     const starts = isShared(record) ? [...record.locks.keys()] : [record.startTs];
     for (const lockTs of starts) {
       if (lockTs === startTs) continue;
@@ -37,9 +37,9 @@ export function prepareFlashback(txn: MvccTxn, { range, version, startTs }: Flas
   txn.startTs = startTs;
   const first = firstChangedKey(txn, range, version);
   if (first === undefined || txn.lock(first) !== undefined) return;
-  const old = latestPut(txn.tables, first, version);
+  const old = latestPut(txn.cfs, first, version);
   if (old !== undefined && old.write.shortValue === undefined) {
-    txn.putValue(first, startTs, valueOf(txn.tables, first, old.write));
+    txn.putValue(first, startTs, valueOf(txn.cfs, first, old.write));
   }
   txn.putLock(
     first,
@@ -65,23 +65,23 @@ export function finishFlashback(
   commitTs: bigint,
 ): boolean {
   if (commitTs <= startTs) throw invalidTso(startTs, commitTs);
-  const { tables } = txn;
+  const { cfs } = txn;
   const first = firstChangedKey(txn, range, version);
   if (first === undefined) return true;
-  const lock = lockOf(tables.lock(first), startTs);
+  const lock = lockOf(cfs.lock(first), startTs);
   if (lock === undefined) {
-    const newest = tables.seek(first, commitTs);
-    return tables.lock(first) === undefined && newest?.commitTs === commitTs &&
+    const newest = cfs.seek(first, commitTs);
+    return cfs.lock(first) === undefined && newest?.commitTs === commitTs &&
       newest.write.startTs === startTs;
   }
-  for (const key of tables.versionedKeys(range)) {
+  for (const key of cfs.versionedKeys(range)) {
     if (equalBytes(key, first)) continue;
     const latest = latestChange(txn, key);
     if (latest !== undefined && latest > commitTs) {
       throw new Panic("assertion failed: latest_commit_ts <= flashback_commit_ts");
     }
     if (latest === undefined || latest <= version || latest === commitTs) continue;
-    txn.putWrite(key, commitTs, writeAgain(txn, key, version, startTs));
+    txn.putWrite(key, commitTs, rewriteOldVersion(txn, key, version, startTs));
   }
   if (lock.kind === "pessimistic") {
     throw new MvccError({ kind: "lock-not-found", startTs, commitTs, key: rawKey(first), mvcc: undefined });
@@ -91,15 +91,15 @@ export function finishFlashback(
   return true;
 }
 
-function writeAgain(txn: MvccTxn, key: Uint8Array, version: bigint, startTs: bigint): Write {
-  const old = latestPut(txn.tables, key, version);
+function rewriteOldVersion(txn: MvccTxn, key: Uint8Array, version: bigint, startTs: bigint): Write {
+  const old = latestPut(txn.cfs, key, version);
   if (old === undefined) return makeWrite({ kind: "delete", startTs });
-  if (old.write.shortValue === undefined) txn.putValue(key, startTs, valueOf(txn.tables, key, old.write));
+  if (old.write.shortValue === undefined) txn.putValue(key, startTs, valueOf(txn.cfs, key, old.write));
   return makeWrite({ kind: "put", startTs, shortValue: old.write.shortValue });
 }
 
 function firstChangedKey(txn: MvccTxn, range: SortedRange, version: bigint): Uint8Array | undefined {
-  for (const key of txn.tables.versionedKeys(range)) {
+  for (const key of txn.cfs.versionedKeys(range)) {
     const latest = latestChange(txn, key);
     if (latest !== undefined && latest > version) return key;
   }
@@ -107,10 +107,10 @@ function firstChangedKey(txn: MvccTxn, range: SortedRange, version: bigint): Uin
 }
 
 /** The commit timestamp of the key's newest put or delete. */
-function latestChange({ tables }: MvccTxn, key: Uint8Array): bigint | undefined {
-  let version = tables.seek(key, MAX_TS);
+function latestChange({ cfs }: MvccTxn, key: Uint8Array): bigint | undefined {
+  let version = cfs.seek(key, MAX_TS);
   while (version !== undefined && version.write.kind !== "put" && version.write.kind !== "delete") {
-    version = version.commitTs === 0n ? undefined : tables.seek(key, version.commitTs - 1n);
+    version = version.commitTs === 0n ? undefined : cfs.seek(key, version.commitTs - 1n);
   }
   return version?.commitTs;
 }

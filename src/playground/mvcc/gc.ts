@@ -2,7 +2,7 @@
 
 import type { SortedRange } from "../sorted_map.ts";
 import type { Write } from "./records.ts";
-import type { Change, Tables } from "./tables.ts";
+import type { ColumnFamilies, Modify } from "./tables.ts";
 
 /**
  * MVCC GC (`actions/gc.rs`): for each key, removes everything older than the newest put or delete at or
@@ -11,10 +11,10 @@ import type { Change, Tables } from "./tables.ts";
  *
  * @returns how many versions were removed
  */
-export function collectGarbage(tables: Tables, range: SortedRange, safePoint: bigint): number {
-  const changes: Change[] = [];
+export function collectGarbage(cfs: ColumnFamilies, range: SortedRange, safePoint: bigint): number {
+  const changes: Modify[] = [];
   let count = 0;
-  for (const key of tables.versionedKeys(range)) {
+  for (const key of cfs.versionedKeys(range)) {
     const remove = (commitTs: bigint, write: Write): void => {
       changes.push({ column: "write", key, commitTs, write: undefined });
       if (write.kind === "put" && write.shortValue === undefined) {
@@ -24,7 +24,7 @@ export function collectGarbage(tables: Tables, range: SortedRange, safePoint: bi
     };
     let isCovered = false;
     let covering: { readonly commitTs: bigint; readonly write: Write } | undefined;
-    for (const { commitTs, write } of [...tables.versions(key)].reverse()) {
+    for (const { commitTs, write } of [...cfs.versions(key)].reverse()) {
       if (commitTs > safePoint) continue;
       if (isCovered || write.kind === "lock" || write.kind === "rollback") remove(commitTs, write);
       else {
@@ -34,6 +34,6 @@ export function collectGarbage(tables: Tables, range: SortedRange, safePoint: bi
     }
     if (covering?.write.kind === "delete") remove(covering.commitTs, covering.write);
   }
-  tables.apply(changes);
+  cfs.apply(changes);
   return count;
 }

@@ -23,7 +23,7 @@ export interface ReadView {
 }
 
 /** Throws KeyIsLocked, or WriteConflict under RcCheckTs, if the lock blocks the read. */
-export function checkLock(key: Uint8Array, record: LockRecord, view: ReadView): void {
+export function checkTsConflict(key: Uint8Array, record: LockRecord, view: ReadView): void {
   const { ts, isolation, bypass } = view;
   if (isolation === "read-committed" || isShared(record)) return;
   if (record.kind === "lock" || record.kind === "pessimistic") return;

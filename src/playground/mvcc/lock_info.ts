@@ -9,7 +9,7 @@ import { decodeBytes } from "../../bytes/memcomparable.ts";
 import type { LockInfoInit } from "./mvcc_error.ts";
 import type { LastChange, Lock, LockKind, LockRecord, Version, WriteKind } from "./records.ts";
 import { isShared } from "./records.ts";
-import type { Tables } from "./tables.ts";
+import type { ColumnFamilies } from "./tables.ts";
 
 const LOCK_OPS: Readonly<Record<LockKind, Op>> = {
   put: Op.Put,
@@ -62,13 +62,13 @@ function ownLockInfo(key: Uint8Array, lock: Lock): LockInfoInit {
 }
 
 /** The lock, writes and values of a key, for debugging (`MvccInfo::into_proto`). */
-export function mvccInfoOf(tables: Tables, key: Uint8Array): MessageInitShape<typeof MvccInfoSchema> {
-  const record = tables.lock(key);
+export function mvccInfoOf(cfs: ColumnFamilies, key: Uint8Array): MessageInitShape<typeof MvccInfoSchema> {
+  const record = cfs.lock(key);
   const lock = record !== undefined && isShared(record) ? [...record.locks.values()][0] : record;
   return {
     ...(lock === undefined ? {} : { lock: mvccLock(lock) }),
-    writes: [...tables.versions(key)].reverse().map(mvccWrite),
-    values: tables.values(key).map(([startTs, value]) => ({ startTs, value })),
+    writes: [...cfs.versions(key)].reverse().map(mvccWrite),
+    values: cfs.values(key).map(([startTs, value]) => ({ startTs, value })),
   };
 }
 

@@ -7,7 +7,7 @@ import { farmFingerprint64 } from "../../bytes/farm_hash.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
-import { DetectTable, shown } from "./deadlock.ts";
+import { DetectTable, toWaitForEntry } from "./deadlock.ts";
 import type { WaitEdge } from "./deadlock.ts";
 import { rawKey } from "./lock_info.ts";
 import type { LockInfoInit, WaitForEntryInit } from "./mvcc_error.ts";
@@ -25,7 +25,7 @@ export const WAIT_FOR_LOCK_TIMEOUT_MS = 1_000;
 /** `pessimistic-txn.wake-up-delay-duration`. */
 const WAKE_UP_DELAY_MS = 20;
 
-export interface LockWaitsOptions {
+export interface LockManagerOptions {
   readonly clock: Clock;
   /**
    * Identifies the deadlock detector (the leader of the first region) and its term. While it is undefined,
@@ -35,14 +35,14 @@ export interface LockWaitsOptions {
 }
 
 /** The lock waiters of all stores. A store wakes only the requests that wait on it. */
-export class LockWaits {
+export class LockManager {
   readonly #clock: Clock;
   readonly #detector: () => string | undefined;
   readonly #stores = new Map<bigint, KeyMap<WaitQueue>>();
   readonly #graph = new DetectTable(WAIT_FOR_LOCK_TIMEOUT_MS);
   #detectorName: string | undefined;
 
-  constructor({ clock, detector }: LockWaitsOptions) {
+  constructor({ clock, detector }: LockManagerOptions) {
     this.#clock = clock;
     this.#detector = detector;
   }
@@ -61,7 +61,7 @@ export class LockWaits {
         lock,
         updatedAt: undefined,
         timer: undefined,
-        wakeUpIndex: undefined,
+        legacyWakeUpIndex: undefined,
       };
       this.#queueOf(request).push(waiter);
       waiter.timer = this.#clock.timer(Math.min(request.timeoutMs, WAIT_FOR_LOCK_TIMEOUT_MS), () => {
@@ -86,10 +86,10 @@ export class LockWaits {
       queue.conflictStartTs = startTs;
       queue.conflictCommitTs = commitTs;
       const woken = queue.pop();
-      const old = woken.filter(({ request }) => !request.params.allowsConflict);
-      if (old.length > 0 && !queue.isEmpty) this.#delay(queue, storeId, key);
+      const legacy = woken.filter(({ request }) => !request.params.allowsConflict);
+      if (legacy.length > 0 && !queue.isEmpty) this.#scheduleDelayedWakeUp(queue, storeId, key);
       this.#dropIfEmpty(storeId, key, queue);
-      for (const waiter of old) this.#wakeWithConflict(waiter, queue);
+      for (const waiter of legacy) this.#wakeWithConflict(waiter, queue);
       resumed.push(...woken.filter(({ request }) => request.params.allowsConflict));
     }
     for (const waiter of resumed) this.#resume(waiter);
@@ -109,7 +109,7 @@ export class LockWaits {
   entries(storeId: bigint): WaitForEntryInit[] {
     const entries: WaitForEntryInit[] = [];
     for (const queue of this.#stores.get(storeId)?.values() ?? []) {
-      for (const waiter of queue.waiters) entries.push(shown(edgeOf(waiter, waiter.lock)));
+      for (const waiter of queue.waiters) entries.push(toWaitForEntry(edgeOf(waiter, waiter.lock)));
     }
     return entries;
   }
@@ -161,7 +161,7 @@ export class LockWaits {
     waiter.timer?.cancel();
     const queue = this.#stores.get(storeId)?.get(target.key);
     if (queue?.remove(waiter) === true) this.#dropIfEmpty(storeId, target.key, queue);
-    this.#forget(waiter, waiter.lock);
+    this.#removeEdges(waiter, waiter.lock);
     settle();
   }
 
@@ -183,7 +183,7 @@ export class LockWaits {
     try {
       const outcome = waiter.request.resume();
       if (outcome.kind === "locked") return this.#finish(waiter, () => waiter.resolve(outcome.result));
-      waiter.wakeUpIndex = undefined;
+      waiter.legacyWakeUpIndex = undefined;
       this.#queueOf(waiter.request).push(waiter);
       this.#onBlockerChanged(waiter, outcome.lock);
     } catch (error) {
@@ -195,7 +195,7 @@ export class LockWaits {
    * A woken legacy waiter may never retry, so the others are woken after `wake-up-delay-duration`. Each
    * further wake-up on the key restarts the delay.
    */
-  #delay(queue: WaitQueue, storeId: bigint, key: Uint8Array): void {
+  #scheduleDelayedWakeUp(queue: WaitQueue, storeId: bigint, key: Uint8Array): void {
     queue.delayed?.cancel();
     queue.delayed = this.#clock.timer(WAKE_UP_DELAY_MS, () => {
       queue.delayed = undefined;
@@ -216,7 +216,7 @@ export class LockWaits {
     waiter.lock = lock;
     const { params } = waiter.request;
     if (params.isFirstLock || !params.allowsConflict) return;
-    this.#forget(waiter, before);
+    this.#removeEdges(waiter, before);
     this.#detect(waiter);
   }
 
@@ -240,7 +240,7 @@ export class LockWaits {
     }
   }
 
-  #forget(waiter: Waiter, lock: LockInfoInit): void {
+  #removeEdges(waiter: Waiter, lock: LockInfoInit): void {
     for (const { txn, waitFor, keyHash } of edgesOf(waiter, lock)) this.#graph.remove(txn, waitFor, keyHash);
   }
 }

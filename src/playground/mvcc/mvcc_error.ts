@@ -15,7 +15,7 @@ export type KeyErrorInit = MessageInitShape<typeof KeyErrorSchema>;
 export type WaitForEntryInit = MessageInitShape<typeof WaitForEntrySchema>;
 
 /** The variants of TiKV's `mvcc::ErrorInner`. Keys are user keys. */
-export type Fault =
+export type ErrorInner =
   | { readonly kind: "locked"; readonly lock: LockInfoInit }
   | {
     readonly kind: "write-conflict";
@@ -77,12 +77,12 @@ export type Fault =
   | { readonly kind: "abort"; readonly debug: string };
 
 export class MvccError extends Error {
-  readonly fault: Fault;
+  readonly inner: ErrorInner;
 
-  constructor(fault: Fault) {
-    super(fault.kind === "abort" ? fault.debug : fault.kind);
+  constructor(inner: ErrorInner) {
+    super(inner.kind === "abort" ? inner.debug : inner.kind);
     this.name = "MvccError";
-    this.fault = fault;
+    this.inner = inner;
   }
 }
 
@@ -101,12 +101,12 @@ export function invalidTso(startTs: bigint, commitTs: bigint): MvccError {
   return new MvccError({ kind: "abort", debug: txnDebug(debug) });
 }
 
-export function keyErrorOf(fault: Fault): KeyErrorInit {
-  switch (fault.kind) {
+export function extractKeyError(inner: ErrorInner): KeyErrorInit {
+  switch (inner.kind) {
     case "locked":
-      return { locked: fault.lock };
+      return { locked: inner.lock };
     case "write-conflict": {
-      const { startTs, conflictStartTs, conflictCommitTs, key, primary, reason } = fault;
+      const { startTs, conflictStartTs, conflictCommitTs, key, primary, reason } = inner;
       return {
         conflict: { startTs, conflictTs: conflictStartTs, conflictCommitTs, key, primary, reason },
         retryable: mvccDebug("WriteConflict", {
@@ -120,9 +120,9 @@ export function keyErrorOf(fault: Fault): KeyErrorInit {
       };
     }
     case "already-exists":
-      return { alreadyExist: { key: fault.key } };
+      return { alreadyExist: { key: inner.key } };
     case "lock-not-found": {
-      const { startTs, commitTs, key, mvcc } = fault;
+      const { startTs, commitTs, key, mvcc } = inner;
       return {
         txnLockNotFound: { key },
         retryable: mvccDebug("TxnLockNotFound", {
@@ -135,42 +135,42 @@ export function keyErrorOf(fault: Fault): KeyErrorInit {
       };
     }
     case "txn-not-found":
-      return { txnNotFound: { startTs: fault.startTs, primaryKey: fault.key } };
+      return { txnNotFound: { startTs: inner.startTs, primaryKey: inner.key } };
     case "deadlock": {
-      const { lockTs, lockKey, keyHash, waitChain } = fault;
+      const { lockTs, lockKey, keyHash, waitChain } = inner;
       return { deadlock: { lockTs, lockKey, deadlockKeyHash: keyHash, waitChain: [...waitChain] } };
     }
     case "commit-ts-expired": {
-      const { startTs, commitTs, key, minCommitTs, mvcc } = fault;
+      const { startTs, commitTs, key, minCommitTs, mvcc } = inner;
       return {
         commitTsExpired: { startTs, attemptedCommitTs: commitTs, key, minCommitTs },
         ...debugInfo(key, mvcc),
       };
     }
     case "commit-ts-too-large":
-      return { commitTsTooLarge: { commitTs: fault.minCommitTs } };
+      return { commitTsTooLarge: { commitTs: inner.minCommitTs } };
     case "assertion-failed": {
-      const { startTs, key, assertion, existingStartTs, existingCommitTs } = fault;
+      const { startTs, key, assertion, existingStartTs, existingCommitTs } = inner;
       return { assertionFailed: { startTs, key, assertion, existingStartTs, existingCommitTs } };
     }
     case "primary-mismatch":
-      return { primaryMismatch: { lockInfo: fault.lock } };
+      return { primaryMismatch: { lockInfo: inner.lock } };
     case "committed": {
-      const { startTs, commitTs, key } = fault;
+      const { startTs, commitTs, key } = inner;
       return { abort: mvccDebug("Committed", { start_ts: startTs, commit_ts: commitTs, key }) };
     }
     case "pessimistic-lock-not-found": {
-      const { startTs, key, reason } = fault;
+      const { startTs, key, reason } = inner;
       return { abort: mvccDebug("PessimisticLockNotFound", { start_ts: startTs, key, reason }) };
     }
     case "abort":
-      return { abort: fault.debug };
+      return { abort: inner.debug };
   }
 }
 
 /** Unwraps an {@linkcode MvccError}; rethrows any other error. */
-export function faultOf(error: unknown): Fault {
-  if (error instanceof MvccError) return error.fault;
+export function innerOf(error: unknown): ErrorInner {
+  if (error instanceof MvccError) return error.inner;
   throw error;
 }
 

@@ -6,7 +6,7 @@ import type { LockInfoInit } from "./mvcc_error.ts";
 import { lockInfoOf } from "./lock_info.ts";
 import type { MaxTimestamp } from "./max_timestamp.ts";
 import type { Lock, LockRecord, SharedLocks, Write } from "./records.ts";
-import type { Change, Tables } from "./tables.ts";
+import type { ColumnFamilies, Modify } from "./tables.ts";
 
 /** A released lock, whose waiters must be woken. */
 export interface ReleasedLock {
@@ -29,12 +29,12 @@ const LOCK_OVERHEAD_BYTES = 64;
 
 /** Buffers the writes of one command, so that a command that fails midway writes nothing. */
 export class MvccTxn {
-  readonly tables: Tables;
+  readonly cfs: ColumnFamilies;
   readonly maxTs: MaxTimestamp;
   /** The current transaction. Commands that handle the locks of several transactions reassign it. */
   startTs: bigint;
   readonly #isExact: boolean;
-  #changes: Change[] = [];
+  #changes: Modify[] = [];
   /** The buffered lock CF change of each key. */
   #pendingLocks = new KeyMap<{ readonly lock: LockRecord | undefined }>();
   #onePcLocks: OnePcLock[] = [];
@@ -47,8 +47,8 @@ export class MvccTxn {
    *
    * @param isExact its timestamps must not be ahead of PD at all
    */
-  constructor(tables: Tables, maxTs: MaxTimestamp, startTs: bigint, isExact: boolean) {
-    this.tables = tables;
+  constructor(cfs: ColumnFamilies, maxTs: MaxTimestamp, startTs: bigint, isExact: boolean) {
+    this.cfs = cfs;
     this.maxTs = maxTs;
     this.startTs = startTs;
     this.#isExact = isExact;
@@ -59,7 +59,7 @@ export class MvccTxn {
     this.maxTs.update({ ts, source: `${command}-${ts}`, isExact: this.#isExact });
   }
 
-  get changes(): readonly Change[] {
+  get changes(): readonly Modify[] {
     return this.#changes;
   }
 
@@ -75,7 +75,7 @@ export class MvccTxn {
   /** Reads the lock CF, including buffered changes. */
   lock(key: Uint8Array): LockRecord | undefined {
     const pending = this.#pendingLocks.get(key);
-    return pending === undefined ? this.tables.lock(key) : pending.lock;
+    return pending === undefined ? this.cfs.lock(key) : pending.lock;
   }
 
   putLock(key: Uint8Array, lock: LockRecord, isNew: boolean): void {

@@ -3,7 +3,7 @@
 // `commands/acquire_pessimistic_lock.rs` and `commands/pessimistic_rollback*.rs`).
 
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
-import { checkNotExists } from "./constraint.ts";
+import { checkDataConstraint } from "./constraint.ts";
 import { lockInfoOf, rawKey } from "./lock_info.ts";
 import type { LockInfoInit } from "./mvcc_error.ts";
 import { mvccAbort, MvccError, otherAbort } from "./mvcc_error.ts";
@@ -59,7 +59,11 @@ export type LockOutcome =
   | { readonly kind: "shrunk"; readonly lock: LockInfoInit };
 
 /** Locks all keys, or none. */
-export function lockKeys(txn: MvccTxn, keys: readonly LockKey[], params: LockParameters): LockOutcome {
+export function acquirePessimisticLocks(
+  txn: MvccTxn,
+  keys: readonly LockKey[],
+  params: LockParameters,
+): LockOutcome {
   if (params.allowsConflict && keys.length > 1) {
     throw otherAbort(
       "multiple keys in a single request with allowed_lock_with_conflict set is not allowed",
@@ -68,24 +72,24 @@ export function lockKeys(txn: MvccTxn, keys: readonly LockKey[], params: LockPar
   const results: LockResult[] = [];
   for (const key of keys) {
     try {
-      results.push(lockKey(txn, key, params));
+      results.push(acquirePessimisticLock(txn, key, params));
     } catch (error) {
-      if (error instanceof NotShrinking) {
+      if (error instanceof NotInShrinkMode) {
         const shared: SharedLocks = { ...error.shared, isShrinkOnly: true };
         txn.clear();
         txn.putLock(key.key, shared, false);
         return { kind: "shrunk", lock: lockInfoOf(key.key, shared) };
       }
-      if (!(error instanceof MvccError) || error.fault.kind !== "locked") throw error;
+      if (!(error instanceof MvccError) || error.inner.kind !== "locked") throw error;
       txn.clear();
-      return { kind: "blocked", key, lock: error.fault.lock };
+      return { kind: "blocked", key, lock: error.inner.lock };
     }
   }
   return { kind: "locked", results };
 }
 
 /** An exclusive request is blocked by shared locks that are not yet shrink-only. */
-class NotShrinking extends Error {
+class NotInShrinkMode extends Error {
   readonly shared: SharedLocks;
 
   constructor(shared: SharedLocks) {
@@ -94,7 +98,7 @@ class NotShrinking extends Error {
   }
 }
 
-function lockKey(txn: MvccTxn, target: LockKey, params: LockParameters): LockResult {
+function acquirePessimisticLock(txn: MvccTxn, target: LockKey, params: LockParameters): LockResult {
   const { key, shouldNotExist } = target;
   const { startTs, forUpdateTs, returnsValues, checksExistence } = params;
   if (params.locksOnlyIfExists && !returnsValues) {
@@ -103,14 +107,14 @@ function lockKey(txn: MvccTxn, target: LockKey, params: LockParameters): LockRes
   if (shouldNotExist || returnsValues || checksExistence) {
     txn.raiseMaxTs(forUpdateTs, `pessimistic_lock-${startTs}`);
   }
-  const record = txn.tables.lock(key);
+  const record = txn.cfs.lock(key);
   if (record === undefined) return lockFreeKey(txn, target, params, undefined);
   if (!isShared(record)) {
     if (target.isShared || record.startTs !== startTs) throw locked(key, record);
     return lockOwnKey(txn, target, params, record);
   }
   if (!target.isShared) {
-    if (!record.isShrinkOnly) throw new NotShrinking(record);
+    if (!record.isShrinkOnly) throw new NotInShrinkMode(record);
     throw locked(key, record);
   }
   const own = record.locks.get(startTs);
@@ -136,13 +140,13 @@ function lockFreeKey(
   params: LockParameters,
   joined: SharedLocks | undefined,
 ): LockResult {
-  const { tables } = txn;
+  const { cfs } = txn;
   const { key } = target;
   const { startTs } = params;
   let { forUpdateTs } = params;
   let conflict: Conflict | undefined;
   let value: Uint8Array | undefined;
-  const newest = tables.seek(key, MAX_TS);
+  const newest = cfs.seek(key, MAX_TS);
   if (newest !== undefined) {
     const { commitTs, write } = newest;
     if (commitTs > forUpdateTs) {
@@ -152,19 +156,19 @@ function lockFreeKey(
     }
     checkRolledBack(txn, key, newest, startTs);
     try {
-      checkNotExists(tables, key, newest, startTs, target.shouldNotExist);
+      checkDataConstraint(cfs, key, newest, startTs, target.shouldNotExist);
     } catch (error) {
       // Report the conflict instead of AlreadyExist: the client must retry at a newer for_update_ts first.
       throw conflict === undefined ? error : conflictError(params, key, conflict);
     }
     if (params.returnsValues || params.checksExistence || conflict !== undefined) {
       const put = newestValue(txn, key, newest, startTs);
-      if (put !== undefined) value = valueOf(tables, key, put.write);
+      if (put !== undefined) value = valueOf(cfs, key, put.write);
     }
   }
   const lock: Lock = {
     ...newLock(params, forUpdateTs),
-    lastChange: newest === undefined ? { kind: "not-exists" } : lastChangeAfter(tables, key, newest),
+    lastChange: newest === undefined ? { kind: "not-exists" } : lastChangeAfter(cfs, key, newest),
     isLockedWithConflict: conflict !== undefined,
   };
   if (target.isShared) txn.putLock(key, withSharedLock(joined, lock), joined === undefined);
@@ -176,12 +180,12 @@ function lockFreeKey(
 function newestValue(txn: MvccTxn, key: Uint8Array, newest: Version, startTs: bigint): Version | undefined {
   const { kind } = newest.write;
   if (kind === "put") return isBeforeGcFence(newest.write, startTs) ? newest : undefined;
-  return kind === "delete" ? undefined : latestPut(txn.tables, key, previousTs(newest.commitTs), startTs);
+  return kind === "delete" ? undefined : latestPut(txn.cfs, key, previousTs(newest.commitTs), startTs);
 }
 
 /** Handles a key on which the transaction already holds an exclusive lock. */
 function lockOwnKey(txn: MvccTxn, target: LockKey, params: LockParameters, own: Lock): LockResult {
-  const { tables } = txn;
+  const { cfs } = txn;
   const { key, shouldNotExist } = target;
   const { startTs } = params;
   let { forUpdateTs } = params;
@@ -195,16 +199,16 @@ function lockOwnKey(txn: MvccTxn, target: LockKey, params: LockParameters, own: 
   }
   let value: Uint8Array | undefined;
   if (params.returnsValues || conflictTs !== undefined || params.checksExistence || shouldNotExist) {
-    const version = latestPut(tables, key, forUpdateTs, startTs);
+    const version = latestPut(cfs, key, forUpdateTs, startTs);
     if (version !== undefined) {
       try {
-        checkNotExists(tables, key, version, startTs, shouldNotExist);
+        checkDataConstraint(cfs, key, version, startTs, shouldNotExist);
       } catch (error) {
         const { commitTs, write } = version;
         if (commitTs <= params.forUpdateTs) throw error;
         throw conflictError(params, key, { startTs: write.startTs, commitTs });
       }
-      value = valueOf(tables, key, version.write);
+      value = valueOf(cfs, key, version.write);
     }
   }
   if (forUpdateTs > own.forUpdateTs) {
@@ -218,8 +222,8 @@ function lockOwnKey(txn: MvccTxn, target: LockKey, params: LockParameters, own: 
 }
 
 /** Rejects a late request from a transaction that was already rolled back on the key. */
-function checkRolledBack({ tables }: MvccTxn, key: Uint8Array, newest: Version, startTs: bigint): void {
-  const version = newest.commitTs > startTs ? tables.seek(key, startTs) : newest;
+function checkRolledBack({ cfs }: MvccTxn, key: Uint8Array, newest: Version, startTs: bigint): void {
+  const version = newest.commitTs > startTs ? cfs.seek(key, startTs) : newest;
   if (version?.commitTs !== startTs) return;
   if (version.write.kind !== "rollback" && !version.write.hasOverlappedRollback) return;
   throw mvccAbort("PessimisticLockRolledBack", { start_ts: startTs, key: rawKey(key) });

@@ -3,7 +3,7 @@
 import type { SortedRange } from "../sorted_map.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
 import { isShared, lockOf, withoutSharedLock } from "./records.ts";
-import type { Tables } from "./tables.ts";
+import type { ColumnFamilies } from "./tables.ts";
 
 /**
  * Releases the transaction's pessimistic locks up to `forUpdateTs`. No rollback record is written, so the
@@ -11,7 +11,7 @@ import type { Tables } from "./tables.ts";
  */
 export function rollbackPessimistic(txn: MvccTxn, keys: readonly Uint8Array[], forUpdateTs: bigint): void {
   for (const key of keys) {
-    const record = txn.tables.lock(key);
+    const record = txn.cfs.lock(key);
     const lock = lockOf(record, txn.startTs);
     if (record === undefined || lock?.kind !== "pessimistic" || lock.forUpdateTs > forUpdateTs) continue;
     txn.putSharedLocks(key, isShared(record) ? withoutSharedLock(record, txn.startTs) : undefined);
@@ -20,7 +20,7 @@ export function rollbackPessimistic(txn: MvccTxn, keys: readonly Uint8Array[], f
 
 /** Like {@linkcode rollbackPessimistic}, for all locks in a range. */
 export function rollbackPessimisticRange(txn: MvccTxn, range: SortedRange, forUpdateTs: bigint): void {
-  const keys = [...txn.tables.locks.ascending(range)].map(({ key }) => key);
+  const keys = [...txn.cfs.locks.ascending(range)].map(({ key }) => key);
   rollbackPessimistic(txn, keys, forUpdateTs);
 }
 
@@ -28,9 +28,9 @@ export function rollbackPessimisticRange(txn: MvccTxn, range: SortedRange, forUp
  * Drops the pessimistic locks of a range, as a leader crash does: TiKV keeps them only in memory. Their
  * transactions detect the loss at prewrite.
  */
-export function losePessimisticLocks(tables: Tables, range: SortedRange): void {
-  const keys = [...tables.locks.ascending(range)].flatMap(({ key, value }) =>
+export function losePessimisticLocks(cfs: ColumnFamilies, range: SortedRange): void {
+  const keys = [...cfs.locks.ascending(range)].flatMap(({ key, value }) =>
     !isShared(value) && value.kind === "pessimistic" ? [key] : []
   );
-  tables.apply(keys.map((key) => ({ column: "lock", key, lock: undefined })));
+  cfs.apply(keys.map((key) => ({ column: "lock", key, lock: undefined })));
 }

@@ -4,10 +4,10 @@
 import { compareBytes } from "../../bytes/compare.ts";
 import { concatBytes } from "../../bytes/concat.ts";
 import { isPrimary } from "./lock_info.ts";
-import type { Fault } from "./mvcc_error.ts";
-import { faultOf, MvccError, otherAbort } from "./mvcc_error.ts";
+import type { ErrorInner } from "./mvcc_error.ts";
+import { innerOf, MvccError, otherAbort } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
-import { FlushedLater, prewriteKey } from "./prewrite_key.ts";
+import { GenerationOutOfOrder, prewriteKey } from "./prewrite_key.ts";
 import type { PrewriteMutation, PrewriteProperties } from "./prewrite_types.ts";
 import { writeOfLock } from "./records.ts";
 import { commitRecordOf } from "./versions.ts";
@@ -21,7 +21,7 @@ export interface PrewriteRequest {
 
 /** If `locks` is not empty, nothing is written. */
 export interface PrewriteResult {
-  readonly locks: readonly Fault[];
+  readonly locks: readonly ErrorInner[];
   /** 0 without async commit, or after a fallback to 2PC. */
   readonly minCommitTs: bigint;
   /** 0 unless the transaction committed with 1PC. */
@@ -42,7 +42,7 @@ export function prewrite(txn: MvccTxn, request: PrewriteRequest): PrewriteResult
       props = { ...props, mode: { ...props.mode, skipsConstraintCheck: true } };
     }
   }
-  const run = new PrewriteRun(txn, props, request.secondaries);
+  const run = new Prewriter(txn, props, request.secondaries);
   const locks = run.all(mutations);
   if (locks.length > 0) {
     txn.clear();
@@ -57,24 +57,24 @@ export function flush(
   props: PrewriteProperties,
   mutations: readonly PrewriteMutation[],
   generation: bigint,
-): readonly Fault[] {
+): readonly ErrorInner[] {
   if (generation === 0n) throw otherAbort("generation should be greater than 0 for Flush requests");
-  const locks: Fault[] = [];
+  const locks: ErrorInner[] = [];
   let assertionFailure: MvccError | undefined;
   for (const mutation of mutations) {
     try {
       prewriteKey({ txn, props, secondaries: undefined, generation }, mutation);
     } catch (error) {
-      if (error instanceof FlushedLater) continue;
-      const fault = faultOf(error);
-      if (isNewerConflict(fault) || fault.kind === "locked") {
+      if (error instanceof GenerationOutOfOrder) continue;
+      const inner = innerOf(error);
+      if (isNewerConflict(inner) || inner.kind === "locked") {
         if (committedTs(txn, mutation.key) !== undefined) {
           txn.clear();
           return [];
         }
-        if (fault.kind !== "locked") throw error;
-        locks.push(fault);
-      } else if (fault.kind === "assertion-failed") assertionFailure ??= error as MvccError;
+        if (inner.kind !== "locked") throw error;
+        locks.push(inner);
+      } else if (inner.kind === "assertion-failed") assertionFailure ??= error as MvccError;
       else throw error;
     }
   }
@@ -83,7 +83,7 @@ export function flush(
 }
 
 /** The state of one Prewrite request, which may fall back from async commit or 1PC to 2PC. */
-class PrewriteRun {
+class Prewriter {
   readonly #txn: MvccTxn;
   #props: PrewriteProperties;
   #secondaries: readonly Uint8Array[] | undefined;
@@ -97,8 +97,8 @@ class PrewriteRun {
     this.#triesOnePc = props.commit.kind === "1pc";
   }
 
-  all(mutations: readonly PrewriteMutation[]): readonly Fault[] {
-    const locks: Fault[] = [];
+  all(mutations: readonly PrewriteMutation[]): readonly ErrorInner[] {
+    const locks: ErrorInner[] = [];
     let assertionFailure: MvccError | undefined;
     for (const mutation of mutations) {
       const secondaries = this.#secondariesFor(mutation.key);
@@ -110,14 +110,14 @@ class PrewriteRun {
         if (minCommitTs === 0n) this.#fallBack();
         else if (minCommitTs > this.#minCommitTs) this.#minCommitTs = minCommitTs;
       } catch (error) {
-        const fault = faultOf(error);
-        if (fault.kind === "assertion-failed") {
+        const inner = innerOf(error);
+        if (inner.kind === "assertion-failed") {
           assertionFailure ??= error as MvccError;
           continue;
         }
-        const mayBeDone = isNewerConflict(fault) || fault.kind === "pessimistic-lock-not-found" ||
-          fault.kind === "commit-ts-too-large" || fault.kind === "locked";
-        if (!mayBeDone) throw error;
+        const mayBeCommitted = isNewerConflict(inner) || inner.kind === "pessimistic-lock-not-found" ||
+          inner.kind === "commit-ts-too-large" || inner.kind === "locked";
+        if (!mayBeCommitted) throw error;
         // The request may be a delayed duplicate whose transaction has already committed.
         const commitTs = committedTs(this.#txn, mutation.key);
         if (commitTs !== undefined) {
@@ -125,8 +125,8 @@ class PrewriteRun {
           this.#minCommitTs = commitTs;
           return [];
         }
-        if (fault.kind === "commit-ts-too-large") this.#fallBack();
-        else if (fault.kind === "locked") locks.push(fault);
+        if (inner.kind === "commit-ts-too-large") this.#fallBack();
+        else if (inner.kind === "locked") locks.push(inner);
         else throw error;
       }
     }
@@ -167,13 +167,13 @@ class PrewriteRun {
   }
 }
 
-function isNewerConflict(fault: Fault): boolean {
-  return fault.kind === "write-conflict" && fault.conflictCommitTs > fault.startTs;
+function isNewerConflict(inner: ErrorInner): boolean {
+  return inner.kind === "write-conflict" && inner.conflictCommitTs > inner.startTs;
 }
 
 /** The transaction's commit timestamp on the key; undefined if it has not committed. */
 function committedTs(txn: MvccTxn, key: Uint8Array): bigint | undefined {
-  const record = commitRecordOf(txn.tables, key, txn.startTs);
+  const record = commitRecordOf(txn.cfs, key, txn.startTs);
   return record.kind === "own" && record.write.kind !== "rollback" ? record.commitTs : undefined;
 }
 
@@ -181,5 +181,5 @@ function hasVersions(txn: MvccTxn, sorted: readonly PrewriteMutation[]): boolean
   const first = sorted[0];
   const last = sorted[sorted.length - 1];
   if (first === undefined || last === undefined) return false;
-  return txn.tables.hasVersionsIn({ start: first.key, end: concatBytes(last.key, ZERO_TS) });
+  return txn.cfs.hasVersionsIn({ start: first.key, end: concatBytes(last.key, ZERO_TS) });
 }

@@ -3,7 +3,7 @@
 
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { checkAssertion } from "./assertion.ts";
-import { checkNotExists } from "./constraint.ts";
+import { checkDataConstraint } from "./constraint.ts";
 import { lockInfoOf, rawKey } from "./lock_info.ts";
 import { mvccAbort, MvccError, otherAbort } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
@@ -23,7 +23,7 @@ export interface PrewriteContext {
 }
 
 /** The fields of the new lock that the checks may update. */
-interface Draft {
+interface LockDraft {
   ttlMs: bigint;
   minCommitTs: bigint;
   lastChange: LastChange | undefined;
@@ -45,20 +45,20 @@ const NONE: LockStatus = { kind: "none" };
 export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation): bigint {
   const { txn, props, generation } = context;
   const { op, key } = mutation;
-  const draft: Draft = { ttlMs: props.lockTtlMs, minCommitTs: props.minCommitTs, lastChange: undefined };
+  const draft: LockDraft = { ttlMs: props.lockTtlMs, minCommitTs: props.minCommitTs, lastChange: undefined };
   if (op === "check-not-exists" && isPessimistic(props)) {
     throw otherAbort("cannot handle checkNotExists in pessimistic prewrite");
   }
   if (op === "insert" || op === "check-not-exists") txn.raiseMaxTs(props.startTs, "prewrite");
 
-  const record = txn.tables.lock(key);
+  const record = txn.cfs.lock(key);
   let shared: SharedLocks | undefined;
   let status = NONE;
   let isAmended = false;
   if (record === undefined) {
     if (mutation.action === "pessimistic-check") {
-      if (op === "shared-lock") throw lockLost(props, key, "LockMissingAmendFail");
-      amendLostLock(context, mutation, draft);
+      if (op === "shared-lock") throw pessimisticLockNotFound(props, key, "LockMissingAmendFail");
+      amendPessimisticLock(context, mutation, draft);
       isAmended = true;
     }
   } else if (isShared(record)) {
@@ -71,14 +71,14 @@ export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation
   if (generation === 0n && status.kind === "locked") return status.minCommitTs;
 
   const skipsChecks = skipsConstraintCheck(props, mutation);
-  const newest = skipsChecks ? undefined : checkNewerVersions(context, mutation, draft);
+  const newest = skipsChecks ? undefined : checkForNewerVersion(context, mutation, draft);
   // The assertion of a key from an earlier flush was checked by that flush.
   if (!isAmended && !(generation > 0n && status.kind === "locked")) {
     checkAssertion(txn, props, mutation, {
       newest,
       isLoaded: !skipsChecks,
       checkNewer: () => {
-        if (skipsChecks) checkNewerVersions(context, mutation, draft);
+        if (skipsChecks) checkForNewerVersion(context, mutation, draft);
       },
     });
   }
@@ -97,19 +97,19 @@ function sharedLockOf({ props }: PrewriteContext, { op, key }: PrewriteMutation,
     throw otherAbort("use Op::SharedLock to prewrite on a shared lock");
   }
   if (own !== undefined) return own;
-  if (op === "shared-lock") throw lockLost(props, key, "LockMissingAmendFail");
+  if (op === "shared-lock") throw pessimisticLockNotFound(props, key, "LockMissingAmendFail");
   throw new MvccError({ kind: "locked", lock: lockInfoOf(key, record) });
 }
 
 function checkOwnLock(
   { props, generation }: PrewriteContext,
   mutation: PrewriteMutation,
-  draft: Draft,
+  draft: LockDraft,
   lock: Lock,
 ): LockStatus {
   const { key, op } = mutation;
   if (lock.startTs !== props.startTs) {
-    if (mutation.action === "pessimistic-check") throw lockLost(props, key, "LockTsMismatch");
+    if (mutation.action === "pessimistic-check") throw pessimisticLockNotFound(props, key, "LockTsMismatch");
     const info = lockInfoOf(key, lock);
     // TTL 0 makes the client resolve the lock without waiting: a pessimistic transaction already holds its
     // locks at prewrite, so this one is stale.
@@ -126,13 +126,13 @@ function checkOwnLock(
     }
     const expected = mutation.expectedForUpdateTs;
     if (expected !== undefined && lock.forUpdateTs !== expected) {
-      throw lockLost(props, key, "LockForUpdateTsMismatch");
+      throw pessimisticLockNotFound(props, key, "LockForUpdateTsMismatch");
     }
     draft.ttlMs = max(draft.ttlMs, lock.ttlMs);
     draft.minCommitTs = max(draft.minCommitTs, lock.minCommitTs);
     return { kind: "pessimistic", forUpdateTs: lock.forUpdateTs };
   }
-  if (generation > 0n && lock.generation >= generation) throw new FlushedLater();
+  if (generation > 0n && lock.generation >= generation) throw new GenerationOutOfOrder();
   if (lock.generation > 0n && (op === "insert" || op === "check-not-exists") && lock.kind === "put") {
     throw new MvccError({ kind: "already-exists", key: rawKey(key), existingStartTs: lock.startTs });
   }
@@ -140,29 +140,29 @@ function checkOwnLock(
 }
 
 /** The key was already written by the same or a later flush generation, so this flush skips it. */
-export class FlushedLater extends Error {}
+export class GenerationOutOfOrder extends Error {}
 
 /**
  * Checks for write conflicts and constraint violations (`check_for_newer_version`). Returns the newest
  * version.
  */
-function checkNewerVersions(
+function checkForNewerVersion(
   { txn, props }: PrewriteContext,
   mutation: PrewriteMutation,
-  draft: Draft,
+  draft: LockDraft,
 ): Version | undefined {
-  const { tables } = txn;
+  const { cfs } = txn;
   const { key } = mutation;
   const { startTs } = props;
   let seekTs = MAX_TS;
   for (;;) {
-    const version = tables.seek(key, seekTs);
+    const version = cfs.seek(key, seekTs);
     if (version === undefined) break;
     const { commitTs, write } = version;
     if (commitTs === startTs && (write.kind === "rollback" || write.hasOverlappedRollback)) {
       throw conflict(props, key, version, WriteConflict_Reason.SelfRolledBack);
     }
-    if (seekTs === MAX_TS) draft.lastChange = lastChangeAfter(tables, key, version);
+    if (seekTs === MAX_TS) draft.lastChange = lastChangeAfter(cfs, key, version);
     if (props.mode.kind === "optimistic") {
       if (commitTs > startTs) throw conflict(props, key, version, WriteConflict_Reason.Optimistic);
     } else {
@@ -174,11 +174,11 @@ function checkNewerVersions(
           seekTs = commitTs - 1n;
           continue;
         }
-        throw lockLost(props, key, "NonLockKeyConflict");
+        throw pessimisticLockNotFound(props, key, "NonLockKeyConflict");
       }
     }
-    checkNotExists(
-      tables,
+    checkDataConstraint(
+      cfs,
       key,
       version,
       startTs,
@@ -194,19 +194,23 @@ function checkNewerVersions(
  * A pessimistic lock can be lost with its leader. Prewrite may proceed if the key was not written since the
  * transaction started (`amend_pessimistic_lock`).
  */
-function amendLostLock({ txn, props }: PrewriteContext, mutation: PrewriteMutation, draft: Draft): void {
-  const newest = txn.tables.seek(mutation.key, MAX_TS);
+function amendPessimisticLock(
+  { txn, props }: PrewriteContext,
+  mutation: PrewriteMutation,
+  draft: LockDraft,
+): void {
+  const newest = txn.cfs.seek(mutation.key, MAX_TS);
   if (newest !== undefined && newest.commitTs >= props.startTs) {
-    throw lockLost(props, mutation.key, "LockMissingAmendFail");
+    throw pessimisticLockNotFound(props, mutation.key, "LockMissingAmendFail");
   }
   draft.lastChange = newest === undefined
     ? { kind: "not-exists" }
-    : lastChangeAfter(txn.tables, mutation.key, newest);
+    : lastChangeAfter(txn.cfs, mutation.key, newest);
   checkAssertion(txn, props, mutation, { newest, isLoaded: true, checkNewer: () => {} });
 }
 
 interface LockWrite {
-  readonly draft: Draft;
+  readonly draft: LockDraft;
   readonly status: LockStatus;
   readonly shared: SharedLocks | undefined;
   readonly isNew: boolean;
@@ -305,7 +309,11 @@ function conflict(
   });
 }
 
-function lockLost({ startTs }: PrewriteProperties, key: Uint8Array, reason: string): MvccError {
+function pessimisticLockNotFound(
+  { startTs }: PrewriteProperties,
+  key: Uint8Array,
+  reason: string,
+): MvccError {
   return new MvccError({ kind: "pessimistic-lock-not-found", startTs, key: rawKey(key), reason });
 }
 

@@ -20,19 +20,19 @@ export interface PrewriteMutation {
 }
 
 /** The commit protocol. */
-export type CommitPlan =
+export type CommitKind =
   | { readonly kind: "2pc" }
   | { readonly kind: "1pc" | "async"; readonly maxCommitTs: bigint };
 
-export type TxnMode =
+export type TransactionKind =
   | { readonly kind: "optimistic"; readonly skipsConstraintCheck: boolean }
   | { readonly kind: "pessimistic"; readonly forUpdateTs: bigint };
 
 /** The properties shared by all mutations of a prewrite. */
 export interface PrewriteProperties {
   readonly startTs: bigint;
-  readonly mode: TxnMode;
-  readonly commit: CommitPlan;
+  readonly mode: TransactionKind;
+  readonly commit: CommitKind;
   readonly primary: Uint8Array;
   readonly txnSize: bigint;
   readonly lockTtlMs: bigint;

@@ -7,13 +7,13 @@ import { concatBytes, EMPTY } from "../../bytes/concat.ts";
 import { Panic } from "../panic.ts";
 import type { SortedEntry, SortedRange } from "../sorted_map.ts";
 import type { ReadView } from "./lock_check.ts";
-import { checkLock } from "./lock_check.ts";
+import { checkTsConflict } from "./lock_check.ts";
 import { rawKey } from "./lock_info.ts";
-import type { Fault } from "./mvcc_error.ts";
+import type { ErrorInner } from "./mvcc_error.ts";
 import { MvccError } from "./mvcc_error.ts";
 import type { Lock, LockRecord, Version } from "./records.ts";
 import { isShared, MAX_TS } from "./records.ts";
-import type { Tables } from "./tables.ts";
+import type { ColumnFamilies } from "./tables.ts";
 import { latestPut, valueOf } from "./versions.ts";
 
 export interface ReadValue {
@@ -25,7 +25,7 @@ export interface ReadValue {
 /** A scanned pair, or the error for a locked key. */
 export type ScanItem =
   | { readonly kind: "pair"; readonly key: Uint8Array; readonly value: Uint8Array }
-  | { readonly kind: "fault"; readonly fault: Fault };
+  | { readonly kind: "fault"; readonly fault: ErrorInner };
 
 export interface ScanRequest {
   readonly range: SortedRange;
@@ -44,29 +44,29 @@ export interface ScanRequest {
  * is not in it
  */
 export function readKey(
-  tables: Tables,
+  cfs: ColumnFamilies,
   key: Uint8Array,
   view: ReadView,
   needsCommitTs: boolean = false,
 ): ReadValue | undefined {
-  const lock = tables.lock(key);
+  const lock = cfs.lock(key);
   const through = lock === undefined ? undefined : lockToReadThrough(key, lock, view, !needsCommitTs);
-  return through === undefined ? readCommitted(tables, key, view) : readLock(tables, key, through);
+  return through === undefined ? readCommitted(cfs, key, view) : readLock(cfs, key, through);
 }
 
 /** Scans a range in order. A locked key counts toward the limit. */
-export function scanKeys(tables: Tables, request: ScanRequest, view: ReadView): ScanItem[] {
+export function scanKeys(cfs: ColumnFamilies, request: ScanRequest, view: ReadView): ScanItem[] {
   const items: ScanItem[] = [];
   let rows = 0;
   if (request.limit === 0) return items;
-  for (const { key, value: lock } of mergedKeys(tables, request.range, request.isReverse)) {
+  for (const { key, value: lock } of mergedKeys(cfs, request.range, request.isReverse)) {
     let found: ReadValue | undefined;
     try {
       const through = lock === undefined ? undefined : lockToReadThrough(key, lock, view, true);
-      found = through === undefined ? readCommitted(tables, key, view) : readLock(tables, key, through);
+      found = through === undefined ? readCommitted(cfs, key, view) : readLock(cfs, key, through);
     } catch (error) {
-      if (!(error instanceof MvccError) || error.fault.kind !== "locked") throw error;
-      items.push({ kind: "fault", fault: error.fault });
+      if (!(error instanceof MvccError) || error.inner.kind !== "locked") throw error;
+      items.push({ kind: "fault", fault: error.inner });
       if (items.length >= request.limit) break;
       continue;
     }
@@ -80,11 +80,11 @@ export function scanKeys(tables: Tables, request: ScanRequest, view: ReadView): 
 }
 
 /** BufferBatchGet: the value that a pipelined transaction has flushed for a key; empty for a delete. */
-export function readFlushed(tables: Tables, key: Uint8Array, startTs: bigint): Uint8Array | undefined {
-  const lock = tables.lock(key);
+export function readFlushed(cfs: ColumnFamilies, key: Uint8Array, startTs: bigint): Uint8Array | undefined {
+  const lock = cfs.lock(key);
   if (lock === undefined || isShared(lock) || lock.startTs !== startTs) return undefined;
   if (lock.kind === "delete") return EMPTY;
-  if (lock.kind === "put") return lock.shortValue ?? tables.value(key, startTs);
+  if (lock.kind === "put") return lock.shortValue ?? cfs.value(key, startTs);
   throw new Panic(
     `Unexpected lock of kind ${lock.kind}. pipelined-dml only supports optimistic transactions`,
   );
@@ -101,7 +101,7 @@ function lockToReadThrough(
   mayReadThrough: boolean,
 ): Lock | undefined {
   try {
-    checkLock(key, record, view);
+    checkTsConflict(key, record, view);
     return undefined;
   } catch (error) {
     if (mayReadThrough && !isShared(record) && view.access.has(record.startTs)) return record;
@@ -109,21 +109,21 @@ function lockToReadThrough(
   }
 }
 
-function readLock(tables: Tables, key: Uint8Array, lock: Lock): ReadValue | undefined {
+function readLock(cfs: ColumnFamilies, key: Uint8Array, lock: Lock): ReadValue | undefined {
   if (lock.kind === "delete") return undefined;
-  const value = lock.shortValue ?? tables.value(key, lock.startTs);
+  const value = lock.shortValue ?? cfs.value(key, lock.startTs);
   return value === undefined ? undefined : { value, commitTs: undefined };
 }
 
-function readCommitted(tables: Tables, key: Uint8Array, view: ReadView): ReadValue | undefined {
-  if (view.isolation === "read-committed-check-ts") checkNothingNewer(tables, key, view.ts);
-  const version: Version | undefined = latestPut(tables, key, view.ts, view.ts);
+function readCommitted(cfs: ColumnFamilies, key: Uint8Array, view: ReadView): ReadValue | undefined {
+  if (view.isolation === "read-committed-check-ts") checkNothingNewer(cfs, key, view.ts);
+  const version: Version | undefined = latestPut(cfs, key, view.ts, view.ts);
   if (version === undefined) return undefined;
-  return { value: valueOf(tables, key, version.write), commitTs: version.commitTs };
+  return { value: valueOf(cfs, key, version.write), commitTs: version.commitTs };
 }
 
-function checkNothingNewer(tables: Tables, key: Uint8Array, ts: bigint): void {
-  const newest = tables.seek(key, MAX_TS);
+function checkNothingNewer(cfs: ColumnFamilies, key: Uint8Array, ts: bigint): void {
+  const newest = cfs.seek(key, MAX_TS);
   if (newest === undefined || newest.commitTs <= ts) return;
   const suffix = new Uint8Array(8);
   new DataView(suffix.buffer).setBigUint64(0, ~newest.commitTs);
@@ -141,12 +141,12 @@ function checkNothingNewer(tables: Tables, key: Uint8Array, ts: bigint): void {
 
 /** Merges the keys of the write and lock CFs in scan order. */
 function* mergedKeys(
-  tables: Tables,
+  cfs: ColumnFamilies,
   range: SortedRange,
   isReverse: boolean,
 ): Generator<{ readonly key: Uint8Array; readonly value: LockRecord | undefined }, void> {
-  const locks = isReverse ? tables.locks.descending(range) : tables.locks.ascending(range);
-  const keys = tables.versionedKeys(range, isReverse);
+  const locks = isReverse ? cfs.locks.descending(range) : cfs.locks.ascending(range);
+  const keys = cfs.versionedKeys(range, isReverse);
   const nextLock = (): SortedEntry<LockRecord> | undefined => locks.next().value ?? undefined;
   const nextKey = (): Uint8Array | undefined => keys.next().value ?? undefined;
   let lock = nextLock();

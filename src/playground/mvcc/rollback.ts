@@ -11,7 +11,7 @@ import type { CommitRecord } from "./versions.ts";
 import { commitRecordOf } from "./versions.ts";
 
 /** The status of a transaction on a key where it holds no lock. */
-export type EndStatus =
+export type MissingLockStatus =
   | { readonly kind: "committed"; readonly commitTs: bigint }
   | { readonly kind: "rolled-back" }
   /** No record was found, and a rollback has now been written. */
@@ -27,14 +27,14 @@ export type MissingLockAction = "rollback" | "protected-rollback" | "error";
  * transaction's.
  */
 export function rollbackLock(txn: MvccTxn, key: Uint8Array, lock: Lock, collapses: boolean): void {
-  const record = commitRecordOf(txn.tables, key, txn.startTs);
+  const record = commitRecordOf(txn.cfs, key, txn.startTs);
   assertNotCommitted(record, key, txn.startTs);
   if (record.kind === "none") {
     if (lock.kind === "put" && lock.shortValue === undefined) txn.deleteValue(key, lock.startTs);
     // The primary's rollback decides the transaction, so it must not be collapsed.
     const isProtected = isPrimary(key, lock.primary) || lock.generation > 0n;
     putRollback(txn, key, isProtected, record);
-    if (collapses) collapseRollback(txn, key);
+    if (collapses) collapsePrevRollback(txn, key);
   }
   txn.unlock(key);
 }
@@ -47,11 +47,11 @@ export function rollbackSharedLock(
   collapses: boolean,
 ): void {
   if (!shared.locks.has(txn.startTs)) return;
-  const record = commitRecordOf(txn.tables, key, txn.startTs);
+  const record = commitRecordOf(txn.cfs, key, txn.startTs);
   assertNotCommitted(record, key, txn.startTs);
   if (record.kind === "none") {
     putRollback(txn, key, false, record);
-    if (collapses) collapseRollback(txn, key);
+    if (collapses) collapsePrevRollback(txn, key);
   }
   txn.putSharedLocks(key, withoutSharedLock(shared, txn.startTs));
 }
@@ -76,7 +76,7 @@ export function cleanup(txn: MvccTxn, key: Uint8Array, currentTs: bigint, isProt
   }
   const other = record === undefined || isShared(record) ? undefined : record;
   const action = isProtected ? "protected-rollback" : "rollback";
-  const status = endWithoutLock(txn, key, { other, action, isResolvingPessimisticLock: false });
+  const status = checkTxnStatusMissingLock(txn, key, { other, action, isResolvingPessimisticLock: false });
   if (status.kind === "committed") {
     throw new MvccError({ kind: "committed", startTs, commitTs: status.commitTs, key: rawKey(key) });
   }
@@ -91,7 +91,7 @@ function checkExpired(key: Uint8Array, lock: Lock, record: Lock | SharedLocks, c
  * Determines the status from the write CF, and applies `action` if there is no record
  * (`check_txn_status_missing_lock`).
  */
-export function endWithoutLock(
+export function checkTxnStatusMissingLock(
   txn: MvccTxn,
   key: Uint8Array,
   { other, action, isResolvingPessimisticLock }: {
@@ -100,22 +100,22 @@ export function endWithoutLock(
     readonly action: MissingLockAction;
     readonly isResolvingPessimisticLock: boolean;
   },
-): EndStatus {
+): MissingLockStatus {
   const { startTs } = txn;
-  const record = commitRecordOf(txn.tables, key, startTs);
-  if (record.kind !== "none") return endOf(record);
+  const record = commitRecordOf(txn.cfs, key, startTs);
+  if (record.kind !== "none") return statusOfRecord(record);
   if (action === "error") throw new MvccError({ kind: "txn-not-found", startTs, key: rawKey(key) });
   if (isResolvingPessimisticLock) return { kind: "do-nothing" };
   const isProtected = action === "protected-rollback";
-  if (!isProtected) collapseRollback(txn, key);
+  if (!isProtected) collapsePrevRollback(txn, key);
   if (other !== undefined && record.overlapped === undefined) {
-    markRollbackOnLock(txn, key, other, isProtected);
+    markRollbackOnMismatchingLock(txn, key, other, isProtected);
   }
   putRollback(txn, key, isProtected, record);
   return { kind: "lock-not-exist" };
 }
 
-export function endOf(record: Exclude<CommitRecord, { readonly kind: "none" }>): EndStatus {
+export function statusOfRecord(record: Exclude<CommitRecord, { readonly kind: "none" }>): MissingLockStatus {
   return record.kind === "own" && record.write.kind !== "rollback"
     ? { kind: "committed", commitTs: record.commitTs }
     : { kind: "rolled-back" };
@@ -125,7 +125,7 @@ export function endOf(record: Exclude<CommitRecord, { readonly kind: "none" }>):
  * Records the rollback in another transaction's async commit lock. Otherwise a commit at exactly this
  * timestamp would overwrite the rollback record.
  */
-export function markRollbackOnLock(
+export function markRollbackOnMismatchingLock(
   txn: MvccTxn,
   key: Uint8Array,
   lock: Lock,
@@ -155,8 +155,8 @@ export function putRollback(
 }
 
 /** Deletes the previous rollback record unless it is protected; only the latest is needed. */
-export function collapseRollback(txn: MvccTxn, key: Uint8Array): void {
-  const before = txn.tables.seek(key, txn.startTs);
+export function collapsePrevRollback(txn: MvccTxn, key: Uint8Array): void {
+  const before = txn.cfs.seek(key, txn.startTs);
   if (before === undefined || before.write.kind !== "rollback" || isProtectedRollback(before.write)) return;
   txn.deleteWrite(key, before.commitTs);
 }

@@ -5,16 +5,21 @@ import { lockInfoOf } from "./lock_info.ts";
 import type { LockInfoInit } from "./mvcc_error.ts";
 import type { Lock } from "./records.ts";
 import { isShared } from "./records.ts";
-import type { Tables } from "./tables.ts";
+import type { ColumnFamilies } from "./tables.ts";
 
 /**
  * Locks of transactions that started at or before `maxTs`, in key order. Each shared lock counts
  * towards the limit; 0 is no limit.
  */
-export function scanLocks(tables: Tables, range: SortedRange, maxTs: bigint, limit: number): LockInfoInit[] {
+export function scanLocks(
+  cfs: ColumnFamilies,
+  range: SortedRange,
+  maxTs: bigint,
+  limit: number,
+): LockInfoInit[] {
   const found: LockInfoInit[] = [];
   let count = 0;
-  for (const { key, value: record } of tables.locks.ascending(range)) {
+  for (const { key, value: record } of cfs.locks.ascending(range)) {
     if (!isShared(record)) {
       if (record.startTs > maxTs) continue;
       found.push(lockInfoOf(key, record));
@@ -33,14 +38,14 @@ export function scanLocks(tables: Tables, range: SortedRange, maxTs: bigint, lim
 }
 
 /** The smallest start timestamp among the put and delete locks in the range. */
-export function oldestLock(tables: Tables, range: SortedRange): bigint | undefined {
+export function oldestLock(cfs: ColumnFamilies, range: SortedRange): bigint | undefined {
   let oldest: bigint | undefined;
-  const see = (lock: Lock): void => {
+  const visit = (lock: Lock): void => {
     if (lock.kind === "pessimistic" || lock.kind === "lock") return;
     if (oldest === undefined || lock.startTs < oldest) oldest = lock.startTs;
   };
-  for (const { value: record } of tables.locks.ascending(range)) {
-    if (!isShared(record)) see(record);
+  for (const { value: record } of cfs.locks.ascending(range)) {
+    if (!isShared(record)) visit(record);
   }
   return oldest;
 }

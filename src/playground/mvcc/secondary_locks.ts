@@ -5,8 +5,13 @@ import type { LockInfoInit } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
 import type { Lock } from "./records.ts";
 import { isShared } from "./records.ts";
-import type { EndStatus } from "./rollback.ts";
-import { collapseRollback, endOf, markRollbackOnLock, putRollback } from "./rollback.ts";
+import type { MissingLockStatus } from "./rollback.ts";
+import {
+  collapsePrevRollback,
+  markRollbackOnMismatchingLock,
+  putRollback,
+  statusOfRecord,
+} from "./rollback.ts";
 import type { CommitRecord } from "./versions.ts";
 import { commitRecordOf } from "./versions.ts";
 
@@ -24,7 +29,7 @@ export function checkSecondaryLocks(txn: MvccTxn, keys: readonly Uint8Array[]): 
   txn.raiseMaxTs(txn.startTs, "check_secondary_locks");
   const locks: LockInfoInit[] = [];
   for (const key of keys) {
-    const record = txn.tables.lock(key);
+    const record = txn.cfs.lock(key);
     const exclusive = record === undefined || isShared(record) ? undefined : record;
     const own = exclusive?.startTs === txn.startTs ? exclusive : undefined;
     if (own !== undefined && own.kind !== "pessimistic") {
@@ -32,17 +37,21 @@ export function checkSecondaryLocks(txn: MvccTxn, keys: readonly Uint8Array[]): 
       continue;
     }
     if (own !== undefined) txn.unlock(key);
-    const status = endOfKey(txn, key, own === undefined ? exclusive : undefined);
+    const status = checkSecondaryWithoutLock(txn, key, own === undefined ? exclusive : undefined);
     return status.kind === "committed" ? status : { kind: "rolled-back" };
   }
   return { kind: "locked", locks };
 }
 
-function endOfKey(txn: MvccTxn, key: Uint8Array, other: Lock | undefined): EndStatus {
-  const record: CommitRecord = commitRecordOf(txn.tables, key, txn.startTs);
-  if (record.kind !== "none") return endOf(record);
-  if (other !== undefined) markRollbackOnLock(txn, key, other, true);
+function checkSecondaryWithoutLock(
+  txn: MvccTxn,
+  key: Uint8Array,
+  other: Lock | undefined,
+): MissingLockStatus {
+  const record: CommitRecord = commitRecordOf(txn.cfs, key, txn.startTs);
+  if (record.kind !== "none") return statusOfRecord(record);
+  if (other !== undefined) markRollbackOnMismatchingLock(txn, key, other, true);
   putRollback(txn, key, true, record);
-  collapseRollback(txn, key);
+  collapsePrevRollback(txn, key);
   return { kind: "rolled-back" };
 }

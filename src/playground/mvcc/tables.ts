@@ -6,7 +6,7 @@ import type { ChangeListener } from "../watched_map.ts";
 import type { LockRecord, Version, Write } from "./records.ts";
 
 /** A put to one column family, or a delete if the record is undefined. */
-export type Change =
+export type Modify =
   | { readonly column: "lock"; readonly key: Uint8Array; readonly lock: LockRecord | undefined }
   | {
     readonly column: "write";
@@ -33,7 +33,7 @@ const NO_VERSIONS: readonly Version[] = [];
  * The lock, write and default column families of the whole cluster. Keys are memcomparable-encoded like
  * region boundaries, so a region is a range of them.
  */
-export class Tables {
+export class ColumnFamilies {
   readonly locks: SortedMap<LockRecord> = new SortedMap();
   /** Versions of each key, oldest first; no list is empty. */
   readonly #versions = new SortedMap<Version[]>();
@@ -91,7 +91,7 @@ export class Tables {
     }
   }
 
-  apply(changes: readonly Change[]): void {
+  apply(changes: readonly Modify[]): void {
     for (const change of changes) {
       if (change.column === "lock") this.#setLock(change.key, change.lock);
       else if (change.column === "write") this.#setWrite(change.key, change.commitTs, change.write);
@@ -125,13 +125,13 @@ export class Tables {
     this.onWrite?.({ key, ts: commitTs }, write);
     const versions = this.#versions.get(key) ?? [];
     const index = countUpTo(versions, commitTs);
-    const isThere = versions[index - 1]?.commitTs === commitTs;
+    const exists = versions[index - 1]?.commitTs === commitTs;
     if (write === undefined) {
-      if (isThere) versions.splice(index - 1, 1);
+      if (exists) versions.splice(index - 1, 1);
       if (versions.length === 0) this.#versions.delete(key);
       return;
     }
-    versions.splice(isThere ? index - 1 : index, isThere ? 1 : 0, { commitTs, write });
+    versions.splice(exists ? index - 1 : index, exists ? 1 : 0, { commitTs, write });
     if (versions.length === 1) this.#versions.set(key, versions);
   }
 

@@ -7,13 +7,13 @@ import { MvccError } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
 import type { Lock } from "./records.ts";
 import { isShared, MAX_TS, physicalOf } from "./records.ts";
-import type { EndStatus } from "./rollback.ts";
-import { endOf, endWithoutLock, rollbackLock } from "./rollback.ts";
+import type { MissingLockStatus } from "./rollback.ts";
+import { checkTxnStatusMissingLock, rollbackLock, statusOfRecord } from "./rollback.ts";
 import { commitRecordOf } from "./versions.ts";
 
 /** The status of a transaction according to its primary key. */
 export type TxnStatus =
-  | EndStatus
+  | MissingLockStatus
   | { readonly kind: "alive"; readonly lock: Lock; readonly isMinCommitTsPushed: boolean }
   /** The lock had expired, and this request rolled it back. */
   | { readonly kind: "expired" }
@@ -37,12 +37,12 @@ export interface StatusRequest {
 export function checkTxnStatus(txn: MvccTxn, key: Uint8Array, request: StatusRequest): TxnStatus {
   const { currentTs, callerStartTs } = request;
   for (const ts of [txn.startTs, currentTs, callerStartTs]) txn.raiseMaxTs(ts, "check_txn_status");
-  const record = txn.tables.lock(key);
+  const record = txn.cfs.lock(key);
   if (record !== undefined && isShared(record)) {
     throw new MvccError({ kind: "primary-mismatch", lock: lockInfoOf(key, record) });
   }
   if (record?.startTs === txn.startTs) return statusOfLock(txn, key, record, request);
-  return endWithoutLock(txn, key, {
+  return checkTxnStatusMissingLock(txn, key, {
     other: record,
     action: request.rollsBackIfMissing ? "protected-rollback" : "error",
     isResolvingPessimisticLock: request.isResolvingPessimisticLock,
@@ -59,10 +59,10 @@ function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: Status
   if (lock.kind === "pessimistic") {
     if (lock.isLockedWithConflict) {
       // Such a lock may come from a late request of a transaction that has already finished.
-      const record = commitRecordOf(txn.tables, key, txn.startTs);
+      const record = commitRecordOf(txn.cfs, key, txn.startTs);
       if (record.kind !== "none") {
         txn.unlock(key);
-        return endOf(record);
+        return statusOfRecord(record);
       }
     }
     if (isExpired && request.isResolvingPessimisticLock) {
@@ -74,16 +74,16 @@ function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: Status
     rollbackLock(txn, key, lock, true);
     return { kind: "expired" };
   }
-  let shown = lock;
+  let updated = lock;
   if (lock.minCommitTs !== 0n && callerStartTs !== MAX_TS && callerStartTs >= lock.minCommitTs) {
     // Push min_commit_ts, so that the reader can ignore the lock: the transaction must commit after the read.
     const minCommitTs = callerStartTs + 1n < currentTs ? currentTs : callerStartTs + 1n;
-    shown = { ...lock, minCommitTs };
-    txn.putLock(key, shown, false);
+    updated = { ...lock, minCommitTs };
+    txn.putLock(key, updated, false);
   }
   const isMinCommitTsPushed = callerStartTs === MAX_TS ||
-    (callerStartTs !== 0n && shown.minCommitTs > callerStartTs);
-  return { kind: "alive", lock: shown, isMinCommitTsPushed };
+    (callerStartTs !== 0n && updated.minCommitTs > callerStartTs);
+  return { kind: "alive", lock: updated, isMinCommitTsPushed };
 }
 
 /** Handles a lock whose primary is another key, as after a primary change. */
@@ -91,7 +91,7 @@ function mismatch(txn: MvccTxn, key: Uint8Array, lock: Lock, request: StatusRequ
   if (request.isResolvingPessimisticLock || lock.kind !== "pessimistic") {
     throw new MvccError({ kind: "primary-mismatch", lock: lockInfoOf(key, lock) });
   }
-  const status = endWithoutLock(txn, key, {
+  const status = checkTxnStatusMissingLock(txn, key, {
     other: undefined,
     action: request.rollsBackIfMissing ? "protected-rollback" : "error",
     isResolvingPessimisticLock: false,
@@ -107,7 +107,7 @@ export function heartBeat(
   adviseTtlMs: bigint,
   minCommitTs: bigint,
 ): Lock {
-  const record = txn.tables.lock(key);
+  const record = txn.cfs.lock(key);
   if (record !== undefined && isShared(record) && record.locks.has(txn.startTs)) {
     throw new MvccError({ kind: "primary-mismatch", lock: lockInfoOf(key, record) });
   }

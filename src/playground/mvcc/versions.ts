@@ -4,7 +4,7 @@
 import { mvccAbort } from "./mvcc_error.ts";
 import type { LastChange, Version, Write } from "./records.ts";
 import { isBeforeGcFence, MAX_TS } from "./records.ts";
-import type { Tables } from "./tables.ts";
+import type { ColumnFamilies } from "./tables.ts";
 
 /** The outcome of a transaction on a key according to the write CF. */
 export type CommitRecord =
@@ -19,35 +19,35 @@ export type CommitRecord =
 
 /** The put that is visible at `ts`; undefined if the key is absent or deleted. */
 export function latestPut(
-  tables: Tables,
+  cfs: ColumnFamilies,
   key: Uint8Array,
   ts: bigint,
   gcFenceLimit?: bigint,
 ): Version | undefined {
-  let version = tables.seek(key, ts);
+  let version = cfs.seek(key, ts);
   while (version !== undefined) {
     const { commitTs, write } = version;
     if (gcFenceLimit !== undefined && !isBeforeGcFence(write, gcFenceLimit)) return undefined;
     if (write.kind === "put") return version;
     if (write.kind === "delete" || commitTs === 0n) return undefined;
-    version = tables.seek(key, commitTs - 1n);
+    version = cfs.seek(key, commitTs - 1n);
   }
   return undefined;
 }
 
 /** The value of a put: inlined, or from the default CF. */
-export function valueOf(tables: Tables, key: Uint8Array, write: Write): Uint8Array {
-  const value = write.shortValue ?? tables.value(key, write.startTs);
+export function valueOf(cfs: ColumnFamilies, key: Uint8Array, write: Write): Uint8Array {
+  const value = write.shortValue ?? cfs.value(key, write.startTs);
   if (value === undefined) throw mvccAbort("DefaultNotFound", { key });
   return value;
 }
 
 /** Finds the commit or rollback record of a transaction on a key (`get_txn_commit_record`). */
-export function commitRecordOf(tables: Tables, key: Uint8Array, startTs: bigint): CommitRecord {
+export function commitRecordOf(cfs: ColumnFamilies, key: Uint8Array, startTs: bigint): CommitRecord {
   let seekTs = MAX_TS;
   let gcFence = 0n;
   for (;;) {
-    const version = tables.seek(key, seekTs);
+    const version = cfs.seek(key, seekTs);
     if (version === undefined) break;
     const { commitTs, write } = version;
     if (write.startTs === startTs) return { kind: "own", commitTs, write };
@@ -64,15 +64,15 @@ export function commitRecordOf(tables: Tables, key: Uint8Array, startTs: bigint)
 }
 
 /** The `last_change` for a new record that follows `version`. */
-export function lastChangeAfter(tables: Tables, key: Uint8Array, version: Version): LastChange {
+export function lastChangeAfter(cfs: ColumnFamilies, key: Uint8Array, version: Version): LastChange {
   const { commitTs, write } = version;
   if (write.kind === "put" || write.kind === "delete") return { kind: "exists", ts: commitTs, versions: 1n };
   const { lastChange } = write;
   if (lastChange?.kind === "exists") return { ...lastChange, versions: lastChange.versions + 1n };
   if (lastChange?.kind === "not-exists") return lastChange;
-  const found = latestPut(tables, key, commitTs);
+  const found = latestPut(cfs, key, commitTs);
   if (found === undefined) return { kind: "not-exists" };
-  const between = tables.versions(key).filter((other) =>
+  const between = cfs.versions(key).filter((other) =>
     other.commitTs > found.commitTs && other.commitTs <= commitTs
   );
   return { kind: "exists", ts: found.commitTs, versions: BigInt(between.length) + 1n };

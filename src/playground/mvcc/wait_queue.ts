@@ -31,7 +31,7 @@ export interface Waiter {
   updatedAt: number | undefined;
   timer: Timer | undefined;
   /** The queue's `legacy_wake_up_index` when this waiter was added. */
-  wakeUpIndex: number | undefined;
+  legacyWakeUpIndex: number | undefined;
 }
 
 /**
@@ -41,7 +41,7 @@ export interface Waiter {
 export class WaitQueue {
   readonly #waiters: Waiter[] = [];
   /** `legacy_wake_up_index`: the number of legacy waiters woken so far. */
-  #wakeUpIndex = 0;
+  #legacyWakeUpIndex = 0;
   conflictStartTs = 0n;
   conflictCommitTs = 0n;
   /** The delayed wake-up, in case a woken legacy waiter never locks the key. */
@@ -57,7 +57,7 @@ export class WaitQueue {
   }
 
   push(waiter: Waiter): void {
-    waiter.wakeUpIndex ??= this.#wakeUpIndex;
+    waiter.legacyWakeUpIndex ??= this.#legacyWakeUpIndex;
     const { startTs } = waiter.request.params;
     const index = this.#waiters.findIndex((other) => other.request.params.startTs > startTs);
     this.#waiters.splice(index < 0 ? this.#waiters.length : index, 0, waiter);
@@ -88,7 +88,7 @@ export class WaitQueue {
   popOverdue(): Waiter[] {
     const overdue: Waiter[] = [];
     for (let front = this.#waiters[0]; front !== undefined; front = this.#waiters[0]) {
-      if ((front.wakeUpIndex ?? 0) >= this.#wakeUpIndex) break;
+      if ((front.legacyWakeUpIndex ?? 0) >= this.#legacyWakeUpIndex) break;
       this.#waiters.shift();
       overdue.push(front);
       if (front.request.params.allowsConflict) break;
@@ -98,7 +98,7 @@ export class WaitQueue {
 
   #shift(): Waiter | undefined {
     const waiter = this.#waiters.shift();
-    if (waiter !== undefined && !waiter.request.params.allowsConflict) this.#wakeUpIndex++;
+    if (waiter !== undefined && !waiter.request.params.allowsConflict) this.#legacyWakeUpIndex++;
     return waiter;
   }
 }

@@ -15,9 +15,9 @@ import type { ErrorType } from "../../../gen/pdpb_pb.ts";
 import type { ServerCall } from "../../rpc/server.ts";
 import type { Cluster, MemberState } from "../state/cluster.ts";
 import type { FaultTarget } from "../faults.ts";
-import { CORRUPT, deliver, LOST, unaryPort } from "../service/deliver.ts";
+import { CONNECTION_LOST, CORRUPT, deliver, unarySink } from "../service/deliver.ts";
 import type { ServiceTable } from "../service/table.ts";
-import { CallStatus } from "../service/table.ts";
+import { GrpcStatusError } from "../service/table.ts";
 import { keysOf } from "../store/command.ts";
 
 /**
@@ -81,13 +81,13 @@ export function pdUnary<I extends DescMessage, O extends DescMessage>(
     deliver(cluster, {
       target: () => targetOf(scope, method.name, request),
       output: method.output,
-      port: unaryPort(
+      sink: unarySink(
         call,
         (message) => toBinary(method.output, message as MessageShape<O>),
         () => scope.cut(),
       ),
       execute: () => {
-        const caller = admit(scope, call, { role: options.role, header: headerOf(request) });
+        const caller = validateRole(scope, call, { role: options.role, header: headerOf(request) });
         return options.handler(request as MessageShape<I>, caller);
       },
     });
@@ -108,37 +108,37 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
   table.duplex(method, (stream) => {
     const handler = open(stream.call);
     // A server sees the half-close only after responding to the earlier requests.
-    let unanswered = 0;
+    let pending = 0;
     let isLast = false;
     const endIfDone = (): void => {
-      if (isLast && unanswered <= 0) stream.end();
+      if (isLast && pending <= 0) stream.end();
     };
-    const answered = (send: () => void): void => {
+    const respond = (send: () => void): void => {
       send();
-      unanswered--;
+      pending--;
       endIfDone();
     };
-    const send = (message: Message): void => answered(() => stream.send(message as MessageShape<O>));
+    const send = (message: Message): void => respond(() => stream.send(message as MessageShape<O>));
     return {
       onEnd: () => {
         isLast = true;
         endIfDone();
       },
       onRequest: (request) => {
-        unanswered++;
+        pending++;
         cluster.counts.add(method.name, scope.member.name);
         deliver(cluster, {
           target: () => targetOf(scope, method.name, request),
           output: method.output,
-          port: {
+          sink: {
             reply: send,
             misaddress: send,
-            corrupt: () => answered(() => void stream.call.send(CORRUPT)),
+            corrupt: () => respond(() => void stream.call.send(CORRUPT)),
             end: (status) => stream.end(status),
             fail: (status) => stream.end(status),
             cut: () => {
               scope.cut();
-              stream.end(LOST);
+              stream.end(CONNECTION_LOST);
             },
           },
           execute: () => handler(request),
@@ -149,7 +149,7 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
 }
 
 /** Rejects a call that this member must not serve, with PD's status code and message. */
-export function admit(
+export function validateRole(
   scope: PdScope,
   call: ServerCall,
   options: { readonly role: PdRole; readonly header: { readonly clusterId: bigint } | undefined },
@@ -159,9 +159,9 @@ export function admit(
   const member = forwardedTo(scope, call) ?? scope.member;
   const isLeader = cluster.leader === member;
   if (!isLeader) {
-    if (options.role !== "leader-or-follower") throw new CallStatus(GRPC.UNAVAILABLE, "not leader");
+    if (options.role !== "leader-or-follower") throw new GrpcStatusError(GRPC.UNAVAILABLE, "not leader");
     if (call.metadata[ALLOWS_FOLLOWER] === undefined) {
-      throw new CallStatus(GRPC.UNAVAILABLE, "not leader and follower handling not allowed");
+      throw new GrpcStatusError(GRPC.UNAVAILABLE, "not leader and follower handling not allowed");
     }
   }
   if (options.role !== "leader-of-any-cluster") checkCluster(cluster, options.header);
@@ -172,7 +172,7 @@ export function admit(
 export function checkCluster(cluster: Cluster, header: { readonly clusterId: bigint } | undefined): void {
   const got = header?.clusterId ?? 0n;
   if (got === cluster.clusterId) return;
-  throw new CallStatus(
+  throw new GrpcStatusError(
     GRPC.FAILED_PRECONDITION,
     `mismatch cluster id, need ${cluster.clusterId} but got ${got}`,
   );
@@ -186,11 +186,11 @@ export function forwardedTo({ cluster }: PdScope, call: ServerCall): MemberState
   const host = call.metadata[FORWARDED_HOST];
   if (host === undefined || host === "") return undefined;
   const { leader } = cluster;
-  if (leader === undefined) throw new CallStatus(GRPC.UNAVAILABLE, "not leader");
+  if (leader === undefined) throw new GrpcStatusError(GRPC.UNAVAILABLE, "not leader");
   if (host === leader.url) return leader;
   // Clients match "is not leader", regardless of the code, to detect a leader change.
   const shown = JSON.stringify(host);
-  throw new CallStatus(
+  throw new GrpcStatusError(
     GRPC.INVALID_ARGUMENT,
     `forwarded host ${shown} is not a client URL of the PD leader: pd is not leader of cluster`,
   );

@@ -28,15 +28,15 @@ import { GRPC } from "../../rpc/grpc_status.ts";
 import type { MemberState, StoreState } from "../state/cluster.ts";
 import type { PdScope } from "./call.ts";
 import {
+  checkTsoService,
   minTimestamp,
-  stalledAnswers,
-  takeFromService,
+  orderedResponder,
   TSO_NO_COUNT,
   TSO_NOT_LEADER,
 } from "./tso_service.ts";
 import { checkCluster, errorHeader, forwardedTo, okHeader, pdStream, pdUnary } from "./call.ts";
 import type { ServiceTable } from "../service/table.ts";
-import { CallStatus } from "../service/table.ts";
+import { GrpcStatusError } from "../service/table.ts";
 
 export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
@@ -141,16 +141,16 @@ function addTimestamps(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { method } = PD;
   pdStream(table, scope, method.tso, (call) => {
-    const inOrder = stalledAnswers<TsoResponse>(cluster, () => cluster.oracle);
+    const inOrder = orderedResponder<TsoResponse>(cluster, () => cluster.oracle);
     // The serving member is fixed for the stream, and may later lose leadership.
     let source: MemberState | undefined;
     const take = (count: number): TsoResponse => {
       // In microservice mode, any member forwards the request to the TSO service.
-      if (cluster.services.isTsoSeparate) takeFromService(cluster, count);
+      if (cluster.services.isTsoSeparate) checkTsoService(cluster, count);
       else {
         source ??= forwardedTo(scope, call) ?? scope.member;
-        if (cluster.leader !== source) throw new CallStatus(GRPC.UNKNOWN, TSO_NOT_LEADER);
-        if (count === 0) throw new CallStatus(GRPC.UNKNOWN, TSO_NO_COUNT);
+        if (cluster.leader !== source) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NOT_LEADER);
+        if (count === 0) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NO_COUNT);
       }
       const timestamp = cluster.oracle.next(count);
       return create(TsoResponseSchema, { header: okHeader(cluster), count, timestamp });

@@ -23,23 +23,23 @@ import { toBytes } from "../../bytes/utf8.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { GcBarrier } from "../state/gc_states.ts";
-import { FOREVER_SECONDS, GC_WORKER_ID, GcRefusal, NULL_KEYSPACE } from "../state/gc_states.ts";
+import { FOREVER_SECONDS, GC_WORKER_ID, GcError, NULL_KEYSPACE } from "../state/gc_states.ts";
 import { loadGcSafePoint, updateGcSafePoint, updateServiceSafePoint } from "../state/service_safe_points.ts";
 import type { PdScope } from "./call.ts";
 import { errorHeader, okHeader, pdUnary } from "./call.ts";
 import type { ServiceTable } from "../service/table.ts";
-import { CallStatus } from "../service/table.ts";
+import { GrpcStatusError } from "../service/table.ts";
 import { collectKeyspace } from "../store/txn_gc.ts";
 
 export function addGcMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { gc } = cluster;
   const { method } = PD;
-  const refused = <T>(action: () => T): T | { readonly header: ReturnType<typeof errorHeader> } => {
+  const withHeaderError = <T>(action: () => T): T | { readonly header: ReturnType<typeof errorHeader> } => {
     try {
       return action();
     } catch (error) {
-      if (!(error instanceof GcRefusal)) throw error;
+      if (!(error instanceof GcError)) throw error;
       return { header: errorHeader(cluster, ErrorType.UNKNOWN, error.message) };
     }
   };
@@ -77,7 +77,7 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
     handler: ({ keyspaceScope, barrierId, barrierTs, ttlSeconds }) =>
       create(
         SetGCBarrierResponseSchema,
-        refused(() => {
+        withHeaderError(() => {
           const barrier = gc.setBarrier(stateIdOf(cluster, keyspaceScope), barrierId, barrierTs, ttlSeconds);
           return { header: header(), newBarrierInfo: barrierInfo(cluster, barrier) };
         }),
@@ -88,7 +88,7 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
     handler: ({ keyspaceScope, barrierId }) =>
       create(
         DeleteGCBarrierResponseSchema,
-        refused(() => {
+        withHeaderError(() => {
           const barrier = gc.deleteBarrier(stateIdOf(cluster, keyspaceScope), barrierId);
           return { header: header(), ...(barrier && { deletedBarrierInfo: barrierInfo(cluster, barrier) }) };
         }),
@@ -99,7 +99,7 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
     handler: ({ barrierId, barrierTs, ttlSeconds }) =>
       create(
         SetGlobalGCBarrierResponseSchema,
-        refused(() => {
+        withHeaderError(() => {
           const barrier = gc.setBarrier("global", barrierId, barrierTs, ttlSeconds);
           return { header: header(), newBarrierInfo: barrierInfo(cluster, barrier) };
         }),
@@ -110,7 +110,7 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
     handler: ({ barrierId }) =>
       create(
         DeleteGlobalGCBarrierResponseSchema,
-        refused(() => {
+        withHeaderError(() => {
           const barrier = gc.deleteBarrier("global", barrierId);
           return { header: header(), ...(barrier && { deletedBarrierInfo: barrierInfo(cluster, barrier) }) };
         }),
@@ -121,7 +121,7 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
     handler: ({ keyspaceScope, target }) =>
       create(
         AdvanceTxnSafePointResponseSchema,
-        refused(() => {
+        withHeaderError(() => {
           const { old, now, blocker } = gc.advanceTxnSafePoint(ownStateIdOf(cluster, keyspaceScope), target);
           return {
             header: header(),
@@ -137,17 +137,17 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
     handler: ({ keyspaceScope, target }) =>
       create(
         AdvanceGCSafePointResponseSchema,
-        refused(() => {
+        withHeaderError(() => {
           const old = gc.advanceGcSafePoint(ownStateIdOf(cluster, keyspaceScope), target);
           return { header: header(), oldGcSafePoint: old, newGcSafePoint: target };
         }),
       ),
   });
-  addOldMethods(table, scope);
+  addLegacyMethods(table, scope);
 }
 
 /** The legacy safe point RPCs, which PD 9 serves from the GC state. */
-function addOldMethods(table: ServiceTable, scope: PdScope): void {
+function addLegacyMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { gc } = cluster;
   const { method } = PD;
@@ -165,7 +165,7 @@ function addOldMethods(table: ServiceTable, scope: PdScope): void {
     handler: ({ safePoint }) => {
       const state = gc.of(NULL_KEYSPACE);
       // A smaller safe point is ignored, and the current one is returned.
-      if (safePoint > state.gcSafePoint) failing(() => gc.advanceGcSafePoint(NULL_KEYSPACE, safePoint));
+      if (safePoint > state.gcSafePoint) withGrpcError(() => gc.advanceGcSafePoint(NULL_KEYSPACE, safePoint));
       return create(UpdateGCSafePointResponseSchema, {
         header: okHeader(cluster),
         newSafePoint: state.gcSafePoint,
@@ -176,7 +176,7 @@ function addOldMethods(table: ServiceTable, scope: PdScope): void {
     role: "leader",
     handler: (request) => {
       const id = new TextDecoder().decode(request.serviceId);
-      const answer = (serviceId: string, minSafePoint: bigint) =>
+      const respond = (serviceId: string, minSafePoint: bigint) =>
         create(UpdateServiceGCSafePointResponseSchema, {
           header: okHeader(cluster),
           serviceId: new TextEncoder().encode(serviceId),
@@ -184,20 +184,20 @@ function addOldMethods(table: ServiceTable, scope: PdScope): void {
           TTL: FOREVER_SECONDS - BigInt(Math.floor(cluster.environment.clock.wallNow() / 1000)),
           minSafePoint,
         });
-      return failing(() => {
+      return withGrpcError(() => {
         if (id === GC_WORKER_ID) {
           // Checked first, so that a removal (TTL <= 0) is rejected too.
           if (request.TTL !== FOREVER_SECONDS) {
-            throw new GcRefusal("TTL of gc_worker's service safe point must be infinity");
+            throw new GcError("TTL of gc_worker's service safe point must be infinity");
           }
           const { now, blocker } = gc.advanceTxnSafePoint(NULL_KEYSPACE, request.safePoint);
-          return answer(blocker?.id ?? GC_WORKER_ID, now);
+          return respond(blocker?.id ?? GC_WORKER_ID, now);
         }
         if (request.TTL <= 0n) gc.deleteBarrier(NULL_KEYSPACE, id);
         else if (id === "" || request.safePoint >= gc.of(NULL_KEYSPACE).txnSafePoint) {
           gc.setBarrier(NULL_KEYSPACE, id, request.safePoint, request.TTL);
         }
-        return answer(GC_WORKER_ID, gc.of(NULL_KEYSPACE).txnSafePoint);
+        return respond(GC_WORKER_ID, gc.of(NULL_KEYSPACE).txnSafePoint);
       });
     },
   });
@@ -213,7 +213,7 @@ function addServiceSafePointMethods(table: ServiceTable, scope: PdScope): void {
     handler: () =>
       create(GetGCSafePointResponseSchema, {
         header: okHeader(cluster),
-        safePoint: failing(() => loadGcSafePoint(cluster)),
+        safePoint: withGrpcError(() => loadGcSafePoint(cluster)),
       }),
   });
   pdUnary(table, scope, method.updateGCSafePoint, {
@@ -221,14 +221,16 @@ function addServiceSafePointMethods(table: ServiceTable, scope: PdScope): void {
     handler: ({ safePoint }) =>
       create(UpdateGCSafePointResponseSchema, {
         header: okHeader(cluster),
-        newSafePoint: failing(() => updateGcSafePoint(cluster, safePoint)),
+        newSafePoint: withGrpcError(() => updateGcSafePoint(cluster, safePoint)),
       }),
   });
   pdUnary(table, scope, method.updateServiceGCSafePoint, {
     role: "leader",
     handler: ({ serviceId, safePoint, TTL }) => {
       const update = { id: new TextDecoder().decode(serviceId), ts: safePoint, ttlSeconds: TTL };
-      const { id, ts, expiresAt = FOREVER_SECONDS } = failing(() => updateServiceSafePoint(cluster, update));
+      const { id, ts, expiresAt = FOREVER_SECONDS } = withGrpcError(() =>
+        updateServiceSafePoint(cluster, update)
+      );
       return create(UpdateServiceGCSafePointResponseSchema, {
         header: okHeader(cluster),
         serviceId: toBytes(id),
@@ -240,12 +242,12 @@ function addServiceSafePointMethods(table: ServiceTable, scope: PdScope): void {
 }
 
 /** The legacy RPCs report a GC error as a gRPC status instead of in the header. */
-function failing<T>(action: () => T): T {
+function withGrpcError<T>(action: () => T): T {
   try {
     return action();
   } catch (error) {
-    if (!(error instanceof GcRefusal)) throw error;
-    throw new CallStatus(GRPC.UNKNOWN, error.message);
+    if (!(error instanceof GcError)) throw error;
+    throw new GrpcStatusError(GRPC.UNKNOWN, error.message);
   }
 }
 
@@ -273,7 +275,7 @@ function ownStateIdOf(cluster: Cluster, scope: KeyspaceScope | undefined): numbe
   if (id > MAX_KEYSPACE_ID) return NULL_KEYSPACE;
   if (ownsState(cluster, id)) return id;
   const name = cluster.keyspaces.byId(id)?.name ?? "";
-  throw new GcRefusal(
+  throw new GcError(
     `[PD:gc:ErrGCOnInvalidKeyspace]trying to manage GC in keyspace ${name} (id: ${id}) ` +
       "where keyspace level GC is not enabled",
   );

@@ -10,11 +10,11 @@ import { addMetaMethods } from "./meta_storage.ts";
 import { addRegionMethods, addRouterMethods } from "./regions.ts";
 import { addResourceManagerMethods } from "./resource_manager.ts";
 import type { PdScope } from "./call.ts";
-import { CLUSTER_PAGES } from "./http/cluster_pages.ts";
-import { type Pages, withPages } from "./http/pages.ts";
-import { REGION_PAGES } from "./http/region_pages.ts";
-import { RULE_PAGES } from "./http/rule_pages.ts";
-import { SCHEDULE_PAGES } from "./http/schedule_pages.ts";
+import { CLUSTER_ROUTES } from "./http/cluster_pages.ts";
+import { type ApiRoutes, withHttpApi } from "./http/pages.ts";
+import { REGION_ROUTES } from "./http/region_pages.ts";
+import { RULE_ROUTES } from "./http/rule_pages.ts";
+import { SCHEDULE_ROUTES } from "./http/schedule_pages.ts";
 import { ServiceTable } from "../service/table.ts";
 import type { ServiceKind } from "../state/services.ts";
 import { tsoService } from "./tso_service.ts";
@@ -29,11 +29,11 @@ export function pdService(scope: PdScope): Service {
   addMetaMethods(table, scope);
   addResourceManagerMethods(table, scope);
   addHealth(table, scope.cluster, { storeId: undefined, member: scope.member.name, cut: () => scope.cut() });
-  return withPages(scope, PAGES, withEtcd(scope.cluster, table.service()));
+  return withHttpApi(scope, ROUTES, withEtcd(scope.cluster, table.service()));
 }
 
 /** The gRPC services of one PD microservice server. */
-export function partOfPd(kind: ServiceKind, scope: PdScope): Service {
+export function microservice(kind: ServiceKind, scope: PdScope): Service {
   if (kind === "tso") return tsoService(scope);
   const table = new ServiceTable();
   if (kind === "router") addRouterMethods(table, scope);
@@ -42,4 +42,4 @@ export function partOfPd(kind: ServiceKind, scope: PdScope): Service {
   return table.service();
 }
 
-const PAGES: Pages = { ...CLUSTER_PAGES, ...REGION_PAGES, ...RULE_PAGES, ...SCHEDULE_PAGES };
+const ROUTES: ApiRoutes = { ...CLUSTER_ROUTES, ...REGION_ROUTES, ...RULE_ROUTES, ...SCHEDULE_ROUTES };

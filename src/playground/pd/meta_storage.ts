@@ -31,7 +31,7 @@ import { metaRange } from "../state/meta_storage.ts";
 import type { PdScope } from "./call.ts";
 import { okHeader, pdUnary } from "./call.ts";
 import type { ServiceTable } from "../service/table.ts";
-import { CallStatus } from "../service/table.ts";
+import { GrpcStatusError } from "../service/table.ts";
 
 export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
@@ -41,17 +41,17 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
 
   // This service checks leadership but not the cluster ID. It returns etcd errors in the header, and only the
   // key and value of an entry.
-  const refused = (message: string) => ({
+  const errorResponse = (message: string) => ({
     header: { clusterId: cluster.clusterId, error: { type: MetaErrorType.UNKNOWN, message } },
   });
 
   pdUnary(table, scope, method.get, {
     role: "leader-of-any-cluster",
     handler: ({ key, rangeEnd, limit, revision }) => {
-      if (key.length === 0) return create(GetResponseSchema, refused(NO_KEY));
-      if (revision > meta.revision) return create(GetResponseSchema, refused(FUTURE_REVISION));
+      if (key.length === 0) return create(GetResponseSchema, errorResponse(NO_KEY));
+      if (revision > meta.revision) return create(GetResponseSchema, errorResponse(FUTURE_REVISION));
       if (revision !== 0n && revision < meta.oldestRevision) {
-        return create(GetResponseSchema, refused(COMPACTED));
+        return create(GetResponseSchema, errorResponse(COMPACTED));
       }
       const entries = meta.range(metaRange(key, rangeEnd), revision === 0n ? undefined : revision);
       const shown = limit > 0n ? entries.slice(0, Number(limit)) : entries;
@@ -66,9 +66,9 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
   pdUnary(table, scope, method.put, {
     role: "leader-of-any-cluster",
     handler: ({ key, value, lease, prevKv }) => {
-      if (key.length === 0) return create(PutResponseSchema, refused(NO_KEY));
+      if (key.length === 0) return create(PutResponseSchema, errorResponse(NO_KEY));
       // Leases are not emulated, so no lease ID is valid.
-      if (lease !== 0n) return create(PutResponseSchema, refused(NO_LEASE));
+      if (lease !== 0n) return create(PutResponseSchema, errorResponse(NO_LEASE));
       const [event] = meta.write([{ key, value }]);
       const previous = event?.previous;
       return create(PutResponseSchema, {
@@ -80,7 +80,7 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
   pdUnary(table, scope, method.delete, {
     role: "leader-of-any-cluster",
     handler: ({ key, prevKv }) => {
-      if (key.length === 0) return create(DeleteResponseSchema, refused(NO_KEY));
+      if (key.length === 0) return create(DeleteResponseSchema, errorResponse(NO_KEY));
       // PD ignores `range_end`, and does not return the deleted count.
       const events = meta.write([{ key }]);
       const prevKvs = prevKv ? events.map(({ previous }) => ({ key, value: previous?.value ?? EMPTY })) : [];
@@ -89,13 +89,13 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
   });
   table.serverStream(method.watch, (request, stream) => {
     cluster.counts.add("Watch", scope.member.name);
-    if (cluster.leader !== scope.member) throw new CallStatus(GRPC.UNAVAILABLE, "not leader");
+    if (cluster.leader !== scope.member) throw new GrpcStatusError(GRPC.UNAVAILABLE, "not leader");
     const { startRevision } = request;
     if (startRevision !== 0n && startRevision < meta.oldestRevision) {
       const compactRevision = meta.oldestRevision;
       const error = { type: MetaErrorType.DATA_COMPACTED, message: compactedText(startRevision, meta) };
       stream.send(create(WatchResponseSchema, { header: { ...header(), error }, compactRevision }));
-      throw new CallStatus(GRPC.UNKNOWN, COMPACTED);
+      throw new GrpcStatusError(GRPC.UNKNOWN, COMPACTED);
     }
     const stop = meta.watch(metaRange(request.key, request.rangeEnd), startRevision, (events) => {
       stream.send(create(WatchResponseSchema, {
@@ -146,7 +146,7 @@ function addGlobalConfig(table: ServiceTable, scope: PdScope): void {
     if (revision !== 0n && revision < meta.oldestRevision) {
       const error = { type: ErrorType.DATA_COMPACTED, message: compactedText(revision, meta) };
       stream.send(create(WatchGlobalConfigResponseSchema, { header: { ...okHeader(cluster), error } }));
-      throw new CallStatus(GRPC.UNKNOWN, COMPACTED);
+      throw new GrpcStatusError(GRPC.UNKNOWN, COMPACTED);
     }
     const stop = meta.watch(folderRange(folder), revision, (events) => {
       const changes = events.flatMap(({ entry, previous }) => {
@@ -178,7 +178,7 @@ const DEFAULT_FOLDER = "/global/config";
 function folderOf(configPath: string): string {
   if (configPath === "") return DEFAULT_FOLDER;
   if (!configPath.startsWith("/")) {
-    throw new CallStatus(GRPC.INVALID_ARGUMENT, `global config path "${configPath}" is not allowed`);
+    throw new GrpcStatusError(GRPC.INVALID_ARGUMENT, `global config path "${configPath}" is not allowed`);
   }
   return configPath.replace(/\/+$/, "");
 }

@@ -28,18 +28,18 @@ import { peerMessage, regionMessage } from "../state/region_check.ts";
 import type { Region } from "../state/regions.ts";
 import { indexOfKey, peerOn, regionsIn } from "../state/regions.ts";
 import type { ServiceTable } from "../service/table.ts";
-import { CallStatus } from "../service/table.ts";
+import { GrpcStatusError } from "../service/table.ts";
 import type { SortedRange } from "../sorted_map.ts";
 
 /** Registers the region lookups of the router microservice, which shares PD's view of the regions. */
 export function addRouterMethods(table: ServiceTable, scope: PdScope): void {
-  addQuestions(table, scope, { method: Router.method, role: "any" });
+  addLookupMethods(table, scope, { method: Router.method, role: "any" });
 }
 
 export function addRegionMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
   const { method } = PD;
-  addQuestions(table, scope, { method, role: "leader-or-follower" });
+  addLookupMethods(table, scope, { method, role: "leader-or-follower" });
   pdUnary(table, scope, method.scanRegions, {
     role: "leader-or-follower",
     handler: ({ startKey, endKey, limit }) => {
@@ -118,7 +118,7 @@ export function addRegionMethods(table: ServiceTable, scope: PdScope): void {
 }
 
 /** Registers the lookups that PD and the router service share. */
-function addQuestions(
+function addLookupMethods(
   table: ServiceTable,
   scope: PdScope,
   { method, role }: { readonly method: typeof PD.method | typeof Router.method; readonly role: PdRole },
@@ -291,7 +291,7 @@ function scatter(cluster: Cluster, ids: readonly bigint[]): bigint[] {
 function scatterAll(cluster: Cluster, ids: readonly bigint[]): bigint[] {
   const failed = scatter(cluster, ids);
   if (failed.length < ids.length) return failed;
-  throw new CallStatus(GRPC.UNKNOWN, ids.length === 1 ? REGION_NOT_FOUND : EMPTY_REGION);
+  throw new GrpcStatusError(GRPC.UNKNOWN, ids.length === 1 ? REGION_NOT_FOUND : EMPTY_REGION);
 }
 
 /** PD leaves the `%v` unformatted. */

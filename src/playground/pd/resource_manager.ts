@@ -14,9 +14,9 @@ import {
 } from "../../../gen/resource_manager_pb.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServiceTable } from "../service/table.ts";
-import { CallStatus } from "../service/table.ts";
+import { GrpcStatusError } from "../service/table.ts";
 import { NULL_KEYSPACE } from "../state/gc_states.ts";
-import { GroupRefusal } from "../state/resource_groups.ts";
+import { ResourceGroupError } from "../state/resource_groups.ts";
 import type { PdScope } from "./call.ts";
 import { pdStream, pdUnary } from "./call.ts";
 
@@ -34,7 +34,7 @@ export function addResourceManagerMethods(
   // In PD 8.5, resource groups have no keyspace.
   const hasKeyspaces = cluster.version !== "8.5";
   const idOf = (value: KeyspaceIDValue | undefined): number => keyspaceOf(hasKeyspaces ? value : undefined);
-  const shown = (keyspaceId: number, group: ResourceGroup, withStats: boolean): ResourceGroup => {
+  const withStatsIf = (keyspaceId: number, group: ResourceGroup, withStats: boolean): ResourceGroup => {
     group.RUStats = withStats ? groups.consumptionOf(keyspaceId, group.name) : undefined;
     return group;
   };
@@ -42,7 +42,7 @@ export function addResourceManagerMethods(
   // This service checks leadership but not the cluster ID.
   const add = <I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
-    answer: (request: MessageShape<I>) => MessageShape<O>,
+    handler: (request: MessageShape<I>) => MessageShape<O>,
     isWrite: boolean = false,
   ): void =>
     pdUnary(table, scope, method, {
@@ -50,22 +50,24 @@ export function addResourceManagerMethods(
       handler: (request) => {
         check(isWrite);
         try {
-          return answer(request);
+          return handler(request);
         } catch (error) {
-          throw error instanceof GroupRefusal ? new CallStatus(GRPC.UNKNOWN, error.message) : error;
+          throw error instanceof ResourceGroupError
+            ? new GrpcStatusError(GRPC.UNKNOWN, error.message)
+            : error;
         }
       },
     });
 
   add(method.listResourceGroups, ({ keyspaceId, withRuStats }) =>
     create(ListResourceGroupsResponseSchema, {
-      groups: groups.list(idOf(keyspaceId)).map((group) => shown(idOf(keyspaceId), group, withRuStats)),
+      groups: groups.list(idOf(keyspaceId)).map((group) => withStatsIf(idOf(keyspaceId), group, withRuStats)),
     }));
   add(
     method.getResourceGroup,
     ({ keyspaceId, resourceGroupName, withRuStats }) =>
       create(GetResourceGroupResponseSchema, {
-        group: shown(idOf(keyspaceId), groups.get(idOf(keyspaceId), resourceGroupName), withRuStats),
+        group: withStatsIf(idOf(keyspaceId), groups.get(idOf(keyspaceId), resourceGroupName), withRuStats),
       }),
   );
   add(method.addResourceGroup, ({ group = create(ResourceGroupSchema) }) => {
@@ -82,7 +84,9 @@ export function addResourceManagerMethods(
   }, true);
 
   pdStream(table, scope, method.acquireTokenBuckets, () => (request) => {
-    if (!isService && cluster.leader !== scope.member) throw new CallStatus(GRPC.UNAVAILABLE, NOT_LEADER);
+    if (!isService && cluster.leader !== scope.member) {
+      throw new GrpcStatusError(GRPC.UNAVAILABLE, NOT_LEADER);
+    }
     check(false);
     const { clientUniqueId: clientId, targetRequestPeriodMs } = request;
     const responses = request.requests.flatMap((one) => {
@@ -95,9 +99,9 @@ export function addResourceManagerMethods(
       if (one.isBackground) return [];
       const items = one.request.case === "ruItems" ? one.request.value.requestRU : [];
       const granted = items.map(({ value: tokens }) => {
-        const asked = { clientId, tokens, periodMs: Number(targetRequestPeriodMs) };
+        const tokenRequest = { clientId, tokens, periodMs: Number(targetRequestPeriodMs) };
         const now = cluster.environment.clock.now();
-        const grant = groups.grant(keyspaceId, group, { request: asked, now });
+        const grant = groups.grant(keyspaceId, group, { request: tokenRequest, now });
         const burstLimit = group.rUSettings?.rU?.settings?.burstLimit ?? 0n;
         return {
           grantedTokens: { tokens: grant.tokens, settings: { burstLimit } },
@@ -118,10 +122,10 @@ export function addResourceManagerMethods(
 /** The microservice rejects writes to group settings, which must go to PD (`rejectMetadataWritesViaGRPC`). */
 function checkService({ cluster, member }: PdScope, isWrite: boolean): void {
   if (cluster.services.resourceManager?.name !== member.name) {
-    throw new CallStatus(GRPC.UNAVAILABLE, NOT_LEADER);
+    throw new GrpcStatusError(GRPC.UNAVAILABLE, NOT_LEADER);
   }
   if (!isWrite) return;
-  throw new CallStatus(GRPC.FAILED_PRECONDITION, "resource group metadata writes must be handled by PD");
+  throw new GrpcStatusError(GRPC.FAILED_PRECONDITION, "resource group metadata writes must be handled by PD");
 }
 
 /**
@@ -131,7 +135,7 @@ function checkService({ cluster, member }: PdScope, isWrite: boolean): void {
 function checkPd({ cluster: { services } }: PdScope, isWrite: boolean): void {
   const isSeparate = services.servers.some(({ kind }) => kind === "resource_manager");
   if (isWrite || !isSeparate || services.resourceManager !== undefined) return;
-  throw new CallStatus(GRPC.UNAVAILABLE, "resource manager service is not available");
+  throw new GrpcStatusError(GRPC.UNAVAILABLE, "resource manager service is not available");
 }
 
 const NOT_LEADER = "not leader";

@@ -15,13 +15,13 @@ import {
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { Service } from "../../rpc/server.ts";
 import { addHealth } from "../service/health.ts";
-import { CallStatus, ServiceTable } from "../service/table.ts";
+import { GrpcStatusError, ServiceTable } from "../service/table.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { Oracle, OracleTimestamp } from "../state/oracle.ts";
 import type { KeyspaceGroup } from "../state/services.ts";
 import { checkCluster, type PdScope, pdStream, pdUnary } from "./call.ts";
 
-type GroupWithClock = KeyspaceGroup & { readonly oracle: Oracle };
+type GroupWithOracle = KeyspaceGroup & { readonly oracle: Oracle };
 
 /** The gRPC services of one TSO server. */
 export function tsoService(scope: PdScope): Service {
@@ -31,19 +31,19 @@ export function tsoService(scope: PdScope): Service {
 
   pdStream(table, scope, method.tso, () => {
     let oracle = cluster.oracle;
-    const inOrder = stalledAnswers<TsoResponse>(cluster, () => oracle);
+    const inOrder = orderedResponder<TsoResponse>(cluster, () => oracle);
     return ({ header, count }) => {
       checkCluster(cluster, header);
-      const problem = calleeProblem(scope, header);
-      if (problem !== undefined) throw new CallStatus(GRPC.FAILED_PRECONDITION, problem);
+      const mismatch = calleeMismatch(scope, header);
+      if (mismatch !== undefined) throw new GrpcStatusError(GRPC.FAILED_PRECONDITION, mismatch);
       const found = groupFor(scope, header);
       oracle = found.oracle;
       return inOrder(() => {
         // The group may have changed during a stall.
         const group = groupFor(scope, header);
-        if (group.isMerging) throw new CallStatus(GRPC.UNKNOWN, merging(group));
-        if (group.primary !== member.name) throw new CallStatus(GRPC.UNKNOWN, TSO_NOT_LEADER);
-        if (count === 0) throw new CallStatus(GRPC.UNKNOWN, TSO_NO_COUNT);
+        if (group.isMerging) throw new GrpcStatusError(GRPC.UNKNOWN, merging(group));
+        if (group.primary !== member.name) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NOT_LEADER);
+        if (count === 0) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NO_COUNT);
         const timestamp = group.oracle.next(count);
         return create(TsoResponseSchema, { header: headerOf(cluster, group.id), count, timestamp });
       });
@@ -54,16 +54,16 @@ export function tsoService(scope: PdScope): Service {
     role: "any",
     handler: ({ header, keyspace, modRevision }) => {
       const { services } = cluster;
-      const refuse = (type: ErrorType, message: string) =>
+      const reject = (type: ErrorType, message: string) =>
         create(FindGroupByKeyspaceIDResponseSchema, {
           header: { ...headerOf(cluster, 0), error: { type, message } },
         });
       if (header?.clusterId !== cluster.clusterId) {
-        return refuse(ErrorType.CLUSTER_MISMATCHED, `mismatch cluster id, need ${cluster.clusterId}`);
+        return reject(ErrorType.CLUSTER_MISMATCHED, `mismatch cluster id, need ${cluster.clusterId}`);
       }
-      const problem = calleeProblem(scope, header);
-      if (problem !== undefined) return refuse(ErrorType.INVALID_VALUE, problem);
-      if (modRevision > services.revision) return refuse(ErrorType.INVALID_VALUE, STALE);
+      const mismatch = calleeMismatch(scope, header);
+      if (mismatch !== undefined) return reject(ErrorType.INVALID_VALUE, mismatch);
+      if (modRevision > services.revision) return reject(ErrorType.INVALID_VALUE, STALE);
       const group = services.groupOf(keyspace.case === "keyspaceId" ? keyspace.value : 0);
       // A server outside the group does not observe its elections.
       const knowsPrimary = group.members.includes(member.name);
@@ -91,7 +91,7 @@ export function tsoService(scope: PdScope): Service {
       const mine = groups.filter(({ primary }) => primary === member.name);
       return create(GetMinTSResponseSchema, {
         header: headerOf(cluster, 0),
-        timestamp: least(cluster, mine) ?? {},
+        timestamp: minNextTimestamp(cluster, mine) ?? {},
         keyspaceGroupsServing: mine.length,
         keyspaceGroupsTotal: groups.length,
       });
@@ -104,19 +104,21 @@ export function tsoService(scope: PdScope): Service {
 /** The minimum of the next timestamps of all keyspace groups; undefined while one has no primary. */
 export function minTimestamp(cluster: Cluster): OracleTimestamp | undefined {
   const { groups } = cluster.services;
-  return groups.every(({ primary }) => primary !== undefined) ? least(cluster, groups) : undefined;
+  return groups.every(({ primary }) => primary !== undefined) ? minNextTimestamp(cluster, groups) : undefined;
 }
 
 /** Throws if a Tso request that PD forwards to the default keyspace group would fail. */
-export function takeFromService({ services }: Cluster, count: number): void {
-  if (count === 0) throw new CallStatus(GRPC.UNKNOWN, TSO_NO_COUNT);
+export function checkTsoService({ services }: Cluster, count: number): void {
+  if (count === 0) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NO_COUNT);
   const group = services.groupOf(0);
-  if (group.isMerging) throw new CallStatus(GRPC.UNKNOWN, merging(group));
-  if (services.primaryOf(group) === undefined) throw new CallStatus(GRPC.NOT_FOUND, "not found tso address");
+  if (group.isMerging) throw new GrpcStatusError(GRPC.UNKNOWN, merging(group));
+  if (services.primaryOf(group) === undefined) {
+    throw new GrpcStatusError(GRPC.NOT_FOUND, "not found tso address");
+  }
 }
 
 /** Returns a function that delays responses during a TSO stall, preserving request order. */
-export function stalledAnswers<T>(
+export function orderedResponder<T>(
   cluster: Cluster,
   oracle: () => Oracle,
 ): (take: () => T) => T | Promise<T> {
@@ -140,25 +142,28 @@ export function stalledAnswers<T>(
  * The keyspace group that serves the request's keyspace, whichever group ID the request names. Throws if this
  * server is not a member.
  */
-function groupFor({ cluster, member }: PdScope, header: RequestHeader | undefined): GroupWithClock {
+function groupFor({ cluster, member }: PdScope, header: RequestHeader | undefined): GroupWithOracle {
   const { services } = cluster;
-  const { keyspace, keyspaceGroupId: asked = 0 } = header ?? {};
+  const { keyspace, keyspaceGroupId: requestedGroupId = 0 } = header ?? {};
   const group = services.groupOf(keyspace?.case === "keyspaceId" ? keyspace.value : 0);
   if (group.members.includes(member.name)) return group;
-  throw new CallStatus(
+  throw new GrpcStatusError(
     GRPC.UNKNOWN,
-    `[PD:tso:ErrGetAllocator]get allocator failed, requested keyspace group with id ${asked} is not served by this ` +
+    `[PD:tso:ErrGetAllocator]get allocator failed, requested keyspace group with id ${requestedGroupId} is not served by this ` +
       "host/pod",
   );
 }
 
-function calleeProblem({ member }: PdScope, header: RequestHeader | undefined): string | undefined {
+function calleeMismatch({ member }: PdScope, header: RequestHeader | undefined): string | undefined {
   const { calleeId = "" } = header ?? {};
   if (calleeId === "" || calleeId === member.address) return undefined;
   return `mismatch callee id, need ${member.url} but got ${calleeId}`;
 }
 
-function least({ services }: Cluster, groups: readonly KeyspaceGroup[]): OracleTimestamp | undefined {
+function minNextTimestamp(
+  { services }: Cluster,
+  groups: readonly KeyspaceGroup[],
+): OracleTimestamp | undefined {
   const all = groups.flatMap(({ id }) => services.group(id)?.oracle.next(1) ?? []);
   return all.sort((a, b) => Number(a.physical - b.physical) || Number(a.logical - b.logical))[0];
 }

@@ -9,10 +9,10 @@ import type { ServerStatus } from "../../rpc/server.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { FaultEffect, FaultTarget } from "../faults.ts";
 import { statusOf } from "./table.ts";
-import { textRefusal } from "./refusal.ts";
+import { stringErrorResponse } from "./refusal.ts";
 
 /** The destination of a call's response. */
-export interface ReplyPort {
+export interface ResponseSink {
   reply(message: Message): void;
   /** Sends an undecodable message. */
   corrupt(): void;
@@ -32,68 +32,68 @@ export interface ReplyPort {
 export interface Delivery {
   readonly target: () => FaultTarget;
   readonly output: DescMessage;
-  readonly port: ReplyPort;
+  readonly sink: ResponseSink;
   execute(): Message | Promise<Message>;
 }
 
 /** Executes the call and responds, unless a fault rule overrides that. */
 export function deliver(cluster: Cluster, delivery: Delivery): void {
   const plan = cluster.faults.plan(delivery.target);
-  if (plan === undefined) return execute(delivery, (reply) => delivery.port.reply(reply));
+  if (plan === undefined) return execute(delivery, (reply) => delivery.sink.reply(reply));
   const act = (): void => perform(cluster, delivery, plan.effect);
   if (plan.delayMs > 0) cluster.after(plan.delayMs, act);
   else act();
 }
 
 function perform(cluster: Cluster, delivery: Delivery, effect: FaultEffect | undefined): void {
-  const { output, port } = delivery;
+  const { output, sink } = delivery;
   switch (effect?.type) {
     case undefined:
     case "delay":
-      return execute(delivery, (reply) => port.reply(reply));
+      return execute(delivery, (reply) => sink.reply(reply));
     case "region-error": {
       const error = typeof effect.error === "function" ? effect.error(delivery.target()) : effect.error;
       return finish(
         delivery,
         effect.isExecuted === true,
-        () => port.reply(create(output, { regionError: error } as MessageInitShape<DescMessage>)),
+        () => sink.reply(create(output, { regionError: error } as MessageInitShape<DescMessage>)),
       );
     }
     case "request-error":
       return finish(
         delivery,
         effect.isExecuted === true,
-        () => port.reply(textRefusal(output, effect.message)),
+        () => sink.reply(stringErrorResponse(output, effect.message)),
       );
     case "pd-error": {
       const header = { clusterId: cluster.clusterId, error: { type: effect.code, message: effect.message } };
-      return port.reply(create(output, { header } as MessageInitShape<DescMessage>));
+      return sink.reply(create(output, { header } as MessageInitShape<DescMessage>));
     }
     case "status":
       return finish(
         delivery,
         effect.isExecuted,
-        () => port.end({ code: effect.code, message: effect.message }),
+        () => sink.end({ code: effect.code, message: effect.message }),
       );
     case "drop-request":
       return;
     case "drop-reply":
       return execute(delivery, () => {});
     case "fail-inside":
-      return finish(delivery, effect.isExecuted, () => port.fail(NOBODY_ANSWERED));
+      return finish(delivery, effect.isExecuted, () => sink.fail(NO_RESPONSE));
     case "cut":
-      return finish(delivery, effect.isExecuted, () => port.cut());
+      return finish(delivery, effect.isExecuted, () => sink.cut());
     case "duplicate":
       return execute(delivery, (first) => {
-        port.reply(first);
-        execute(delivery, (second) => port.reply(second));
+        sink.reply(first);
+        execute(delivery, (second) => sink.reply(second));
       });
     case "corrupt":
-      return execute(delivery, () => port.corrupt());
+      return execute(delivery, () => sink.corrupt());
     case "pad":
-      return execute(delivery, (reply) => port.reply(padded(reply, effect.bytes)));
+      return execute(delivery, (reply) => sink.reply(padded(reply, effect.bytes)));
     case "unknown-id":
-      return execute(delivery, (reply) => port.misaddress(reply));
+      return execute(delivery, (reply) => sink.misaddress(reply));
   }
 }
 
@@ -106,20 +106,20 @@ function execute(delivery: Delivery, then: (reply: Message) => void): void {
   try {
     const reply = delivery.execute();
     if (isPromise(reply)) {
-      reply.then(then).catch((error: unknown) => refuse(delivery, error));
+      reply.then(then).catch((error: unknown) => failWith(delivery, error));
     } else then(reply);
   } catch (error) {
-    refuse(delivery, error);
+    failWith(delivery, error);
   }
 }
 
-function refuse({ port }: Delivery, error: unknown): void {
-  if (error instanceof FailedInside) port.fail(error.status);
-  else port.end(statusOf(error));
+function failWith({ sink }: Delivery, error: unknown): void {
+  if (error instanceof InternalFailure) sink.fail(error.status);
+  else sink.end(statusOf(error));
 }
 
 /** Thrown by a handler to fail a command without a response. */
-export class FailedInside extends Error {
+export class InternalFailure extends Error {
   readonly status: ServerStatus;
 
   constructor(status: ServerStatus) {
@@ -149,11 +149,11 @@ function varint(value: number): number[] {
 }
 
 /** The sink of a unary call. */
-export function unaryPort(
+export function unarySink(
   call: { send(message: Uint8Array): boolean; end(status?: ServerStatus): void },
   encode: (message: Message) => Uint8Array,
   cut: () => void,
-): ReplyPort {
+): ResponseSink {
   const reply = (message: Message): void => {
     call.send(encode(message));
     call.end();
@@ -170,7 +170,7 @@ export function unaryPort(
     cut: () => {
       cut();
       // If the transport cannot drop a single connection, the call still ends as if it had.
-      call.end(LOST);
+      call.end(CONNECTION_LOST);
     },
   };
 }
@@ -179,7 +179,7 @@ export function unaryPort(
 export const CORRUPT: Uint8Array = new Uint8Array([0xff]);
 
 /** The status of a call that the server drops without a response. */
-export const NOBODY_ANSWERED: ServerStatus = { code: GRPC.CANCELLED, message: "" };
+export const NO_RESPONSE: ServerStatus = { code: GRPC.CANCELLED, message: "" };
 
 /** The status that emulates a dropped connection. */
-export const LOST: ServerStatus = { code: GRPC.UNAVAILABLE, message: "the connection was lost" };
+export const CONNECTION_LOST: ServerStatus = { code: GRPC.UNAVAILABLE, message: "the connection was lost" };

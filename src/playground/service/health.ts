@@ -8,30 +8,30 @@ import {
   HealthCheckResponseSchema,
 } from "../../../gen/grpc/health/v1/health_pb.ts";
 import type { Cluster } from "../state/cluster.ts";
-import { deliver, unaryPort } from "./deliver.ts";
+import { deliver, unarySink } from "./deliver.ts";
 import type { ServiceTable } from "./table.ts";
 
 /** The store or PD member that a health service belongs to. */
-export interface HealthPlace {
+export interface HealthHost {
   readonly storeId: bigint | undefined;
   readonly member: string | undefined;
   cut(): void;
 }
 
 /** Registers the gRPC health service, which clients use to check store liveness. */
-export function addHealth(table: ServiceTable, cluster: Cluster, place: HealthPlace): void {
+export function addHealth(table: ServiceTable, cluster: Cluster, host: HealthHost): void {
   const { check, watch } = Health.method;
-  const { storeId, member } = place;
+  const { storeId, member } = host;
   const name = member ?? `store-${storeId}`;
   table.call(check, ({ call }) => {
     cluster.counts.add(check.name, name);
     deliver(cluster, {
       target: () => ({ method: check.name, storeId, member, regionId: undefined, keys: [] }),
       output: check.output,
-      port: unaryPort(
+      sink: unarySink(
         call,
         (message) => toBinary(check.output, message as HealthCheckResponse),
-        () => place.cut(),
+        () => host.cut(),
       ),
       execute: serving,
     });

@@ -5,34 +5,34 @@ import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf"
 import { create } from "@bufbuild/protobuf";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import { StorageError } from "../state/api_version.ts";
-import { RegionRefusal } from "../state/region_refusal.ts";
-import { CallStatus } from "./table.ts";
+import { RaftStoreError } from "../state/region_refusal.ts";
+import { GrpcStatusError } from "./table.ts";
 
 /** Converts a region or storage error to a response, and rethrows any other error. */
-export function refusalOf(output: DescMessage, error: unknown): Message {
-  if (error instanceof RegionRefusal && hasField(output, "region_error")) {
+export function errorResponse(output: DescMessage, error: unknown): Message {
+  if (error instanceof RaftStoreError && hasField(output, "region_error")) {
     return build(output, { regionError: error.error });
   }
-  if (error instanceof StorageError) return textRefusal(output, error.message, error.debug);
+  if (error instanceof StorageError) return stringErrorResponse(output, error.message, error.debug);
   throw error;
 }
 
 /**
  * Builds a response with the message in `error`, or in a single pair if the response type has no such field.
  */
-export function textRefusal(output: DescMessage, message: string, debug: string = message): Message {
+export function stringErrorResponse(output: DescMessage, message: string, debug: string = message): Message {
   const field = output.fields.find(({ name }) => name === "error");
   if (field?.fieldKind === "scalar") return build(output, { error: message });
   for (const name of ["kvs", "pairs"]) {
     if (hasField(output, name)) return build(output, { [name]: [{ error: { abort: debug } }] });
   }
-  throw new CallStatus(GRPC.UNKNOWN, message);
+  throw new GrpcStatusError(GRPC.UNKNOWN, message);
 }
 
 /** Formats an error for the `abort` field of a pair, as TiKV does. */
 export function abortOf(error: unknown): string {
   if (error instanceof StorageError) return error.debug;
-  if (error instanceof RegionRefusal) return `Error(Kv(Error(Request(message: "${error.message}"))))`;
+  if (error instanceof RaftStoreError) return `Error(Kv(Error(Request(message: "${error.message}"))))`;
   throw error;
 }
 

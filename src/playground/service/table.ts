@@ -15,7 +15,7 @@ import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall, ServerHandlers, ServerStatus, Service } from "../../rpc/server.ts";
 
 /** Thrown by a handler to end the call with a gRPC status. */
-export class CallStatus extends Error {
+export class GrpcStatusError extends Error {
   readonly code: number;
 
   constructor(code: number, message: string) {
@@ -147,7 +147,7 @@ function run<T>(call: ServerCall, proceed: () => T | Promise<T>, done: (value: T
 }
 
 export function statusOf(error: unknown): ServerStatus {
-  if (error instanceof CallStatus) return { code: error.code, message: error.message };
+  if (error instanceof GrpcStatusError) return { code: error.code, message: error.message };
   return { code: GRPC.INTERNAL, message: error instanceof Error ? error.message : String(error) };
 }
 

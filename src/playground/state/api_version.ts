@@ -71,10 +71,10 @@ export class ApiRules {
   /** Throws if the request's API version or the mode of a key does not match the store's API version. */
   checkKeys(command: string, mode: CommandMode, requested: number, keys: readonly Uint8Array[]): void {
     this.#firstMode ??= mode;
-    const wanted = this.#wantedMode(command, mode, requested);
-    if (wanted === undefined) return;
+    const required = this.#requiredMode(command, mode, requested);
+    if (required === undefined) return;
     for (const key of keys) {
-      if (keyModeOf(key) === wanted) continue;
+      if (keyModeOf(key) === required) continue;
       const shown = hex(key).toUpperCase();
       throw this.#keyModeError(command, `key: ${shown}`, `InvalidKeyMode`, `key: "${shown}"`);
     }
@@ -83,10 +83,10 @@ export class ApiRules {
   /** Like {@linkcode checkKeys}, for ranges. */
   checkRanges(command: string, mode: CommandMode, requested: number, ranges: readonly RequestRange[]): void {
     this.#firstMode ??= mode;
-    const wanted = this.#wantedMode(command, mode, requested);
-    if (wanted === undefined) return;
+    const required = this.#requiredMode(command, mode, requested);
+    if (required === undefined) return;
     for (const range of ranges) {
-      if (rangeModeOf(range) === wanted) continue;
+      if (rangeModeOf(range) === required) continue;
       const end = range.end === undefined ? "None" : `Some("${hex(range.end).toUpperCase()}")`;
       const shown = `range: (Some("${hex(range.start).toUpperCase()}"), ${end})`;
       throw this.#keyModeError(command, shown, `InvalidKeyRangeMode`, shown);
@@ -104,7 +104,7 @@ export class ApiRules {
   }
 
   /** The required key mode; undefined if any key is allowed. Throws on an API version mismatch. */
-  #wantedMode(command: string, mode: CommandMode, requested: number): KeyMode | undefined {
+  #requiredMode(command: string, mode: CommandMode, requested: number): KeyMode | undefined {
     const request = VERSION_NAMES[requested] ?? String(requested);
     if (this.version === "v1" && request === "V1") return undefined;
     if (this.version === "v1ttl" && request === "V1" && mode === "raw") return undefined;

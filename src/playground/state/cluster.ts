@@ -30,7 +30,7 @@ import { ResourceGroups } from "./resource_groups.ts";
 import { Scheduling } from "./scheduling.ts";
 import { Services } from "./services.ts";
 import type { SortedRange } from "../sorted_map.ts";
-import { StoreReports } from "./store_reports.ts";
+import { StoreHeartbeats } from "./store_reports.ts";
 import { WatchedMap } from "../watched_map.ts";
 
 /** The encoding of region boundaries on API V1: plain for raw data, memcomparable for transactions. */
@@ -161,7 +161,7 @@ export class Cluster {
   readonly mvcc: MvccEngine;
   readonly faults: Faults;
   readonly counts: CallCounts = new CallCounts();
-  readonly reports: StoreReports;
+  readonly reports: StoreHeartbeats;
   /** The store crashes caused by requests, in order. */
   readonly crashes: StoreCrash[] = [];
   readonly crashAction: CrashAction;
@@ -187,7 +187,7 @@ export class Cluster {
   readonly pdVersion: string;
   readonly storeVersion: string;
   /** Injected CDC faults. */
-  feedTrouble: FeedFaults = {};
+  feedFaults: FeedFaults = {};
   /** Index of the leader among `members`; undefined while there is none. */
   leaderIndex: number | undefined = 0;
   /** The value of the last SetExternalTimestamp. */
@@ -237,7 +237,7 @@ export class Cluster {
     this.gc = new GcStates(clock);
     this.scheduling = new Scheduling(clock, options.replicas);
     this.flows = new Flows(clock);
-    this.reports = new StoreReports({ clock, counts: this.counts, regions: this.regions });
+    this.reports = new StoreHeartbeats({ clock, counts: this.counts, regions: this.regions });
   }
 
   /**
@@ -287,14 +287,14 @@ export class Cluster {
 
   /** The raw and transactional keys in a range, encoded like region boundaries. */
   keysIn(range: SortedRange): Uint8Array[] {
-    return [...this.raw.keysIn(range), ...this.mvcc.tables.versionedKeys(range)].sort(compareBytes);
+    return [...this.raw.keysIn(range), ...this.mvcc.cfs.versionedKeys(range)].sort(compareBytes);
   }
 
   /** The approximate size of a region. For transactional data, only the keys count. */
   sizeOf(region: Region): { keys: number; bytes: number } {
     const { pairs, bytes } = this.raw.checksum(region, (key) => key);
     let [keys, total] = [Number(pairs), Number(bytes)];
-    for (const key of this.mvcc.tables.versionedKeys(region)) {
+    for (const key of this.mvcc.cfs.versionedKeys(region)) {
       keys++;
       total += key.length;
     }
@@ -375,12 +375,12 @@ export class Cluster {
     const sorted = [...bounds].sort(compareBytes);
     for (let at = 0; at < sorted.length;) {
       const region = this.regions.byKey(sorted[at] ?? EMPTY);
-      const cuts: Uint8Array[] = [];
+      const splitKeys: Uint8Array[] = [];
       for (; at < sorted.length && contains(region, sorted[at] ?? EMPTY); at++) {
         const bound = sorted[at] ?? EMPTY;
-        if (compareBytes(bound, region.start) !== 0) cuts.push(bound);
+        if (compareBytes(bound, region.start) !== 0) splitKeys.push(bound);
       }
-      this.regions.split(region.id, cuts);
+      this.regions.split(region.id, splitKeys);
     }
     this.regions.spread([...this.stores.keys()]);
   }
@@ -440,14 +440,14 @@ export class Cluster {
   }
 
   /** Moves all leaders off a store. A region without another running voter is left leaderless. */
-  leaveStore(storeId: bigint): void {
+  evictLeaders(storeId: bigint): void {
     for (const region of this.regions.all()) {
       if (region.leader?.storeId === storeId) this.regions.setLeader(region.id, this.#nextVoter(region));
     }
   }
 
   /** Removes all peers from a store. */
-  evacuate(storeId: bigint): void {
+  removeAllPeers(storeId: bigint): void {
     for (const region of this.regions.all()) {
       if (region.peers.length === 1 && region.peers[0]?.storeId === storeId) {
         throw new RangeError(`Cannot remove store ${storeId}: it has the only peer of region ${region.id}`);
@@ -512,7 +512,7 @@ export class Cluster {
   stopTimers(): void {
     for (const timer of this.#timers) timer.cancel();
     this.#timers.clear();
-    this.mvcc.waits.clear();
+    this.mvcc.lockManager.clear();
   }
 
   /** The leader of the first region is the deadlock detector. */

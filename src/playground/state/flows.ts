@@ -13,7 +13,7 @@ export interface Flow {
   queries: number;
 }
 
-interface Seen {
+interface FlowWindow {
   readonly sinceMs: number;
   readonly read: Flow;
   readonly write: Flow;
@@ -24,7 +24,7 @@ export const FLOW_MS = 60_000;
 
 export class Flows {
   readonly #clock: Clock;
-  readonly #seen = new Map<bigint, Seen>();
+  readonly #windows = new Map<bigint, FlowWindow>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -33,7 +33,7 @@ export class Flows {
   /**
    * Records a request and its response, and returns their kind and size. Reads are recognized by RPC name.
    */
-  note(
+  record(
     method: string,
     regionId: bigint,
     exchange: { readonly request: Message; readonly reply: Message },
@@ -52,18 +52,18 @@ export class Flows {
     return this.#current(regionId);
   }
 
-  #current(regionId: bigint): Seen {
+  #current(regionId: bigint): FlowWindow {
     const now = this.#clock.now();
-    let seen = this.#seen.get(regionId);
-    if (seen === undefined || now - seen.sinceMs >= FLOW_MS) {
-      seen = {
+    let window = this.#windows.get(regionId);
+    if (window === undefined || now - window.sinceMs >= FLOW_MS) {
+      window = {
         sinceMs: now,
         read: { bytes: 0, keys: 0, queries: 0 },
         write: { bytes: 0, keys: 0, queries: 0 },
       };
-      this.#seen.set(regionId, seen);
+      this.#windows.set(regionId, window);
     }
-    return seen;
+    return window;
   }
 }
 

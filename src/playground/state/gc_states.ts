@@ -27,7 +27,7 @@ export interface TxnSafePointAdvance {
 }
 
 /** A GC error of PD; its message goes into the response header. */
-export class GcRefusal extends Error {
+export class GcError extends Error {
   constructor(message: string) {
     super(message);
     this.name = "GcRefusal";
@@ -93,7 +93,7 @@ export class GcStates {
     const state = this.of(keyspaceId);
     const old = state.txnSafePoint;
     if (target < old) {
-      throw gcRefusal(
+      throw gcError(
         "DecreasingTxnSafePoint",
         `trying to update txn safe point to a smaller value, current value: ${old}, given: ${target}`,
       );
@@ -102,7 +102,7 @@ export class GcStates {
     const expired = [...state.barriers.values(), ...this.globalBarriers()]
       .filter((barrier) => this.ttlSeconds(barrier) === 0n);
     if (expired.length + 2 > MAX_ETCD_TXN_OPS) {
-      throw new GcRefusal("[PD:etcd:ErrEtcdTxnInternal]etcdserver: too many operations in txn request");
+      throw new GcError("[PD:etcd:ErrEtcdTxnInternal]etcdserver: too many operations in txn request");
     }
     this.#expire(state.barriers);
     this.#expire(this.#globalBarriers);
@@ -121,13 +121,13 @@ export class GcStates {
     const state = this.of(keyspaceId);
     const old = state.gcSafePoint;
     if (target < old) {
-      throw gcRefusal(
+      throw gcError(
         "DecreasingGCSafePoint",
         `trying to update GC safe point to a smaller value, current value: ${old}, given: ${target}`,
       );
     }
     if (target > state.txnSafePoint) {
-      throw gcRefusal(
+      throw gcError(
         "GCSafePointExceedsTxnSafePoint",
         "trying to update GC safe point to a too large value that exceeds the txn safe point, " +
           `current value: ${old}, given: ${target}, current txn safe point: ${state.txnSafePoint}`,
@@ -144,7 +144,7 @@ export class GcStates {
     if (keyspaceId === "global") this.#assertAhead(ts);
     const { txnSafePoint } = this.of(keyspaceId === "global" ? NULL_KEYSPACE : keyspaceId);
     if (ts < txnSafePoint) {
-      throw gcRefusal(
+      throw gcError(
         "GCBarrierTSBehindTxnSafePoint",
         `trying to set a GC barrier on ts ${ts} which is already behind the txn safe point ${txnSafePoint}`,
       );
@@ -168,7 +168,7 @@ export class GcStates {
     for (const [id, { txnSafePoint }] of this.states) {
       if (ts >= txnSafePoint) continue;
       const name = id === NULL_KEYSPACE ? "<null_keyspace>" : `{ id: ${id} }`;
-      throw gcRefusal(
+      throw gcError(
         "GlobalGCBarrierTSBehindTxnSafePoint",
         `trying to set a global GC barrier on ts ${ts} which is already behind the txn safe point ` +
           `${txnSafePoint} of keyspace ${name}`,
@@ -194,7 +194,7 @@ export class GcStates {
 
 function checkBarrierId(id: string, keyspaceId: number | "global"): void {
   if (id === GC_WORKER_ID && keyspaceId !== "global") {
-    throw gcRefusal(
+    throw gcError(
       "ReservedGCBarrierID",
       `trying to set a GC barrier with a barrier ID that is reserved: ${id}`,
     );
@@ -203,10 +203,10 @@ function checkBarrierId(id: string, keyspaceId: number | "global"): void {
 }
 
 /** PD prefixes the message with the error code. */
-function gcRefusal(code: string, text: string): GcRefusal {
-  return new GcRefusal(`[PD:gc:Err${code}]${text}`);
+function gcError(code: string, text: string): GcError {
+  return new GcError(`[PD:gc:Err${code}]${text}`);
 }
 
-function invalidArgument(name: string, value: string): GcRefusal {
-  return new GcRefusal(`[PD:common:ErrInvalidArgument]invalid argument for ${name}: ${value}`);
+function invalidArgument(name: string, value: string): GcError {
+  return new GcError(`[PD:common:ErrInvalidArgument]invalid argument for ${name}: ${value}`);
 }

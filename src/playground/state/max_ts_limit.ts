@@ -5,7 +5,7 @@
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
 import type { Oracle } from "./oracle.ts";
 import { Panic } from "../panic.ts";
-import { RegionRefusal } from "./region_refusal.ts";
+import { RaftStoreError } from "./region_refusal.ts";
 
 /** `storage.max-ts.action-on-invalid-update` of TiKV. */
 export type MaxTsAction = "panic" | "error" | "log";
@@ -33,6 +33,6 @@ export function checkMaxTs({ oracle, action, isPdReachable }: MaxTsLimit, update
   const limit = ((isExact ? physical : physical + MAX_DRIFT_MS) << 18n) + logical;
   if (ts <= limit || action === "log") return;
   const message = `invalid max_ts update: ${ts} exceeds the limit ${limit}`;
-  if (action === "error") throw new RegionRefusal({ message });
+  if (action === "error") throw new RaftStoreError({ message });
   throw new Panic(`${message}, source=${source}`);
 }

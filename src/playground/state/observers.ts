@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Observers of applied writes, like the coprocessor observers of TiKV's raftstore.
 
-import type { Change } from "../mvcc/tables.ts";
+import type { Modify } from "../mvcc/tables.ts";
 import type { RawChange } from "./raw_log.ts";
 import type { Region } from "./regions.ts";
 
 /** The writes of one command. */
 export interface AppliedWrite {
   readonly region: Region;
-  readonly changes: readonly Change[];
+  readonly changes: readonly Modify[];
   readonly isOnePc: boolean;
 }
 

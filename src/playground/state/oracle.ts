@@ -43,7 +43,7 @@ export class Oracle {
   }
 
   /** Ensures that all later timestamps are greater than this one. */
-  passBy(timestamp: bigint): void {
+  advancePast(timestamp: bigint): void {
     const physical = timestamp >> 18n;
     if (physical < this.#physical) return;
     this.#physical = physical + 1n;
@@ -57,7 +57,7 @@ export class Oracle {
   resume(physicalMs: bigint): void {
     const aheadMs = physicalMs - BigInt(this.#clock.wallNow());
     if (aheadMs > 0n) this.#offsetMs = aheadMs;
-    this.passBy(physicalMs << 18n);
+    this.advancePast(physicalMs << 18n);
   }
 
   /** The largest timestamp ever allocated, even before a backward jump. */

@@ -14,7 +14,7 @@ import type { Cluster } from "./cluster.ts";
 import type { Peer, Region } from "./regions.ts";
 import { peerOn } from "./regions.ts";
 import type { SortedRange } from "../sorted_map.ts";
-import { RegionRefusal } from "./region_refusal.ts";
+import { RaftStoreError } from "./region_refusal.ts";
 
 export interface RegionAccess {
   readonly isWrite: boolean;
@@ -30,22 +30,22 @@ export function checkRegion(
   context: Context | undefined,
   access: RegionAccess,
 ): Region {
-  const wantedStoreId = context?.peer?.storeId ?? 0n;
-  if (wantedStoreId !== storeId) {
-    throw new RegionRefusal({
-      message: `to store id ${wantedStoreId}, mine ${storeId}`,
-      storeNotMatch: { requestStoreId: wantedStoreId, actualStoreId: storeId },
+  const requestStoreId = context?.peer?.storeId ?? 0n;
+  if (requestStoreId !== storeId) {
+    throw new RaftStoreError({
+      message: `to store id ${requestStoreId}, mine ${storeId}`,
+      storeNotMatch: { requestStoreId, actualStoreId: storeId },
     });
   }
   const regionId = context?.regionId ?? 0n;
   const region = cluster.regions.byId(regionId);
   const peer = region === undefined ? undefined : peerOn(region, storeId);
   if (region === undefined || peer === undefined) {
-    throw new RegionRefusal({ message: `region ${regionId} not found`, regionNotFound: { regionId } });
+    throw new RaftStoreError({ message: `region ${regionId} not found`, regionNotFound: { regionId } });
   }
   const requestPeerId = context?.peer?.id ?? 0n;
   if (requestPeerId !== peer.id) {
-    throw new RegionRefusal({
+    throw new RaftStoreError({
       message: `mismatch peer id ${requestPeerId} != ${peer.id}`,
       mismatchPeerId: { requestPeerId, storePeerId: peer.id },
     });
@@ -54,13 +54,13 @@ export function checkRegion(
   if (region.leader?.id !== peer.id && !readsReplica) throw notLeader(region);
   const term = context?.term ?? 0n;
   if (term !== 0n && region.term > term + 1n) {
-    throw new RegionRefusal({ message: "stale command", staleCommand: {} });
+    throw new RaftStoreError({ message: "stale command", staleCommand: {} });
   }
   checkEpoch(cluster, storeId, region, context);
   if (access.isWrite && cluster.stores.get(storeId)?.isFull === true) {
     const reason =
       "propose failed: tikv disk full, cmd diskFullOpt=AllowedOnAlmostFull, leader diskUsage=AlreadyFull";
-    throw new RegionRefusal({
+    throw new RaftStoreError({
       message: `store ids [${storeId}], errmsg ${reason}`,
       diskFull: { storeId: [storeId], reason },
     });
@@ -98,8 +98,8 @@ export function checkReadInRegion(
   const bounds = `[${hex(region.start)}, ${hex(region.end)})`.toUpperCase();
   const inner = `Key ${hex(key).toUpperCase()} is out of [region ${region.id}] ${bounds}`;
   const engine = JSON.stringify(`[components/raftstore/src/store/region_snapshot.rs:283]: ${inner}`);
-  const told = JSON.stringify(`[components/tikv_kv/src/raftstore_impls.rs:86]: ${engine}`);
-  throw new StorageError(`unknown error ${told}`, wrap(`Kv(Error(Other(${told})))`));
+  const wrapped = JSON.stringify(`[components/tikv_kv/src/raftstore_impls.rs:86]: ${engine}`);
+  throw new StorageError(`unknown error ${wrapped}`, wrap(`Kv(Error(Other(${wrapped})))`));
 }
 
 /** Throws KeyNotInRegion unless a scan's start key is in the region or equals its end. */
@@ -120,7 +120,7 @@ export function checkRangeInRegion(region: Region, range: SortedRange): void {
 export function checkEntrySize(cluster: Cluster, region: Region, entryBytes: number): void {
   if (entryBytes <= cluster.limits.maxEntryBytes) return;
   const entrySize = BigInt(entryBytes);
-  throw new RegionRefusal({
+  throw new RaftStoreError({
     message: `raft entry is too large, region ${region.id}, entry size ${entrySize}`,
     raftEntryTooLarge: { regionId: region.id, entrySize },
   });
@@ -141,10 +141,10 @@ export function peerMessage(peer: Peer): { id: bigint; storeId: bigint; role: Pe
   return { id: peer.id, storeId: peer.storeId, role };
 }
 
-function notLeader(region: Region): RegionRefusal {
+function notLeader(region: Region): RaftStoreError {
   const { leader } = region;
   const shown = leader === undefined ? "None" : `Some(id: ${leader.id} store_id: ${leader.storeId})`;
-  return new RegionRefusal({
+  return new RaftStoreError({
     message: `peer is not leader for region ${region.id}, leader may ${shown}`,
     notLeader: leader === undefined
       ? { regionId: region.id }
@@ -152,9 +152,9 @@ function notLeader(region: Region): RegionRefusal {
   });
 }
 
-function keyNotInRegion(region: Region, key: Uint8Array): RegionRefusal {
+function keyNotInRegion(region: Region, key: Uint8Array): RaftStoreError {
   const range = `[${hex(region.start)}, ${hex(region.end)})`.toUpperCase();
-  return new RegionRefusal({
+  return new RaftStoreError({
     message: `key ${hex(key).toUpperCase()} is not in region key range ${range} for region ${region.id}`,
     keyNotInRegion: { key, regionId: region.id, startKey: region.start, endKey: region.end },
   });
@@ -168,12 +168,12 @@ function checkEpoch(
   context: Context | undefined,
 ): void {
   const epoch = context?.regionEpoch;
-  if (epoch === undefined) throw new RegionRefusal({ message: `"missing epoch!"` });
+  if (epoch === undefined) throw new RaftStoreError({ message: `"missing epoch!"` });
   if (epoch.version === region.version) return;
   const current = `conf_ver: ${region.confVer} version: ${region.version}`;
   const sent = `conf_ver: ${epoch.confVer} version: ${epoch.version}`;
   const regions = [region, ...siblingsOf(cluster, storeId, region, epoch.version)];
-  throw new RegionRefusal({
+  throw new RaftStoreError({
     message: `EpochNotMatch current epoch of region ${region.id} is ${current}, but you sent ${sent}`,
     epochNotMatch: { currentRegions: regions.map(regionMessage) },
   });

@@ -5,7 +5,7 @@ import { type Error as RegionErrorMessage, ErrorSchema } from "../../../gen/erro
 import type { RegionErrorInit } from "../faults.ts";
 
 /** Thrown to reject a request with a region error (`errorpb.Error`). */
-export class RegionRefusal extends Error {
+export class RaftStoreError extends Error {
   readonly error: RegionErrorMessage;
 
   constructor(error: RegionErrorInit) {

@@ -124,17 +124,17 @@ export class RegionMap {
    */
   split(id: bigint, keys: readonly Uint8Array[]): readonly Region[] {
     const region = this.#require(id);
-    const cuts = sortedUnique(keys);
-    for (const key of cuts) {
+    const splitKeys = sortedUnique(keys);
+    for (const key of splitKeys) {
       if (key.length === 0 || compareBytes(key, region.start) === 0 || !contains(region, key)) {
         throw new RangeError(`Cannot split region ${id}: a split key is not inside it`);
       }
     }
-    if (cuts.length === 0) return [region];
-    const version = region.version + BigInt(cuts.length);
+    if (splitKeys.length === 0) return [region];
+    const version = region.version + BigInt(splitKeys.length);
     const parts: Region[] = [];
     let start = region.start;
-    for (const key of cuts) {
+    for (const key of splitKeys) {
       const peers = region.peers.map((peer): Peer => ({ ...peer, id: this.#allocate() }));
       const leader = peers.find((peer) => peer.storeId === region.leader?.storeId);
       const id = this.#allocate();
@@ -153,7 +153,7 @@ export class RegionMap {
     }
     parts.push({ ...region, start, version });
     this.#replace([region], parts);
-    this.#tell({ kind: "split", ids: [id], parts });
+    this.#notify({ kind: "split", ids: [id], parts });
     return parts;
   }
 
@@ -185,7 +185,7 @@ export class RegionMap {
       version,
     };
     this.#replace(isLeft ? [source, target] : [target, source], [merged]);
-    this.#tell({ kind: "merge", ids: [sourceId, targetId] });
+    this.#notify({ kind: "merge", ids: [sourceId, targetId] });
     return merged;
   }
 
@@ -253,11 +253,11 @@ export class RegionMap {
   #update(region: Region): Region {
     const old = this.#require(region.id);
     this.#replace([old], [region]);
-    if (old.leader?.id !== region.leader?.id) this.#tell({ kind: "leader", region });
+    if (old.leader?.id !== region.leader?.id) this.#notify({ kind: "leader", region });
     return region;
   }
 
-  #tell(change: RegionChange): void {
+  #notify(change: RegionChange): void {
     for (const watcher of [...this.watchers]) watcher(change);
   }
 

@@ -6,7 +6,7 @@
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import type { Cluster, StoreState } from "./cluster.ts";
-import { RegionRefusal } from "./region_refusal.ts";
+import { RaftStoreError } from "./region_refusal.ts";
 import type { Region } from "./regions.ts";
 import type { SortedRange } from "../sorted_map.ts";
 
@@ -37,7 +37,7 @@ export function safeTsOf(cluster: Cluster, region: Region, storeId: bigint): big
 }
 
 /** Advances the safe timestamps of the regions that a store leads, before it loses leadership. */
-export function noteSafeTs(cluster: Cluster, storeId: bigint): void {
+export function advanceStoreSafeTs(cluster: Cluster, storeId: bigint): void {
   for (const region of cluster.regions.on(storeId)) {
     if (region.leader?.storeId === storeId) resolve(cluster, region);
   }
@@ -55,7 +55,7 @@ export function storeSafeTs(cluster: Cluster, storeId: bigint, range: SortedRang
  * Emulates ReadIndex for a follower read: waits until the follower has applied what the leader had when the
  * read arrived, or throws a region error. Returns undefined if no wait is needed.
  */
-export function admitReplicaRead(cluster: Cluster, read: ReplicaRead): Promise<void> | undefined {
+export function waitForReadIndex(cluster: Cluster, read: ReplicaRead): Promise<void> | undefined {
   const { region, storeId, ts, context } = read;
   if (context?.replicaRead !== true || context.staleRead || region.leader?.storeId === storeId) {
     return undefined;
@@ -65,18 +65,18 @@ export function admitReplicaRead(cluster: Cluster, read: ReplicaRead): Promise<v
   const store = cluster.stores.get(storeId);
   if (store?.isFull === true) {
     const reason = "reject follower read request when self disk is full";
-    throw new RegionRefusal({ message: reason, diskFull: { storeId: [storeId], reason } });
+    throw new RaftStoreError({ message: reason, diskFull: { storeId: [storeId], reason } });
   }
   assertLeader(region);
-  const askedAt = cluster.environment.clock.now();
-  return isReady(cluster, read, askedAt) ? undefined : waitUntilReady(cluster, read, askedAt);
+  const requestedAt = cluster.environment.clock.now();
+  return isReady(cluster, read, requestedAt) ? undefined : waitUntilReady(cluster, read, requestedAt);
 }
 
 /** Whether the leader is reachable and the follower has applied up to the read index. */
-function isReady(cluster: Cluster, { region, storeId }: ReplicaRead, askedAt: number): boolean {
+function isReady(cluster: Cluster, { region, storeId }: ReplicaRead, requestedAt: number): boolean {
   const leader = cluster.regions.byId(region.id)?.leader;
   if (leader === undefined || cluster.stores.get(leader.storeId)?.isRunning !== true) return false;
-  return appliedMs(cluster, cluster.stores.get(storeId)) >= askedAt;
+  return appliedMs(cluster, cluster.stores.get(storeId)) >= requestedAt;
 }
 
 function appliedMs(cluster: Cluster, store: StoreState | undefined): number {
@@ -85,19 +85,19 @@ function appliedMs(cluster: Cluster, store: StoreState | undefined): number {
 }
 
 // The follower retries ReadIndex until the request's `max_execution_duration_ms` expires.
-async function waitUntilReady(cluster: Cluster, read: ReplicaRead, askedAt: number): Promise<void> {
+async function waitUntilReady(cluster: Cluster, read: ReplicaRead, requestedAt: number): Promise<void> {
   const { clock } = cluster.environment;
   const limitMs = Number(read.context?.maxExecutionDurationMs ?? 0);
-  const until = askedAt + (limitMs === 0 ? DEFAULT_LIMIT_MS : limitMs);
-  while (!isReady(cluster, read, askedAt)) {
+  const until = requestedAt + (limitMs === 0 ? DEFAULT_LIMIT_MS : limitMs);
+  while (!isReady(cluster, read, requestedAt)) {
     const leftMs = until - clock.now();
     if (leftMs <= 0) {
-      throw new RegionRefusal({
+      throw new RaftStoreError({
         message: "Deadline is exceeded",
         serverIsBusy: { reason: "deadline is exceeded" },
       });
     }
-    await new Promise<void>((resolve) => cluster.after(Math.min(leftMs, ASK_AGAIN_MS), resolve));
+    await new Promise<void>((resolve) => cluster.after(Math.min(leftMs, READ_INDEX_RETRY_MS), resolve));
     assertLeader(cluster.regions.byId(read.region.id) ?? read.region);
   }
 }
@@ -105,7 +105,7 @@ async function waitUntilReady(cluster: Cluster, read: ReplicaRead, askedAt: numb
 // Without a leader there is no read index, and no leader hint to return.
 function assertLeader(region: Region): void {
   if (region.leader !== undefined) return;
-  throw new RegionRefusal({
+  throw new RaftStoreError({
     message: `peer is not leader for region ${region.id}, leader may None`,
     notLeader: { regionId: region.id },
   });
@@ -132,6 +132,6 @@ function overlaps(region: Region, { start, end }: SortedRange): boolean {
   return !isBefore && (end.length === 0 || compareBytes(region.start, end) < 0);
 }
 
-const ASK_AGAIN_MS = 100;
+const READ_INDEX_RETRY_MS = 100;
 // `max_read_duration` of TiKV.
 const DEFAULT_LIMIT_MS = 60_000;

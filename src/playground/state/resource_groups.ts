@@ -19,7 +19,7 @@ import { type Grant, TokenBucket, type TokenRequest } from "./token_bucket.ts";
 export const DEFAULT_GROUP = "default";
 
 /** A resource manager error. PD distinguishes these only by message. */
-export class GroupRefusal extends Error {}
+export class ResourceGroupError extends Error {}
 
 /** Resource groups by keyspace and name. */
 export class ResourceGroups {
@@ -49,11 +49,13 @@ export class ResourceGroups {
     const group = this.find(keyspaceId, name);
     if (group !== undefined) return group;
     if (keyspaceId !== NULL_KEYSPACE && this.#entries(keyspaceId).length === 0) {
-      throw new GroupRefusal(
+      throw new ResourceGroupError(
         `[PD:resourcemanager:ErrKeyspaceNotExists]the keyspace does not exist with id ${keyspaceId}`,
       );
     }
-    throw new GroupRefusal(`[PD:resourcemanager:ErrGroupNotExists]the ${name} resource group does not exist`);
+    throw new ResourceGroupError(
+      `[PD:resourcemanager:ErrGroupNotExists]the ${name} resource group does not exist`,
+    );
   }
 
   /** Adds a group, replacing any with the same name. */
@@ -63,7 +65,7 @@ export class ResourceGroups {
     if (length === 0 || length > MAX_NAME_BYTES) throw invalid("the group name");
     if (group.priority > MAX_PRIORITY) throw invalid("the group priority");
     // PD does not validate the mode, and fails with this internal error.
-    if (group.mode !== GroupMode.RUMode) throw new GroupRefusal("proto: Marshal called with nil");
+    if (group.mode !== GroupMode.RUMode) throw new ResourceGroupError("proto: Marshal called with nil");
     this.#usage.delete(nameOf(keyspaceId, group.name));
     this.#put(keyspaceId, group);
   }
@@ -73,15 +75,15 @@ export class ResourceGroups {
     if (changed.name === "") throw invalid("the group name");
     const group = this.get(keyspaceId, changed.name);
     if (changed.mode !== group.mode) {
-      throw new GroupRefusal(
+      throw new ResourceGroupError(
         "only support reconfigure in same mode, maybe you should delete and create a new one",
       );
     }
     if (changed.priority > MAX_PRIORITY) {
-      throw new GroupRefusal("invalid resource group priority, the value should be in [0,16]");
+      throw new ResourceGroupError("invalid resource group priority, the value should be in [0,16]");
     }
     if (changed.rUSettings === undefined) {
-      throw new GroupRefusal("invalid resource group settings, RU mode should set RU settings");
+      throw new ResourceGroupError("invalid resource group settings, RU mode should set RU settings");
     }
     const next = clone(ResourceGroupSchema, changed);
     next.RUStats = undefined;
@@ -96,7 +98,7 @@ export class ResourceGroups {
 
   delete(keyspaceId: number, name: string): void {
     if (name === DEFAULT_GROUP) {
-      throw new GroupRefusal("[PD:resourcemanager:ErrDeleteReservedGroup]cannot delete reserved group");
+      throw new ResourceGroupError("[PD:resourcemanager:ErrDeleteReservedGroup]cannot delete reserved group");
     }
     this.get(keyspaceId, name);
     this.#usage.delete(nameOf(keyspaceId, name));
@@ -163,8 +165,8 @@ export class ResourceGroups {
   }
 }
 
-function invalid(what: string): GroupRefusal {
-  return new GroupRefusal(
+function invalid(what: string): ResourceGroupError {
+  return new ResourceGroupError(
     `[PD:resourcemanager:ErrInvalidGroup]invalid group settings, please check ${what}`,
   );
 }

@@ -48,7 +48,7 @@ export interface Scheduler {
 }
 
 /** The last finished operator of a region. */
-export interface DoneOperator {
+export interface FinishedOperator {
   readonly description: string;
   readonly kind: string;
 }
@@ -72,7 +72,7 @@ export class Scheduling {
   readonly labels: Map<string, LabelRule> = new Map();
   readonly schedulers: Map<string, Scheduler>;
   /** By region ID. */
-  readonly operators: Map<bigint, DoneOperator> = new Map();
+  readonly operators: Map<bigint, FinishedOperator> = new Map();
   readonly settings: PdSettings;
   readonly #clock: Clock;
 

@@ -5,7 +5,7 @@
 
 import { utf8Encode } from "../../bytes/utf8.ts";
 import type { Cluster } from "./cluster.ts";
-import { FOREVER_SECONDS, GC_WORKER_ID, type GcBarrier, GcRefusal, NULL_KEYSPACE } from "./gc_states.ts";
+import { FOREVER_SECONDS, GC_WORKER_ID, type GcBarrier, GcError, NULL_KEYSPACE } from "./gc_states.ts";
 
 /** An update of a service safe point. A TTL that is not positive removes it. */
 export interface ServiceUpdate {
@@ -21,9 +21,9 @@ export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }:
   if (ttlSeconds <= 0n || ts < minimum.ts) return minimum;
   const now = nowSeconds(cluster);
   const expiresAt = FOREVER_SECONDS - now <= ttlSeconds ? undefined : now + ttlSeconds;
-  if (id === "") throw new GcRefusal("service id of service safepoint cannot be empty");
+  if (id === "") throw new GcError("service id of service safepoint cannot be empty");
   if (id === GC_WORKER_ID && expiresAt !== undefined) {
-    throw new GcRefusal("TTL of gc_worker's service safe point must be infinity");
+    throw new GcError("TTL of gc_worker's service safe point must be infinity");
   }
   const state = cluster.gc.of(NULL_KEYSPACE);
   const { path, name } = locate(cluster, id);
@@ -39,7 +39,7 @@ export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }:
 
 /** Deletes the etcd key of a service, even if path cleaning made it another key. */
 function removeServiceSafePoint(cluster: Cluster, id: string): void {
-  if (id === GC_WORKER_ID) throw new GcRefusal("cannot remove service safe point of gc_worker");
+  if (id === GC_WORKER_ID) throw new GcError("cannot remove service safe point of gc_worker");
   const state = cluster.gc.of(NULL_KEYSPACE);
   const { path, name } = locate(cluster, id);
   if (path === gcSafePointPath(cluster)) state.gcSafePoint = 0n;
@@ -52,7 +52,7 @@ function removeServiceSafePoint(cluster: Cluster, id: string): void {
 /** Returns the GC safe point. It cannot be parsed after a service has overwritten its key. */
 export function loadGcSafePoint(cluster: Cluster): bigint {
   if (cluster.meta.get(utf8Encode(gcSafePointPath(cluster))) !== undefined) {
-    throw new GcRefusal("[PD:strconv:ErrStrconvParseUint]strconv.ParseUint: invalid syntax");
+    throw new GcError("[PD:strconv:ErrStrconvParseUint]strconv.ParseUint: invalid syntax");
   }
   return cluster.gc.of(NULL_KEYSPACE).gcSafePoint;
 }

@@ -128,7 +128,7 @@ export class Services {
         "start-timestamp": Math.floor(this.#options.clock.wallNow() / 1_000),
       })),
     );
-    this.fill();
+    this.electPrimaries();
   }
 
   /** Deregisters a stopped server. Unless `isElecting`, another server takes over immediately. */
@@ -139,7 +139,7 @@ export class Services {
       if (group.primary === server.name) this.#elect(group, undefined);
     }
     if (this.#resourceManager === server.name) this.#electManager(undefined);
-    if (!isElecting) this.fill();
+    if (!isElecting) this.electPrimaries();
   }
 
   /** Transfers a group's TSO primary to the named member, or the next one. */
@@ -176,7 +176,7 @@ export class Services {
     for (const keyspace of keyspaces) {
       const source = this.#groups.get(this.groupOf(keyspace).id);
       source?.keyspaces.delete(keyspace);
-      if (source !== undefined) oracle.passBy(source.oracle.highest);
+      if (source !== undefined) oracle.advancePast(source.oracle.highest);
     }
     const members = Array.from(
       { length: Math.min(REPLICAS, all.length) },
@@ -192,7 +192,7 @@ export class Services {
     };
     this.#groups.set(id, group);
     this.revision++;
-    this.fill();
+    this.electPrimaries();
     return id;
   }
 
@@ -202,7 +202,7 @@ export class Services {
     const source = this.#groupOfId(id);
     if (id === 0) throw new RangeError("Cannot merge group 0: it is the one that others are merged into");
     for (const keyspace of source.keyspaces) target.keyspaces.add(keyspace);
-    target.oracle.passBy(source.oracle.highest);
+    target.oracle.advancePast(source.oracle.highest);
     target.isMerging = true;
     this.#elect(source, undefined);
     this.#groups.delete(id);
@@ -218,7 +218,7 @@ export class Services {
   }
 
   /** Completes pending elections: every role without a primary gets a running server. */
-  fill(): void {
+  electPrimaries(): void {
     const running = this.running("tso").map(({ name }) => name);
     for (const group of this.#groups.values()) {
       // PD replaces group members that are down (`allocNodesToAllKeyspaceGroups`).
@@ -248,14 +248,14 @@ export class Services {
     this.#writePrimary("resource_manager", name);
   }
 
-  #writePrimary(place: string, name: string | undefined): void {
+  #writePrimary(prefix: string, name: string | undefined): void {
     const server = this.#server(name);
-    if (server === undefined) return this.#write(`${place}/primary`);
+    if (server === undefined) return this.#write(`${prefix}/primary`);
     const participant = new Writer(64);
     participant.tag(1, LENGTH_DELIMITED).string(server.name);
     participant.tag(2, VARINT).varint64(server.id);
     participant.tag(3, LENGTH_DELIMITED).string(server.url);
-    this.#write(`${place}/primary`, participant.finish());
+    this.#write(`${prefix}/primary`, participant.finish());
   }
 
   #write(path: string, value?: Uint8Array): void {

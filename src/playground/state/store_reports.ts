@@ -39,7 +39,7 @@ type QueryKind =
 
 type Queries = Record<QueryKind, bigint>;
 
-interface Report {
+interface Heartbeat {
   readonly atSeconds: bigint;
   /** Since the start of the store. */
   readonly totals: Queries;
@@ -48,12 +48,12 @@ interface Report {
 }
 
 /** The latest heartbeat of each store. */
-export class StoreReports {
+export class StoreHeartbeats {
   readonly #clock: Clock;
   readonly #counts: Counts;
   readonly #regions: RegionMap;
   readonly #startSeconds: bigint;
-  readonly #last = new Map<bigint, Report>();
+  readonly #last = new Map<bigint, Heartbeat>();
   readonly #bytes = new Map<bigint, Bytes>();
 
   constructor({ clock, counts, regions }: {
@@ -68,17 +68,19 @@ export class StoreReports {
   }
 
   /** Records the bytes that a store has read or written. */
-  note(storeId: bigint, flow: { readonly kind: FlowKind; readonly bytes: number } | undefined): void {
+  record(storeId: bigint, flow: { readonly kind: FlowKind; readonly bytes: number } | undefined): void {
     if (flow === undefined) return;
     const before = this.#bytes.get(storeId) ?? NOTHING;
     this.#bytes.set(storeId, { ...before, [flow.kind]: before[flow.kind] + BigInt(flow.bytes) });
   }
 
   /** The latest heartbeat of a store. A stopped store sends no new ones. */
-  of(store: Reporter): Report["stats"] | undefined {
+  of(store: Reporter): Heartbeat["stats"] | undefined {
     const last = this.#last.get(store.id);
     const now = this.#nowSeconds();
-    if (!store.isRunning || (last !== undefined && now - last.atSeconds < REPORT_SECONDS)) return last?.stats;
+    if (!store.isRunning || (last !== undefined && now - last.atSeconds < HEARTBEAT_SECONDS)) {
+      return last?.stats;
+    }
     const totals = mapQueries((methods) =>
       methods.reduce((sum, method) => sum + BigInt(this.#counts.get(method, `store-${store.id}`)), 0n)
     );
@@ -116,7 +118,7 @@ function mapQueries(countOf: (methods: readonly string[], kind: keyof Queries) =
 }
 
 /** A fifth of TiKV's interval, so that monitoring a playground shows changes sooner. */
-const REPORT_SECONDS = 2n;
+const HEARTBEAT_SECONDS = 2n;
 
 const NOTHING: Bytes = { read: 0n, write: 0n };
 /** Matches the capacity in PD's HTTP API. */

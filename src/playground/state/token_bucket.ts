@@ -37,12 +37,14 @@ export class TokenBucket {
     const rate = Number(settings.fillRate) + (burst === MODERATED ? MODERATED_RATE : 0);
     this.#fill(now, { rate, burst: burst === MODERATED ? rate : burst });
     this.#clients.set(request.clientId, now);
-    for (const [id, askedAt] of this.#clients) if (now - askedAt >= FORGET_MS) this.#clients.delete(id);
+    for (const [id, requestedAt] of this.#clients) {
+      if (now - requestedAt >= CLIENT_EXPIRY_MS) this.#clients.delete(id);
+    }
     return this.#grant(request, rate / this.#clients.size);
   }
 
   #fill(now: number, { rate, burst }: { readonly rate: number; readonly burst: number }): void {
-    if (this.#tokens === undefined) this.#tokens = burst > 0 ? FIRST_TOKENS : 0;
+    if (this.#tokens === undefined) this.#tokens = burst > 0 ? INITIAL_TOKENS : 0;
     else if (burst > 0) {
       this.#tokens = Math.min(burst, this.#tokens + rate * (now - this.#filledAt) / 1_000);
     }
@@ -59,7 +61,7 @@ export class TokenBucket {
     const debt = Math.max(0, -(this.#tokens ?? 0));
     const lent = Math.min(wanted - share, Math.max(0, ofPeriod - debt));
     // Grant a minimum share, however deep in debt the group is.
-    const tokens = Math.max(share + lent, Math.min(wanted, ofPeriod * LEAST_SHARE));
+    const tokens = Math.max(share + lent, Math.min(wanted, ofPeriod * MIN_SHARE));
     this.#tokens = (this.#tokens ?? 0) - tokens;
     const trickleMs = share > 0 ? Math.min(periodMs, Math.ceil(tokens / rate * 1_000)) : periodMs;
     return { tokens, trickleMs };
@@ -70,6 +72,6 @@ const UNLIMITED = -1;
 const MODERATED = -2;
 const MODERATED_RATE = 10_000;
 /** The initial tokens of a group; the second request caps them at the burst limit. */
-const FIRST_TOKENS = 100_000;
-const LEAST_SHARE = 0.5;
-const FORGET_MS = 600_000;
+const INITIAL_TOKENS = 100_000;
+const MIN_SHARE = 0.5;
+const CLIENT_EXPIRY_MS = 600_000;

@@ -15,10 +15,10 @@ import { compareBytes } from "../../bytes/compare.ts";
 import { ALL_KEYS } from "../../bytes/key_range.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
-import { FailedInside } from "../service/deliver.ts";
+import { InternalFailure } from "../service/deliver.ts";
 import { Panic } from "../panic.ts";
 import { checkKeyInRegion, peerMessage, regionMessage } from "../state/region_check.ts";
-import { RegionRefusal } from "../state/region_refusal.ts";
+import { RaftStoreError } from "../state/region_refusal.ts";
 import { peerOn } from "../state/regions.ts";
 import { storeSafeTs } from "../state/replicas.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
@@ -31,28 +31,28 @@ export const ADMIN_COMMANDS: readonly StoreCommand[] = [
     const regionId = request.context?.regionId ?? 0n;
     const region = cluster.regions.byId(regionId);
     if (region === undefined || peerOn(region, storeId) === undefined) {
-      throw new RegionRefusal({ message: `region ${regionId} not found`, regionNotFound: { regionId } });
+      throw new RaftStoreError({ message: `region ${regionId} not found`, regionNotFound: { regionId } });
     }
     if (region.leader?.storeId !== storeId) {
       const leader = region.leader === undefined ? {} : { leader: peerMessage(region.leader) };
-      throw new RegionRefusal({ message: `peer is not leader`, notLeader: { regionId, ...leader } });
+      throw new RaftStoreError({ message: `peer is not leader`, notLeader: { regionId, ...leader } });
     }
     const wanted = request.splitKey.length > 0 ? [request.splitKey] : request.splitKeys;
     const keys = wanted.map((key) => request.isRawKv ? cluster.rules.encodeRawKey(key) : encodeBytes(key));
-    if (keys.length === 0) throw new RegionRefusal({ message: "no split key is specified" });
+    if (keys.length === 0) throw new RaftStoreError({ message: "no split key is specified" });
     for (const key of keys) {
-      if (key.length === 0) throw new RegionRefusal({ message: "split key should not be empty" });
+      if (key.length === 0) throw new RaftStoreError({ message: "split key should not be empty" });
       checkKeyInRegion(region, key);
     }
     if (request.context?.regionEpoch?.version !== region.version) {
-      throw new RegionRefusal({
+      throw new RaftStoreError({
         message: `EpochNotMatch epoch changed, retry later`,
         epochNotMatch: { currentRegions: [regionMessage(region)] },
       });
     }
     checkFlashback(scope, region, 0n);
     const inside = keys.filter((key) => compareBytes(key, region.start) !== 0);
-    if (inside.length === 0) throw new RegionRefusal({ message: "no valid key found for split" });
+    if (inside.length === 0) throw new RaftStoreError({ message: "no valid key found for split" });
     const parts = cluster.regions.split(regionId, inside).map(regionMessage);
     const [left, right] = parts;
     return create(
@@ -76,7 +76,7 @@ export const ADMIN_COMMANDS: readonly StoreCommand[] = [
 
   // Old clients ran GC region by region with this RPC.
   storeCommand(Tikv.method.kvGC, "GC", () => {
-    throw new FailedInside({ code: GRPC.UNIMPLEMENTED, message: "" });
+    throw new InternalFailure({ code: GRPC.UNIMPLEMENTED, message: "" });
   }),
   storeCommand(Tikv.method.kvImport, "Import", notImplemented),
   storeCommand(Tikv.method.dispatchMPPTask, undefined, notImplemented),

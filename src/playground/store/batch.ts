@@ -10,12 +10,12 @@ import {
   BatchCommandsResponseSchema,
 } from "../../../gen/tikvpb_pb.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
-import { CORRUPT, deliver, LOST, NOBODY_ANSWERED } from "../service/deliver.ts";
-import type { ReplyPort } from "../service/deliver.ts";
+import { CONNECTION_LOST, CORRUPT, deliver, NO_RESPONSE } from "../service/deliver.ts";
+import type { ResponseSink } from "../service/deliver.ts";
 import type { ReplyStream, RequestSink } from "../service/table.ts";
 import { healthFeedback } from "./admin.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
-import { isForOther } from "./command.ts";
+import { isForOtherCluster } from "./command.ts";
 import { isUndecodable, lacksCommand } from "./release.ts";
 
 /** The store that serves a stream. */
@@ -29,7 +29,7 @@ export interface BatchHost {
   cut(): void;
 }
 
-interface Answer {
+interface BatchResponse {
   readonly id: bigint;
   readonly response: MessageInitShape<typeof BatchCommandsResponse_ResponseSchema>;
 }
@@ -49,7 +49,7 @@ export function serveBatch(
 ): RequestSink<BatchCommandsRequest> {
   const { cluster } = host.scope;
   // Responses that become ready while a message is being handled are sent in one batch.
-  let ready: Answer[] = [];
+  let ready: BatchResponse[] = [];
   let isHandling = false;
   let lastFeedbackAt = -Infinity;
   let pending = 0;
@@ -57,19 +57,19 @@ export function serveBatch(
 
   const flush = (): void => {
     if (ready.length === 0) return;
-    const answers = ready;
+    const responses = ready;
     ready = [];
     const now = cluster.environment.clock.now();
     const isFeedbackDue = now - lastFeedbackAt >= FEEDBACK_INTERVAL_MS;
     if (isFeedbackDue) lastFeedbackAt = now;
     stream.send(create(BatchCommandsResponseSchema, {
-      responses: answers.map(({ response }) => response),
-      requestIds: answers.map(({ id }) => id),
+      responses: responses.map(({ response }) => response),
+      requestIds: responses.map(({ id }) => id),
       ...(isFeedbackDue ? { healthFeedback: healthFeedback(host.scope) } : {}),
     }));
   };
-  const push = (answer: Answer): void => {
-    ready.push(answer);
+  const push = (entry: BatchResponse): void => {
+    ready.push(entry);
     if (!isHandling) flush();
   };
   const settle = (): void => {
@@ -77,15 +77,15 @@ export function serveBatch(
     if (hasEnded && pending === 0) stream.end();
   };
 
-  const portOf = (id: bigint, batchCase: string): ReplyPort => {
-    const answerOf = (reply: Message): Answer["response"] =>
-      ({ cmd: { case: batchCase, value: reply } }) as unknown as Answer["response"];
+  const sinkOf = (id: bigint, batchCase: string): ResponseSink => {
+    const responseOf = (reply: Message): BatchResponse["response"] =>
+      ({ cmd: { case: batchCase, value: reply } }) as unknown as BatchResponse["response"];
     return {
       reply: (message) => {
-        push({ id, response: answerOf(message) });
+        push({ id, response: responseOf(message) });
         settle();
       },
-      misaddress: (message) => push({ id: id + WRONG_ID_OFFSET, response: answerOf(message) }),
+      misaddress: (message) => push({ id: id + WRONG_ID_OFFSET, response: responseOf(message) }),
       corrupt: () => {
         stream.call.send(CORRUPT);
       },
@@ -98,7 +98,7 @@ export function serveBatch(
       fail: settle,
       cut: () => {
         host.cut();
-        stream.end(LOST);
+        stream.end(CONNECTION_LOST);
       },
     };
   };
@@ -127,15 +127,15 @@ export function serveBatch(
       return stream.end({ code: GRPC.UNIMPLEMENTED, message: `command ${cmd.case} is not implemented` });
     }
     const request: Message = cmd.value;
-    if (isForOther(cluster, request)) {
+    if (isForOtherCluster(cluster, request)) {
       // TiKV builds a status and message for a cluster ID mismatch, but drops both and cancels the stream.
-      return stream.end(NOBODY_ANSWERED);
+      return stream.end(NO_RESPONSE);
     }
     cluster.counts.add(command.method.name, `store-${host.scope.storeId}`);
     deliver(cluster, {
       target: host.target(command, request),
       output: command.method.output,
-      port: portOf(id, cmd.case),
+      sink: sinkOf(id, cmd.case),
       execute: () => host.run(command, request),
     });
   };
@@ -144,7 +144,7 @@ export function serveBatch(
     onRequest: (batch) => {
       cluster.counts.add("BatchCommands", `store-${host.scope.storeId}`);
       if (batch.requests.some(({ cmd }) => cmd.value !== undefined && isUndecodable(host.scope, cmd.value))) {
-        return stream.end(NOBODY_ANSWERED);
+        return stream.end(NO_RESPONSE);
       }
       isHandling = true;
       try {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Message } from "@bufbuild/protobuf";
-import { RegionRefusal } from "../state/region_refusal.ts";
+import { RaftStoreError } from "../state/region_refusal.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
 import { contextOf } from "./command.ts";
 
@@ -18,5 +18,5 @@ export function checkBusy(
   const thresholdMs = contextOf(request)?.busyThresholdMs ?? 0;
   if (thresholdMs === 0 || estimatedWaitMs <= thresholdMs) return;
   const reason = "estimated wait time exceeds threshold";
-  throw new RegionRefusal({ serverIsBusy: { reason, estimatedWaitMs } });
+  throw new RaftStoreError({ serverIsBusy: { reason, estimatedWaitMs } });
 }

@@ -78,7 +78,7 @@ export function checkKeySizes({ cluster: { limits } }: StoreScope, keys: readonl
 }
 
 /** Whether the request carries the ID of another cluster. */
-export function isForOther({ clusterId }: Cluster, request: Message): boolean {
+export function isForOtherCluster({ clusterId }: Cluster, request: Message): boolean {
   const wanted = contextOf(request)?.clusterId ?? 0n;
   return wanted !== 0n && wanted !== clusterId;
 }

@@ -14,7 +14,7 @@ import { Reader } from "../../bytes/reader.ts";
 import { Writer } from "../../bytes/writer.ts";
 import { MvccError } from "../mvcc/mvcc_error.ts";
 import { scanKeys } from "../mvcc/read.ts";
-import { RegionRefusal } from "../state/region_refusal.ts";
+import { RaftStoreError } from "../state/region_refusal.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
 import { readPoolCommand } from "./command.ts";
@@ -54,7 +54,7 @@ function checksum(
     // As in `handle_unary_request_impl` (`src/coprocessor/endpoint.rs`), a request without a buckets version
     // is served.
     const keys = [...buckets.keys];
-    throw new RegionRefusal({ bucketVersionNotMatch: { version: buckets.version, keys } });
+    throw new RaftStoreError({ bucketVersionNotMatch: { version: buckets.version, keys } });
   }
   const { oldPrefix, newPrefix } = rule;
   let [sum, entries, size] = [0n, 0, 0];
@@ -63,7 +63,7 @@ function checksum(
       // Here an empty end is the smallest key, not unbounded.
       const range = scanRange(region, encodeBytes(start), encodeBytes(end));
       const all = { range, limit: Infinity, isReverse: false, keysOnly: false, sampleStep: 0 };
-      for (const item of scanKeys(scope.cluster.mvcc.tables, all, viewOf(context, startTs))) {
+      for (const item of scanKeys(scope.cluster.mvcc.cfs, all, viewOf(context, startTs))) {
         if (item.kind === "fault") throw new MvccError(item.fault);
         if (!startsWith(item.key, newPrefix)) {
           return create(ResponseSchema, { otherError: `Wrong prefix expect: [${newPrefix.join(", ")}]` });
@@ -76,10 +76,10 @@ function checksum(
     }
   } catch (error) {
     if (!(error instanceof MvccError)) throw error;
-    const { fault } = error;
+    const { inner } = error;
     return create(
       ResponseSchema,
-      fault.kind === "locked" ? { locked: fault.lock } : { otherError: error.message },
+      inner.kind === "locked" ? { locked: inner.lock } : { otherError: error.message },
     );
   }
   const data = new Writer(32).tag(1, 0).varint64(sum).tag(2, 0).varint(entries).tag(3, 0).varint(size)

@@ -8,23 +8,23 @@ import { GRPC } from "../../rpc/grpc_status.ts";
 import type { Service } from "../../rpc/server.ts";
 import type { Cluster, StoreState } from "../state/cluster.ts";
 import type { FaultTarget } from "../faults.ts";
-import { addFeeds } from "../feed/store_feeds.ts";
+import { addCdcService } from "../feed/store_feeds.ts";
 import { addHealth } from "../service/health.ts";
-import { deliver, LOST, unaryPort } from "../service/deliver.ts";
+import { CONNECTION_LOST, deliver, unarySink } from "../service/deliver.ts";
 import type { StoreCrash } from "../panic.ts";
 import { Hang, Panic } from "../panic.ts";
-import { CallStatus, ServiceTable } from "../service/table.ts";
+import { GrpcStatusError, ServiceTable } from "../service/table.ts";
 import { ADMIN_COMMANDS } from "./admin.ts";
 import type { BatchHost } from "./batch.ts";
 import { serveBatch } from "./batch.ts";
 import { checkBusy } from "./busy.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
-import { contextOf, isForOther, keysOf } from "./command.ts";
+import { contextOf, isForOtherCluster, keysOf } from "./command.ts";
 import { COPROCESSOR } from "./coprocessor.ts";
 import { RAW_READS } from "./raw_read.ts";
 import { RAW_WRITES } from "./raw_write.ts";
 import { asReadByRelease, isUndecodable, lacksCommand } from "./release.ts";
-import { refusalOf, textRefusal } from "../service/refusal.ts";
+import { errorResponse, stringErrorResponse } from "../service/refusal.ts";
 import { TXN_LOCKS } from "./txn_lock.ts";
 import { TXN_RANGES } from "./txn_range.ts";
 import { TXN_READS } from "./txn_read.ts";
@@ -49,7 +49,7 @@ const BATCHED: ReadonlyMap<string, StoreCommand> = new Map(
 );
 
 /** TiKV does not check the cluster ID of these RPCs (`src/server/service/kv.rs`). */
-const OF_ANY_CLUSTER: ReadonlySet<string> = new Set([
+const SKIPS_CLUSTER_ID_CHECK: ReadonlySet<string> = new Set([
   "SplitRegion",
   "UnsafeDestroyRange",
   "GetLockWaitInfo",
@@ -105,27 +105,29 @@ function hostOf(scope: StoreScope, processes: StoreProcesses): BatchHost {
       const failed = (error: unknown): Message => {
         if (error instanceof Panic) {
           const status = crash(scope, processes, { method: command.method.name, error });
-          if (status === undefined) return textRefusal(command.method.output, error.message);
+          if (status === undefined) return stringErrorResponse(command.method.output, error.message);
           throw status;
         }
-        return refusalOf(command.method.output, error);
+        return errorResponse(command.method.output, error);
       };
       const stopped = (error: unknown): Message | Promise<Message> =>
         error instanceof Hang ? new Promise(() => {}) : failed(error);
       // A delayed command does not run after the store has stopped.
-      if (cluster.stores.get(storeId)?.isRunning === false) throw new CallStatus(LOST.code, LOST.message);
+      if (cluster.stores.get(storeId)?.isRunning === false) {
+        throw new GrpcStatusError(CONNECTION_LOST.code, CONNECTION_LOST.message);
+      }
       try {
         checkBusy(scope, command, request);
         const reply = command.run(scope, asReadByRelease(scope, request));
-        const noted = (reply: Message): Message => {
+        const recordFlow = (reply: Message): Message => {
           const regionId = contextOf(request)?.regionId ?? 0n;
-          cluster.reports.note(
+          cluster.reports.record(
             storeId,
-            cluster.flows.note(command.method.name, regionId, { request, reply }),
+            cluster.flows.record(command.method.name, regionId, { request, reply }),
           );
           return reply;
         };
-        return isPromise(reply) ? reply.then(noted, stopped) : noted(reply);
+        return isPromise(reply) ? reply.then(recordFlow, stopped) : recordFlow(reply);
       } catch (error) {
         return stopped(error);
       }
@@ -142,14 +144,14 @@ function crash(
   { cluster, storeId }: StoreScope,
   processes: StoreProcesses,
   { method, error }: { readonly method: string; readonly error: Panic },
-): CallStatus | undefined {
+): GrpcStatusError | undefined {
   const crashed: StoreCrash = { storeId, method, reason: error.message };
   cluster.crashes.push(crashed);
   cluster.onCrash?.(crashed);
   if (cluster.crashAction === "refuse") return undefined;
   if (cluster.crashAction === "stop") processes.stop(storeId);
   else processes.cut(storeId);
-  return new CallStatus(LOST.code, LOST.message);
+  return new GrpcStatusError(CONNECTION_LOST.code, CONNECTION_LOST.message);
 }
 
 function targetOf(storeId: bigint, command: StoreCommand, request: Message): FaultTarget {
@@ -171,7 +173,7 @@ function tableOf(host: BatchHost): Service {
       if (isUndecodable(host.scope, request)) {
         return call.end({ code: GRPC.INTERNAL, message: "Failed to deserialize response message" });
       }
-      if (!OF_ANY_CLUSTER.has(command.method.name) && isForOther(cluster, request)) {
+      if (!SKIPS_CLUSTER_ID_CHECK.has(command.method.name) && isForOtherCluster(cluster, request)) {
         const message = "the cluster id of the request does not match the TiKV cluster";
         return call.end({ code: GRPC.INVALID_ARGUMENT, message });
       }
@@ -179,13 +181,13 @@ function tableOf(host: BatchHost): Service {
       deliver(cluster, {
         target: host.target(command, request),
         output: command.method.output,
-        port: unaryPort(call, (message) => toBinary(command.method.output, message), host.cut),
+        sink: unarySink(call, (message) => toBinary(command.method.output, message), host.cut),
         execute: () => host.run(command, request),
       });
     });
   }
   table.duplex(Tikv.method.batchCommands, (stream) => serveBatch(host, stream));
-  addFeeds(table, { cluster, storeId, cut: host.cut });
+  addCdcService(table, { cluster, storeId, cut: host.cut });
   addHealth(table, cluster, { storeId, member: undefined, cut: host.cut });
   return table.service();
 }

@@ -19,7 +19,7 @@ import type { Cluster } from "../state/cluster.ts";
 import { Panic } from "../panic.ts";
 import type { ColumnFamily } from "../state/raw_engine.ts";
 import { checkEntrySize, checkKeyInRegion, checkRangeInRegion, checkRegion } from "../state/region_check.ts";
-import { RegionRefusal } from "../state/region_refusal.ts";
+import { RaftStoreError } from "../state/region_refusal.ts";
 import type { Region } from "../state/regions.ts";
 import { checkRawReadInRegion } from "./raw_read.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
@@ -105,7 +105,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     const end = endKey.length === 0 ? endKey : rules.encodeRawKey(endKey);
     if (end.length > 0 && compareBytes(start, end) >= 0) {
       // TiKV rejects this when applying the Raft entry, so it becomes a region error with only a message.
-      throw new RegionRefusal({ message: "invalid delete range command, start_key is not before end_key" });
+      throw new RaftStoreError({ message: "invalid delete range command, start_key is not before end_key" });
     }
     checkRangeInRegion(region, { start, end });
     cluster.raw.deleteRange(family, { start, end });
@@ -131,7 +131,9 @@ export const RAW_WRITES: readonly StoreCommand[] = [
       ttlSeconds: ttl,
       deletes,
     });
-    if (hasSwapped) note(cluster, region, [{ key: encoded, value: deletes ? undefined : value, ttl }]);
+    if (hasSwapped) {
+      notifyObservers(cluster, region, [{ key: encoded, value: deletes ? undefined : value, ttl }]);
+    }
     return create(
       RawCASResponseSchema,
       previous === undefined
@@ -141,7 +143,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
   }),
 ];
 
-interface Written {
+interface RawWrite {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
   readonly ttl: bigint;
@@ -162,7 +164,7 @@ function put(
   scope: StoreScope,
   context: Context | undefined,
   family: ColumnFamily,
-  pairs: readonly Written[],
+  pairs: readonly RawWrite[],
 ): void {
   const { cluster } = scope;
   const region = write(scope, context);
@@ -170,7 +172,7 @@ function put(
   checkEntrySize(cluster, region, entryBytes(cluster, encoded));
   for (const { key } of encoded) checkWritten(cluster, region, key);
   for (const pair of encoded) cluster.raw.put(family, pair, pair.ttl);
-  if (family === "default") note(cluster, region, encoded);
+  if (family === "default") notifyObservers(cluster, region, encoded);
 }
 
 /** On API V2, the key in a KeyNotInRegion error includes its inverted timestamp suffix. */
@@ -185,7 +187,7 @@ function checkWritten({ rules, mvcc }: Cluster, region: Region, key: Uint8Array)
 }
 
 /** Notifies the CDC observers. On API V2, all changes of a request share one causal timestamp. */
-function note(
+function notifyObservers(
   cluster: Cluster,
   region: Region,
   pairs: readonly {
@@ -220,7 +222,7 @@ function remove(
   for (const key of encoded) checkWritten(cluster, region, key);
   for (const key of encoded) cluster.raw.delete(family, key);
   if (family === "default") {
-    note(cluster, region, encoded.map((key) => ({ key, value: undefined, ttl: 0n })));
+    notifyObservers(cluster, region, encoded.map((key) => ({ key, value: undefined, ttl: 0n })));
   }
 }
 

@@ -15,16 +15,16 @@ import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { StorageError } from "../state/api_version.ts";
 import type { Isolation, ReadView } from "../mvcc/lock_check.ts";
 import type { KeyErrorInit } from "../mvcc/mvcc_error.ts";
-import { keyErrorOf, MvccError } from "../mvcc/mvcc_error.ts";
+import { extractKeyError, MvccError } from "../mvcc/mvcc_error.ts";
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
 import type { MvccTxn } from "../mvcc/mvcc_txn.ts";
 import { MAX_TS } from "../mvcc/records.ts";
 import { Panic } from "../panic.ts";
 import { checkEntrySize, checkReadInRegion, checkRegion } from "../state/region_check.ts";
-import { RegionRefusal } from "../state/region_refusal.ts";
+import { RaftStoreError } from "../state/region_refusal.ts";
 import type { Region } from "../state/regions.ts";
 import { peerOn } from "../state/regions.ts";
-import { admitReplicaRead, safeTsOf } from "../state/replicas.ts";
+import { safeTsOf, waitForReadIndex } from "../state/replicas.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
 import { contextOf, storeCommand } from "./command.ts";
 import { build } from "../service/refusal.ts";
@@ -41,13 +41,14 @@ export function txnCommand<I extends DescMessage, O extends DescMessage>(
   batchCase: string | undefined,
   run: (scope: StoreScope, request: MessageShape<I>) => MessageShape<O> | Promise<MessageShape<O>>,
 ): StoreCommand {
-  const refuse = (error: unknown): MessageShape<O> => refusal(method.output, error) as MessageShape<O>;
+  const toResponse = (error: unknown): MessageShape<O> =>
+    keyErrorResponse(method.output, error) as MessageShape<O>;
   return storeCommand(method, batchCase, (scope, request) => {
     try {
       const reply = run(scope, request);
-      return isPromise(reply) ? reply.catch(refuse) : reply;
+      return isPromise(reply) ? reply.catch(toResponse) : reply;
     } catch (error) {
-      return refuse(error);
+      return toResponse(error);
     }
   });
 }
@@ -69,7 +70,7 @@ export function readCommand<
     const context = contextOf(request);
     if (context?.replicaRead !== true) return run(scope, request);
     const region = checkRegion(cluster, storeId, context, { isWrite: false });
-    const waiting = admitReplicaRead(cluster, { region, storeId, context, ts: tsOf(request) });
+    const waiting = waitForReadIndex(cluster, { region, storeId, context, ts: tsOf(request) });
     return waiting === undefined ? run(scope, request) : waiting.then(() => run(scope, request));
   });
   return { ...command, usesReadPool: true };
@@ -79,7 +80,7 @@ export function encodeKeys(keys: readonly Uint8Array[]): Uint8Array[] {
   return keys.map((key) => encodeBytes(key));
 }
 
-export interface ReadStart extends MaxTsUpdate {
+export interface ReadOptions extends MaxTsUpdate {
   /** The read is allowed during a flashback. */
   readonly isAllowedInFlashback?: boolean | undefined;
 }
@@ -90,7 +91,7 @@ export interface ReadStart extends MaxTsUpdate {
 export function openForRead(
   scope: StoreScope,
   context: Context | undefined,
-  read: ReadStart,
+  read: ReadOptions,
 ): RegionScope {
   const { cluster, storeId } = scope;
   const { ts } = read;
@@ -132,7 +133,7 @@ export function checkTxnReadInRegion(region: Region, key: Uint8Array): void {
   checkReadInRegion(region, key, (debug) => `Txn(Error(Mvcc(Error(${debug}))))`);
 }
 
-export interface FinishOptions {
+export interface ApplyOptions {
   /** Split across several Raft entries, so the entry size limit does not apply. */
   readonly isSplit?: boolean | undefined;
   /** Kept in the leader's memory (pessimistic locks). */
@@ -146,7 +147,7 @@ export interface FinishOptions {
 const ENTRY_OVERHEAD_BYTES = 32;
 
 /** Applies the buffered writes of a command and notifies the observers. */
-export function finish(scope: RegionScope, txn: MvccTxn, options: FinishOptions = {}): void {
+export function applyWrites(scope: RegionScope, txn: MvccTxn, options: ApplyOptions = {}): void {
   const { cluster, storeId, region, context } = scope;
   if (txn.changes.length === 0) return;
   // Pessimistic locks that exceed the leader's memory quota are proposed like any other write.
@@ -209,7 +210,7 @@ export function needsExactTs(context: Context | undefined): boolean {
 export function checkFlashback({ cluster }: StoreScope, region: Region, readTs: bigint): void {
   const startTs = cluster.mvcc.flashbacks.get(region.id);
   if (startTs === undefined || (readTs !== 0n && readTs < startTs)) return;
-  throw new RegionRefusal({
+  throw new RaftStoreError({
     message: `region ${region.id} is in the flashback progress with start_ts ${startTs}`,
     FlashbackInProgress: { regionId: region.id, flashbackStartTs: startTs },
   });
@@ -223,17 +224,17 @@ function checkResolved({ cluster, storeId }: StoreScope, region: Region, ts: big
   if (region.leader?.storeId === storeId) return;
   const safeTs = safeTsOf(cluster, region, storeId);
   if (ts <= safeTs && ts !== MAX_TS) return;
-  throw new RegionRefusal({
+  throw new RaftStoreError({
     message: `region ${region.id} is not ready, safe_ts ${safeTs}, requested ts ${ts}`,
     dataIsNotReady: { regionId: region.id, peerId: peerOn(region, storeId)?.id ?? 0n, safeTs },
   });
 }
 
 /** Builds a response with the error in whichever field the message type has for it. */
-function refusal(output: DescMessage, error: unknown): Message {
+function keyErrorResponse(output: DescMessage, error: unknown): Message {
   if (!(error instanceof MvccError) && !(error instanceof StorageError)) throw error;
   const keyError: KeyErrorInit = error instanceof MvccError
-    ? keyErrorOf(error.fault)
+    ? extractKeyError(error.inner)
     : { abort: error.debug };
   const fields = new Map(output.fields.map((field) => [field.name, field]));
   if (fields.has("errors")) return build(output, { errors: [keyError] });

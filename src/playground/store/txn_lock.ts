@@ -28,22 +28,22 @@ import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { lockInfoOf } from "../mvcc/lock_info.ts";
 import { WAIT_FOR_LOCK_TIMEOUT_MS } from "../mvcc/lock_waits.ts";
 import type { LockInfoInit } from "../mvcc/mvcc_error.ts";
-import { keyErrorOf, MvccError } from "../mvcc/mvcc_error.ts";
+import { extractKeyError, MvccError } from "../mvcc/mvcc_error.ts";
 import type { LockKey, LockParameters, LockResult } from "../mvcc/pessimistic_lock.ts";
-import { lockKeys } from "../mvcc/pessimistic_lock.ts";
+import { acquirePessimisticLocks } from "../mvcc/pessimistic_lock.ts";
 import { rollbackPessimistic, rollbackPessimisticRange } from "../mvcc/pessimistic_rollback.ts";
 import { checkSecondaryLocks } from "../mvcc/secondary_locks.ts";
 import type { TxnStatus } from "../mvcc/txn_status.ts";
 import { checkTxnStatus, heartBeat } from "../mvcc/txn_status.ts";
 import type { ResumeOutcome } from "../mvcc/wait_queue.ts";
 import { Panic } from "../panic.ts";
-import { RegionRefusal } from "../state/region_refusal.ts";
+import { RaftStoreError } from "../state/region_refusal.ts";
 import { checkKeySizes, type StoreCommand, type StoreScope } from "./command.ts";
 import {
+  applyWrites,
   assertKeys,
   checkTxnKeys,
   encodeKeys,
-  finish,
   needsExactTs,
   openForWrite,
   txnCommand,
@@ -61,8 +61,8 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
     assertKeys("acquirepessimisticlock", keys);
     const region = openForWrite(scope, context, keys);
     const txn = mvcc.begin(scope.storeId, startVersion);
-    const outcome = lockKeys(txn, targets, params);
-    finish(region, txn, { isInMemory: true });
+    const outcome = acquirePessimisticLocks(txn, targets, params);
+    applyWrites(region, txn, { isInMemory: true });
     if (outcome.kind === "locked") return lockReply(params, outcome.results);
     if (outcome.kind === "shrunk") throw locked(outcome.lock);
     // A negative timeout means no wait, and 0 means the store's default.
@@ -70,7 +70,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
     const timeoutMs = waitTimeout === 0n ? WAIT_FOR_LOCK_TIMEOUT_MS : Number(waitTimeout);
     const target = outcome.key;
     const resume = () => resumeLock(scope, request, target, params);
-    return mvcc.waits.wait({
+    return mvcc.lockManager.wait({
       storeId: scope.storeId,
       target,
       params,
@@ -90,7 +90,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
     if (keys.length > 0) rollbackPessimistic(txn, keys, forUpdateTs);
     else rollbackPessimisticRange(txn, target.region, forUpdateTs);
-    finish(target, txn, { isInMemory: true });
+    applyWrites(target, txn, { isInMemory: true });
     return create(PessimisticRollbackResponseSchema);
   }),
 
@@ -100,7 +100,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
     const target = openForWrite(scope, context, [key]);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
     const lock = heartBeat(txn, key, adviseLockTtl, minCommitTs);
-    finish(target, txn);
+    applyWrites(target, txn);
     return create(TxnHeartBeatResponseSchema, { lockTtl: lock.ttlMs });
   }),
 
@@ -117,7 +117,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
       isResolvingPessimisticLock: request.resolvingPessimisticLock,
       verifiesPrimary: request.verifyIsPrimary,
     });
-    finish(target, txn);
+    applyWrites(target, txn);
     if (status.kind === "committed") {
       scope.cluster.mvcc.statuses(scope.storeId).add(request.lockTs, status.commitTs);
     }
@@ -131,7 +131,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
     const target = openForWrite(scope, context, keys);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion, { isExact: needsExactTs(context) });
     const status = checkSecondaryLocks(txn, keys);
-    finish(target, txn);
+    applyWrites(target, txn);
     switch (status.kind) {
       case "locked":
         return create(CheckSecondaryLocksResponseSchema, { locks: [...status.locks] });
@@ -147,7 +147,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
     Tikv.method.getLockWaitInfo,
     undefined,
     ({ cluster, storeId }) =>
-      create(GetLockWaitInfoResponseSchema, { entries: cluster.mvcc.waits.entries(storeId) }),
+      create(GetLockWaitInfoResponseSchema, { entries: cluster.mvcc.lockManager.entries(storeId) }),
   ),
 ];
 
@@ -160,14 +160,14 @@ function resumeLock(
 ): ResumeOutcome {
   const region = openForWrite(scope, context, [target.key]);
   const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
-  const outcome = lockKeys(txn, [target], params);
+  const outcome = acquirePessimisticLocks(txn, [target], params);
   // A resumed request does not mark shared locks shrink-only; the client must retry for that.
   if (outcome.kind === "shrunk") throw locked(outcome.lock);
   if (outcome.kind === "blocked") {
     if ((outcome.lock.sharedLockInfos ?? []).length > 0) throw locked(outcome.lock);
     return { kind: "blocked", lock: outcome.lock };
   }
-  finish(region, txn, { isInMemory: true });
+  applyWrites(region, txn, { isInMemory: true });
   return { kind: "locked", result: outcome.results[0] ?? { kind: "empty" } };
 }
 
@@ -243,11 +243,11 @@ function resultMessage(result: LockResult): MessageInitShape<typeof PessimisticL
 function failedReply({ allowsConflict }: LockParameters, error: unknown): PessimisticLockResponse {
   if (!allowsConflict) throw error;
   const results = [{ type: PessimisticLockKeyResultType.LockResultFailed }];
-  if (error instanceof RegionRefusal) {
+  if (error instanceof RaftStoreError) {
     return create(PessimisticLockResponseSchema, { results, regionError: error.error });
   }
   if (!(error instanceof MvccError)) throw error;
-  return create(PessimisticLockResponseSchema, { results, errors: [keyErrorOf(error.fault)] });
+  return create(PessimisticLockResponseSchema, { results, errors: [extractKeyError(error.inner)] });
 }
 
 function statusReply(status: TxnStatus): CheckTxnStatusResponse {

@@ -18,10 +18,10 @@ import { Panic } from "../panic.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import type { Cluster } from "../state/cluster.ts";
 import { checkRangeInRegion, checkRegion } from "../state/region_check.ts";
-import { RegionRefusal } from "../state/region_refusal.ts";
+import { RaftStoreError } from "../state/region_refusal.ts";
 import { clampToRegion } from "../state/regions.ts";
 import type { StoreCommand } from "./command.ts";
-import { finish, openForWrite, txnCommand } from "./txn_access.ts";
+import { applyWrites, openForWrite, txnCommand } from "./txn_access.ts";
 
 export const TXN_RANGES: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kvDeleteRange, "DeleteRange", (scope, { context, startKey, endKey, notifyOnly }) => {
@@ -31,7 +31,7 @@ export const TXN_RANGES: readonly StoreCommand[] = [
     const { region } = openForWrite(scope, context, []);
     checkRegion(scope.cluster, scope.storeId, context, { isWrite: true });
     if (compareBytes(range.start, range.end) >= 0) {
-      throw new RegionRefusal({ message: "invalid delete range command, start_key is not before end_key" });
+      throw new RaftStoreError({ message: "invalid delete range command, start_key is not before end_key" });
     }
     checkRangeInRegion(region, range);
     if (!notifyOnly) deleteStored(scope.cluster, range);
@@ -57,7 +57,7 @@ export const TXN_RANGES: readonly StoreCommand[] = [
     const range = clampToRegion(region, { start: encodeBytes(startKey), end });
     const txn = cluster.mvcc.begin(storeId, startTs);
     prepareFlashback(txn, { range, version, startTs });
-    finish({ ...scope, region, context }, txn, { isSplit: true });
+    applyWrites({ ...scope, region, context }, txn, { isSplit: true });
     return create(PrepareFlashbackToVersionResponseSchema);
   }),
 
@@ -72,12 +72,12 @@ export const TXN_RANGES: readonly StoreCommand[] = [
     const isDone = finishFlashback(txn, { range, version, startTs }, commitTs) &&
       (txn.changes.length === 0 || cluster.mvcc.flashbacks.has(region.id));
     if (!isDone) {
-      throw new RegionRefusal({
+      throw new RaftStoreError({
         message: `region ${region.id} not prepared the flashback`,
         FlashbackNotPrepared: { regionId: region.id },
       });
     }
-    finish({ ...scope, region, context }, txn, { isSplit: true, isFlashback: true });
+    applyWrites({ ...scope, region, context }, txn, { isSplit: true, isFlashback: true });
     cluster.mvcc.flashbacks.delete(region.id);
     return create(FlashbackToVersionResponseSchema);
   }),
@@ -95,6 +95,6 @@ export const TXN_RANGES: readonly StoreCommand[] = [
 
 /** TiKV deletes the encoded range from every column family, so on API V1 it deletes raw keys too. */
 function deleteStored({ mvcc, raw }: Cluster, range: SortedRange): void {
-  mvcc.tables.deleteRange(range);
+  mvcc.cfs.deleteRange(range);
   for (const family of Object.values(raw.families)) family.deleteRange(range);
 }

@@ -19,12 +19,12 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { StorageError } from "../state/api_version.ts";
 import { mvccInfoOf, rawKey } from "../mvcc/lock_info.ts";
-import { keyErrorOf, MvccError } from "../mvcc/mvcc_error.ts";
+import { extractKeyError, MvccError } from "../mvcc/mvcc_error.ts";
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
 import type { ScanItem } from "../mvcc/read.ts";
 import { readFlushed, readKey, scanKeys } from "../mvcc/read.ts";
 import { scanLocks } from "../mvcc/scan_locks.ts";
-import type { Tables } from "../mvcc/tables.ts";
+import type { ColumnFamilies } from "../mvcc/tables.ts";
 import { checkSeekInRegion } from "../state/region_check.ts";
 import type { Region } from "../state/regions.ts";
 import { clampToRegion } from "../state/regions.ts";
@@ -52,9 +52,9 @@ export const TXN_READS: readonly StoreCommand[] = [
       checkTxnKeys(scope, "get", context, [encoded]);
       const { region } = openForRead(scope, context, readAt(version, "get"));
       checkTxnReadInRegion(region, encoded);
-      const { tables } = scope.cluster.mvcc;
-      const found = readKey(tables, encoded, viewOf(context, version), needCommitTs);
-      const versions = tables.versions(encoded).length;
+      const { cfs } = scope.cluster.mvcc;
+      const found = readKey(cfs, encoded, viewOf(context, version), needCommitTs);
+      const versions = cfs.versions(encoded).length;
       const execDetailsV2 = detailsOf(scope, { pairs: [[key, found?.value]], versions, startedAt });
       if (found === undefined) return create(GetResponseSchema, { notFound: true, execDetailsV2 });
       const commitTs = needCommitTs ? found.commitTs ?? 0n : 0n;
@@ -69,15 +69,15 @@ export const TXN_READS: readonly StoreCommand[] = [
       const encoded = keys.map((key) => ({ key, encoded: encodeBytes(key) }));
       checkTxnKeys(scope, "batch_get", context, encoded.map((one) => one.encoded));
       const { region } = openForRead(scope, context, readAt(version, "batch_get"));
-      const { tables } = scope.cluster.mvcc;
+      const { cfs } = scope.cluster.mvcc;
       const view = viewOf(context, version);
       const pairs: PairInit[] = [];
       let versions = 0;
       for (const { key, encoded: at } of encoded) {
-        versions += tables.versions(at).length;
+        versions += cfs.versions(at).length;
         try {
           checkTxnReadInRegion(region, at);
-          const found = readKey(tables, at, view, needCommitTs);
+          const found = readKey(cfs, at, view, needCommitTs);
           if (found === undefined) continue;
           const commitTs = needCommitTs ? found.commitTs ?? 0n : 0n;
           pairs.push({ key, value: found.value, commitTs });
@@ -86,7 +86,7 @@ export const TXN_READS: readonly StoreCommand[] = [
         }
       }
       const read = pairs.map(({ key, value }) => [key ?? EMPTY, value] as const);
-      const execDetailsV2 = detailsOf(scope, { pairs: read, versions, startedAt, asked: keys.length });
+      const execDetailsV2 = detailsOf(scope, { pairs: read, versions, startedAt, batchKeys: keys.length });
       return create(BatchGetResponseSchema, { pairs, execDetailsV2 });
     },
   }),
@@ -107,7 +107,7 @@ export const TXN_READS: readonly StoreCommand[] = [
       checkSeekInRegion(region, first);
       const isReverse = reverse;
       const items = scanKeys(
-        mvcc.tables,
+        mvcc.cfs,
         { range, limit, isReverse, keysOnly: keyOnly, sampleStep },
         viewOf(context, version),
       );
@@ -124,7 +124,7 @@ export const TXN_READS: readonly StoreCommand[] = [
       const pairs = encoded.flatMap((key): PairInit[] => {
         try {
           checkTxnReadInRegion(region, key);
-          const value = readFlushed(scope.cluster.mvcc.tables, key, version);
+          const value = readFlushed(scope.cluster.mvcc.cfs, key, version);
           return value === undefined ? [] : [{ key: rawKey(key), value }];
         } catch (error) {
           return [{ error: pairError(error) }];
@@ -138,27 +138,27 @@ export const TXN_READS: readonly StoreCommand[] = [
     const { context, maxVersion, startKey, endKey, limit } = request;
     const read = { ts: maxVersion, source: "scan_lock", isExact: needsExactTs(context) };
     // ScanLock ignores `replica_read`, because only the leader has all locks.
-    const ofLeader = context && { ...context, replicaRead: false };
-    const { region } = openForRead(scope, ofLeader, read);
+    const leaderContext = context && { ...context, replicaRead: false };
+    const { region } = openForRead(scope, leaderContext, read);
     const start = startKey.length === 0 ? region.start : encodeBytes(startKey);
     checkSeekInRegion(region, start);
     const range = clampToRegion(region, { start, end: endKey.length === 0 ? EMPTY : encodeBytes(endKey) });
-    const locks = isNothing(range) ? [] : scanLocks(scope.cluster.mvcc.tables, range, maxVersion, limit);
+    const locks = isEmptyRange(range) ? [] : scanLocks(scope.cluster.mvcc.cfs, range, maxVersion, limit);
     return create(ScanLockResponseSchema, { locks });
   }),
 
   txnCommand(Tikv.method.mvccGetByKey, undefined, (scope, { context, key }) => {
     const encoded = encodeBytes(key);
     openForWrite(scope, context, [encoded]);
-    return create(MvccGetByKeyResponseSchema, { info: mvccInfoOf(scope.cluster.mvcc.tables, encoded) });
+    return create(MvccGetByKeyResponseSchema, { info: mvccInfoOf(scope.cluster.mvcc.cfs, encoded) });
   }),
 
   txnCommand(Tikv.method.mvccGetByStartTs, undefined, (scope, { context, startTs }) => {
     const { region } = openForWrite(scope, context, []);
-    const { tables } = scope.cluster.mvcc;
-    const key = keyByStartTs(tables, region, startTs);
+    const { cfs } = scope.cluster.mvcc;
+    const key = keyByStartTs(cfs, region, startTs);
     if (key === undefined) return create(MvccGetByStartTsResponseSchema, { info: {} });
-    return create(MvccGetByStartTsResponseSchema, { key: rawKey(key), info: mvccInfoOf(tables, key) });
+    return create(MvccGetByStartTsResponseSchema, { key: rawKey(key), info: mvccInfoOf(cfs, key) });
   }),
 ];
 
@@ -173,8 +173,8 @@ export function scanRange(
   upper: Uint8Array | undefined,
 ): SortedRange {
   const isBefore = lower !== undefined && compareBytes(lower, region.start) < 0;
-  const isBehind = upper !== undefined && region.end.length > 0 && compareBytes(upper, region.end) > 0;
-  if (isBefore || isBehind) {
+  const isAfter = upper !== undefined && region.end.length > 0 && compareBytes(upper, region.end) > 0;
+  if (isBefore || isAfter) {
     const shown = [lower, upper, region.start, region.end].map((key) =>
       key === undefined ? "None" : `Some([${[...key].join(", ")}])`
     );
@@ -186,24 +186,24 @@ export function scanRange(
   return { start: lower ?? region.start, end: upper ?? region.end };
 }
 
-function isNothing({ start, end }: SortedRange): boolean {
+function isEmptyRange({ start, end }: SortedRange): boolean {
   return end.length > 0 && compareBytes(start, end) >= 0;
 }
 
 function pairOf(item: ScanItem): PairInit {
-  return item.kind === "pair" ? { key: item.key, value: item.value } : { error: keyErrorOf(item.fault) };
+  return item.kind === "pair" ? { key: item.key, value: item.value } : { error: extractKeyError(item.fault) };
 }
 
 function pairError(error: unknown): NonNullable<PairInit["error"]> {
   if (error instanceof StorageError) return { abort: error.debug };
-  if (error instanceof MvccError) return keyErrorOf(error.fault);
+  if (error instanceof MvccError) return extractKeyError(error.inner);
   throw error;
 }
 
 /** Only committed keys are found by their start timestamp. */
-function keyByStartTs(tables: Tables, region: Region, startTs: bigint): Uint8Array | undefined {
-  for (const key of tables.versionedKeys(region)) {
-    if (tables.versions(key).some(({ write }) => write.startTs === startTs)) return key;
+function keyByStartTs(cfs: ColumnFamilies, region: Region, startTs: bigint): Uint8Array | undefined {
+  for (const key of cfs.versionedKeys(region)) {
+    if (cfs.versions(key).some(({ write }) => write.startTs === startTs)) return key;
   }
   return undefined;
 }
@@ -216,9 +216,9 @@ function uniqueSorted(keys: readonly Uint8Array[]): Uint8Array[] {
 /** The execution details of a read. With a manual clock the durations are zero. */
 function detailsOf(
   { cluster }: StoreScope,
-  { pairs, versions, startedAt, asked }: {
+  { pairs, versions, startedAt, batchKeys }: {
     /** The number of keys in a BatchGet. */
-    readonly asked?: number;
+    readonly batchKeys?: number;
     readonly pairs: readonly (readonly [Uint8Array, Uint8Array | undefined])[];
     readonly versions: number;
     readonly startedAt: number;
@@ -240,8 +240,8 @@ function detailsOf(
       totalVersions: BigInt(versions),
     },
     // Keys count whether or not they exist (`get` and `batch_get` in `src/storage/mod.rs`).
-    ruV2: asked === undefined
+    ruV2: batchKeys === undefined
       ? { storageProcessedKeysGet: 1n }
-      : { storageProcessedKeysBatchGet: BigInt(asked) },
+      : { storageProcessedKeysBatchGet: BigInt(batchKeys) },
   };
 }

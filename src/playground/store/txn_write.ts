@@ -20,26 +20,26 @@ import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { commitKeys, resolveKeys, resolveRange, rollbackKeys } from "../mvcc/commit.ts";
-import { keyErrorOf, MvccError } from "../mvcc/mvcc_error.ts";
+import { extractKeyError, MvccError } from "../mvcc/mvcc_error.ts";
 import { flush, prewrite } from "../mvcc/prewrite.ts";
 import type {
   AssertionKind,
-  CommitPlan,
+  CommitKind,
   PessimisticAction,
   PrewriteMutation,
   PrewriteOp,
   PrewriteProperties,
-  TxnMode,
+  TransactionKind,
 } from "../mvcc/prewrite_types.ts";
 import { nextTs } from "../mvcc/records.ts";
 import { cleanup } from "../mvcc/rollback.ts";
 import { Panic } from "../panic.ts";
 import { checkKeySizes, type StoreCommand, type StoreScope } from "./command.ts";
 import {
+  applyWrites,
   assertKeys,
   checkTxnKeys,
   encodeKeys,
-  finish,
   needsExactTs,
   openForWrite,
   txnCommand,
@@ -62,10 +62,10 @@ export const TXN_WRITES: readonly StoreCommand[] = [
       mutations,
       secondaries: useAsyncCommit ? request.secondaries.map(copyBytes) : undefined,
     });
-    finish(target, txn, { isOnePc: result.onePcCommitTs !== 0n });
+    applyWrites(target, txn, { isOnePc: result.onePcCommitTs !== 0n });
     if (result.onePcCommitTs !== 0n) statuses.add(startVersion, result.onePcCommitTs);
     return create(PrewriteResponseSchema, {
-      errors: result.locks.map(keyErrorOf),
+      errors: result.locks.map(extractKeyError),
       minCommitTs: result.minCommitTs,
       onePcCommitTs: result.onePcCommitTs,
       execDetailsV2: writeDetailsOf(txn),
@@ -96,8 +96,8 @@ export const TXN_WRITES: readonly StoreCommand[] = [
       generation,
     );
     // Unlike a prewrite, a flush that encounters locks still writes its other keys.
-    finish(target, txn);
-    return create(FlushResponseSchema, { errors: locks.map(keyErrorOf) });
+    applyWrites(target, txn);
+    return create(FlushResponseSchema, { errors: locks.map(extractKeyError) });
   }),
 
   txnCommand(Tikv.method.kvCommit, "Commit", (scope, request) => {
@@ -107,7 +107,7 @@ export const TXN_WRITES: readonly StoreCommand[] = [
     const target = openForWrite(scope, context, keys);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
     commitKeys(txn, keys, commitVersion, roleOf(commitRole));
-    finish(target, txn);
+    applyWrites(target, txn);
     scope.cluster.mvcc.statuses(scope.storeId).add(startVersion, commitVersion);
     return create(CommitResponseSchema, { commitVersion, execDetailsV2: writeDetailsOf(txn) });
   }),
@@ -120,10 +120,10 @@ export const TXN_WRITES: readonly StoreCommand[] = [
     try {
       cleanup(txn, encoded, currentTs, true);
     } catch (error) {
-      if (!(error instanceof MvccError) || error.fault.kind !== "committed") throw error;
-      return create(CleanupResponseSchema, { commitVersion: error.fault.commitTs });
+      if (!(error instanceof MvccError) || error.inner.kind !== "committed") throw error;
+      return create(CleanupResponseSchema, { commitVersion: error.inner.commitTs });
     }
-    finish(target, txn);
+    applyWrites(target, txn);
     return create(CleanupResponseSchema);
   }),
 
@@ -133,7 +133,7 @@ export const TXN_WRITES: readonly StoreCommand[] = [
     const target = openForWrite(scope, context, encoded);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
     rollbackKeys(txn, encoded);
-    finish(target, txn);
+    applyWrites(target, txn);
     return create(BatchRollbackResponseSchema);
   }),
 
@@ -147,15 +147,15 @@ export const TXN_WRITES: readonly StoreCommand[] = [
     const txn = mvcc.begin(scope.storeId, startVersion);
     if (keys.length > 0) {
       resolveKeys(txn, keys, commitVersion);
-      finish(target, txn);
+      applyWrites(target, txn);
       if (commitVersion !== 0n) statuses.add(startVersion, commitVersion);
       return create(ResolveLockResponseSchema);
     }
-    const ends = startVersion > 0n
+    const txnStatus = startVersion > 0n
       ? new Map([[startVersion, commitVersion]])
       : new Map(request.txnInfos.map((info) => [info.txn, info.status]));
-    const committed = resolveRange(txn, target.region, ends);
-    finish(target, txn, { isSplit: true });
+    const committed = resolveRange(txn, target.region, txnStatus);
+    applyWrites(target, txn, { isSplit: true });
     for (const [startTs, commitTs] of committed) statuses.add(startTs, commitTs);
     return create(ResolveLockResponseSchema);
   }),
@@ -215,10 +215,10 @@ function mutationsOf(request: PrewriteRequest, isPessimistic: boolean): Prewrite
 
 function propertiesOf(request: PrewriteRequest, isRetry: boolean): PrewriteProperties {
   const { maxCommitTs } = request;
-  const mode: TxnMode = request.forUpdateTs === 0n
+  const mode: TransactionKind = request.forUpdateTs === 0n
     ? { kind: "optimistic", skipsConstraintCheck: request.skipConstraintCheck }
     : { kind: "pessimistic", forUpdateTs: request.forUpdateTs };
-  const commit: CommitPlan = request.tryOnePc
+  const commit: CommitKind = request.tryOnePc
     ? { kind: "1pc", maxCommitTs }
     : request.useAsyncCommit
     ? { kind: "async", maxCommitTs }

@@ -11,7 +11,7 @@ import { filesOf } from "../../../cli/backup/manifest.ts";
 import { partName } from "../../../cli/backup/names.ts";
 import { scanSegment } from "../../../cli/backup/segment_scan.ts";
 import { parseUntil } from "../../../cli/backup/until.ts";
-import { showMoment } from "../../../cli/duration.ts";
+import { showTimestamp } from "../../../cli/duration.ts";
 import { codec, connect } from "../../../mod.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { defineCollection } from "../../../src/collection/mod.ts";
@@ -181,7 +181,7 @@ test("a directory belongs to one range and one process, and retention deletes on
   assert.ok(logs.every(({ toTs }) => toTs > ts));
   assertRan(await w.restore(ts, "--to-prefix", "b/"), 2, /outside the backup/);
   assertRan(
-    await w.restore(showMoment(checkpointTs - (1_000n << 18n)), "--to-prefix", "b/"),
+    await w.restore(showTimestamp(checkpointTs - (1_000n << 18n)), "--to-prefix", "b/"),
     0,
     /^1 entries/,
   );

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { cp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { showMoment } from "../../../cli/duration.ts";
+import { showTimestamp } from "../../../cli/duration.ts";
 import { connect, type Timestamp } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
@@ -93,7 +93,7 @@ test("a snapshot that differs from the replayed log ends the window, also withou
   assertRan(
     await tikv("backup", "list", w.directory),
     0,
-    RegExp(`matched the log: ${showMoment(checkedTs)}`),
+    RegExp(`matched the log: ${showTimestamp(checkedTs)}`),
   );
 });
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
-import { type StoreFacts, storeFindings } from "../../../cli/doctor_stores.ts";
+import { type StoreDetails, storeFindings } from "../../../cli/doctor_stores.ts";
 import { parseCommandLine } from "../../../cli/parse.ts";
 import { storeOf } from "../../../cli/store.ts";
 import { reserveBytesOf } from "../../../cli/store_config.ts";
@@ -40,7 +40,7 @@ test("doctor warns of offline, busy and slow stores", async () => {
 });
 
 test("storeFindings() applies TiKV's disk thresholds and reports each heartbeat condition", () => {
-  const verdicts = (report: Partial<PdStoreReport>, facts: StoreFacts = {}): string =>
+  const verdicts = (report: Partial<PdStoreReport>, facts: StoreDetails = {}): string =>
     storeFindings({ id: 1n, state: "up", report: { capacityBytes: 0, ...report } } as PdStore, facts)
       .map(({ what, says, answer, isGood, advice }) =>
         `${!isGood ? "BAD" : advice ? "WARN" : "ok"} ${what.endsWith("disk") ? answer : says}`

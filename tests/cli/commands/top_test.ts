@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { frameOf, type Seen } from "../../../cli/top.ts";
+import { type ClusterSample, frameOf } from "../../../cli/top.ts";
 import { connect } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";
@@ -64,7 +64,7 @@ const REPORT = {
   slowScore: 1,
 };
 
-function seen(...stores: readonly Partial<Seen["stores"][number]>[]): Seen {
+function seen(...stores: readonly Partial<ClusterSample["stores"][number]>[]): ClusterSample {
   const usual = { state: "up", labels: new Map(), version: "", statusAddress: "", peerAddress: "" } as const;
   return {
     clusterId: 7n,

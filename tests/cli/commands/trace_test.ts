@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { RecordedSpan } from "../../../cli/span_recorder.ts";
 import { waterfall } from "../../../cli/waterfall.ts";
-import { whereTimeWent } from "../../../cli/where_time_went.ts";
+import { latencyBreakdown } from "../../../cli/where_time_went.ts";
 import { connect } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";
@@ -81,26 +81,26 @@ function span(
   [startedAt, endedAt]: [number, number],
   more: Partial<RecordedSpan> = {},
 ): RecordedSpan {
-  return { name, startedAt, endedAt, attributes: {}, hasFailed: false, marks: [], parts: [], ...more };
+  return { name, startedAt, endedAt, attributes: {}, hasFailed: false, events: [], children: [], ...more };
 }
 
 test("each moment counts for the innermost part; what is over is drawn where it was", () => {
   const ofStore = { "rpc.method": "KvGet", "tikv.store.id": "1", "tikv.region.id": "7" };
   const whole = span("read", [100, 110], {
-    parts: [
+    children: [
       span("Tso", [100, 102], { attributes: { "rpc.method": "Tso" } }),
       span("KvGet", [102, 110], {
         attributes: { ...ofStore, "server.address": "store-1", "server.port": 20160 },
-        marks: [{ name: "sent", at: 104 }],
-        parts: [
+        events: [{ name: "sent", at: 104 }],
+        children: [
           span("tikv.RPC", [105, 109], {
-            parts: [span("tikv.Wait", [105, 106]), span("tikv.Process", [106, 109])],
+            children: [span("tikv.Wait", [105, 106]), span("tikv.Process", [106, 109])],
           }),
         ],
       }),
     ],
   });
-  assert.deepEqual(whereTimeWent(whole), [
+  assert.deepEqual(latencyBreakdown(whole), [
     ["store works", 3],
     ["timestamp", 2],
     ["queue", 2],

@@ -10,10 +10,10 @@ import * as fc from "fast-check";
 import * as kvrpc from "../../../gen/kvrpcpb_pb.ts";
 import * as pdpb from "../../../gen/pdpb_pb.ts";
 import * as tikv from "../../../gen/tikvpb_pb.ts";
-import { csvCutter } from "../../../cli/csv.ts";
+import { csvParser } from "../../../cli/csv.ts";
 import { InputError } from "../../../cli/input.ts";
-import { jsonCutter } from "../../../cli/json_rows.ts";
-import { type Cutter, recordsOf } from "../../../cli/records.ts";
+import { jsonParser } from "../../../cli/json_rows.ts";
+import { type RecordParser, recordsOf } from "../../../cli/records.ts";
 import { parseEscaped } from "../../../src/bytes/escaped.ts";
 import { parseHex } from "../../../src/bytes/hex.ts";
 import { concatBytes } from "../../../src/bytes/concat.ts";
@@ -59,7 +59,7 @@ function ofText(samples: readonly string[], read: (text: string) => unknown): Ta
   return { samples, read: (bytes) => read(decoder.decode(bytes)) };
 }
 
-async function cut<T>(text: string, cutter: Cutter<T>): Promise<void> {
+async function cut<T>(text: string, cutter: RecordParser<T>): Promise<void> {
   const half = text.length >> 1;
   const pieces = async function* (): AsyncGenerator<string, void, undefined> {
     yield text.slice(0, half);
@@ -130,8 +130,8 @@ const TARGETS: Readonly<Record<string, Target>> = {
     ["tikv://pd1:2379,[::1]:2379?keyspaceName=orders&disableGC=true", "http://a.b:1,c", "127.0.0.1:2379"],
     (text) => parsePdAddresses(splitTikvUrl(text).endpoints),
   ),
-  "tables as text": ofText(ROWS, (text) => cut(text, csvCutter({ separator: "," }))),
-  "rows as JSON": ofText(JSON_ROWS, (text) => cut(text, jsonCutter())),
+  "tables as text": ofText(ROWS, (text) => cut(text, csvParser({ separator: "," }))),
+  "rows as JSON": ofText(JSON_ROWS, (text) => cut(text, jsonParser())),
   "hexadecimal bytes": ofText(["00ff10", "ABCDEF"], parseHex),
   "escaped bytes": ofText(["a\\x00b", "\\\\\\xff"], parseEscaped),
   "keys of regions": {

@@ -9,10 +9,10 @@ import type { Cluster, MemberState, StoreState } from "../../state/cluster.ts";
 import type { Keyspace } from "../../state/keyspaces.ts";
 import { DEFAULT_KEYSPACE } from "../../state/keyspaces.ts";
 import { storeSafeTs } from "../../state/replicas.ts";
-import { PageRefusal, type Pages } from "./pages.ts";
+import { type ApiRoutes, PdApiError } from "./pages.ts";
 import { numberOf } from "./region_pages.ts";
 
-export const CLUSTER_PAGES: Pages = {
+export const CLUSTER_ROUTES: ApiRoutes = {
   "GET /pd/api/v1/members": (_, cluster) => ({
     header: { cluster_id: cluster.clusterId },
     members: cluster.members.map((member) => memberJson(cluster, member)),
@@ -24,7 +24,7 @@ export const CLUSTER_PAGES: Pages = {
     try {
       cluster.leaderIndex = cluster.nextPdLeader(vars["name"]);
     } catch {
-      throw new PageRefusal(500, "no valid pd to transfer etcd leader");
+      throw new PdApiError(500, "no valid pd to transfer etcd leader");
     }
     return "The transfer command is submitted.";
   },
@@ -72,7 +72,7 @@ export const CLUSTER_PAGES: Pages = {
   "DELETE /pd/api/v1/store/{id}/label": ({ vars, json }, cluster) => {
     const store = storeOf(cluster, vars["id"]);
     const key = String(json());
-    if (!store.labels.has(key)) throw new PageRefusal(500, `the label key ${key} does not exist`);
+    if (!store.labels.has(key)) throw new PdApiError(500, `the label key ${key} does not exist`);
     store.labels = new Map([...store.labels].filter(([name]) => name !== key));
     return `The label ${key} is deleted for store ${store.id}.`;
   },
@@ -114,7 +114,7 @@ export const CLUSTER_PAGES: Pages = {
   },
   "DELETE /pd/api/v1/gc/safepoint/{service}": ({ vars: { service = "" } }, { gc, version }) => {
     if (version === "8.5" && service === GC_WORKER_ID) {
-      throw new PageRefusal(500, "cannot remove service safe point of gc_worker");
+      throw new PdApiError(500, "cannot remove service safe point of gc_worker");
     }
     gc.of(NULL_KEYSPACE).barriers.delete(service);
     return "Delete service GC safepoint successfully.";
@@ -137,13 +137,13 @@ export const CLUSTER_PAGES: Pages = {
     const { name, config } = keyspaceRequest(json());
     if (!KEYSPACE_NAME.test(name) || (cluster.version !== "8.5" && name.length > MAX_KEYSPACE_NAME)) {
       const rule = "should contain only alphanumerical and underline";
-      throw new PageRefusal(500, `illegal keyspace name ${name}, ${rule}`);
+      throw new PdApiError(500, `illegal keyspace name ${name}, ${rule}`);
     }
     if (name === DEFAULT_KEYSPACE) {
-      throw new PageRefusal(500, `illegal keyspace name ${name}, collides with a protected keyspace name`);
+      throw new PdApiError(500, `illegal keyspace name ${name}, collides with a protected keyspace name`);
     }
     if (cluster.keyspaces.byName(name) !== undefined) {
-      throw new PageRefusal(500, "[PD:keyspace:ErrKeyspaceExists]keyspace already exists");
+      throw new PdApiError(500, "[PD:keyspace:ErrKeyspaceExists]keyspace already exists");
     }
     return keyspaceJson(name, cluster.addKeyspace(name, { config }));
   },
@@ -172,7 +172,7 @@ function leaderJson(cluster: Cluster): unknown {
 
 function storeOf(cluster: Cluster, id: unknown): StoreState {
   const store = cluster.stores.get(numberOf(id));
-  if (store === undefined) throw new PageRefusal(404, `[PD:core:ErrStoreNotFound]store ${id} not found`);
+  if (store === undefined) throw new PdApiError(404, `[PD:core:ErrStoreNotFound]store ${id} not found`);
   return store;
 }
 
@@ -225,7 +225,7 @@ function changeSettings(
       ? Object.values(settings).find((section) => name in section)
       : settings[path.slice(0, path.lastIndexOf("."))];
     if (section === undefined || !(name in section)) {
-      throw new PageRefusal(400, `config item ${path} not found`);
+      throw new PdApiError(400, `config item ${path} not found`);
     }
     section[name] = value;
   }
@@ -239,20 +239,20 @@ const MAX_KEYSPACE_NAME = 20;
 function keyspaceRequest(
   body: unknown,
 ): { readonly name: string; readonly config: Readonly<Record<string, string>> } {
-  const refuse = (): never => {
-    throw new PageRefusal(400, "[PD:gin:ErrBindJSON]bind JSON error");
+  const reject = (): never => {
+    throw new PdApiError(400, "[PD:gin:ErrBindJSON]bind JSON error");
   };
-  if (typeof body !== "object" || body === null || Array.isArray(body)) return refuse();
+  if (typeof body !== "object" || body === null || Array.isArray(body)) return reject();
   const { name, config } = body as Readonly<Record<string, unknown>>;
-  if (typeof (name ?? "") !== "string") refuse();
-  if (typeof (config ?? {}) !== "object" || Array.isArray(config)) refuse();
+  if (typeof (name ?? "") !== "string") reject();
+  if (typeof (config ?? {}) !== "object" || Array.isArray(config)) reject();
   const settings = Object.entries(config ?? {});
-  if (settings.some(([, value]) => typeof value !== "string")) refuse();
+  if (settings.some(([, value]) => typeof value !== "string")) reject();
   return { name: String(name ?? ""), config: Object.fromEntries(settings) };
 }
 
 function keyspaceJson(wanted: unknown, keyspace: Keyspace | undefined): unknown {
-  if (keyspace === undefined) throw new PageRefusal(500, `keyspace ${wanted} does not exist`);
+  if (keyspace === undefined) throw new PdApiError(500, `keyspace ${wanted} does not exist`);
   const { id, name, state, createdAt, stateChangedAt, config } = keyspace;
   return {
     id,

@@ -10,11 +10,11 @@ import { EMPTY } from "../../../bytes/concat.ts";
 import { parseHex } from "../../../bytes/hex.ts";
 import { GRPC } from "../../../rpc/grpc_status.ts";
 import { HTTP_STATUS, type ServerCall, type Service } from "../../../rpc/server.ts";
-import { deliver, LOST, type ReplyPort } from "../../service/deliver.ts";
+import { CONNECTION_LOST, deliver, type ResponseSink } from "../../service/deliver.ts";
 import type { Cluster } from "../../state/cluster.ts";
 import type { PdScope } from "../call.ts";
 
-export interface PageRequest {
+export interface ApiRequest {
   /** The path parameters. */
   readonly vars: Readonly<Record<string, string>>;
   /** Whether the query has the parameter, even without a value. */
@@ -28,13 +28,13 @@ export interface PageRequest {
 }
 
 /** Returns the JSON response body, or throws an {@linkcode HttpError}. */
-export type Page = (request: PageRequest, cluster: Cluster) => unknown;
+export type ApiHandler = (request: ApiRequest, cluster: Cluster) => unknown;
 
 /** Handlers by method and path, such as `"GET /pd/api/v1/store/{id}"`. */
-export type Pages = Readonly<Record<string, Page>>;
+export type ApiRoutes = Readonly<Record<string, ApiHandler>>;
 
 /** Thrown by a handler to respond with an error status. */
-export class PageRefusal extends Error {
+export class PdApiError extends Error {
   readonly status: number;
   readonly value: unknown;
 
@@ -55,8 +55,8 @@ export class PlainText {
 }
 
 /** Serves plain HTTP requests, and passes gRPC calls to `next`. */
-export function withPages(scope: PdScope, pages: Pages, next: Service): Service {
-  const routes = Object.keys(pages).map(routeOf);
+export function withHttpApi(scope: PdScope, handlers: ApiRoutes, next: Service): Service {
+  const routes = Object.keys(handlers).map(routeOf);
   return (call) => {
     if (call.path.startsWith("/") || call.path === "") return next(call);
     let body: Uint8Array = EMPTY;
@@ -66,9 +66,9 @@ export function withPages(scope: PdScope, pages: Pages, next: Service): Service 
       },
       onEnd: () => {
         const found = find(routes, call.path);
-        const page = found === undefined ? undefined : pages[found.name];
-        if (found === undefined || page === undefined) return answer(call, 404, "404 page not found\n");
-        serve(scope, call, { name: found.name, run: () => page(requestOf(found, body), scope.cluster) });
+        const handler = found === undefined ? undefined : handlers[found.name];
+        if (found === undefined || handler === undefined) return respond(call, 404, "404 page not found\n");
+        serve(scope, call, { name: found.name, run: () => handler(requestOf(found, body), scope.cluster) });
       },
     };
   };
@@ -83,24 +83,24 @@ function serve(
   cluster.counts.add(name, member.name);
   const reply = (message: Message): void => {
     const { typeUrl, value } = message as Any;
-    answer(call, Number(typeUrl), value);
+    respond(call, Number(typeUrl), value);
   };
-  const end: ReplyPort["end"] = (status) =>
-    status === LOST
-      ? call.end(LOST)
-      : answer(call, status.code === GRPC.UNAVAILABLE ? 503 : 500, status.message);
+  const end: ResponseSink["end"] = (status) =>
+    status === CONNECTION_LOST
+      ? call.end(CONNECTION_LOST)
+      : respond(call, status.code === GRPC.UNAVAILABLE ? 503 : 500, status.message);
   deliver(cluster, {
     target: () => ({ method: name, storeId: undefined, member: member.name, regionId: undefined, keys: [] }),
     output: AnySchema,
-    port: {
+    sink: {
       reply,
       misaddress: reply,
-      corrupt: () => answer(call, 200, "{"),
+      corrupt: () => respond(call, 200, "{"),
       end,
       fail: end,
       cut: () => {
         scope.cut();
-        call.end(LOST);
+        call.end(CONNECTION_LOST);
       },
     },
     execute: async () => {
@@ -109,10 +109,10 @@ function serve(
         const value = await run();
         return messageOf(200, value instanceof PlainText ? value.text : `${formatBigJson(value)}\n`);
       } catch (error) {
-        if (error instanceof PageRefusal) return messageOf(error.status, `${formatBigJson(error.value)}\n`);
-        const isMistake = error instanceof RangeError || error instanceof TypeError;
+        if (error instanceof PdApiError) return messageOf(error.status, `${formatBigJson(error.value)}\n`);
+        const isBadRequest = error instanceof RangeError || error instanceof TypeError;
         return messageOf(
-          isMistake ? 400 : 500,
+          isBadRequest ? 400 : 500,
           `${JSON.stringify(error instanceof Error ? error.message : error)}\n`,
         );
       }
@@ -122,14 +122,14 @@ function serve(
 
 /** A follower redirects a request to the leader, and waits for a running election. */
 async function hasLeader(cluster: Cluster): Promise<boolean> {
-  for (let waitedMs = 0; cluster.leader === undefined && waitedMs < ELECTION_MS; waitedMs += ASK_AGAIN_MS) {
-    await new Promise<void>((resolve) => cluster.after(ASK_AGAIN_MS, resolve));
+  for (let waitedMs = 0; cluster.leader === undefined && waitedMs < ELECTION_MS; waitedMs += POLL_MS) {
+    await new Promise<void>((resolve) => cluster.after(POLL_MS, resolve));
   }
   return cluster.leader !== undefined;
 }
 
 const ELECTION_MS = 3_000;
-const ASK_AGAIN_MS = 100;
+const POLL_MS = 100;
 const NO_LEADER = "[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader\n";
 
 /** The routes that each member serves locally (`localOnlyPaths` in PD's `middleware.go`). */
@@ -145,7 +145,7 @@ function messageOf(status: number, text: string): Message {
   return create(AnySchema, { typeUrl: String(status), value: new TextEncoder().encode(text) });
 }
 
-function answer(call: ServerCall, status: number, body: string | Uint8Array): void {
+function respond(call: ServerCall, status: number, body: string | Uint8Array): void {
   call.send(typeof body === "string" ? new TextEncoder().encode(body) : body);
   call.end({ code: GRPC.OK, message: "", trailers: { [HTTP_STATUS]: String(status) } });
 }
@@ -156,7 +156,7 @@ interface Route {
   readonly parts: readonly string[];
 }
 
-interface Found {
+interface RouteMatch {
   readonly name: string;
   readonly vars: Readonly<Record<string, string>>;
   /** The path parameters before percent-decoding. */
@@ -169,7 +169,7 @@ function routeOf(name: string): Route {
   return { name, method, parts: path.split("/") };
 }
 
-function find(routes: readonly Route[], path: string): Found | undefined {
+function find(routes: readonly Route[], path: string): RouteMatch | undefined {
   const [method, target = ""] = path.split(" ");
   const [pathname = "", search = ""] = target.split("?");
   const parts = pathname.split("/");
@@ -199,7 +199,7 @@ function find(routes: readonly Route[], path: string): Found | undefined {
 
 const ESCAPED = /region-label\/rule|region\/key/;
 
-function requestOf({ vars, rawVars, query }: Found, body: Uint8Array): PageRequest {
+function requestOf({ vars, rawVars, query }: RouteMatch, body: Uint8Array): ApiRequest {
   const text = (name: string): string => decodeText(query.get(name) ?? "");
   return {
     vars,
@@ -213,7 +213,7 @@ function requestOf({ vars, rawVars, query }: Found, body: Uint8Array): PageReque
       try {
         return parseBigJson(new TextDecoder().decode(body));
       } catch (error) {
-        throw new PageRefusal(400, String(error));
+        throw new PdApiError(400, String(error));
       }
     },
   };

@@ -7,9 +7,9 @@ import type { Cluster } from "../../state/cluster.ts";
 import { type Flow, FLOW_MS, type FlowKind } from "../../state/flows.ts";
 import { indexOfKey, peerOn, regionsIn } from "../../state/regions.ts";
 import type { Peer, Region } from "../../state/regions.ts";
-import { PageRefusal, type Pages } from "./pages.ts";
+import { type ApiRoutes, PdApiError } from "./pages.ts";
 
-export const REGION_PAGES: Pages = {
+export const REGION_ROUTES: ApiRoutes = {
   "GET /pd/api/v1/region/id/{id}": ({ vars }, cluster) =>
     regionJson(cluster, regionOfId(cluster, vars["id"])),
   "GET /pd/api/v1/region/key/{key}": ({ key }, cluster) => {
@@ -79,13 +79,13 @@ export function regionOfId(cluster: Cluster, id: unknown): Region {
 /** Parses an unsigned integer parameter, or throws a 400. */
 export function numberOf(text: unknown): bigint {
   if (!/^\d+$/.test(String(text))) {
-    throw new PageRefusal(400, `strconv.ParseUint: parsing ${JSON.stringify(text)}: invalid syntax`);
+    throw new PdApiError(400, `strconv.ParseUint: parsing ${JSON.stringify(text)}: invalid syntax`);
   }
   return BigInt(String(text));
 }
 
-function notFound(id: string): PageRefusal {
-  return new PageRefusal(404, `[PD:region:ErrRegionNotFound]region ${id} not found`);
+function notFound(id: string): PdApiError {
+  return new PdApiError(404, `[PD:region:ErrRegionNotFound]region ${id} not found`);
 }
 
 function listJson(cluster: Cluster, regions: readonly Region[]): unknown {

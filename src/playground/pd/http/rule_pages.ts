@@ -6,7 +6,7 @@ import { compareEnds } from "../../../bytes/key_range.ts";
 import { parseHex } from "../../../bytes/hex.ts";
 import { decodeBytes } from "../../../bytes/memcomparable.ts";
 import type { LabelRule, PlacementRule, RuleGroup, Scheduling } from "../../state/scheduling.ts";
-import { PageRefusal, type Pages, PlainText } from "./pages.ts";
+import { type ApiRoutes, PdApiError, PlainText } from "./pages.ts";
 import { regionOfId } from "./region_pages.ts";
 
 interface Bundle {
@@ -16,13 +16,13 @@ interface Bundle {
   readonly rules?: readonly PlacementRule[] | null;
 }
 
-export const RULE_PAGES: Pages = {
+export const RULE_ROUTES: ApiRoutes = {
   "GET /pd/api/v1/config/rules": (_, { scheduling }) => scheduling.sortedRules(),
   "GET /pd/api/v1/config/rules/group/{group}": ({ vars }, { scheduling }) =>
     rulesOf(scheduling, vars["group"]),
   "GET /pd/api/v1/config/rule/{group}/{id}": ({ vars }, { scheduling }) => {
     const rule = scheduling.rule(vars["group"] ?? "", vars["id"] ?? "");
-    if (rule === undefined) throw new PageRefusal(404, "[PD:placement:ErrRuleNotFound]rule not found");
+    if (rule === undefined) throw new PdApiError(404, "[PD:placement:ErrRuleNotFound]rule not found");
     return rule;
   },
   "POST /pd/api/v1/config/rule": ({ json }, { scheduling }) => {
@@ -53,7 +53,7 @@ export const RULE_PAGES: Pages = {
   "GET /pd/api/v1/config/rule_groups": (_, { scheduling }) => bundlesOf(scheduling).map(groupJson),
   "GET /pd/api/v1/config/rule_group/{id}": ({ vars }, { scheduling }) => {
     const bundle = bundlesOf(scheduling).find(({ group_id }) => group_id === vars["id"]);
-    if (bundle === undefined) throw new PageRefusal(404, null);
+    if (bundle === undefined) throw new PdApiError(404, null);
     return groupJson(bundle);
   },
   "POST /pd/api/v1/config/rule_group": ({ json }, { scheduling }) => {
@@ -95,7 +95,7 @@ export const RULE_PAGES: Pages = {
     (json() as string[]).flatMap((id) => scheduling.labels.get(id) ?? []),
   "GET /pd/api/v1/config/region-label/rule/{id}": ({ vars }, { scheduling }) => {
     const rule = scheduling.labels.get(vars["id"] ?? "");
-    if (rule === undefined) throw new PageRefusal(404, null);
+    if (rule === undefined) throw new PdApiError(404, null);
     return rule;
   },
   "POST /pd/api/v1/config/region-label/rule": ({ json }, { scheduling }) => {
@@ -115,7 +115,7 @@ export const RULE_PAGES: Pages = {
     const id = vars["id"] ?? "";
     if (!scheduling.labels.delete(id)) {
       const message = `[PD:region:ErrRegionRuleNotFound]region label rule not found for id ${id}`;
-      throw new PageRefusal(404, message);
+      throw new PdApiError(404, message);
     }
     return new PlainText("Delete rule successfully.");
   },
@@ -167,8 +167,8 @@ function commit(scheduling: Scheduling, change: () => void): void {
   if (isCovered || coversAll(scheduling)) return;
   restore(scheduling.rules, before.rules);
   restore(scheduling.groups, before.groups);
-  const why = 'no rule for range {"", ""}';
-  throw new PageRefusal(500, `[PD:placement:ErrBuildRuleList]build rule list failed, ${why}`);
+  const reason = 'no rule for range {"", ""}';
+  throw new PdApiError(500, `[PD:placement:ErrBuildRuleList]build rule list failed, ${reason}`);
 }
 
 function restore<K, V>(map: Map<K, V>, before: ReadonlyMap<K, V>): void {
@@ -191,8 +191,8 @@ function coversAll(scheduling: Scheduling): boolean {
 }
 
 function checkRule(scheduling: Scheduling, rule: PlacementRule): PlacementRule {
-  const bad = (why: string): PageRefusal =>
-    new PageRefusal(400, `[PD:placement:ErrRuleContent]invalid rule content, ${why}`);
+  const bad = (reason: string): PdApiError =>
+    new PdApiError(400, `[PD:placement:ErrRuleContent]invalid rule content, ${reason}`);
   const [start, end] = [bytesOf(rule.start_key), bytesOf(rule.end_key)];
   if (end.length > 0 && compareBytes(end, start) <= 0) throw bad("endKey should be greater than startKey");
   const keyType = scheduling.settings["pd-server"]?.["key-type"];
@@ -214,8 +214,8 @@ function checkRule(scheduling: Scheduling, rule: PlacementRule): PlacementRule {
 }
 
 function checkLabel(rule: LabelRule): void {
-  const bad = (why: string): PageRefusal =>
-    new PageRefusal(400, `[PD:region:ErrRegionRuleContent]invalid region rule content, ${why}`);
+  const bad = (reason: string): PdApiError =>
+    new PdApiError(400, `[PD:region:ErrRegionRuleContent]invalid region rule content, ${reason}`);
   if (!rule.id) throw bad("empty rule id");
   if (!rule.labels?.length) throw bad("no region labels");
   if (rule.rule_type !== "key-range") throw bad(`invalid rule type: ${rule.rule_type}`);
@@ -235,6 +235,6 @@ function bytesOf(text: string): Uint8Array {
   try {
     return parseHex(text);
   } catch {
-    throw new PageRefusal(400, `[PD:hex:ErrHexDecodingString]decode string ${text} error`);
+    throw new PdApiError(400, `[PD:hex:ErrHexDecodingString]decode string ${text} error`);
   }
 }

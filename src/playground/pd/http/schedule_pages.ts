@@ -5,26 +5,26 @@ import { hex, parseHex } from "../../../bytes/hex.ts";
 import type { Cluster } from "../../state/cluster.ts";
 import type { Region } from "../../state/regions.ts";
 import { peerOn } from "../../state/regions.ts";
-import { PageRefusal, type Pages } from "./pages.ts";
+import { type ApiRoutes, PdApiError } from "./pages.ts";
 import { isBefore, numberOf, regionOfId } from "./region_pages.ts";
 
 type Input = Readonly<Record<string, unknown>>;
 
-export const SCHEDULE_PAGES: Pages = {
+export const SCHEDULE_ROUTES: ApiRoutes = {
   // Operators finish immediately, so none is ever pending.
   "GET /pd/api/v1/operators": () => [],
   "GET /pd/api/v1/operators/{region_id}": ({ vars }, cluster) => {
     const regionId = numberOf(vars["region_id"]);
     const done = cluster.scheduling.operators.get(regionId);
-    if (done === undefined) throw new PageRefusal(500, OPERATOR_NOT_FOUND);
+    if (done === undefined) throw new PdApiError(500, OPERATOR_NOT_FOUND);
     return `status: SUCCESS, operator: ${done.description} {} (kind:${done.kind}, region:${regionId}(1, 1)) finished`;
   },
   "POST /pd/api/v1/operators": ({ json }, cluster) => {
     const input = json() as Input;
     const name = input["name"];
-    if (typeof name !== "string") throw new PageRefusal(400, "missing operator name");
-    const action = Object.hasOwn(ACTIONS, name) ? ACTIONS[name] : undefined;
-    if (action === undefined) throw new PageRefusal(400, "unknown operator");
+    if (typeof name !== "string") throw new PdApiError(400, "missing operator name");
+    const action = Object.hasOwn(OPERATORS, name) ? OPERATORS[name] : undefined;
+    if (action === undefined) throw new PdApiError(400, "unknown operator");
     const ids = action(cluster, input);
     const description = `admin-${name === "transfer-peer" ? "move-peer" : name}`;
     for (const id of ids) cluster.scheduling.operators.set(id, { description, kind: "admin,region" });
@@ -32,7 +32,7 @@ export const SCHEDULE_PAGES: Pages = {
   },
   "DELETE /pd/api/v1/operators": () => "All pending operators are canceled.",
   "DELETE /pd/api/v1/operators/{region_id}": () => {
-    throw new PageRefusal(500, OPERATOR_NOT_FOUND);
+    throw new PdApiError(500, OPERATOR_NOT_FOUND);
   },
 
   "GET /pd/api/v1/schedulers": ({ text }, { scheduling }) => {
@@ -42,27 +42,27 @@ export const SCHEDULE_PAGES: Pages = {
   },
   "POST /pd/api/v1/schedulers": ({ json }, { scheduling }) => {
     const { name } = json() as Input;
-    if (typeof name !== "string") throw new PageRefusal(400, "missing scheduler name");
-    if (!/^[a-z-]+-scheduler$/.test(name)) throw new PageRefusal(400, "unknown scheduler");
+    if (typeof name !== "string") throw new PdApiError(400, "missing scheduler name");
+    if (!/^[a-z-]+-scheduler$/.test(name)) throw new PdApiError(400, "unknown scheduler");
     if (scheduling.schedulers.has(name)) {
-      throw new PageRefusal(400, "[PD:scheduler:ErrSchedulerExisted]scheduler existed");
+      throw new PdApiError(400, "[PD:scheduler:ErrSchedulerExisted]scheduler existed");
     }
     scheduling.schedulers.set(name, { pausedUntilMs: 0 });
     return "The scheduler is created.";
   },
   "POST /pd/api/v1/schedulers/{name}": ({ vars, json }, cluster) => {
     const delay = (json() as Input)["delay"];
-    if (typeof delay !== "number") throw new PageRefusal(400, "missing pause time");
+    if (typeof delay !== "number") throw new PdApiError(400, "missing pause time");
     const names = vars["name"] === "all" ? [...cluster.scheduling.schedulers.keys()] : [vars["name"] ?? ""];
     for (const name of names) {
       const scheduler = cluster.scheduling.schedulers.get(name);
-      if (scheduler === undefined) throw new PageRefusal(500, SCHEDULER_NOT_FOUND);
+      if (scheduler === undefined) throw new PdApiError(500, SCHEDULER_NOT_FOUND);
       scheduler.pausedUntilMs = delay <= 0 ? 0 : cluster.environment.clock.wallNow() + delay * 1000;
     }
     return "Pause or resume the scheduler successfully.";
   },
   "DELETE /pd/api/v1/schedulers/{name}": ({ vars }, { scheduling }) => {
-    if (!scheduling.schedulers.delete(vars["name"] ?? "")) throw new PageRefusal(404, SCHEDULER_NOT_FOUND);
+    if (!scheduling.schedulers.delete(vars["name"] ?? "")) throw new PdApiError(404, SCHEDULER_NOT_FOUND);
     return "The scheduler is removed.";
   },
 };
@@ -71,18 +71,18 @@ const OPERATOR_NOT_FOUND = "[PD:operator:ErrOperatorNotFound]operator not found"
 const SCHEDULER_NOT_FOUND = "[PD:scheduler:ErrSchedulerNotFound]scheduler not found";
 
 /** The operators by name. Each returns the IDs of the regions involved. */
-const ACTIONS: Readonly<Record<string, (cluster: Cluster, input: Input) => bigint[]>> = {
+const OPERATORS: Readonly<Record<string, (cluster: Cluster, input: Input) => bigint[]>> = {
   "transfer-leader": (cluster, input) => {
-    const region = known(cluster, input, "region_id");
+    const region = requireRegion(cluster, input, "region_id");
     const storeId = idOf(input, "to_store_id", "missing store id to transfer leader to");
     if (peerOn(region, storeId)?.role !== "voter") {
-      throw new PageRefusal(500, `region has no voter in store ${storeId}`);
+      throw new PdApiError(500, `region has no voter in store ${storeId}`);
     }
     cluster.regions.setLeader(region.id, storeId);
     return [region.id];
   },
   "transfer-peer": (cluster, input) => {
-    const region = known(cluster, input, "region_id");
+    const region = requireRegion(cluster, input, "region_id");
     const from = idOf(input, "from_store_id", "invalid store id to transfer peer from");
     const to = idOf(input, "to_store_id", "invalid store id to transfer peer to");
     const role = requirePeer(region, from).role;
@@ -94,17 +94,17 @@ const ACTIONS: Readonly<Record<string, (cluster: Cluster, input: Input) => bigin
   "add-peer": (cluster, input) => addPeer(cluster, input, "voter"),
   "add-learner": (cluster, input) => addPeer(cluster, input, "learner"),
   "remove-peer": (cluster, input) => {
-    const region = known(cluster, input, "region_id");
+    const region = requireRegion(cluster, input, "region_id");
     const storeId = idOf(input, "store_id", "invalid store id to transfer peer to");
     requirePeer(region, storeId);
     cluster.removePeer(region.id, storeId);
     return [region.id];
   },
   "merge-region": (cluster, input) => {
-    const source = known(cluster, input, "source_region_id");
-    const target = known(cluster, input, "target_region_id");
+    const source = requireRegion(cluster, input, "source_region_id");
+    const target = requireRegion(cluster, input, "target_region_id");
     if (!isBefore(source, target) && !isBefore(target, source)) {
-      throw new PageRefusal(500, "[PD:region:ErrRegionNotAdjacent]two regions are not adjacent");
+      throw new PdApiError(500, "[PD:region:ErrRegionNotAdjacent]two regions are not adjacent");
     }
     // During a flashback PD creates the operator, but TiKV rejects its steps until it times out.
     if ([source, target].some(({ id }) => cluster.mvcc.flashbacks.has(id))) return [source.id, target.id];
@@ -117,33 +117,33 @@ const ACTIONS: Readonly<Record<string, (cluster: Cluster, input: Input) => bigin
     return [source.id, target.id];
   },
   "split-region": (cluster, input) => {
-    const region = known(cluster, input, "region_id");
-    if (typeof input["policy"] !== "string") throw new PageRefusal(400, "missing split policy");
+    const region = requireRegion(cluster, input, "region_id");
+    if (typeof input["policy"] !== "string") throw new PdApiError(400, "missing split policy");
     const keys = input["policy"] === "usekey"
       ? (input["keys"] as string[]).map(parseHex)
-      : halves(cluster, region);
+      : middleKey(cluster, region);
     if (keys.length > 0 && !cluster.mvcc.flashbacks.has(region.id)) cluster.regions.split(region.id, keys);
     return [region.id];
   },
   "scatter-region": (cluster, input) => {
-    const region = known(cluster, input, "region_id");
+    const region = requireRegion(cluster, input, "region_id");
     cluster.moveLeader(region.id);
     return [region.id];
   },
 };
 
 function addPeer(cluster: Cluster, input: Input, role: "voter" | "learner"): bigint[] {
-  const region = known(cluster, input, "region_id");
+  const region = requireRegion(cluster, input, "region_id");
   const storeId = idOf(input, "store_id", "invalid store id to transfer peer to");
   if (peerOn(region, storeId) !== undefined) {
-    throw new PageRefusal(500, `region already has peer in store ${storeId}`);
+    throw new PdApiError(500, `region already has peer in store ${storeId}`);
   }
   checkStore(cluster, storeId);
   cluster.regions.addPeer(region.id, storeId, role);
   return [region.id];
 }
 
-function known(cluster: Cluster, input: Input, name: string): Region {
+function requireRegion(cluster: Cluster, input: Input, name: string): Region {
   const id = idOf(
     input,
     name,
@@ -153,32 +153,32 @@ function known(cluster: Cluster, input: Input, name: string): Region {
     return regionOfId(cluster, id);
   } catch (error) {
     // This endpoint returns 500 instead of 404.
-    throw error instanceof PageRefusal ? new PageRefusal(500, error.value) : error;
+    throw error instanceof PdApiError ? new PdApiError(500, error.value) : error;
   }
 }
 
 function idOf(input: Input, name: string, missing: string): bigint {
   const value = input[name];
-  if (typeof value !== "number" && typeof value !== "bigint") throw new PageRefusal(400, missing);
+  if (typeof value !== "number" && typeof value !== "bigint") throw new PdApiError(400, missing);
   return BigInt(value);
 }
 
 function requirePeer(region: Region, storeId: bigint): { readonly role: "voter" | "learner" } {
   const peer = peerOn(region, storeId);
-  if (peer === undefined) throw new PageRefusal(500, `region has no peer in store ${storeId}`);
+  if (peer === undefined) throw new PdApiError(500, `region has no peer in store ${storeId}`);
   return peer;
 }
 
 function checkStore(cluster: Cluster, storeId: bigint): void {
   const store = cluster.stores.get(storeId);
-  if (store === undefined) throw new PageRefusal(500, `[PD:core:ErrStoreNotFound]store ${storeId} not found`);
+  if (store === undefined) throw new PdApiError(500, `[PD:core:ErrStoreNotFound]store ${storeId} not found`);
   if (store.nodeState === "removed") {
-    throw new PageRefusal(500, `[PD:core:ErrStoreRemoved]store ${storeId} has been removed`);
+    throw new PdApiError(500, `[PD:core:ErrStoreRemoved]store ${storeId} has been removed`);
   }
 }
 
 /** The middle key of a region as a split key; none if it would be the region's start. */
-function halves(cluster: Cluster, region: Region): Uint8Array[] {
+function middleKey(cluster: Cluster, region: Region): Uint8Array[] {
   const keys = cluster.keysIn(region);
   const middle = keys[keys.length >> 1];
   return middle === undefined || hex(middle) === hex(region.start) ? [] : [middle];

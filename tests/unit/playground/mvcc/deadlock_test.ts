@@ -7,7 +7,7 @@ import { DetectTable } from "../../../../src/playground/mvcc/deadlock.ts";
 import type { WaitEdge } from "../../../../src/playground/mvcc/deadlock.ts";
 import { latestPut } from "../../../../src/playground/mvcc/versions.ts";
 import { makeWrite } from "../../../../src/playground/mvcc/records.ts";
-import { Tables } from "../../../../src/playground/mvcc/tables.ts";
+import { ColumnFamilies } from "../../../../src/playground/mvcc/tables.ts";
 import { bytes } from "../../../helpers/gen_client.ts";
 
 function edge(txn: number, waitFor: number, key: string = `${txn}-${waitFor}`): WaitEdge {
@@ -67,7 +67,7 @@ test("[TXN-120] [TST-009] an edge is refused exactly when it closes a circle, an
 });
 
 test("a record whose successor may have been collected is not taken for the latest", () => {
-  const tables = new Tables();
+  const tables = new ColumnFamilies();
   const key = bytes("k");
   const write = makeWrite({ kind: "put", startTs: 10n, shortValue: bytes("old"), gcFence: 30n });
   tables.apply([{ column: "write", key, commitTs: 20n, write }]);

@@ -12,11 +12,11 @@ import { MvccError } from "../../../../src/playground/mvcc/mvcc_error.ts";
 import type { MvccTxn } from "../../../../src/playground/mvcc/mvcc_txn.ts";
 import { prewrite } from "../../../../src/playground/mvcc/prewrite.ts";
 import type { PrewriteResult } from "../../../../src/playground/mvcc/prewrite.ts";
-import type { CommitPlan } from "../../../../src/playground/mvcc/prewrite_types.ts";
+import type { CommitKind } from "../../../../src/playground/mvcc/prewrite_types.ts";
 import { readKey } from "../../../../src/playground/mvcc/read.ts";
 import { makeWrite } from "../../../../src/playground/mvcc/records.ts";
 import { checkSecondaryLocks } from "../../../../src/playground/mvcc/secondary_locks.ts";
-import { Tables } from "../../../../src/playground/mvcc/tables.ts";
+import { ColumnFamilies } from "../../../../src/playground/mvcc/tables.ts";
 import { checkTxnStatus } from "../../../../src/playground/mvcc/txn_status.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { bytes, text } from "../../../helpers/gen_client.ts";
@@ -124,7 +124,7 @@ class World {
 
   #prewrite(plan: Plan, keys: readonly string[], startTs: bigint): PrewriteResult | MvccError {
     const [primary = ""] = plan.keys;
-    const commit: CommitPlan = plan.path === "2pc" ? { kind: "2pc" } : { kind: plan.path, maxCommitTs: 0n };
+    const commit: CommitKind = plan.path === "2pc" ? { kind: "2pc" } : { kind: plan.path, maxCommitTs: 0n };
     return this.run(startTs, (txn) =>
       prewrite(txn, {
         props: {
@@ -159,10 +159,10 @@ class World {
   #read(key: string, ts: bigint): string {
     const view: ReadView = { ts, isolation: "snapshot", bypass: new Set(), access: new Set() };
     for (let attempt = 0; attempt < 10; attempt++) {
-      const found = this.run(ts, () => readKey(this.engine.tables, encoded(key), view)?.value);
+      const found = this.run(ts, () => readKey(this.engine.cfs, encoded(key), view)?.value);
       if (!(found instanceof MvccError)) return found === undefined ? "" : text(found);
-      if (found.fault.kind !== "locked") throw found;
-      const { lockVersion = 0n, primaryLock = bytes("") } = found.fault.lock;
+      if (found.inner.kind !== "locked") throw found;
+      const { lockVersion = 0n, primaryLock = bytes("") } = found.inner.lock;
       this.resolve(key, lockVersion, text(primaryLock));
     }
     throw new Error(`cannot read ${key} at ${ts}`);
@@ -231,12 +231,12 @@ test("[TXN-165] a reader sees all of a transaction or nothing, wherever its clie
 /** The commit timestamp on each key that nothing stands in the way of; 0 for none. */
 function commitsOf(world: World, startTs: bigint, keys: readonly string[]): bigint[] {
   return keys.flatMap((key) => {
-    const { tables } = world.engine;
-    const found = tables.versions(encoded(key)).find(({ write }) =>
+    const { cfs } = world.engine;
+    const found = cfs.versions(encoded(key)).find(({ write }) =>
       write.kind !== "rollback" && write.startTs === startTs
     );
     if (found !== undefined) return [found.commitTs];
-    const lock = tables.lock(encoded(key));
+    const lock = cfs.lock(encoded(key));
     return lock !== undefined && "startTs" in lock && lock.startTs === startTs ? [] : [0n];
   });
 }
@@ -298,7 +298,7 @@ test("[TXN-095] one phase commits on all keys at once", () => {
       for (const { startTs, keys, commitTs } of outcomes) {
         assert.deepEqual(new Set(commitsOf(world, startTs, keys)), new Set([commitTs ?? 0n]));
       }
-      assert.equal(world.engine.tables.locks.size, 0);
+      assert.equal(world.engine.cfs.locks.size, 0);
     }),
     MAX_LENGTH,
   );
@@ -307,7 +307,7 @@ test("[TXN-095] one phase commits on all keys at once", () => {
 test("versions are found as in a plain list, whatever is written and deleted", () => {
   const change = fc.record({ ts: fc.bigInt(0n, 20n), isDeletion: fc.boolean() });
   fc.assert(fc.property(fc.array(change), fc.bigInt(0n, 21n), (changes, ts) => {
-    const tables = new Tables();
+    const tables = new ColumnFamilies();
     const model = new Set<bigint>();
     const key = encoded("k");
     for (const { ts: commitTs, isDeletion } of changes) {
